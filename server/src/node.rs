@@ -38,6 +38,7 @@ use jangbu_backup::{Backups, topic_restore};
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::config::security::{Protocol, SecurityConfig};
 use jangbu_base::config::{Config, Settings, StorageConfig};
+use jangbu_base::platform;
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::resources::admission::Admission;
 use jangbu_base::resources::answers::AnswerRoom;
@@ -45,6 +46,7 @@ use jangbu_base::resources::disk::Disk;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_base::resources::pool::Pool;
 use jangbu_base::security::Listener;
+use jangbu_boxed::boxed;
 use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
 use jangbu_broker::replicas::Replicas;
 use jangbu_broker::tasks::{
@@ -93,6 +95,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error`], each with what to do about it.
+    #[boxed]
     pub async fn start(config: Config) -> Result<Self, Error> {
         Self::start_with(config, SecurityConfig::default()).await
     }
@@ -101,6 +104,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error`]; [`Error::Start`] for an invalid security setting or a file that cannot be used.
+    #[boxed]
     pub async fn start_with(config: Config, security: SecurityConfig) -> Result<Self, Error> {
         Self::start_with_http(config, security, HttpConfig::default()).await
     }
@@ -109,6 +113,7 @@ impl Node {
     ///
     /// # Errors
     /// As for [`Node::start_with`]; also [`Error::Start`] for an invalid allowed host.
+    #[boxed]
     pub async fn start_with_http(
         config: Config,
         security: SecurityConfig,
@@ -165,6 +170,14 @@ impl Node {
     pub async fn start_with_settings(
         settings: Settings,
         stop: impl Future<Output = ()> + Send,
+    ) -> Result<Option<Self>, Error> {
+        Self::open_and_serve(settings, std::pin::pin!(stop)).await
+    }
+
+    #[boxed]
+    async fn open_and_serve(
+        settings: Settings,
+        stop: std::pin::Pin<&mut (dyn Future<Output = ()> + Send)>,
     ) -> Result<Option<Self>, Error> {
         let Settings {
             node: config, security, http, storage, object_store, holds_readiness, ..
@@ -293,8 +306,8 @@ impl Node {
     /// These start first, because any replica may need a repair in order to start.
     fn spawn_repairs(opened: &Opened, disk: &Arc<Disk>) {
         let Opened { tasks, cluster, draining, .. } = opened;
-        tasks.spawn(cluster.repair(disk).run(draining.clone()));
-        tasks.spawn(shared_files::run(cluster.repair(disk), draining.clone()));
+        tasks.spawn(platform::task(cluster.repair(disk).run(draining.clone())));
+        tasks.spawn(platform::task(shared_files::run(cluster.repair(disk), draining.clone())));
     }
 
     fn spawn(&self, kafka: Vec<(Arc<Listener>, Starting)>, opened: &Opened) {
@@ -307,20 +320,23 @@ impl Node {
         opened.status.set_backups(&backups);
         let services = Arc::new(Services::new(Arc::clone(&coordinators), backups));
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
-        self.tasks.spawn(security::complete(Arc::clone(broker), opened.address(broker.id())));
-        self.tasks.spawn(topic_restore::run(Arc::clone(broker)));
-        self.tasks.spawn(idle::run(Arc::clone(broker)));
-        self.tasks.spawn(tiering::run(Arc::clone(broker)));
-        self.tasks.spawn(housekeeping::run(Arc::clone(broker)));
-        self.tasks.spawn(compaction::background::run(Arc::clone(broker)));
-        self.tasks.spawn(compression::run(Arc::clone(broker)));
-        self.tasks.spawn(scrub::run(Arc::clone(broker)));
-        self.tasks.spawn(health::run(Arc::clone(broker)));
-        self.tasks.spawn(async move { coordinators.run().await });
-        self.tasks.spawn(keep_level(Arc::clone(broker), self.failed.clone()));
+        self.tasks.spawn(platform::task(security::complete(
+            Arc::clone(broker),
+            opened.address(broker.id()),
+        )));
+        self.tasks.spawn(platform::task(topic_restore::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(idle::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(tiering::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(housekeeping::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(compaction::background::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(compression::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(scrub::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(health::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(async move { coordinators.run().await }));
+        self.tasks.spawn(platform::task(keep_level(Arc::clone(broker), self.failed.clone())));
         let (broker, status) = (Arc::clone(broker), Arc::clone(&opened.status));
         status.proceed("partitions to elect their leaders");
-        self.tasks.spawn(async move {
+        self.tasks.spawn(platform::task(async move {
             let leaders = async {
                 while !broker.replicas.wait_for_leaders(LEADERS_TIMEOUT).await {
                     status.wait_for("partitions to elect their leaders".to_owned());
@@ -330,7 +346,7 @@ impl Node {
                 () = leaders => status.ready(),
                 () = broker.draining.cancelled() => {}
             }
-        });
+        }));
     }
 
     fn spawn_cluster(&self, controller: &Arc<Controller>, opened: &Opened) {
@@ -341,12 +357,12 @@ impl Node {
             draining.clone(),
             self.failed.clone(),
         );
-        self.tasks.spawn(keeping);
+        self.tasks.spawn(platform::task(keeping));
         if opened.has_peers {
             let leading =
                 cluster::lead(Arc::clone(cluster), Arc::clone(&self.broker), draining.clone());
-            self.tasks.spawn(leading);
-            self.tasks.spawn(salvage::release_quarantine(Arc::clone(&self.broker)));
+            self.tasks.spawn(platform::task(leading));
+            self.tasks.spawn(platform::task(salvage::release_quarantine(Arc::clone(&self.broker))));
         }
     }
 
@@ -370,11 +386,13 @@ impl Node {
 
     /// Resolves once the cluster can store users and ACLs, and this node knows the listeners of every live broker. A new
     /// cluster gets there a moment after its last node has started, an older one once every node is upgraded.
+    #[boxed]
     pub async fn security_ready(&self) {
         security::ready(&self.broker).await;
     }
 
     /// Reads the certificates, keys and token signing keys again. A failure is logged, and leaves the previous ones in use.
+    #[boxed]
     pub async fn reload(&self) {
         self.broker.security.reload().await;
     }
@@ -392,6 +410,7 @@ impl Node {
     }
 
     /// Resolves when the node must end: a write or sync has failed, or a partition cannot run.
+    #[boxed]
     pub async fn failed(&self) {
         self.failed.cancelled().await;
     }
@@ -404,6 +423,7 @@ impl Node {
 
     /// Hands over what it leads, stops taking requests, answers what was taken in, stores checkpoints and closes the
     /// engine.
+    #[boxed]
     pub async fn shutdown(self) {
         leadership::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
         let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;

@@ -19,6 +19,7 @@ use jangbu_base::protocol::proto::admin::backup_request::Action;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome, Verification};
 use jangbu_base::protocol::proto::backup::Damage;
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{Refusal, creation};
@@ -31,6 +32,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Backups {
     /// Starts the request's job if it names none, and waits briefly for its result.
+    #[boxed]
     pub async fn manage(
         self: &Arc<Self>,
         access: &Access,

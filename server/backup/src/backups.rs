@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::{Damage, Finished, Status};
 use jangbu_base::protocol::version;
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_coordinator::{Coordinators, transactions};
 use jangbu_panics::sync::Mutex;
@@ -52,12 +54,13 @@ impl Backups {
         if let Some(store) = store {
             let backups = Arc::clone(&backups);
             let rounds = async move { leader::run(&backups, &store, requested).await };
-            tasks.spawn(broker.draining.clone().run_until_cancelled_owned(rounds));
+            tasks.spawn(platform::task(broker.draining.clone().run_until_cancelled_owned(rounds)));
         }
         backups
     }
 
     /// Tells every node that responds about damaged objects, which the next round replaces.
+    #[boxed]
     pub async fn report_damage(&self, damage: Damage) {
         self.call_all(0, &self.nodes(), Kind::Damage(damage), STEP_TIMEOUT).await;
     }

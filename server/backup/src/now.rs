@@ -5,6 +5,7 @@ use std::time::Duration;
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
 use jangbu_base::protocol::proto::backup::{Empty, Finished};
+use jangbu_boxed::boxed;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -32,6 +33,7 @@ impl Backups {
     ///
     /// # Errors
     /// Why the last round wrote no point.
+    #[boxed]
     pub async fn now(&self) -> Result<Completed, String> {
         self.uploader()?;
         let taken = self.broker.draining.run_until_cancelled(self.take_point()).await;

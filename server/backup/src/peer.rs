@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, join_all};
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
 use jangbu_base::protocol::proto::backup::{Empty, Request, Response};
+use jangbu_boxed::boxed;
 use jangbu_replication::peer;
 use prost::Message;
 
@@ -21,6 +22,7 @@ pub(crate) const DONE: Reply = Reply::Done(Empty {});
 
 impl Backups {
     /// Serves an encoded request of another node.
+    #[boxed]
     pub async fn serve(self: Arc<Self>, request: Bytes) -> Result<Bytes, String> {
         let Request { round, kind } = decode(request)?;
         let reply = self.dispatch(round, kind.ok_or("unknown backup request")?).await?;

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 pub use self::worker::run;
 use jangbu_base::protocol::proto::metadata as proto;
+use jangbu_boxed::boxed;
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::restores::{self, PENDING_MAX, Step, TopicRestore};
@@ -39,6 +40,7 @@ pub struct Started {
 }
 
 /// Begins a restore, or finds the pending one that the same request began.
+#[boxed]
 pub async fn start(broker: &Broker, request: Request) -> Result<Started, Refusal> {
     let name = request.new_name.as_ref().unwrap_or(&request.name);
     let store = broker.store.as_ref().ok_or_else(|| {
@@ -137,6 +139,7 @@ pub async fn wait(broker: &Broker, id: Uuid, progress: impl Fn(u64, u64)) -> Res
 }
 
 /// Ends the pending restore to `name`. The brokers delete what they have seeded.
+#[boxed]
 pub async fn cancel(broker: &Broker, name: &str) -> Result<(), Refusal> {
     topics::catch_up(broker).await;
     let id = broker.controller.image().restores.pending.get(name).map(restores::id_of);

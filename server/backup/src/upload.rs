@@ -23,13 +23,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use jangbu_base::config::memory::Sizes;
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_engine::{Offset, PartitionId};
 use jangbu_panics::sync::Mutex;
 use jangbu_remote::Store;
 use jangbu_remote::proto::{Chain, ObjectId};
 use jangbu_replication::partition;
-use parking_lot::Mutex;
 
 use self::objects::Objects;
 use self::plan::{Limits, Planner};
@@ -139,6 +139,7 @@ impl Uploader {
     /// Extends the chains to their cuts, and returns the outcomes in the same order. New objects are born at `birth`.
     ///
     /// None is begun after `budget`, except the first; those in flight are awaited. Cancelling is safe.
+    #[boxed]
     pub async fn upload(&self, birth: u64, targets: Vec<Target>, budget: Duration) -> Vec<Outcome> {
         let mut planner = self.planner.lock().await;
         if self.birth.swap(birth, Ordering::Relaxed) > birth {

@@ -8,6 +8,7 @@ use super::Broker;
 use super::access::Access;
 use super::topics::Refusal;
 use jangbu_base::security::acl::Acl;
+use jangbu_boxed::boxed;
 
 /// Refuses the ACL APIs on a broker that would not enforce the ACLs, as Kafka does.
 pub fn check_enabled(access: &Access) -> Result<(), Refusal> {
@@ -19,6 +20,7 @@ pub fn check_enabled(access: &Access) -> Result<(), Refusal> {
 }
 
 /// Stores all of `acls` or none.
+#[boxed]
 pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     if !acls.is_empty() {
         broker.controller.create_acls(acls).await?;
@@ -28,6 +30,7 @@ pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(
 }
 
 /// Deletes all of `acls` or none.
+#[boxed]
 pub async fn delete(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     if !acls.is_empty() {
         broker.controller.delete_acls(acls).await?;

@@ -24,7 +24,6 @@ use kafka_protocol::{
         fetch_request::{FetchPartition, FetchTopic},
     },
 };
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use cache::Cache;

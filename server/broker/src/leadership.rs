@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::Semaphore;
@@ -97,6 +98,7 @@ impl Supervisor {
     }
 
     /// Runs until the node drains.
+    #[boxed]
     pub async fn run(self: Arc<Self>, draining: CancellationToken) {
         draining
             .run_until_cancelled(async { tokio::join!(self.supervise(), self.poll_legacy()) })

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use jangbu_boxed::boxed;
 use jangbu_engine::{KeyIndex, KeyRecord, Offset};
 use jangbu_wire::key_search::BYTES_MAX;
 pub use jangbu_wire::key_search::RECORDS_MAX;
@@ -75,6 +76,7 @@ fn building() -> Refusal {
 }
 
 /// Answers a request for a partition that this broker leads, or has a replica of.
+#[boxed]
 pub async fn answer(broker: &Broker, request: GetRequest) -> GetResponse {
     let begun = Instant::now();
     counted(broker, begun, look_up_in_time(broker, request).await)
@@ -107,6 +109,7 @@ fn counted(broker: &Broker, begun: Instant, found: Result<Found, Refusal>) -> Ge
 }
 
 /// The same for any partition: who leads it is asked where this broker may not answer.
+#[boxed]
 pub async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetResponse {
     let encoded = request.encode_to_vec();
     let place = (request.topic.clone(), request.partition);
@@ -148,6 +151,7 @@ pub async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetResponse 
 ///
 /// # Errors
 /// When its request does not decode.
+#[boxed]
 pub async fn serve(broker: &Broker, get: Get) -> Result<Got, String> {
     let request = GetRequest::decode(get.request).map_err(|error| error.to_string())?;
     let response = answer(broker, request).await;

@@ -2,6 +2,7 @@
 //!
 //! Negative timestamps stand for positions, as in ListOffsets. The latest offset, and finding no record, are linearizable.
 
+use jangbu_boxed::boxed;
 use jangbu_engine::batch::Header;
 use jangbu_engine::records::{RecordAt, first_at};
 use jangbu_engine::{Entry, Offset};
@@ -30,6 +31,7 @@ const NOTHING: Found = Found { offset: -1, timestamp: -1, epoch: -1 };
 ///
 /// # Errors
 /// The partition's, if it cannot be read or this node no longer leads it.
+#[boxed]
 pub async fn look_up(
     partition: &Partition,
     timestamp: i64,

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Engine, KeyIndex, PartitionId, PartitionLog};
 use jangbu_panics::sync::RwLock;
 use tokio::sync::{Semaphore, watch};
@@ -26,7 +27,7 @@ use tokio::task::JoinSet;
 
 use self::delta::{Delta, Tracker, Wanted};
 use jangbu_base::config::kafka::PAYLOAD_FILES;
-use jangbu_base::platform::spawn_blocking;
+use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::protocol::version;
 use jangbu_base::resources::journal::Cursor;
 use jangbu_base::resources::metrics::Metrics;
@@ -164,6 +165,7 @@ impl Replicas {
     ///
     /// # Errors
     /// The first partition that could not be deleted, with the reason. The node cannot go on.
+    #[boxed]
     pub async fn reconcile(self: &Arc<Self>) -> Result<bool, String> {
         self.configure_engine();
         let mut tracker = self.tracker.lock().await;
@@ -219,7 +221,7 @@ impl Replicas {
                 joined(tasks.join_next().await)?;
             }
             let (replicas, is_prompt) = (Arc::clone(self), Arc::clone(&is_prompt));
-            tasks.spawn(async move {
+            tasks.spawn(platform::task(async move {
                 let placed = &wanted.partition;
                 let sole = (placed.brokers == [replicas.broker]).then_some(placed.group);
                 replicas.start_or_fence(wanted).await?;
@@ -227,7 +229,7 @@ impl Replicas {
                     quiesce(&partition, &is_prompt).await;
                 }
                 Ok(())
-            });
+            }));
         }
         while !tasks.is_empty() {
             joined(tasks.join_next().await)?;
@@ -353,6 +355,7 @@ impl Replicas {
     }
 
     /// Waits until every partition that runs here has a leader. False after `timeout`.
+    #[boxed]
     pub async fn wait_for_leaders(&self, timeout: Duration) -> bool {
         let partitions: Vec<_> = self.running.read().values().cloned().collect();
         let deadline = tokio::time::Instant::now() + timeout;
@@ -366,6 +369,7 @@ impl Replicas {
     }
 
     /// Stops every partition, storing their checkpoints.
+    #[boxed]
     pub async fn shutdown(&self) {
         let partitions: Vec<_> = self.running.write().drain().map(|(_, p)| p).collect();
         let mut tasks = JoinSet::new();
@@ -373,7 +377,7 @@ impl Replicas {
             if tasks.len() >= PARALLEL_MAX {
                 tasks.join_next().await;
             }
-            tasks.spawn(async move { partition.shutdown().await });
+            tasks.spawn(platform::task(async move { partition.shutdown().await }));
         }
         tasks.join_all().await;
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use jangbu_base::platform::spawn_blocking;
+use jangbu_boxed::boxed;
 use jangbu_replication::partition::Partition;
 
 const THREADS_MAX: usize = 2;
@@ -37,6 +38,7 @@ impl Default for Sizer {
 
 impl Sizer {
     /// The size of each replica that is neither corrupt nor being deleted; `None` after [`TIMEOUT`].
+    #[boxed]
     pub async fn measure(
         &self,
         replicas: Vec<Option<Arc<Partition>>>,

@@ -4,7 +4,7 @@
 //! - A survey needs no quorum and no running replicas, and takes at most [`SURVEY_MAX`].
 //! - Liveness and leadership come from the nodes themselves, never from the metadata image.
 //!
-//! Not here: the verdict, which the client derives (`client/src/health.rs`).
+//! Not here: the verdict, which the client derives (`client/core/src/health.rs`).
 
 mod backup;
 mod damage;
@@ -33,6 +33,7 @@ use crate::Broker;
 use crate::endpoints::ListenerView;
 use jangbu_base::protocol::proto::health::{Node, Partition, Snapshot, node::State};
 use jangbu_base::protocol::proto::peer::quorum_state::Member;
+use jangbu_boxed::boxed;
 use jangbu_controller::Controller;
 use jangbu_replication::peer::Peers;
 
@@ -88,6 +89,7 @@ pub struct Observer<'a> {
 
 impl Observer<'_> {
     /// The state of the cluster now.
+    #[boxed]
     pub async fn survey(&self) -> Snapshot {
         let Some(controller) = self.controller else {
             let node = self.peers.identity().node;

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 pub use samples::{Push, Samples};

@@ -10,7 +10,6 @@ use std::time::Duration;
 use jangbu_boxed::boxed;
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::messages::ApiKey;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -101,6 +100,7 @@ impl Reading {
 }
 
 /// Takes samples until the node drains.
+#[boxed]
 pub async fn run(broker: &Broker, history: &History) {
     let mut before = Reading::of(&broker.metrics, Instant::now());
     loop {

@@ -14,6 +14,7 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use crate::{Broker, Lookup};
+use jangbu_boxed::boxed;
 use jangbu_controller::{Candidate, NewTopic, TopicPartition, candidates, place};
 
 /// Where consumer groups and their offsets are stored, as in Kafka.
@@ -54,6 +55,7 @@ impl From<jangbu_controller::Error> for Refusal {
 }
 
 /// Sees what other brokers have acknowledged before now. A node that is cut off goes by what it knows.
+#[boxed]
 pub async fn catch_up(broker: &Broker) {
     if let Err(error) = broker.controller.linearize().await {
         jangbu_log::debug!(%error, "failed to sync with the controller; metadata may be stale");
@@ -260,6 +262,7 @@ fn check_space(broker: &Broker, topic: &str, partitions: &[Vec<i32>]) -> Result<
 ///
 /// # Errors
 /// As the controller answers.
+#[boxed]
 pub async fn create(
     broker: &Broker,
     name: String,
@@ -277,6 +280,7 @@ pub async fn create(
 }
 
 /// Waits until all partitions of the topic have leaders; those that run here run, and the others' are reported.
+#[boxed]
 pub async fn wait_until_ready(broker: &Broker, id: Uuid) {
     let ready = async {
         let (mut started, mut image) = (broker.replicas.changes(), broker.controller.changes());

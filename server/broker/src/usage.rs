@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::{Broker, now_ms};
 use jangbu_base::protocol::proto::health::Space;
+use jangbu_boxed::boxed;
 use jangbu_controller::Topic;
 
 /// How many of its topics a node names as its largest.
@@ -44,6 +45,7 @@ impl Broker {
     }
 
     /// The size of every topic on this node; `None` if the disk is too slow to measure them.
+    #[boxed]
     pub async fn topic_sizes(&self) -> Option<Vec<TopicSize>> {
         let topics: Vec<Arc<Topic>> = self.controller.image().topics().cloned().collect();
         let mut replicas = Vec::new();

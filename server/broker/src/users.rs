@@ -11,6 +11,7 @@ use super::Broker;
 use super::access::Access;
 use super::topics::Refusal;
 use jangbu_base::security::scram::{Mechanism, Users};
+use jangbu_boxed::boxed;
 use jangbu_controller::CredentialChange;
 
 const NAME_BYTES_MAX: usize = 255;
@@ -26,6 +27,7 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
 }
 
 /// The users to validate a change against, including every change that any broker has acknowledged. Must precede [`alter`].
+#[boxed]
 pub async fn current(broker: &Broker) -> Result<Arc<Users>, Refusal> {
     broker.controller.linearize().await.map_err(jangbu_controller::Error::from)?;
     let has_users = !broker.controller.image().users.is_empty();
@@ -65,6 +67,7 @@ pub fn last_administrator() -> Refusal {
 }
 
 /// Stores all of `changes` or none.
+#[boxed]
 pub async fn alter(
     broker: &Broker,
     access: &Access,

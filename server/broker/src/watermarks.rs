@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jangbu_boxed::boxed;
 use jangbu_engine::{Offset, PartitionId};
 use jangbu_panics::sync::Mutex;
 
@@ -38,6 +39,7 @@ pub struct Found {
 
 impl Broker {
     /// Asks the leaders of `partitions` for their high watermarks, all at the same time. Lacks those that did not respond.
+    #[boxed]
     pub async fn reported_high_watermarks(
         &self,
         partitions: &BTreeSet<PartitionId>,
@@ -56,6 +58,7 @@ impl Broker {
     }
 
     /// As [`Self::reported_high_watermarks`], with the last known value where a leader does not respond.
+    #[boxed]
     pub async fn high_watermarks(&self, partitions: &BTreeSet<PartitionId>) -> Found {
         let mut offsets = self.reported_high_watermarks(partitions).await;
         let stale = partitions.len() - offsets.len();

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::protocol::version;
 use jangbu_base::security::acl::{ACLS_MAX, Acl, AclSet, Codes};
+use jangbu_boxed::boxed;
 
 /// The total length of the resource names, principals and hosts of all ACLs.
 pub(super) const ACL_BYTES_MAX: usize = 24 << 20;
@@ -19,6 +20,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::TooManyAcls`], [`Error::Consensus`].
+    #[boxed]
     pub async fn create_acls(&self, acls: &[&Acl]) -> Result<(), Error> {
         self.wait_for_version(version::SECURITY).await?;
         self.submit(Command::CreateAcls(list(acls))).await.map(|_| ())
@@ -28,6 +30,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    #[boxed]
     pub async fn delete_acls(&self, acls: &[&Acl]) -> Result<(), Error> {
         self.wait_for_version(version::SECURITY).await?;
         self.submit(Command::DeleteAcls(list(acls))).await.map(|_| ())

@@ -43,6 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{PartitionId, PartitionLog, Term};
 use jangbu_panics::sync::Mutex;
 use tokio::sync::watch;
@@ -159,6 +160,7 @@ impl Controller {
     ///
     /// # Errors
     /// When the stored state does not decode.
+    #[boxed]
     pub async fn start(
         replica: ReplicaId,
         log: PartitionLog,
@@ -169,7 +171,7 @@ impl Controller {
         let image = Arc::new(SharedImage::new(&holder));
         let broker = holder.broker;
         let machine = MetadataMachine::new(Arc::clone(&image), holder);
-        let group = Group::start(replica, log, machine, network).await?;
+        let group = Group::start(replica, log, Box::new(machine), network).await?;
         Ok(Self {
             group: replace::Current::new(replica, group),
             image,
@@ -187,6 +189,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`consensus::Error`].
+    #[boxed]
     pub async fn bootstrap(&self, voters: &[ReplicaId]) -> Result<(), consensus::Error> {
         self.group.initialize(voters).await
     }
@@ -231,6 +234,7 @@ impl Controller {
     }
 
     /// Waits until the group has a leader. False after `timeout`.
+    #[boxed]
     pub async fn wait_for_leader(&self, timeout: Duration) -> bool {
         self.group.wait_for_leader(timeout).await
     }
@@ -250,6 +254,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn init_cluster(&self, cluster_id: String, last_broker: i32) -> Result<(), Error> {
         let command = proto::InitCluster { cluster_id, last_broker };
         self.submit(Command::InitCluster(command)).await.map(|_| ())
@@ -261,6 +266,7 @@ impl Controller {
     /// # Errors
     /// [`Error::OtherDirectory`], [`Error::UnknownBroker`] for one that was removed, [`Error::Exhausted`],
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn register_broker(&self, broker: &Broker) -> Result<i32, Error> {
         let broker = Some(broker.to_proto());
         let command = Command::RegisterBroker(proto::RegisterBroker { broker });
@@ -271,6 +277,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownBroker`], [`Error::Consensus`].
+    #[boxed]
     pub async fn set_liveness(&self, broker: i32, dead: bool) -> Result<(), Error> {
         let command = proto::SetLiveness { broker, dead: Some(dead) };
         self.submit(Command::SetLiveness(command)).await.map(|_| ())
@@ -280,6 +287,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::InUse`], [`Error::UnknownBroker`], [`Error::Consensus`].
+    #[boxed]
     pub async fn remove_broker(&self, broker: i32) -> Result<(), Error> {
         let command = proto::RemoveBroker { broker };
         self.submit(Command::RemoveBroker(command)).await.map(|_| ())
@@ -289,6 +297,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::TopicExists`], [`Error::Exhausted`], [`Error::Consensus`].
+    #[boxed]
     pub async fn create_topic(&self, topic: NewTopic) -> Result<Uuid, Error> {
         let id = Uuid::new_v4();
         let command = proto::CreateTopic {
@@ -304,6 +313,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::Consensus`].
+    #[boxed]
     pub async fn delete_topic(&self, id: Uuid, last_term: Term) -> Result<(), Error> {
         let command = proto::DeleteTopic { id: id.as_bytes().to_vec(), last_term: last_term.0 };
         let answer = self.submit_once(Command::DeleteTopic(command)).await;
@@ -318,6 +328,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::Stale`], [`Error::Exhausted`], [`Error::Consensus`].
+    #[boxed]
     pub async fn create_partitions(
         &self,
         id: Uuid,
@@ -341,6 +352,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::Stale`], [`Error::Consensus`].
+    #[boxed]
     pub async fn set_topic_configs(
         &self,
         id: Uuid,
@@ -356,6 +368,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Stale`], [`Error::Consensus`].
+    #[boxed]
     pub async fn set_broker_configs(
         &self,
         broker: Option<i32>,
@@ -370,6 +383,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Stale`], [`Error::Consensus`].
+    #[boxed]
     pub async fn set_group_configs(
         &self,
         group: String,
@@ -384,6 +398,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Consensus`], [`Error::MetadataVersion`].
+    #[boxed]
     pub async fn alter_quotas(
         &self,
         of: &Entity,
@@ -407,6 +422,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Exhausted`], [`Error::Consensus`].
+    #[boxed]
     pub async fn next_producer_id(&self) -> Result<i64, Error> {
         loop {
             if let Some(id) = self.producer_ids.lock().next() {
@@ -441,6 +457,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].
+    #[boxed]
     pub async fn trim_log(&self) -> Result<(), consensus::Error> {
         self.group.trim().await
     }
@@ -449,11 +466,13 @@ impl Controller {
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].
+    #[boxed]
     pub async fn purge_log(&self, upto: jangbu_engine::Index) -> Result<(), consensus::Error> {
         self.group.purge(upto, true).await
     }
 
     /// Stops the group.
+    #[boxed]
     pub async fn shutdown(&self) {
         self.stopping.store(true, Ordering::Release);
         self.group.shutdown().await;

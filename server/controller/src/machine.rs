@@ -18,7 +18,7 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use jangbu_engine::{Offset, PartitionId, PartitionLog, Term};
+use jangbu_engine::{Offset, PartitionId, Term};
 use prost::Message;
 use uuid::Uuid;
 
@@ -42,8 +42,6 @@ impl MetadataMachine {
 }
 
 impl StateMachine for MetadataMachine {
-    type Log = PartitionLog;
-
     fn apply(&mut self, entry: &Committed) -> Bytes {
         let proto::Command { command, request } =
             proto::Command::decode(entry.payload.clone()).unwrap_or_default();

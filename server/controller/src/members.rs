@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Index;
 
 use super::racks::Racks;
@@ -49,6 +50,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`consensus::Error`]; it is to be tried again.
+    #[boxed]
     pub async fn level_members(
         &self,
         seen: &BTreeMap<i32, PeerState>,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use jangbu_boxed::boxed;
 use jangbu_engine::Index;
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 impl Controller {
     /// How far the members are, from whoever leads; `None` when no leader answers in time.
+    #[boxed]
     pub async fn quorum(&self) -> Option<QuorumState> {
         let deadline = Instant::now() + PATIENCE;
         let mut is_first = true;

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
@@ -57,6 +58,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Stale`] unless `generation` is the next, [`Error::UnknownBroker`], [`Error::Consensus`].
+    #[boxed]
     pub async fn renew_broker(&self, broker: &Broker, generation: u32) -> Result<(), Error> {
         self.rejoin_requests.lock().insert(broker.id, Instant::now());
         // The broker cannot connect yet, but its request shows that it supports renewals.
@@ -71,6 +73,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Stale`] unless [`Data::is_dispensable`] holds, [`Error::Consensus`].
+    #[boxed]
     pub async fn renew_replica(&self, group: PartitionId, replica: ReplicaId) -> Result<(), Error> {
         self.wait_for_version(version::RENEWAL).await?;
         let command = proto::RenewReplica { group: group.0, replica: replica.0 };
@@ -81,6 +84,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::Consensus`].
+    #[boxed]
     pub async fn finish_renewal(
         &self,
         group: PartitionId,

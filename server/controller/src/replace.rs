@@ -12,6 +12,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Index, PartitionLog};
 
 use super::machine::MetadataMachine;
@@ -28,12 +29,12 @@ const RECENT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Current {
     replica: ReplicaId,
-    group: Group<MetadataMachine>,
+    group: Group,
     next: OnceLock<Box<Current>>,
 }
 
 impl Current {
-    pub(super) fn new(replica: ReplicaId, group: Group<MetadataMachine>) -> Self {
+    pub(super) fn new(replica: ReplicaId, group: Group) -> Self {
         Self { replica, group, next: OnceLock::new() }
     }
 
@@ -43,7 +44,7 @@ impl Current {
 }
 
 impl Deref for Current {
-    type Target = Group<MetadataMachine>;
+    type Target = Group;
 
     fn deref(&self) -> &Self::Target {
         &self.newest().group
@@ -72,6 +73,7 @@ impl Controller {
     }
 
     /// Stops the replica that was replaced. The image stays as it is until [`Controller::restart_as`].
+    #[boxed]
     pub async fn stop_replica(&self) {
         self.group.shutdown().await;
     }
@@ -80,6 +82,7 @@ impl Controller {
     ///
     /// # Errors
     /// Why the replica did not start or stopped.
+    #[boxed]
     pub async fn restart_as(
         &self,
         (replica, log): (ReplicaId, PartitionLog),
@@ -89,7 +92,7 @@ impl Controller {
     ) -> Result<(), String> {
         let start = |image| {
             let machine = MetadataMachine::new(image, holder.clone());
-            Group::start(replica, log.clone(), machine, network)
+            Group::start(replica, log.clone(), Box::new(machine), network)
         };
         // It replays the log into an image of its own, and hands that over as its checkpoint.
         let catching_up = start(Arc::new(SharedImage::new(holder))).await?;
@@ -129,6 +132,7 @@ impl Controller {
     ///
     /// # Errors
     /// Why it cannot be done now.
+    #[boxed]
     pub async fn replace_member(&self, new: ReplicaId, as_learner: bool) -> Result<Index, String> {
         if !self.leads() {
             return Err("it is not the controller".to_owned());

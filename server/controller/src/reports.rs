@@ -2,6 +2,7 @@
 //!
 //! Not here: what becomes of it (`machine/moves.rs`), when it is told (`health.rs`).
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{PartitionId, Term};
 
 use super::{Controller, Error};
@@ -22,6 +23,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownBroker`], [`Error::Consensus`].
+    #[boxed]
     pub async fn report_leaders(&self, led: Vec<(PartitionId, Term)>) -> Result<(), Error> {
         let led = led.into_iter().map(|(group, term)| Led { group: group.0, term: term.0 });
         let command = proto::ReportLeaders { broker: self.broker, groups: led.collect() };
@@ -32,6 +34,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn report_in_sync(&self, led: &[Behind]) -> Result<(), Error> {
         let groups = led.iter().map(|(id, term, behind)| in_sync::Led {
             group: id.0,
@@ -46,6 +49,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn report_damaged(&self, damaged: &[Damaged]) -> Result<(), Error> {
         let replicas = damaged.iter().map(|(id, replica, stopped)| damage::Damaged {
             group: id.0,
@@ -61,6 +65,7 @@ impl Controller {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownBroker`], [`Error::Stale`], [`Error::NotReassigning`],
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn reassign(
         &self,
         group: PartitionId,
@@ -75,6 +80,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::NotReassigning`] when the target is another one now, [`Error::Consensus`].
+    #[boxed]
     pub async fn finish_reassignment(
         &self,
         group: PartitionId,

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use uuid::Uuid;
 
@@ -113,6 +114,7 @@ impl Controller {
     /// # Errors
     /// [`Error::TopicExists`], [`Error::Exhausted`], [`Error::UnknownTopic`] once it has ended,
     /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    #[boxed]
     pub async fn restore_topic(&self, id: Uuid, step: Step) -> Result<(), Error> {
         self.wait_for_version(version::OBJECT_STORE).await?;
         let command = proto::RestoreTopic { id: id.as_bytes().to_vec(), step: Some(step) };

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::protocol::proto::metadata::Session;
 use jangbu_base::protocol::version;
+use jangbu_boxed::boxed;
 
 /// The limit on open sessions, and on tombstones.
 const SESSIONS_MAX: usize = 4096;
@@ -78,6 +79,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    #[boxed]
     pub async fn merge_sessions(&self, sessions: proto::Sessions) -> Result<(), Error> {
         self.wait_for_version(version::SESSIONS).await?;
         self.submit(Command::MergeSessions(sessions)).await.map(|_| ())

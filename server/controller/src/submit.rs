@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_boxed::boxed;
 use jangbu_engine::{EntryKind, Index};
 use prost::Message;
 use tokio::time::Instant;
@@ -107,6 +108,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`consensus::Error`], after about ten seconds without a leader, or sooner if this node is cut off from it.
+    #[boxed]
     pub async fn linearize(&self) -> Result<(), consensus::Error> {
         self.carry_out(&Bytes::new(), self.deadline()).await.0.map(|_| ())
     }
@@ -218,6 +220,7 @@ impl Controller {
     ///
     /// # Errors
     /// When it is not known whether the command is carried out.
+    #[boxed]
     pub async fn serve_forward(&self, forward: Forward) -> Result<Forwarded, String> {
         if !self.leads() {
             return Ok(Forwarded { not_leader: true, ..Forwarded::default() });

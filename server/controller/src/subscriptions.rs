@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::config::kafka::Subscription;
+use jangbu_boxed::boxed;
 
 /// The first metadata version with subscriptions.
 pub const SUBSCRIPTIONS_VERSION: u32 = 2;
@@ -28,6 +29,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Stale`], [`Error::Exhausted`] at [`SUBSCRIPTIONS_MAX`], [`Error::Consensus`].
+    #[boxed]
     pub async fn set_subscription(
         &self,
         name: String,

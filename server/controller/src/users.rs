@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::protocol::version;
 use jangbu_base::security::scram::{Credential, Mechanism, User, Users};
+use jangbu_boxed::boxed;
 
 /// Users in a cluster. With the handler's limits on names and salts, a snapshot fits one peer message.
 pub(super) const USERS_MAX: usize = 20_000;
@@ -29,6 +30,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    #[boxed]
     pub async fn bootstrap_user(&self, name: &str, user: &User) -> Result<bool, Error> {
         self.wait_for_version(version::SECURITY).await?;
         match self.submit(Command::BootstrapUser(user_to_proto(name, user))).await {
@@ -42,6 +44,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    #[boxed]
     pub async fn restore_user(&self, name: &str, user: &User) -> Result<(), Error> {
         self.wait_for_version(version::RESTORE_USER).await?;
         self.submit(Command::RestoreUser(user_to_proto(name, user))).await.map(drop)
@@ -51,6 +54,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`], [`Error::TooManyUsers`], [`Error::Consensus`].
+    #[boxed]
     pub async fn alter_credentials(&self, changes: &[&CredentialChange]) -> Result<(), Error> {
         self.wait_for_version(version::SECURITY).await?;
         let to_proto = |change: &&CredentialChange| proto::alter_credentials::Change {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::protocol::version;
+use jangbu_boxed::boxed;
 use jangbu_replication::peer::PeerState;
 
 /// How long a change waits for its version. The controller of a new cluster raises it a moment after the last broker connects.
@@ -38,6 +39,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn raise_version(&self) -> Result<(), Error> {
         self.raise_version_with(None).await
     }
@@ -79,6 +81,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Consensus`].
+    #[boxed]
     pub async fn set_version(&self, version: u32) -> Result<(), Error> {
         if version <= self.image().metadata_version {
             return Ok(());

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 
 use crate::groups::find_or_create;
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::quota::MutationQuota;
@@ -22,6 +23,7 @@ use jangbu_controller::Topic;
 ///
 /// # Errors
 /// TOPIC_AUTHORIZATION_FAILED, INVALID_TOPIC_EXCEPTION, UNKNOWN_TOPIC_OR_PARTITION unless `may_create`, or as [`auto_create`].
+#[boxed]
 pub async fn auto_create_missing(
     broker: &Broker,
     access: &Access,
@@ -46,6 +48,7 @@ pub async fn auto_create_missing(
 ///
 /// # Errors
 /// Of the name or the quota, or as the controller answers.
+#[boxed]
 pub async fn auto_create(
     broker: &Broker,
     access: &Access,

@@ -20,6 +20,7 @@ use jangbu_base::config::kafka::{
 };
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::Operation;
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::configs::{
@@ -44,6 +45,7 @@ pub struct Wish<'a> {
 ///
 /// # Errors
 /// Kafka's code and message for the first check that fails.
+#[boxed]
 pub async fn change(
     broker: &Broker,
     access: &Access,

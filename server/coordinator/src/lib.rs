@@ -23,6 +23,7 @@ pub mod transactions;
 use std::sync::Arc;
 
 use jangbu_base::config::memory::Sizes;
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 
 /// The coordinators of a node. The node owns them, and handlers reach them through their call.
@@ -49,6 +50,7 @@ impl Coordinators {
     }
 
     /// Runs until the node drains.
+    #[boxed]
     pub async fn run(&self) {
         tokio::join!(
             self.groups.run(),

@@ -10,6 +10,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::oneshot;
@@ -82,7 +83,7 @@ impl<T: Item> Outbox<T> {
             // A queue that is not empty has a task that will take it, or no room for another task.
             if queue.items.is_empty() && queue.senders < IN_FLIGHT_MAX {
                 queue.senders += 1;
-                tokio::spawn(Arc::clone(self).flush(route));
+                platform::spawn(Arc::clone(self).flush(route));
             }
             queue.items.push_back((item, sender));
         }

@@ -42,6 +42,7 @@ pub use self::model::{Config, Mode, Reference};
 pub use self::request::{Candidate, Change, Form, Listing, Query, Request, Selector, Visibility};
 use super::runtime::Shards;
 use jangbu_base::platform::spawn_blocking;
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 
 /// Schemas that are parsed or compared at the same time.
@@ -77,6 +78,7 @@ impl Registry {
     }
 
     /// Runs until the node drains.
+    #[boxed]
     pub async fn run(self: &Arc<Self>) {
         tokio::select! {
             () = self.shards.run() => {}

@@ -24,13 +24,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jangbu_base::config::memory::Sizes;
+use jangbu_base::platform;
 use jangbu_base::protocol::proto::share::Key;
+use jangbu_boxed::boxed;
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::{Broker, Lookup};
 use jangbu_panics::sync::{Mutex, RwLock};
 use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -119,6 +120,7 @@ impl Deliveries {
     ///
     /// # Errors
     /// If this node does not lead the partition, or has too many share partitions open.
+    #[boxed]
     pub async fn open(
         self: &Arc<Self>,
         group: &str,
@@ -220,7 +222,7 @@ impl Deliveries {
             _ => open.insert(name.clone(), Arc::downgrade(&share)),
         };
         drop(open);
-        self.tasks.spawn(Arc::clone(self).serve(name, Arc::clone(&share)));
+        self.tasks.spawn(platform::task(Arc::clone(self).serve(name, Arc::clone(&share))));
         Ok((share, true))
     }
 

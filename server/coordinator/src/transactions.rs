@@ -23,10 +23,11 @@ mod verify;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
+use jangbu_boxed::boxed;
 use jangbu_engine::{PartitionId, clock};
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -79,6 +80,7 @@ impl Coordinator {
     }
 
     /// Runs until the node drains.
+    #[boxed]
     pub async fn run(self: &Arc<Self>) {
         tokio::select! {
             () = self.shards.run() => {}
@@ -91,6 +93,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// Kafka's code, with `PRODUCER_FENCED` for every API version.
+    #[boxed]
     pub async fn call(&self, id: &str, operation: Operation) -> Result<Outcome, ResponseError> {
         tokio::select! {
             biased;
@@ -132,6 +135,7 @@ impl Coordinator {
     }
 
     /// The state of each id, in order.
+    #[boxed]
     pub async fn describe(&self, ids: &[&str]) -> Vec<Result<Arc<Transaction>, ResponseError>> {
         let mut confirmed: Vec<(_, Result<(), runtime::Error>)> = Vec::new();
         let mut described = Vec::with_capacity(ids.len());
@@ -218,7 +222,7 @@ impl Coordinator {
         let mut tasks = JoinSet::new();
         while let Some(job) = jobs.recv().await {
             while tasks.try_join_next().is_some() {}
-            tasks.spawn(Arc::clone(self).complete(job));
+            tasks.spawn(platform::task(Arc::clone(self).complete(job)));
         }
     }
 

@@ -38,7 +38,7 @@ pub(super) fn spilling(broker: Arc<Broker>, bytes: Bytes, room: Reserved) -> Bod
             // This fails if the client has gone.
             let _ = chunks.send(Err(error)).await;
         }
-    });
+    }));
     Body::from_stream(stream::poll_fn(move |context| received.poll_recv(context)))
 }
 

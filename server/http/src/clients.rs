@@ -71,7 +71,7 @@ impl Clients {
         self.handshakes.spawn(contained(async move {
             let stream = handshake::secure(&security, stream, &slot.connection).await?;
             Some(Client::new(stream, slot))
-        });
+        }));
         None
     }
 }

@@ -46,6 +46,7 @@ pub use self::registry::offline as registry_checks;
 use self::upload::Uploads;
 use crate::status::Status;
 use jangbu_base::platform::net::TcpListener;
+use jangbu_boxed::boxed;
 use jangbu_broker::survey;
 
 /// Administrative changes that run at the same time; further ones wait. It exceeds the connection limit, so that only changes
@@ -62,6 +63,7 @@ struct Shared {
 }
 
 /// Serves until the node drains, also while it is not ready yet. `names` are its advertised addresses.
+#[boxed]
 pub async fn run(
     status: Arc<Status>,
     listener: TcpListener,

@@ -29,6 +29,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use self::context::{Context, Services};
 use super::Shared;
+use jangbu_base::platform;
 use jangbu_broker::Broker;
 use jangbu_coordinator::Coordinators;
 
@@ -62,12 +63,16 @@ pub fn spawn_tasks(
 ) {
     let context = Context::anonymous(broker, coordinators, services);
     produce::dead_letters::install(context.clone());
-    tasks.spawn(session::publish::retry(context));
+    tasks.spawn(platform::task(session::publish::retry(context)));
     if services.settings.no_http_api {
         return;
     }
     let (node, state) = (Arc::clone(broker), Arc::clone(services));
-    tasks.spawn(async move { jangbu_broker::throughput::run(&node, &state.throughput).await });
+    tasks.spawn(platform::task(async move {
+        jangbu_broker::throughput::run(&node, &state.throughput).await
+    }));
     let sampled = Arc::clone(coordinators);
-    tasks.spawn(async move { sampled.groups.sample_lag(&sampled.shares.store).await });
+    tasks.spawn(platform::task(
+        async move { sampled.groups.sample_lag(&sampled.shares.store).await },
+    ));
 }

@@ -72,12 +72,12 @@ pub fn spawn(
         Arc::new(Acceptor { broker, services, tasks, has_peers, slots, addresses, warned });
     acceptor.log_bound();
     let resolver = Arc::clone(&acceptor);
-    acceptor.tasks.spawn(async move {
+    acceptor.tasks.spawn(platform::task(async move {
         let Acceptor { broker, addresses, .. } = &*resolver;
         broker.draining.run_until_cancelled(addresses.resolve(broker)).await;
-    });
+    }));
     for (listener, port) in ports {
-        acceptor.tasks.spawn(Arc::clone(&acceptor).run(listener, port));
+        acceptor.tasks.spawn(platform::task(Arc::clone(&acceptor).run(listener, port)));
     }
 }
 
@@ -197,7 +197,7 @@ impl Acceptor {
             let authenticated = || slot.acceptor.slots.lock().authenticated(id);
             connection::serve(broker, services, stream, peer, listener, authenticated, close).await;
             drop(slot);
-        });
+        }));
         if evicted {
             if self.count_refusal() {
                 jangbu_log::warn!(

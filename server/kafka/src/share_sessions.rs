@@ -13,7 +13,6 @@ use std::sync::{Arc, Weak};
 
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
-use parking_lot::Mutex;
 
 use jangbu_base::protocol::legacy::share::{Failure, Request, TopicPartition};
 use jangbu_coordinator::share::SharePartition;

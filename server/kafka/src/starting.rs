@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use jangbu_base::platform;
 use jangbu_base::platform::net::{TcpListener, TcpStream};
 use jangbu_base::protocol::Key;
 use jangbu_base::protocol::frame::{self, FrameReader};
@@ -62,14 +63,14 @@ impl Starting {
     {
         let (stop, draining) = (draining.child_token(), draining.clone());
         let stopped = stop.clone();
-        let task = tasks.spawn(async move {
+        let task = tasks.spawn(platform::task(async move {
             let mut waiting = Waiting::new();
             if let Some(survey) = survey {
                 stopped.run_until_cancelled(accept(&listener, &mut waiting, survey)).await;
             }
             stopped.cancelled().await;
             (!draining.is_cancelled()).then_some((listener, waiting))
-        });
+        }));
         Self { task, stop: stop.drop_guard() }
     }
 
@@ -105,7 +106,7 @@ where
                 if let Ok(Err(error)) = exchange.await {
                     jangbu_log::debug!(%peer, %error, "connection lost");
                 }
-            });
+            }));
         }
         if waiting.len() > WAITING_MAX {
             waiting.pop_front();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use jangbu_boxed::boxed;
 use uuid::Uuid;
 
 use self::admission::Verdict;
@@ -91,6 +92,7 @@ impl Catalog {
 
     /// Loads the newest version, to continue it. If that is damaged or missing, the chains are
     /// those of the newest readable point, or none, and [`Self::damage`] names the object.
+    #[boxed]
     pub async fn load(store: &Store) -> Result<Self> {
         let points = points::list(store).await?;
         let listed = sequences(store).await?;
@@ -141,6 +143,7 @@ impl Catalog {
     }
 
     /// Loads exactly this version.
+    #[boxed]
     pub async fn load_at(store: &Store, sequence: u64) -> Result<Self> {
         Self::replay(store, sequence).await.map_err(|(_, error)| error)
     }
@@ -222,6 +225,7 @@ impl Catalog {
     /// # Errors
     /// After an error or a cancellation `self` is unchanged, and the manifest may or may not exist.
     /// [`Error::Exists`] means that `self` is outdated and must be loaded again.
+    #[boxed]
     pub async fn commit(&mut self, update: Update) -> Result<Vec<Refused>> {
         let sequence = self.sequence().saturating_add(1);
         let (mut chains, mut changes, mut refused) = (self.chains.clone(), Vec::new(), Vec::new());
@@ -276,6 +280,7 @@ fn delta_weight(changes: &[ChainChange]) -> usize {
 }
 
 /// The sequence numbers of the stored manifests, ascending.
+#[boxed]
 pub async fn sequences(store: &Store) -> Result<Vec<u64>> {
     let listed = store.list(names::MANIFESTS).await?;
     Ok(listed.iter().filter_map(|object| names::parse_manifest(&object.name)).collect())

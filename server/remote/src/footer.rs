@@ -5,6 +5,7 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
+use jangbu_boxed::boxed;
 
 use crate::{Result, Store};
 
@@ -34,6 +35,7 @@ pub fn open(store: &Store, name: &str, sealed: &Bytes) -> Result<Bytes> {
 }
 
 /// Reads and verifies the message at the end of an object.
+#[boxed]
 pub async fn load(store: &Store, name: &str) -> Result<Bytes> {
     let size = store.size(name).await?;
     let tail = store.get_range(name, size.saturating_sub(TRAILER_BYTES as u64)..size).await?;

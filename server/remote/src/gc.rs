@@ -16,6 +16,7 @@ use std::collections::HashSet;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use jangbu_boxed::boxed;
 
 use crate::catalog::{self, Catalog};
 use crate::index::{self, Index};
@@ -65,6 +66,7 @@ pub struct Collector {
 
 impl Collector {
     /// Runs one pass. `catalog` is any committed version; the newer, the more is found.
+    #[boxed]
     pub async fn collect(&mut self, catalog: &Catalog, policy: Policy) -> Result<Report> {
         let store = catalog.store();
         let mut report = Report { retained: points::list(store).await?, ..Report::default() };

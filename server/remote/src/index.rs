@@ -16,7 +16,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use jangbu_boxed::boxed;
 use jangbu_panics::sync::Mutex;
 use lru::LruCache;
-use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::Semaphore;
 
@@ -66,6 +65,7 @@ impl Index {
     }
 
     /// The extents that `page` lists, limited to its range.
+    #[boxed]
     pub async fn children(&self, page: &Extent) -> Result<Vec<Extent>> {
         let cached = self.pages.lock().get(&id(page)).cloned();
         let listed = match cached {
@@ -86,6 +86,7 @@ impl Index {
     }
 
     /// The leaves that overlap `range`, in order.
+    #[boxed]
     pub async fn leaves(&self, extents: &[Extent], range: Range<i64>) -> Result<Vec<Extent>> {
         let (mut stack, mut leaves) = (extents.iter().rev().copied().collect(), Vec::new());
         while let Some(leaf) = self.next_leaf(&mut stack, |one| overlaps(one, &range)).await? {
@@ -122,6 +123,7 @@ impl Index {
     }
 
     /// The extents without the leaves that end after `end`.
+    #[boxed]
     pub async fn truncate(&self, extents: &[Extent], end: i64) -> Result<Vec<Extent>> {
         let mut extents = extents.to_vec();
         while let Some(last) = extents.pop_if(|last| last.end > end) {
@@ -134,6 +136,7 @@ impl Index {
 
     /// Replaces every run of [`FANOUT`] segments, or pages of one level, by a new page.
     /// The extents stay valid if this fails or is cancelled.
+    #[boxed]
     pub async fn fold(&self, extents: &mut Vec<Extent>, birth: u64) -> Result<()> {
         while let Some(at) = extents.windows(FANOUT).position(is_foldable) {
             let run = extents[at..at + FANOUT].to_vec();
@@ -145,6 +148,7 @@ impl Index {
     }
 
     /// Whether `extents` reach the object of `wanted`, and for a page all that `wanted` reaches.
+    #[boxed]
     pub async fn reaches(&self, extents: &[Extent], wanted: &Extent) -> Result<bool> {
         let mut stack = extents.to_vec();
         while let Some(extent) = stack.pop() {
@@ -210,6 +214,7 @@ impl CopyTarget<'_> {
 }
 
 /// All extents that `page` lists, including those before its start.
+#[boxed]
 pub async fn load_page(store: &Store, page: &Extent) -> Result<Vec<Extent>> {
     let name = names::of(page);
     let body = footer::open(store, &name, &store.get(&name).await?)?;

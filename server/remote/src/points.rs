@@ -3,6 +3,7 @@
 //! Points are ordered by their manifests, because the clocks of successive leaders may differ.
 
 use chrono::{DateTime, SecondsFormat};
+use jangbu_boxed::boxed;
 
 use crate::proto::Point;
 use crate::{Error, Result, Store, catalog, names, record};
@@ -34,6 +35,7 @@ impl PointId {
 ///
 /// # Errors
 /// [`Error::Exists`] if the writer was replaced so long ago that the point may have expired.
+#[boxed]
 pub async fn write(store: &Store, point: &Point) -> Result<PointId> {
     let id = PointId::of(point);
     record::write(store, &id.name(), point.clone()).await?;
@@ -48,6 +50,7 @@ pub async fn write(store: &Store, point: &Point) -> Result<PointId> {
 }
 
 /// All points, oldest first.
+#[boxed]
 pub async fn list(store: &Store) -> Result<Vec<PointId>> {
     let listed = store.list(names::POINTS).await?;
     let parsed = listed.iter().filter_map(|object| names::parse_point(&object.name));
@@ -62,6 +65,7 @@ pub fn find(points: &[PointId], to_ms: Option<i64>) -> Option<PointId> {
     points.iter().copied().rfind(|point| to_ms.is_none_or(|to_ms| point.time_ms <= to_ms))
 }
 
+#[boxed]
 pub async fn load(store: &Store, id: PointId) -> Result<Point> {
     let point = record::read(store, &id.name()).await?;
     if PointId::of(&point) != id {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
-use jangbu_base::platform::spawn_blocking;
+use jangbu_base::platform::{self, spawn_blocking};
 use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -58,7 +58,7 @@ type Task<T> = futures_util::future::BoxFuture<'static, Result<T>>;
 
 /// Starts `work` now, so that it proceeds while the stream is not polled.
 fn spawn<T: Send + 'static>(store: &Store, work: Task<T>) -> Task<T> {
-    let (store, task) = (store.clone(), AbortOnDropHandle::new(tokio::spawn(work)));
+    let (store, task) = (store.clone(), AbortOnDropHandle::new(platform::spawn(work)));
     Box::pin(async move { task.await.map_err(|error| interrupted(&store, &error))? })
 }
 

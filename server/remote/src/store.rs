@@ -22,6 +22,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jangbu_base::config::ObjectStoreConfig;
+use jangbu_boxed::boxed;
 pub use object_store::PutPayload as Payload;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
@@ -151,11 +152,13 @@ impl Store {
     }
 
     /// Checks that the bucket or directory exists and can be read.
+    #[boxed]
     pub async fn ping(&self) -> Result<()> {
         self.list("probe").await.map(drop)
     }
 
     /// Tries every kind of request on a temporary object, after creating the directory. A read-only handle only lists.
+    #[boxed]
     pub async fn check(&self) -> Result<()> {
         if self.is_read_only {
             return self.ping().await;
@@ -175,6 +178,7 @@ impl Store {
     }
 
     /// The sorted names of the directories under this root that can be cluster ids.
+    #[boxed]
     pub async fn clusters(&self) -> Result<Vec<String>> {
         let listing = self.request(Op::List, "", 0, |call| async move {
             call.objects.list_with_delimiter(Some(&call.path)).await
@@ -218,11 +222,13 @@ impl Store {
         Err(error)
     }
 
+    #[boxed]
     pub async fn get(&self, name: &str) -> Result<Bytes> {
         self.read(name, None).await
     }
 
     /// Exactly these bytes. An object that ends before them is damaged.
+    #[boxed]
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
         if range.is_empty() {
             return Ok(Bytes::new());
@@ -250,6 +256,7 @@ impl Store {
         Ok(bytes)
     }
 
+    #[boxed]
     pub async fn size(&self, name: &str) -> Result<u64> {
         let head = self
             .request(Op::Get, name, 0, |call| async move { call.objects.head(&call.path).await });
@@ -257,11 +264,13 @@ impl Store {
     }
 
     /// The objects in and below `dir`, sorted by name.
+    #[boxed]
     pub async fn list(&self, dir: &str) -> Result<Vec<Listed>> {
         self.list_from(dir, None).await
     }
 
     /// As [`Store::list`], but only those after `name`, which includes `dir`.
+    #[boxed]
     pub async fn list_after(&self, dir: &str, name: &str) -> Result<Vec<Listed>> {
         self.list_from(dir, Some(self.path(name))).await
     }
@@ -314,11 +323,13 @@ impl Store {
     }
 
     /// Succeeds if the object is missing.
+    #[boxed]
     pub async fn delete(&self, name: &str) -> Result<()> {
         self.delete_all(&[name.to_owned()]).await
     }
 
     /// Deletes in no particular order. After an error, any of the objects may be left.
+    #[boxed]
     pub async fn delete_all(&self, names: &[String]) -> Result<()> {
         // The fault hook sees every name.
         let is_memory = matches!(self.client.backend, Backend::Memory(_));
@@ -342,6 +353,7 @@ impl Store {
     }
 
     /// Copies `name` of `from` to `new_name`, which is unused or an earlier copy. Downloads it only if the server cannot copy it.
+    #[boxed]
     pub async fn copy(&self, from: &Self, name: &str, new_name: &str) -> Result<()> {
         let (own, other) = (&self.client, &from.client);
         if (&own.origin, own.endpoint()) == (&other.origin, other.endpoint()) {

@@ -13,7 +13,6 @@ use jangbu_panics::sync::Mutex;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use parking_lot::Mutex;
 
 use crate::Store;
 pub use crate::store::Op;

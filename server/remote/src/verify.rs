@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
+use jangbu_boxed::boxed;
 
 use crate::catalog::{self, Catalog};
 use crate::index::{self, Index};
@@ -41,6 +42,7 @@ pub struct Report {
 ///
 /// # Errors
 /// If the store is unavailable. Damage is in the report.
+#[boxed]
 pub async fn verify(store: &Store, points: &[PointId], progress: &Progress) -> Result<Report> {
     let index = &Index::new(store.clone());
     let pass = |reads_data, counter| Pass {

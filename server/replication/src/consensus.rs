@@ -147,17 +147,20 @@ impl Applied {
 }
 
 /// Deterministic state built from the committed entries of a group. Same entries, same state.
+///
+/// A group holds it as a trait object, so that openraft is compiled once for all machines.
 pub trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
-    /// The log whose entries it is given.
-    type Log: Log;
-
     /// Whether applying an entry that the state has in it already changes nothing. Snapshots of such a machine stand
     /// where its log was purged up to, and their state may be newer than that, so that a follower gets all
     /// entries from there. Snapshots of another machine stand at the entry applied last.
-    const IDEMPOTENT: bool = false;
+    fn is_idempotent(&self) -> bool {
+        false
+    }
 
     /// Whether a replica stops its Raft instance while the group is stable (`steady.rs`).
-    const QUIESCES: bool = false;
+    fn quiesces(&self) -> bool {
+        false
+    }
 
     /// Applies one entry and returns the reply for its proposer. Must not fail: an entry it does not
     /// understand is answered, not refused.

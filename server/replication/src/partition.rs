@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_boxed::boxed;
 use jangbu_engine::at_rest::Compressor;
 use jangbu_engine::{
     CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Index, Offset, PartitionId,
@@ -235,7 +236,7 @@ pub struct Partition<L: Log = PartitionLog> {
     id: PartitionId,
     replica: ReplicaId,
     log: L,
-    group: Group<PartitionMachine<L>>,
+    group: Group<L>,
     progress: Arc<Progress>,
     /// Held from judging a batch to proposing it, so that sequence order is log order. It holds when batches last came to nothing
     /// while this replica led.
@@ -263,16 +264,32 @@ fn check_epoch(given: i32, leadership: Leadership) -> Result<(), Error> {
     }
 }
 
-impl<L: Log> Partition<L> {
-    /// Starts the replica on its log.
+impl Partition {
+    /// Starts the replica on its log. Not generic, so that this crate compiles openraft and the others share it.
     ///
     /// # Errors
     /// When the stored state does not decode; the text says which.
-    pub async fn start(replica: ReplicaId, log: L, shared: &Shared) -> Result<Self, String> {
+    #[boxed]
+    pub async fn start(
+        replica: ReplicaId,
+        log: PartitionLog,
+        shared: &Shared,
+    ) -> Result<Self, String> {
+        Self::start_on(replica, log, shared).await
+    }
+}
+
+impl<L: Log> Partition<L> {
+    /// [`Partition::start`] on any log.
+    pub(crate) async fn start_on(
+        replica: ReplicaId,
+        log: L,
+        shared: &Shared,
+    ) -> Result<Self, String> {
         let progress = Arc::new(Progress::default());
         let machine =
             PartitionMachine::new(Arc::clone(&progress), log.clone(), Arc::clone(&shared.terms));
-        let group = Group::start(replica, log.clone(), machine, &shared.network).await?;
+        let group = Group::start(replica, log.clone(), Box::new(machine), &shared.network).await?;
         let order = tokio::sync::Mutex::default();
         let begun = Mutex::new((Term(0), tokio::time::Instant::now()));
         let (disk, metrics) = (shared.disk.clone(), Arc::clone(&shared.metrics));
@@ -299,6 +316,7 @@ impl<L: Log> Partition<L> {
     }
 
     /// Stops the Raft instance now if the group is stable, instead of a moment later.
+    #[boxed]
     pub async fn quiesce(&self) {
         self.group.sleep().await;
     }
@@ -329,6 +347,7 @@ impl<L: Log> Partition<L> {
     }
 
     /// Waits until somebody leads. False after `timeout`.
+    #[boxed]
     pub async fn wait_for_leader(&self, timeout: Duration) -> bool {
         self.group.wait_for_leader(timeout).await
     }
@@ -428,7 +447,7 @@ impl<L: Log> Partition<L> {
             return Err(Error::NoQuorum);
         }
         if self.progress.is_doubtful() {
-            Box::pin(self.group.settle()).await.map_err(|error| self.unconfirmed(error))?;
+            self.group.settle().await.map_err(|error| self.unconfirmed(error))?;
             self.begin_anew();
             *lost = Some(tokio::time::Instant::now());
         }
@@ -461,7 +480,7 @@ impl<L: Log> Partition<L> {
             Err(refused) => {
                 drop(lost);
                 // What is missing here another replica may have taken, which leads since.
-                Box::pin(self.group.linearize()).await?;
+                self.group.linearize().await?;
                 if self.follows_refused(&refused, header, round.term) {
                     return Err(Error::NotLeader);
                 }
@@ -564,6 +583,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`]; [`Error::Log`] for an offset outside the log.
+    #[boxed]
     pub async fn delete_before(&self, offset: Option<Offset>) -> Result<Offset, Error> {
         self.check_leader(-1)?;
         // Another replica may lead since, and have taken records up to the offset: it is not outside the log then.
@@ -581,6 +601,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`]; [`Error::Log`] for an offset outside the log.
+    #[boxed]
     pub async fn set_log_start(&self, offset: Offset) -> Result<Offset, Error> {
         self.check_leader(-1)?;
         let Bounds { log_start, high_watermark } = self.bounds();
@@ -606,6 +627,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::Stopped`].
+    #[boxed]
     pub async fn forget(&self, upto: Index, pressed: bool) -> Result<(), Error> {
         Ok(self.group.purge(upto, pressed).await?)
     }
@@ -654,6 +676,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`].
+    #[boxed]
     pub async fn linearize(&self) -> Result<(), Error> {
         Ok(self.group.linearize().await?)
     }
@@ -670,6 +693,7 @@ impl<L: Log> Partition<L> {
     }
 
     /// Stops the replica.
+    #[boxed]
     pub async fn shutdown(&self) {
         self.group.shutdown().await;
         // Whoever waits for more learns that there will be none here.

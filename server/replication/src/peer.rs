@@ -62,6 +62,7 @@ pub use jangbu_base::protocol::proto::peer::{
     request::Body as Request, response::Body as Response,
 };
 use jangbu_base::security::peer::PeerAuth;
+use jangbu_boxed::boxed;
 
 /// Stands for a node without an ID, or for an unknown node, as in Kafka.
 pub const NO_NODE: i32 = -1;
@@ -323,6 +324,7 @@ impl Peers {
     ///
     /// # Errors
     /// Of kind `ConnectionRefused` if none of the name's addresses accepts and one refuses.
+    #[boxed]
     pub async fn connect(&self, address: &str) -> io::Result<TcpStream> {
         let settings = &self.core().settings;
         let mut dial = dial::Dial::new(settings, vec![address.to_owned()], settings.connect_max);
@@ -334,6 +336,7 @@ impl Peers {
     ///
     /// # Errors
     /// [`Error`]. A lane that is not connected fails at once.
+    #[boxed]
     pub async fn call(
         &self,
         to: i32,
@@ -376,6 +379,7 @@ impl Peers {
     ///
     /// # Errors
     /// [`Error`], with [`NO_NODE`] as long as nobody has answered.
+    #[boxed]
     pub async fn ask(
         &self,
         address: &str,

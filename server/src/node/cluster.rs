@@ -375,7 +375,7 @@ impl Cluster {
         tokio::spawn(contained(async move {
             incoming.reply.send(answer.await);
             drop(permit);
-        });
+        }));
     }
 }
 

@@ -12,6 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::Node;
 use super::opened::Opened;
 use jangbu_base::security::{Listener, sasl};
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::factor;
 use jangbu_http::status::Status;
@@ -55,11 +56,13 @@ impl Local {
     }
 
     /// The status and body of the response to a request for a URL under `/registry`.
+    #[boxed]
     pub async fn registry(&self, method: &str, url: &str, body: Bytes) -> (u16, Bytes) {
         jangbu_http::call_registry(&self.status, method, url, body).await
     }
 
     /// Whether `user` has this password; `None` if too many logins are in progress.
+    #[boxed]
     pub async fn verify_password(&self, user: &str, password: &str) -> Option<bool> {
         let users = Arc::clone(&self.broker.controller.image().users);
         match self.broker.security.sasl.password(&users, user, password).await {

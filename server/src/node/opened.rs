@@ -22,7 +22,7 @@ use jangbu_base::config::http::HttpConfig;
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::security::SecurityConfig;
 use jangbu_base::platform::net::TcpListener;
-use jangbu_base::platform::spawn_blocking;
+use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::protocol::version;
 use jangbu_base::resources::disk::Disk;
 use jangbu_broker::endpoints::ListenerView;
@@ -90,7 +90,13 @@ impl Opened {
         let (tasks, draining) = (TaskTracker::new(), CancellationToken::new());
         let abandoned = draining.clone().drop_guard();
         // Before the engine opens, so that a liveness probe does not end a long salvage.
-        tasks.spawn(jangbu_http::run(Arc::clone(&status), http, registry, names, draining.clone()));
+        tasks.spawn(platform::task(jangbu_http::run(
+            Arc::clone(&status),
+            http,
+            registry,
+            names,
+            draining.clone(),
+        )));
         let opening = async {
             let (sizes, failed) = (Sizes::of(&config), CancellationToken::new());
             sizes.log();
@@ -117,7 +123,7 @@ impl Opened {
         };
         match opening.await {
             Ok((opened, disk)) => {
-                tasks.spawn(Arc::clone(&disk).watch(abandoned.disarm()));
+                tasks.spawn(platform::task(Arc::clone(&disk).watch(abandoned.disarm())));
                 Ok((opened, Ports { kafka, disk }))
             }
             Err(error) => {
@@ -160,14 +166,19 @@ impl Opened {
         };
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
-        tasks.spawn(Arc::clone(status.security()).watch(draining.clone()));
+        tasks.spawn(platform::task(Arc::clone(status.security()).watch(draining.clone())));
         let peers = cluster.peers.clone();
-        tasks.spawn(fence::watch(engine.clone(), peers, draining.clone(), failed.clone()));
+        tasks.spawn(platform::task(fence::watch(
+            engine.clone(),
+            peers,
+            draining.clone(),
+            failed.clone(),
+        )));
         let has_peers = listener.is_some();
         if let Some(listener) = listener {
             let answers = Arc::new(Answers(Arc::clone(&cluster)));
             let peers = cluster.peers.clone();
-            tasks.spawn(peer::serve(listener, peers, answers, draining.clone()));
+            tasks.spawn(platform::task(peer::serve(listener, peers, answers, draining.clone())));
         }
         Ok(Self {
             config,
@@ -256,8 +267,9 @@ impl Opened {
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);
         self.cluster.set_controller(Arc::clone(&controller));
-        self.tasks
-            .spawn(Arc::clone(self.cluster.supervisor(&controller)).run(self.draining.clone()));
+        self.tasks.spawn(platform::task(
+            Arc::clone(self.cluster.supervisor(&controller)).run(self.draining.clone()),
+        ));
         check_version(&controller)?;
         self.cluster.peers.require_version(controller.image().metadata_version);
         // A rebuilt replica is empty too, but its group exists.
@@ -267,7 +279,11 @@ impl Opened {
         }
         if self.has_peers {
             let (draining, failed) = (self.draining.clone(), self.failed.clone());
-            self.tasks.spawn(rebuilder.watch(Arc::clone(&controller), draining, failed));
+            self.tasks.spawn(platform::task(rebuilder.watch(
+                Arc::clone(&controller),
+                draining,
+                failed,
+            )));
         }
         Ok(controller)
     }

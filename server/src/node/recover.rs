@@ -17,6 +17,7 @@ mod survey;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::inspect::Store;
 use prost::Message;
 
@@ -158,6 +159,7 @@ impl Recovery {
     ///
     /// # Errors
     /// Names the nodes that are running.
+    #[boxed]
     pub async fn check_stopped(&self) -> Result<(), Error> {
         if self.resumed {
             return Ok(());

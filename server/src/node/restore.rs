@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Engine, Index, RetentionClass};
 
 use self::plan::Plan;
@@ -168,6 +169,7 @@ impl Restore {
     ///
     /// # Errors
     /// [`Error`].
+    #[boxed]
     pub async fn prepare(request: Request) -> Result<Self, Error> {
         let brokers = request.brokers()?;
         let begun = marker::read(&request)?;
@@ -224,6 +226,7 @@ impl Restore {
     ///
     /// # Errors
     /// [`Error`].
+    #[boxed]
     pub async fn run(&self) -> Result<(), Error> {
         if let Some(root) = &self.target {
             root.check().await?;

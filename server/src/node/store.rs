@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::platform;
 use jangbu_engine::Engine;
 use jangbu_remote::Error::{Exists, Unavailable};
 use jangbu_remote::{Store, names};
@@ -56,11 +57,13 @@ impl Configured {
         }
         let (engine, root) = (opened.engine.clone(), root.clone());
         let (sender, result) = oneshot::channel();
-        opened.tasks.spawn(opened.draining.clone().run_until_cancelled_owned(async move {
-            if let Err(Err(error)) = sender.send(check_when_available(&engine, &root).await) {
-                jangbu_log::error!(%error, "the object store settings do not work");
-            }
-        }));
+        opened.tasks.spawn(platform::task(opened.draining.clone().run_until_cancelled_owned(
+            async move {
+                if let Err(Err(error)) = sender.send(check_when_available(&engine, &root).await) {
+                    jangbu_log::error!(%error, "the object store settings do not work");
+                }
+            },
+        )));
         match tokio::time::timeout(CHECK_TIMEOUT, result).await {
             Ok(Ok(checked)) => checked,
             _ => {
@@ -78,13 +81,15 @@ impl Configured {
             && is_stored(opened, JOINED, location.as_bytes())?;
         if is_replacement || is_stored(opened, LOCATION, location.as_bytes())? {
             let (store, root) = (store.clone(), root.clone());
-            opened.tasks.spawn(opened.draining.clone().run_until_cancelled_owned(async move {
+            opened
+                .tasks
+                .spawn(platform::task(opened.draining.clone().run_until_cancelled_owned(async move {
                 if let Err(error) = store.ping().await {
                     jangbu_log::warn!(%error, "backups and remote reads wait for the object store");
                 } else if let Err(error) = root.sweep_probes(jangbu_broker::now_ms()).await {
                     jangbu_log::debug!(%error, "failed to delete leftover probe objects");
                 }
-            }));
+            })));
         } else {
             store.create_directory().await.map_err(failed)?;
             claim(opened, &store).await?;

@@ -5,7 +5,7 @@ use std::path::Path;
 /// Set if the build linked an existing RocksDB instead of compiling the bundled one.
 const PREBUILT: Option<&str> = option_env!("ROCKSDB_LIB_DIR");
 
-/// What `.cargo/config.toml` sets, as an environment variable, for builds that do not read that file.
+/// What `.cargo/cpu.toml` sets, as an environment variable, for builds that do not read that file.
 const X86_64: &str = "RUSTFLAGS='-C target-cpu=x86-64-v2'";
 const AARCH64: &str = "CXXFLAGS=-march=armv8-a+crc+crypto";
 

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use jangbu_panics::sync::RwLock;
 use ouroboros::self_referencing;
-use parking_lot::RwLock;
 use rocksdb::DB;
 
 use super::Family;

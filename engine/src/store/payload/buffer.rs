@@ -7,7 +7,6 @@ use std::io;
 
 use jangbu_panics::sync::{Condvar, Mutex};
 use memmap2::MmapMut;
-use parking_lot::{Condvar, Mutex};
 
 /// The alignment of direct I/O, in memory and in the file.
 pub(crate) const BLOCK_BYTES: usize = 4 << 10;

@@ -11,7 +11,6 @@ use std::time::Duration;
 use jangbu_base::platform;
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
-use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -73,7 +72,7 @@ impl Jobs {
         });
         table.jobs.insert(request.job, Arc::clone(&job));
         let (jobs, work) = (Arc::clone(&self.0), work(Arc::clone(&job)));
-        tokio::spawn(async move {
+        platform::spawn(async move {
             let working = async {
                 job.result.send_replace(Some(work.await));
                 std::future::pending::<()>().await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jangbu_base::platform;
 use jangbu_broker::now_ms;
 use jangbu_remote::catalog::Catalog;
 use jangbu_remote::gc::{Collector, Policy};
@@ -44,7 +45,7 @@ impl Schedule {
         }
         self.started = Some(Instant::now());
         let (mut collector, catalog) = (self.collector, catalog.clone());
-        self.running.spawn(async move {
+        self.running.spawn(platform::task(async move {
             let policy = Policy { now_ms: now_ms(), retention_ms, pinned };
             let errors = match collector.collect(&catalog, policy).await {
                 Ok(report) => {
@@ -58,6 +59,6 @@ impl Schedule {
                 jangbu_log::warn!(%error, "garbage collection of the object store is incomplete");
             }
             (collector, errors)
-        });
+        }));
     }
 }

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use jangbu_base::platform;
+use jangbu_boxed::boxed;
 use jangbu_engine::Term;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
@@ -33,6 +35,7 @@ const SEEDING_MAX: usize = 2;
 const MEMORY_BYTES: u32 = 64 << 20;
 
 /// Runs until the broker drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     let (mut changes, turns) = (broker.controller.changes(), Arc::new(Semaphore::new(SEEDING_MAX)));
     let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<Uuid, AbortHandle>::new());
@@ -44,7 +47,7 @@ pub async fn run(broker: Arc<Broker>) {
         while tasks.try_join_next().is_some() {}
         for id in pending {
             let worker = Worker { broker: Arc::clone(&broker), id, turns: Arc::clone(&turns) };
-            running.entry(id).or_insert_with(|| tasks.spawn(worker.run()));
+            running.entry(id).or_insert_with(|| tasks.spawn(platform::task(worker.run())));
         }
         if !matches!(broker.draining.run_until_cancelled(changes.changed()).await, Some(Ok(()))) {
             return tasks.shutdown().await;

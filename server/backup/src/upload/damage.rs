@@ -7,7 +7,6 @@ use jangbu_remote::Error;
 use jangbu_remote::index::Index;
 use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::proto::{Extent, ObjectId};
-use parking_lot::Mutex;
 
 use crate::admin::data_object;
 

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use jangbu_base::platform;
 use jangbu_remote::index::trim_extents;
 use jangbu_remote::section::SectionIndex;
 use jangbu_replication::partition;
@@ -77,7 +78,7 @@ impl Uploader {
                 sender.send_replace(Some(ended));
             }
         });
-        let worker = Arc::new(AbortOnDropHandle::new(tokio::spawn(working)));
+        let worker = Arc::new(AbortOnDropHandle::new(platform::spawn(working)));
         let running = |(task, ended)| Running {
             task,
             birth,

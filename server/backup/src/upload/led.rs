@@ -12,7 +12,6 @@ use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::proto::{Chain, Extent, PartitionKey};
 use jangbu_replication::partition::{Error, Partition};
 use jangbu_replication::retention;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::jobs::Running;

@@ -167,7 +167,7 @@ impl Objects {
     ) -> Put {
         let (objects, has_failed) = (Arc::clone(self), Arc::clone(&terms.has_failed));
         let mut retries = if terms.deadline.is_some() { 0 } else { earlier.min(RETRIES_MAX) };
-        Put(AbortOnDropHandle::new(tokio::spawn(async move {
+        Put(AbortOnDropHandle::new(platform::spawn(async move {
             let (_memory, object) = (memory, writer.finish());
             loop {
                 let began = Instant::now();

@@ -16,7 +16,6 @@ use jangbu_remote::proto::{Chain, PartitionKey};
 use jangbu_remote::scan::scan;
 use jangbu_remote::section::{Section, SectionIndex, SectionWriter};
 use jangbu_replication::partition::Partition;
-use parking_lot::Mutex;
 
 use super::objects::Objects;
 use super::{Failure, chain};

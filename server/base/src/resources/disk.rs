@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Engine;
 use jangbu_panics::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -388,6 +389,7 @@ impl Disk {
     }
 
     /// Measures periodically until the node drains.
+    #[boxed]
     pub async fn watch(self: Arc<Self>, draining: CancellationToken) {
         let watching = async {
             loop {

@@ -164,6 +164,7 @@ impl Audit {
     }
 
     /// Logs the number of dropped events once per window, and a last time when `stop` is cancelled.
+    #[boxed]
     pub async fn watch(&self, stop: CancellationToken) {
         while stop.run_until_cancelled(tokio::time::sleep(WINDOW)).await.is_some() {
             self.report_dropped();

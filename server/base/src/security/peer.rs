@@ -15,6 +15,7 @@ mod verifier;
 use std::path::Path;
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
@@ -76,12 +77,14 @@ impl PeerAuth {
     }
 
     /// Authenticates a connection that another node opened. The caller sets the deadline.
+    #[boxed]
     pub async fn accept(&self, socket: TcpStream) -> Result<Stream, Error> {
         let (socket, session) = tls::accept(&self.loaded.current().server, socket).await?;
         Ok(Stream::tls(socket, session.into()))
     }
 
     /// Authenticates a connection that this node opened. If the other node rejects this one, the first read fails.
+    #[boxed]
     pub async fn connect(&self, socket: TcpStream) -> Result<Stream, Error> {
         socket.set_nodelay(true)?;
         let name = ServerName::from(socket.peer_addr()?.ip());
@@ -99,6 +102,7 @@ impl PeerAuth {
     }
 
     /// Reloads the files when they change, until `stop`.
+    #[boxed]
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
         self.loaded.watch(stop).await;
     }

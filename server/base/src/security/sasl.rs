@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use aws_lc_rs::hmac;
+use jangbu_boxed::boxed;
 use tokio_util::sync::CancellationToken;
 
 use super::oauth::Verifier;
@@ -107,6 +108,7 @@ impl Authenticator {
     }
 
     /// Keeps the token signing keys current until `stop`.
+    #[boxed]
     pub async fn watch(&self, stop: CancellationToken) {
         if let Some(tokens) = &self.tokens {
             stop.run_until_cancelled(tokens.watch()).await;
@@ -133,6 +135,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`Error::Credentials`], [`Error::Busy`].
+    #[boxed]
     pub async fn password(
         &self,
         users: &Users,
@@ -152,6 +155,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`Error::Busy`].
+    #[boxed]
     pub async fn hash(&self, password: &str) -> Result<[(scram::Mechanism, Credential); 2], Error> {
         self.passwords.hash(password).await
     }
@@ -160,6 +164,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`Error::Token`], [`Error::Busy`].
+    #[boxed]
     pub async fn token(&self, token: &str) -> Result<(Principal, SystemTime), Error> {
         let tokens = self.tokens.as_ref().ok_or(Error::Token("bearer tokens are not enabled"))?;
         tokens.verify(token).await

@@ -19,6 +19,7 @@ mod x509;
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -86,6 +87,7 @@ impl ServerTls {
     }
 
     /// Runs the handshake, and maps the client's certificate to a principal if there is one.
+    #[boxed]
     pub async fn accept(
         &self,
         socket: TcpStream,
@@ -103,6 +105,7 @@ impl ServerTls {
     }
 
     /// Runs the handshake for a client that SASL will name: its certificate is verified, but need not match a rule.
+    #[boxed]
     pub async fn accept_unmapped(
         &self,
         socket: TcpStream,
@@ -140,6 +143,7 @@ impl ServerTls {
     }
 
     /// Reloads the files when they change, until `stop`.
+    #[boxed]
     pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
         self.loaded.watch(stop).await;
     }
@@ -207,6 +211,7 @@ pub fn is_handshake(bytes: &[u8]) -> bool {
 }
 
 /// Waits for the first bytes of a connection, without consuming them, and tells whether they are TLS.
+#[boxed]
 pub async fn begins_handshake(socket: &TcpStream) -> Result<bool, Error> {
     let mut first = [0; 2];
     match socket.peek(&mut first).await? {

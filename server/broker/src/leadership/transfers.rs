@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use jangbu_base::platform;
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -43,7 +45,7 @@ impl Supervisor {
         history.transferring = true;
         let (weight, pause) = if urgent { (1, Duration::ZERO) } else { BALANCING };
         let this = Arc::clone(self);
-        tokio::spawn(async move {
+        platform::spawn(async move {
             let _permits = this.transfers.acquire_many(weight).await;
             let failed = match this.decision(group).map(|decision| decision.action) {
                 Some(Action::Transfer(node)) => !this.transfer(group, node).await,
@@ -75,6 +77,7 @@ impl Supervisor {
 }
 
 /// Transfers a partition that this node leads to its preferred replica now.
+#[boxed]
 pub async fn prefer(broker: &Broker, group: PartitionId) -> Preference {
     let Some(partition) = broker.replicas.get(group).filter(|partition| partition.leads()) else {
         return Preference::NotLeader;
@@ -99,6 +102,7 @@ pub async fn prefer(broker: &Broker, group: PartitionId) -> Preference {
 }
 
 /// Transfers what others can lead, for at most `limit`, because the node is stopping; then redirects its clients.
+#[boxed]
 pub async fn hand_over(broker: &Broker, limit: Duration) {
     broker.stopping.store(true, Ordering::Release);
     if broker.peers.states().borrow().values().all(|state| !state.alive) {

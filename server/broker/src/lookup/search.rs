@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use jangbu_boxed::boxed;
 use jangbu_wire::key_search::{self, PATIENCE, Summary};
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
@@ -69,6 +70,7 @@ impl Searched {
 ///
 /// # Errors
 /// The partition's refusal.
+#[boxed]
 pub async fn search_one(broker: &Broker, request: GetRequest) -> Result<Searched, GetResponse> {
     let partition = request.partition;
     let found = answer_or_ask(broker, request).await;
@@ -84,6 +86,7 @@ pub async fn search_one(broker: &Broker, request: GetRequest) -> Result<Searched
 ///
 /// # Errors
 /// The first refusal that is not retriable. Without a value, also any other.
+#[boxed]
 pub async fn search_all(
     broker: &Broker,
     request: GetRequest,

@@ -6,16 +6,18 @@
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Engine, Error, PartitionId, PartitionLog, Result, RetentionClass};
 use tokio::sync::oneshot;
 
 use super::Replicas;
-use jangbu_base::platform::spawn_blocking;
+use jangbu_base::platform::{self, spawn_blocking};
 
 pub(super) const SEEDING: u32 = u32::MAX;
 
 impl Replicas {
     /// The log to seed, as an earlier attempt has left it; `None` if it is complete.
+    #[boxed]
     pub async fn begin_seeding(
         self: &Arc<Self>,
         id: PartitionId,
@@ -29,6 +31,7 @@ impl Replicas {
     }
 
     /// Durably marks a log as complete.
+    #[boxed]
     pub async fn finish_seeding(self: &Arc<Self>, log: PartitionLog) -> Result<()> {
         let (id, (done, durable)) = (log.id(), oneshot::channel());
         let finish = move |engine: &Engine| {
@@ -50,7 +53,7 @@ impl Replicas {
         work: impl FnOnce(&Engine) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let replicas = Arc::clone(self);
-        let task = tokio::spawn(async move {
+        let task = platform::spawn(async move {
             let _reconciling = replicas.tracker.lock().await;
             if !replicas.controller.image().restores.has_group(id) {
                 return Err(Error::Deleted(id));

@@ -14,7 +14,9 @@ use tokio::time::{sleep, timeout};
 
 use super::Observer;
 use crate::Broker;
+use jangbu_base::platform;
 use jangbu_base::protocol::proto::health::{Partition, Snapshot};
+use jangbu_boxed::boxed;
 
 /// How long a probe waits for a survey. Kubernetes' default timeout is one second.
 const WAIT: Duration = Duration::from_millis(700);
@@ -35,13 +37,14 @@ impl Default for Readiness {
 }
 
 /// What the node still waits for; `None` once it has caught up.
+#[boxed]
 pub async fn catching_up(broker: &Arc<Broker>) -> Option<String> {
     let readiness = &broker.surveys.readiness;
     let mut waiting = readiness.waiting.subscribe();
     waiting.borrow_and_update().as_ref()?;
     if let Ok(turn) = Arc::clone(&readiness.turn).try_acquire_owned() {
         let broker = Arc::clone(broker);
-        tokio::spawn(async move {
+        platform::spawn(async move {
             broker.draining.run_until_cancelled(refresh(&broker)).await;
             drop(turn);
         });

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Index, PartitionId};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -43,6 +44,7 @@ pub(super) fn replica_key(group: PartitionId, node: i32) -> u64 {
 }
 
 /// The report of a node; `broker` is `None` while it starts. Waits up to [`CATCH_UP`] for followers.
+#[boxed]
 pub async fn report(broker: Option<&Broker>) -> Report {
     let mut report = Report {
         state: State::Starting.into(),

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{BackgroundCompression, EngineStats};
 
 use crate::Broker;
@@ -62,6 +63,7 @@ impl Counts {
 }
 
 /// Runs until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     if is_simulated() {
         *broker.effort.lock() = Effort::Full;

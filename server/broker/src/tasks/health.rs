@@ -20,8 +20,10 @@ pub use silence::{may_be_deposed, may_regain_majority};
 pub use stopped::verify_log;
 
 use crate::Broker;
+use jangbu_boxed::boxed;
 
 /// Runs until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     let working = async {
         tokio::join!(

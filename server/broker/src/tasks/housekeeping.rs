@@ -8,11 +8,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
 use tokio::task::JoinSet;
 
 use crate::{Broker, now_ms};
-use jangbu_base::platform::spawn_blocking;
+use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_replication::partition::Partition;
 use jangbu_replication::retention::{self, Limits};
 
@@ -54,6 +55,7 @@ impl Pass {
 }
 
 /// Runs until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     if let Err(error) = broker.engine.create_buckets_ahead() {
         jangbu_log::warn!(%error, "cannot start a thread; writes will wait while buckets are created");
@@ -84,7 +86,7 @@ async fn run_passes(broker: &Arc<Broker>) {
             remote_expiry.try_join_next();
             if remote_expiry.is_empty() && !remote.is_empty() {
                 let broker = Arc::clone(broker);
-                remote_expiry.spawn(async move { expire(&broker, remote).await });
+                remote_expiry.spawn(platform::task(async move { expire(&broker, remote).await }));
             }
             expire(broker, local).await;
             if let Err(error) = broker.controller.trim_log().await {
@@ -128,7 +130,9 @@ async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>) {
         if tasks.len() >= PARALLEL_MAX {
             tasks.join_next().await;
         }
-        tasks.spawn(async move { expire_partition(&partition, limits, slack_ms, pressed).await });
+        tasks.spawn(platform::task(async move {
+            expire_partition(&partition, limits, slack_ms, pressed).await
+        }));
     }
     tasks.join_all().await;
 }
@@ -183,11 +187,11 @@ async fn purge(broker: &Broker, logs: Vec<(PartitionId, Index)>, is_urgent: bool
         if tasks.len() >= PARALLEL_MAX {
             tasks.join_next().await;
         }
-        tasks.spawn(async move {
+        tasks.spawn(platform::task(async move {
             if let Err(error) = partition.forget(upto, is_urgent).await {
                 jangbu_log::debug!(partition = %id, %error, "log purge failed; will retry");
             }
-        });
+        }));
     }
     tasks.join_all().await;
 }

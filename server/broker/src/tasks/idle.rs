@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jangbu_boxed::boxed;
 use jangbu_engine::clock;
 
 use crate::{Broker, now_ms};
@@ -33,6 +34,7 @@ struct Seen {
 }
 
 /// Looks again and again until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     let idle = Duration::from_millis(broker.config.idle_ms);
     let pause = (idle / LOOKS).clamp(PAUSE_MIN, PAUSE_MAX);

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use jangbu_boxed::boxed;
 use jangbu_engine::{Engine, Faults, PartitionId, PartitionLog};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -69,6 +70,7 @@ struct Schedule {
 
 impl Context {
     /// Runs until the node drains.
+    #[boxed]
     pub async fn run(self, draining: CancellationToken) {
         let repairs = Arc::clone(&self.network.repairs);
         self.engine.on_fault(Arc::new(move || repairs.notify()));

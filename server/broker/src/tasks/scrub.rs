@@ -16,6 +16,7 @@ mod replica;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use jangbu_boxed::boxed;
 use tokio::time::Instant;
 
 pub use compare::serve;
@@ -34,6 +35,7 @@ const EMPTY_DELAY: Duration = Duration::from_secs(120);
 const RESUME_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     let progress = Progress::load(&broker.engine).await;
     let last_pass = progress.last_pass_ms.and_then(|ms| u64::try_from(ms).ok());

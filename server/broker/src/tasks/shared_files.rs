@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Error;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +24,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Runs until `stopping`. Damaged metadata without an intact copy makes a node with peers salvage its store.
+#[boxed]
 pub async fn run(Context { engine, disk, host, .. }: Context, stopping: CancellationToken) {
     let damage = Arc::new(Notify::new());
     let wake = Arc::clone(&damage);

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
+use jangbu_boxed::boxed;
 use jangbu_controller::Topic;
 use jangbu_replication::partition::{Error, Partition};
 use tokio::task::JoinSet;
@@ -23,6 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     broker.draining.run_until_cancelled(move_records(&broker)).await;
 }
@@ -35,13 +38,13 @@ async fn move_records(broker: &Arc<Broker>) {
                 tasks.join_next().await;
             }
             let broker = Arc::clone(broker);
-            tasks.spawn(async move {
+            tasks.spawn(platform::task(async move {
                 let led = timeout(TIMEOUT, lead(&broker, &topic, &partition)).await;
                 let trimmed = partition.trim_local().await;
                 if let Err(error) = led.unwrap_or(Err(Error::Timeout)).and(trimmed) {
                     jangbu_log::debug!(partition = %partition.id(), %error, "tiering failed; will retry");
                 }
-            });
+            }));
         }
         tasks.join_all().await;
         broker.replicas.remote().age();

@@ -16,6 +16,7 @@ use crate::topics::{self, Refusal, factor};
 use jangbu_base::config::PARTITIONS_MAX;
 use jangbu_base::config::kafka::{self as configs, Scope};
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 
 /// A topic as a client asks for it.
 #[derive(Debug)]
@@ -79,6 +80,7 @@ pub fn authorize(access: &Access, name: &str) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// Kafka's code and message for the first check that fails.
+#[boxed]
 pub async fn create(
     broker: &Broker,
     access: &Access,

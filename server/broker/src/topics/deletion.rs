@@ -10,6 +10,7 @@ use crate::error_codes::controller_code;
 use crate::topics::quota::MutationQuota;
 use crate::topics::{Refusal, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 use jangbu_controller::Topic;
 
 /// Delete on the cluster grants Describe and Delete on every topic for a deletion.
@@ -50,6 +51,7 @@ pub fn find(
 ///
 /// # Errors
 /// POLICY_VIOLATION for a protected topic, THROTTLING_QUOTA_EXCEEDED, or the controller's error.
+#[boxed]
 pub async fn delete(
     broker: &Broker,
     access: &Access,

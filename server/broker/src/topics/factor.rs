@@ -14,6 +14,7 @@ use kafka_protocol::ResponseError;
 use super::Refusal;
 use crate::Broker;
 use jangbu_base::config::Config;
+use jangbu_boxed::boxed;
 
 /// The longest that a request waits for the brokers of a new cluster to register.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,6 +77,7 @@ pub fn check_registered(broker: &Broker, wanted: usize) -> Result<(), Refusal> {
 }
 
 /// Waits, at most [`REGISTRATION_TIMEOUT`], until [`check_registered`] passes.
+#[boxed]
 pub async fn wait_for_registrations(broker: &Broker, wanted: usize) {
     let mut changes = broker.controller.changes();
     let registered =

@@ -8,6 +8,7 @@ use crate::topics::quota::MutationQuota;
 use crate::topics::{self, OFFSETS_TOPIC, Refusal, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use jangbu_base::config::PARTITIONS_MAX;
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 use jangbu_controller::Topic;
 
 /// A new partition count for a topic.
@@ -24,6 +25,7 @@ pub struct Growth<'a> {
 ///
 /// # Errors
 /// Kafka's code and message for the first check that fails.
+#[boxed]
 pub async fn add_partitions(
     broker: &Broker,
     access: &Access,

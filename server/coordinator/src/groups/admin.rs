@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError;
 use super::replies::stored;
 use super::{Caller, Commit, Committed, Coordinator, Shard};
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
 use jangbu_broker::now_ms;
 
@@ -32,6 +33,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `GROUP_AUTHORIZATION_FAILED`, `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`, and those of the shard.
+    #[boxed]
     pub async fn delete(&self, access: &Access, group: &str) -> Result<(), ResponseError> {
         access.check(Operation::Delete, Resource::Group(group))?;
         let shard = self.shard(group)?;
@@ -48,6 +50,7 @@ impl Coordinator {
     /// # Errors
     /// An authorization error, `UNKNOWN_TOPIC_OR_PARTITION`, `NON_EMPTY_GROUP`, `INVALID_COMMIT_OFFSET_SIZE`, and those of the
     /// shard.
+    #[boxed]
     pub async fn reset(
         &self,
         access: &Access,

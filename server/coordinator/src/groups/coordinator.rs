@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::clock;
 use kafka_protocol::ResponseError;
 
@@ -73,6 +74,7 @@ impl Coordinator {
     }
 
     /// Runs until the node drains.
+    #[boxed]
     pub async fn run(&self) {
         tokio::join!(self.maintain(), self.shards.run());
     }

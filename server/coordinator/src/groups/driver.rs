@@ -5,7 +5,6 @@ use std::sync::Arc;
 use jangbu_boxed::boxed;
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
-use parking_lot::Mutex;
 
 use super::catalogs::Catalogs;
 use super::consumer::Catalog;
@@ -182,6 +181,7 @@ fn shape(configs: &BrokerConfigs) -> (usize, usize) {
 ///
 /// # Errors
 /// `COORDINATOR_NOT_AVAILABLE` when it cannot be created now; clients retry.
+#[boxed]
 pub async fn find_or_create(broker: &Broker) -> Result<Arc<Topic>, ResponseError> {
     Machine::TOPIC.find_or_create(broker).await.map_err(code)
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use kafka_protocol::ResponseError;
 
@@ -104,6 +105,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, and those of the shard.
+    #[boxed]
     pub async fn describe(&self, id: &str) -> Result<Description, ResponseError> {
         let (broker, shard) = (self.broker(), self.named_shard(id)?);
         shard.linearize().await?;

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use uuid::Uuid;
 
@@ -60,6 +61,7 @@ struct Commit {
 
 impl Coordinator {
     /// Computes the lag of as many groups as fit into `series_max` series.
+    #[boxed]
     pub async fn lag(&self, broker: &Broker, series_max: usize) -> LagReport {
         let (mut report, mut room) = (LagReport::default(), series_max);
         for shard in self.shards() {

@@ -4,12 +4,14 @@ use kafka_protocol::ResponseError;
 use tokio::sync::oneshot;
 
 use super::effects::Reply;
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 
 /// What a request that waits is answered.
 ///
 /// # Errors
 /// `NOT_COORDINATOR` when this node ceases to coordinate, or stops.
+#[boxed]
 pub async fn reply(
     broker: &Broker,
     waits: oneshot::Receiver<Reply>,
@@ -26,6 +28,7 @@ pub async fn reply(
 ///
 /// # Errors
 /// Why it is not.
+#[boxed]
 pub async fn stored(broker: &Broker, waits: oneshot::Receiver<Reply>) -> Result<(), ResponseError> {
     match reply(broker, waits).await? {
         Reply::Stored(result) => result,

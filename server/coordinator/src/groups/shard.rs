@@ -9,6 +9,7 @@ use super::driver::code;
 use super::effects::{Effects, Reply};
 use super::{Limits, Machine, Now, Table, Token};
 use crate::runtime::{self, Request};
+use jangbu_boxed::boxed;
 use jangbu_broker::error_codes::partition_code;
 use jangbu_replication::partition::{self, Guard};
 
@@ -84,6 +85,7 @@ impl Shard {
     ///
     /// # Errors
     /// `NOT_COORDINATOR` when another node may lead; `COORDINATOR_NOT_AVAILABLE` without a majority.
+    #[boxed]
     pub async fn linearize(&self) -> Result<(), ResponseError> {
         self.0.linearize().await.map_err(code)
     }

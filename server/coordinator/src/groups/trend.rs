@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use uuid::Uuid;
@@ -127,6 +128,7 @@ impl Lag {
 
 impl Coordinator {
     /// Samples the lag until the node drains.
+    #[boxed]
     pub async fn sample_lag(&self, shares: &Store) {
         let sampling = async {
             loop {

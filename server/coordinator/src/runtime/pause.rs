@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jangbu_base::platform;
 use jangbu_engine::{Offset, PartitionId};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,7 @@ impl<M: StateMachine> Shard<M> {
             return None;
         }
         let writing = timeout_at(deadline, Arc::clone(&self.writing).lock_owned()).await.ok()?;
-        tokio::spawn(async move {
+        platform::spawn(async move {
             let _ = timeout_at(deadline, resume.cancelled()).await;
             drop(writing);
         });

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::RwLock;
 
@@ -48,6 +50,7 @@ impl<M: StateMachine> Shards<M> {
     }
 
     /// Starts and ends shards as replicas come and go, until the node drains.
+    #[boxed]
     pub async fn run(&self) {
         let mut started = self.broker.replicas.changes();
         loop {
@@ -87,8 +90,8 @@ impl<M: StateMachine> Shards<M> {
             let Some(partition) = broker.replicas.get(group) else { continue };
             let shard =
                 Arc::new(Shard::new(partition, Arc::clone(broker), Arc::clone(&self.context)));
-            tokio::spawn(tail::run(Arc::clone(&shard)));
-            tokio::spawn(queue::write(Arc::clone(&shard)));
+            platform::spawn(tail::run(Arc::clone(&shard)));
+            platform::spawn(queue::write(Arc::clone(&shard)));
             shards.insert(number, shard);
         }
     }

@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError;
 
 use super::Error;
 use jangbu_base::config::kafka::BrokerConfigs;
+use jangbu_boxed::boxed;
 use jangbu_broker::{Broker, topics};
 use jangbu_controller::Topic;
 
@@ -38,6 +39,7 @@ impl InternalTopic {
     ///
     /// # Errors
     /// [`Error::NoTopic`] when it cannot be created now.
+    #[boxed]
     pub async fn find_or_create(&self, broker: &Broker) -> Result<Arc<Topic>, Error> {
         let name = self.name;
         if let Some(topic) = broker.topic(name) {

@@ -20,6 +20,7 @@ use super::model::{Config, Mode};
 use super::request::{Candidate, Change, Listing, Query, Request, Visibility};
 use super::table::GLOBAL;
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
 use jangbu_panics::contained;
 
@@ -28,6 +29,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`Code::Denied`], and those of [`Registry::call`].
+    #[boxed]
     pub async fn call_as(
         self: &Arc<Self>,
         access: &Access,
@@ -79,7 +81,7 @@ impl Registry {
             let (action, subject, detail) = event(&change);
             let result = registry.call(Request::Change(change)).await;
             result.inspect(|_| access.changed(action, &subject, &detail))
-        });
+        }));
         changing.await.unwrap_or_else(|_| Err(Error::in_doubt()))
     }
 

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use jangbu_panics::sync::Mutex;
 use jangbu_schemas::{Import, Schema, SchemaType};
 use lru::LruCache;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::Registry;

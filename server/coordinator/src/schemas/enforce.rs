@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::records::{self, Record};
 use jangbu_schemas::SchemaType;
 use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
@@ -66,6 +67,7 @@ impl Registry {
     ///
     /// # Errors
     /// If the registry is unavailable.
+    #[boxed]
     pub async fn fetch(
         self: &Arc<Self>,
         topic: Arc<Topic>,

@@ -83,7 +83,7 @@ impl Registry {
                 registry.invalidate_everywhere().await;
             }
             Ok(json(&response))
-        });
+        }));
         writing.await.unwrap_or_else(|_| Err(Error::in_doubt()))
     }
 }

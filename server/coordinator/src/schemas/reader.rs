@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_schemas::Schema;
 use jangbu_schemas::frame::Tag;
 use uuid::Uuid;
@@ -16,6 +17,7 @@ impl Registry {
     ///
     /// # Errors
     /// If the registry is unavailable.
+    #[boxed]
     pub async fn is_version_of(self: &Arc<Self>, id: i32, subject: &str) -> Result<bool, Error> {
         let wanted = Wanted::Id(id);
         if self.cache.binding(&wanted).is_some_and(|cached| cached.subjects.contains(subject)) {
@@ -28,6 +30,7 @@ impl Registry {
     ///
     /// # Errors
     /// If `access` could not fetch the schema from the registry itself, or the registry is unavailable.
+    #[boxed]
     pub async fn schema_as(
         self: &Arc<Self>,
         access: &Access,

@@ -18,6 +18,7 @@ use super::request::{Query, Request};
 use crate::runtime::StateMachine;
 use jangbu_base::protocol::proto::peer::{Schemas, SchemasResult};
 use jangbu_base::protocol::version;
+use jangbu_boxed::boxed;
 use jangbu_broker::topics::SCHEMAS_TOPIC;
 use jangbu_replication::peer::{self, ForwardError};
 
@@ -132,6 +133,7 @@ impl Registry {
     }
 
     /// Serves a request of another node.
+    #[boxed]
     pub async fn serve(self: &Arc<Self>, message: Schemas) -> SchemasResult {
         let result = match serde_json::from_slice(&message.request) {
             Ok(Request::Invalidate) => {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use jangbu_base::resources::answers::{AnswerRoom, Reserved};
+use jangbu_boxed::boxed;
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::isolation::Isolation;
 use jangbu_engine::{Entry, Offset};
@@ -105,6 +106,7 @@ impl SharePartition {
     ///
     /// # Errors
     /// If this node no longer leads the partition, or cannot read it.
+    #[boxed]
     pub async fn acquire(
         self: &Arc<Self>,
         member: &Arc<str>,

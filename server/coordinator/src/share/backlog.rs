@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use kafka_protocol::ResponseError;
 use tokio::time::timeout;
@@ -62,12 +63,14 @@ impl Store {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, and those of the shard.
+    #[boxed]
     pub async fn backlogs_of(&self, group: &str) -> Result<Vec<Backlog>, ResponseError> {
         self.groups.shard(group)?.linearize().await?;
         Ok(self.measure_group(group, self.states(group)?).await)
     }
 
     /// The backlogs of those of `groups` that are share groups and coordinated here.
+    #[boxed]
     pub async fn backlogs(&self, groups: Vec<String>) -> BTreeMap<String, Vec<Backlog>> {
         let measured = groups.into_iter().map(|group| async move {
             let backlogs = self.measure_group(&group, self.states(&group).ok()?).await;

@@ -82,6 +82,7 @@ impl DeadLetters {
     }
 
     /// Makes one bounded attempt at `letters`, which are all that wait in `source`. Returns the offsets that are finished.
+    #[boxed]
     pub async fn write(
         &self,
         key: &Key,

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::protocol::proto::share::Key;
+use jangbu_boxed::boxed;
 use jangbu_broker::isolation::Isolation;
 use jangbu_engine::clock;
 use jangbu_panics::sync::Mutex;
 use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;
-use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
@@ -179,6 +179,7 @@ impl SharePartition {
     ///
     /// # Errors
     /// After a timeout, or if the window is dropped first. The change may have been stored nevertheless.
+    #[boxed]
     pub async fn durable(&self, ticket: Ticket) -> Result<(), ResponseError> {
         if mutation::is_on(Mutation::EarlyShareAck) {
             return Ok(());
@@ -192,6 +193,7 @@ impl SharePartition {
     ///
     /// # Errors
     /// If this node no longer leads; the records must not be delivered then.
+    #[boxed]
     pub async fn confirm(&self, arrived: Instant) -> Result<(), ResponseError> {
         let is_confirmed = self.inner.lock().confirmed > Some(arrived);
         if is_confirmed || mutation::is_on(Mutation::UnconfirmedShareFetch) {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use kafka_protocol::ResponseError;
 use prost::Message;
@@ -63,6 +64,7 @@ impl Store {
     ///
     /// # Errors
     /// The coordinator's; `COORDINATOR_NOT_AVAILABLE` or `NOT_COORDINATOR` if it does not respond or is replaced.
+    #[boxed]
     pub async fn call(self: &Arc<Self>, operation: Operation) -> Result<State, ResponseError> {
         let (broker, unavailable) = (&self.broker, ResponseError::CoordinatorNotAvailable);
         if !is_enabled(broker) {
@@ -93,6 +95,7 @@ impl Store {
     ///
     /// # Errors
     /// If the request is malformed or too large.
+    #[boxed]
     pub async fn serve(&self, shares: &Arc<Deliveries>, request: Bytes) -> Result<Bytes, String> {
         let request = messages::decode_request(&request).ok_or("malformed share group request")?;
         for key in request.resume {
@@ -105,6 +108,7 @@ impl Store {
     }
 
     /// Has leaders write the dead letters of the groups coordinated here, even without a consumer. Runs until the node drains.
+    #[boxed]
     pub async fn run(&self, shares: &Arc<Deliveries>) {
         let reminding = async {
             loop {
@@ -168,6 +172,7 @@ fn is_enabled(broker: &Broker) -> bool {
 ///
 /// # Errors
 /// `UNSUPPORTED_VERSION` while an upgrade is unfinished or held; `COORDINATOR_NOT_AVAILABLE` if only the controller is late.
+#[boxed]
 pub async fn require_version(broker: &Broker) -> Result<(), (ResponseError, String)> {
     if is_enabled(broker) {
         return Ok(());

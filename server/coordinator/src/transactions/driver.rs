@@ -14,6 +14,7 @@ use super::rules::Operation;
 use super::state::{Table, Transaction};
 use crate::runtime::{Error, InternalTopic, Now, Pair, Request, StateMachine};
 use jangbu_base::config::kafka::{BrokerConfigs, OFFSETS_PARTITIONS_MAX};
+use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
 use jangbu_controller::Topic;
@@ -216,6 +217,7 @@ pub(super) fn expiry_interval(broker: &Broker) -> Duration {
 ///
 /// # Errors
 /// `COORDINATOR_NOT_AVAILABLE` when it cannot be created now, or a broker does not support transactions; clients retry.
+#[boxed]
 pub async fn find_or_create(broker: &Broker) -> Result<Arc<Topic>, ResponseError> {
     check_enabled(broker)?;
     Driver::TOPIC.find_or_create(broker).await.map_err(code)

@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use jangbu_engine::batch::Marker;
 use kafka_protocol::ResponseError;
@@ -160,11 +161,13 @@ impl Coordinator {
 }
 
 /// Serves the markers that the coordinators of another node have sent.
+#[boxed]
 pub async fn serve_markers(broker: &Broker, request: WriteMarkers) -> ErrorCodes {
     encode_results(&append_markers(broker, &request.markers).await)
 }
 
 /// Appends markers to partitions that this node leads. Returns the result of each, in order.
+#[boxed]
 pub async fn append_markers(
     broker: &Broker,
     markers: &[TransactionMarker],

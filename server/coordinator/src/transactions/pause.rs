@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jangbu_boxed::boxed;
 use jangbu_engine::{Offset, PartitionId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,7 @@ use super::{Coordinator, Producer, State};
 impl Coordinator {
     /// Pauses the shards that this node leads until `resume` is cancelled, at most for `duration`.
     /// Returns the producers with a prepared commit as of an offset, for each shard that settled in time.
+    #[boxed]
     pub async fn pause(
         &self,
         duration: Duration,

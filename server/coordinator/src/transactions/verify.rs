@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{Coordinator, Operation, Outcome, Producer, REQUEST_TIMEOUT, check_enabled, check_id};
 use crate::outbox::deposed;
 use jangbu_base::protocol::proto::peer::{ErrorCodes, TransactionPartition, VerifyTransaction};
+use jangbu_boxed::boxed;
 use jangbu_replication::peer::{Request, Response};
 
 /// How long a verification waits for a coordinator that is moving.
@@ -36,6 +37,7 @@ pub struct Verify {
 impl Coordinator {
     /// Returns the coordinator's result for each partition, in order: `TRANSACTION_ABORTABLE` for one that was not
     /// added, and `COORDINATOR_NOT_AVAILABLE` for every failure to reach the coordinator.
+    #[boxed]
     pub async fn verify(self: &Arc<Self>, verify: Verify) -> Results {
         let mut results = Vec::with_capacity(verify.partitions.len());
         for chunk in verify.partitions.chunks(PARTITIONS_MAX) {
@@ -57,6 +59,7 @@ impl Coordinator {
     }
 
     /// Serves the verification that another node has forwarded.
+    #[boxed]
     pub async fn serve_verify(&self, request: VerifyTransaction) -> ErrorCodes {
         encode_results(&self.verify_here(&request).await)
     }

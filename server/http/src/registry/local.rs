@@ -8,9 +8,11 @@ use serde_json::json;
 use super::routes::{self, Route};
 use crate::status::Status;
 use jangbu_base::security::principal::{Caller, Principal};
+use jangbu_boxed::boxed;
 use jangbu_coordinator::schemas::{Code, Error};
 
 /// The status and body of the response to a request for a URL under `/registry`.
+#[boxed]
 pub async fn call_registry(node: &Status, method: &str, url: &str, body: Bytes) -> (u16, Bytes) {
     match respond(node, method, url, body).await {
         Ok(body) => (200, body),

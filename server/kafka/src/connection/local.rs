@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::plug;
 use jangbu_panics::contained;
 use tokio_util::task::TaskTracker;
@@ -24,6 +25,7 @@ use jangbu_broker::Broker;
 ///
 /// # Errors
 /// If there is no socket, or another process connected first.
+#[boxed]
 pub async fn connect_locally(
     broker: Arc<Broker>,
     services: Arc<Services>,
@@ -45,6 +47,6 @@ pub async fn connect_locally(
         if let Err(error) = plug::around(pin!(connection.run(&close))).await {
             jangbu_log::debug!(%error, "local connection closed");
         }
-    });
+    }));
     Ok(client)
 }

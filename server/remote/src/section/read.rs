@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
+use jangbu_boxed::boxed;
 use jangbu_engine::{Aborted, Entry, EntryKind, Index, Offset, Term, at_rest};
 use prost::Message;
 
@@ -49,11 +50,13 @@ pub struct SectionIndex {
 }
 
 impl SectionIndex {
+    #[boxed]
     pub async fn load(store: &Store, extent: &Extent) -> Result<Self> {
         Ok(Self::load_from(store, extent, extent.stored_bytes).await?.0)
     }
 
     /// The index and, for a section of at most [`SMALL_BYTES`], all its blocks, in one request.
+    #[boxed]
     pub async fn load_small(store: &Store, extent: &Extent) -> Result<(Self, Option<Bytes>)> {
         if extent.stored_bytes > SMALL_BYTES {
             return Ok((Self::load(store, extent).await?, None));
@@ -123,6 +126,7 @@ impl SectionIndex {
     }
 
     /// Downloads the blocks `numbers` with one request. They are not verified yet.
+    #[boxed]
     pub async fn download(
         &self,
         store: &Store,
@@ -193,6 +197,7 @@ impl SectionIndex {
 }
 
 /// Verifies the footer of a pack or a segment, which no other read needs.
+#[boxed]
 pub async fn check_footer(store: &Store, name: &str) -> Result<()> {
     let footer = proto::Footer::decode(footer::load(store, name).await?);
     footer.map(drop).map_err(|error| store.damaged(name, error))

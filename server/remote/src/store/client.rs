@@ -15,7 +15,6 @@ use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_panics::sync::Mutex;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryError};
-use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
@@ -118,10 +117,10 @@ impl Client {
         let Some(runtime) = &self.runtime else { return work.await };
         let slots = if op.is_write() { &self.writes } else { &self.reads };
         let slot = Arc::clone(slots).acquire_owned().await;
-        let task = runtime.spawn(async move {
+        let task = runtime.spawn(platform::task(async move {
             let _slot = slot;
             work.await
-        });
+        }));
         match self.backend {
             // A system call cannot be cancelled, so it keeps its slot until it returns.
             Backend::Directory => task.await?,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use jangbu_base::platform::spawn_blocking;
+use jangbu_boxed::boxed;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
 
@@ -34,6 +35,7 @@ impl Store {
     }
 
     /// Creates the directory of this prefix, with access only for its owner. Other stores need none.
+    #[boxed]
     pub async fn create_directory(&self) -> Result<()> {
         self.change_directory(|dir| {
             let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
@@ -43,6 +45,7 @@ impl Store {
     }
 
     /// Deletes the partial files that crashes have left in a cluster's directory. Listings omit them.
+    #[boxed]
     pub async fn sweep_staging(&self) -> Result<()> {
         self.change_directory(|dir| {
             let dirs = [names::DATA, names::MANIFESTS, names::POINTS].map(|name| dir.join(name));

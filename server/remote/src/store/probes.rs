@@ -2,12 +2,14 @@
 
 use super::{Op, Store};
 use crate::Result;
+use jangbu_boxed::boxed;
 
 /// No check takes this long.
 const AGE_MS: i64 = 3_600_000;
 
 impl Store {
     /// Deletes the old objects of [`Store::check`] directly under this prefix.
+    #[boxed]
     pub async fn sweep_probes(&self, now_ms: i64) -> Result<()> {
         let listing = self.request(Op::List, "", 0, |call| async move {
             call.objects.list_with_delimiter(Some(&call.path)).await

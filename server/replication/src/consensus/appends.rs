@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::StreamExt;
+use jangbu_base::platform;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::sync::mpsc;
 
@@ -45,7 +46,7 @@ impl Appends {
     /// Begins to feed `remote`.
     pub(super) fn start(remote: Arc<dyn Remote>) -> Self {
         let ((queue, appends), queued) = (mpsc::channel(WAITING_MAX), Arc::default());
-        tokio::spawn(run(remote, appends, Arc::clone(&queued)));
+        platform::spawn(run(remote, appends, Arc::clone(&queued)));
         Self { queue, queued }
     }
 

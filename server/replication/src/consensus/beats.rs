@@ -64,7 +64,7 @@ impl Beats {
         let mut nodes = self.nodes.lock();
         let queue = nodes.entry(node).or_insert_with(|| {
             let (queue, beats) = mpsc::channel(WAITING_MAX);
-            tokio::spawn(run(self.transport.clone(), node, beats));
+            platform::spawn(run(self.transport.clone(), node, beats));
             queue
         });
         queue.clone()
@@ -82,7 +82,7 @@ async fn run(transport: Transport, node: i32, mut beats: mpsc::Receiver<Beat>) {
             frame.push(next);
         }
         let transport = transport.clone();
-        tokio::spawn(async move {
+        platform::spawn(async move {
             send(&transport, node, frame).await;
             drop(turn);
         });

@@ -8,17 +8,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
 use jangbu_engine::Index;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
+use super::ReplicaId;
 use super::instance::Instance;
 use super::log::Log;
 use super::replica::{Replica, Seat, stored_vote};
 use super::router::Router;
 use super::types::{LogId, StoredMembership, Vote};
-use super::{ReplicaId, StateMachine};
 use crate::peer::NO_NODE;
 
 /// How often a group is observed while its log changes.
@@ -78,7 +79,7 @@ pub trait Control: Send + Sync {
     fn discard_uncommitted(self: Arc<Self>);
 }
 
-impl<M: StateMachine> Control for Replica<M> {
+impl<L: Log> Control for Replica<L> {
     fn observe(&self) -> Option<Observation> {
         let (view, latency) = (self.view()?, self.sync_latency());
         let (vote, last) = (stored_vote(self.applier.log()), self.applier.log().state().last);
@@ -134,12 +135,12 @@ impl<M: StateMachine> Control for Replica<M> {
 
     fn stand(self: Arc<Self>) {
         let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
-        tokio::spawn(async move { (self.elect().await, permit) });
+        platform::spawn(async move { (self.elect().await, permit) });
     }
 
     fn discard_uncommitted(self: Arc<Self>) {
         if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
-            tokio::spawn(switch.discard_uncommitted());
+            platform::spawn(switch.discard_uncommitted());
         }
     }
 
@@ -149,7 +150,9 @@ impl<M: StateMachine> Control for Replica<M> {
         }
         let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
         let Some(raft) = self.running() else { return };
-        tokio::spawn(raft.call(|core| async move { (core.trigger().heartbeat().await, permit) }));
+        platform::spawn(
+            raft.call(|core| async move { (core.trigger().heartbeat().await, permit) }),
+        );
     }
 }
 
@@ -162,7 +165,7 @@ struct View {
     committed: Arc<StoredMembership>,
 }
 
-impl<M: StateMachine> Replica<M> {
+impl<L: Log> Replica<L> {
     fn view(&self) -> Option<View> {
         match &*self.seat.read() {
             Seat::Awake(raft) => {
@@ -196,7 +199,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Lets a follower stand and vote. Its lease never expires, and openraft ends it only on notice of a leadership transfer.
-    pub(super) async fn release_lease(&self, raft: &Instance<M>) {
+    pub(super) async fn release_lease(&self, raft: &Instance<L>) {
         let Some(vote) = stored_vote(self.applier.log()).filter(|vote| vote.is_committed()) else {
             return;
         };
@@ -210,10 +213,10 @@ impl<M: StateMachine> Replica<M> {
 }
 
 /// Marks a group at once when its vote or members change, and every [`TICK`] while its log does. Ends with the instance.
-pub(super) fn watch<M: StateMachine>(group: u32, raft: &Instance<M>, router: &Router) {
+pub(super) fn watch<L: Log>(group: u32, raft: &Instance<L>, router: &Router) {
     let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
     let dirty = Arc::clone(&router.dirty);
-    tokio::spawn(async move {
+    platform::spawn(async move {
         let mut runs = true;
         while runs {
             let written = async {

@@ -10,17 +10,18 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use jangbu_base::platform;
 use jangbu_engine::Index;
 use openraft::RaftState;
 use openraft::base::BoxStream;
 use openraft::raft::AppendEntriesRequest;
 
+use super::codec;
 use super::instance::Instance;
 use super::log::{self, Log};
 use super::replica::Replica;
 use super::steady::is_plain;
 use super::types::{LogId, Types, Vote};
-use super::{StateMachine, codec};
 
 type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 
@@ -28,9 +29,9 @@ type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 type Inherited = Option<(Vote, Option<LogId>)>;
 
 /// Passes `requests` on, up to the first that contradicts a committed entry; that one starts the rollback.
-pub(super) fn guard<M: StateMachine>(
-    replica: Arc<Replica<M>>,
-    raft: Instance<M>,
+pub(super) fn guard<L: Log>(
+    replica: Arc<Replica<L>>,
+    raft: Instance<L>,
     requests: Requests,
 ) -> Requests {
     let start = (replica, raft, requests, Inherited::None);
@@ -54,7 +55,7 @@ pub(super) fn guard<M: StateMachine>(
 
 /// Makes the replica follow the leader with this vote, so that no older one can commit any more, and returns what is committed.
 /// The caller holds the staging lock, so that no snapshot begins meanwhile.
-pub(super) async fn accept<M: StateMachine>(raft: &Instance<M>, vote: Vote) -> Inherited {
+pub(super) async fn accept<L: Log>(raft: &Instance<L>, vote: Vote) -> Inherited {
     let read = |state: &RaftState<Types>| (*state.vote_ref(), state.local_committed().copied());
     let accepted = raft.call(move |core| async move {
         // Needed even if the vote is known: while a snapshot is installed, the state is ahead of the log.
@@ -68,7 +69,7 @@ pub(super) async fn accept<M: StateMachine>(raft: &Instance<M>, vote: Vote) -> I
     accepted.await.ok().filter(|(current, _)| *current == vote)
 }
 
-impl<M: StateMachine> Replica<M> {
+impl<L: Log> Replica<L> {
     /// Starts a rollback if one of the leader's `ids`, in ascending order, contradicts a committed entry.
     pub(super) fn rolls_back_for(
         &self,
@@ -80,7 +81,7 @@ impl<M: StateMachine> Replica<M> {
             return false;
         };
         if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
-            tokio::spawn(switch.roll_back(index));
+            platform::spawn(switch.roll_back(index));
         }
         true
     }

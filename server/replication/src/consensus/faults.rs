@@ -23,7 +23,7 @@ use super::log::{Log, holds};
 use super::log_store::{durably, to_io};
 use super::state_machine::Applier;
 use super::types::{Entry, Payload, log_id};
-use super::{ReplicaId, StateMachine, codec};
+use super::{ReplicaId, codec};
 use crate::repair::{Hold, Repairs};
 use jangbu_base::platform::spawn_blocking;
 
@@ -86,10 +86,7 @@ pub fn committed(log: &impl Log) -> Option<LogId> {
 }
 
 /// The entry from which the repair wants the log truncated, if it is still faulty and not known to be committed.
-pub(super) fn discardable<M: StateMachine>(
-    applier: &Applier<M>,
-    repairs: &Repairs,
-) -> Option<Index> {
+pub(super) fn discardable<L: Log>(applier: &Applier<L>, repairs: &Repairs) -> Option<Index> {
     let log = applier.log();
     let first = repairs.discard(log.id()).filter(|first| holds(log, *first))?.index;
     let decided = applier.applied_index().max(committed(log).map(|id| id.index));
@@ -97,10 +94,7 @@ pub(super) fn discardable<M: StateMachine>(
 }
 
 /// Truncates entries that can never be committed. No Raft instance may run.
-pub(super) async fn discard<M: StateMachine>(
-    applier: &Applier<M>,
-    repairs: &Repairs,
-) -> io::Result<()> {
+pub(super) async fn discard<L: Log>(applier: &Applier<L>, repairs: &Repairs) -> io::Result<()> {
     let Some(first) = discardable(applier, repairs) else { return Ok(()) };
     let (log, truncated) = (applier.log(), applier.log().clone());
     let last = first.0.checked_sub(1).map(Index);
@@ -113,7 +107,7 @@ pub(super) async fn discard<M: StateMachine>(
 }
 
 /// Whether the replica is held, and nothing has changed that could let it start.
-pub(super) fn stays_held<M: StateMachine>(applier: &Applier<M>, repairs: &Repairs) -> bool {
+pub(super) fn stays_held<L: Log>(applier: &Applier<L>, repairs: &Repairs) -> bool {
     let log = applier.log();
     repairs.hold(log.id()).is_some_and(|hold| {
         hold.faults == log.faults().entries && hold.lost == repairs.lost(log.id())
@@ -122,10 +116,10 @@ pub(super) fn stays_held<M: StateMachine>(applier: &Applier<M>, repairs: &Repair
 }
 
 /// Holds a replica that has failed to start, if an unapplied entry is faulty and may yet be repaired.
-pub(super) fn hold<M: StateMachine>(
+pub(super) fn hold<L: Log>(
     replica: ReplicaId,
     lost: Vec<Fault>,
-    applier: &Applier<M>,
+    applier: &Applier<L>,
     repairs: &Repairs,
 ) -> bool {
     let (id, faults) = (applier.log().id(), applier.log().faults().entries);

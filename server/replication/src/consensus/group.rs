@@ -26,7 +26,6 @@ use openraft::errors::Fatal;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, oneshot};
 
 pub(super) use self::switch::{Pace, Switch};
@@ -49,9 +48,9 @@ use jangbu_base::resources::disk::Disk;
 
 /// One replica of one group.
 #[derive(Debug)]
-pub struct Group<M: StateMachine> {
-    pub(super) replica: Arc<Replica<M>>,
-    pub(super) switch: Arc<Switch<M>>,
+pub struct Group<L: Log = PartitionLog> {
+    pub(super) replica: Arc<Replica<L>>,
+    pub(super) switch: Arc<Switch<L>>,
     /// Held while it purges.
     pub(super) purging: tokio::sync::Mutex<()>,
     pub(super) held: Mutex<Option<Held>>,
@@ -89,17 +88,18 @@ impl Future for Proposal {
     }
 }
 
-impl<M: StateMachine> Group<M> {
+impl<L: Log> Group<L> {
     /// Starts this replica on `log`. A group that was never initialized waits for
     /// [`Group::initialize`] or for its leader.
     ///
     /// # Errors
     /// When the stored state does not decode or contradicts itself; the text says how. Also while a partition is held for a
     /// repair (`faults.rs`). The metadata group waits instead, since the node can do nothing without it.
+    #[boxed]
     pub async fn start(
         replica: ReplicaId,
-        log: M::Log,
-        machine: M,
+        log: L,
+        machine: Box<dyn StateMachine>,
         network: &Network,
     ) -> Result<Self, String> {
         let applier = Applier::recover(machine, log).map_err(|e| e.to_string())?;
@@ -150,7 +150,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// A sole voter need not wait for an election timeout after a restart: nobody else can lead.
-    async fn elect_if_sole_voter(&self, raft: &Instance<M>) -> Result<(), String> {
+    async fn elect_if_sole_voter(&self, raft: &Instance<L>) -> Result<(), String> {
         // Its metrics may say nothing yet: the instance has only just begun.
         let id = raft.id();
         let is_sole =
@@ -164,11 +164,11 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// The running instance, if the group is awake.
-    pub(super) fn running(&self) -> Option<Instance<M>> {
+    pub(super) fn running(&self) -> Option<Instance<L>> {
         self.replica.running()
     }
 
-    pub(super) fn log(&self) -> &M::Log {
+    pub(super) fn log(&self) -> &L {
         self.replica.applier.log()
     }
 
@@ -205,11 +205,12 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// The running instance; a group that sleeps is woken.
-    pub(super) async fn awake(&self) -> Result<Instance<M>, Error> {
+    pub(super) async fn awake(&self) -> Result<Instance<L>, Error> {
         self.replica.awake().await
     }
 
     /// Quiesces the replica now, if its group is stable. Returns whether it is quiesced.
+    #[boxed]
     pub async fn sleep(&self) -> bool {
         to_the_end(Arc::clone(&self.switch).sleep(None)).await
     }
@@ -218,6 +219,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Stopped`].
+    #[boxed]
     pub async fn initialize(&self, voters: &[ReplicaId]) -> Result<(), Error> {
         if self.is_asleep() {
             return Ok(());
@@ -295,7 +297,7 @@ impl<M: StateMachine> Group<M> {
             }
         };
         // The instance may be newer than the caller's check.
-        Box::pin(self.renew_lease_of(&raft)).await?;
+        self.renew_lease_of(&raft).await?;
         let (responder, answer) = ProgressResponder::complete_only();
         let written =
             raft.call(|core| async move { core.client_write_ff(write, Some(responder)).await });
@@ -319,6 +321,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Waits until some replica leads and, if it is this one, may answer. False after `timeout`.
+    #[boxed]
     pub async fn wait_for_leader(&self, timeout: Duration) -> bool {
         let ready = || {
             let leadership = self.leadership();
@@ -344,6 +347,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Stops the replica after storing a checkpoint, so that a restart has nothing to apply again.
+    #[boxed]
     pub async fn shutdown(&self) {
         to_the_end(Arc::clone(&self.switch).shutdown()).await;
     }
@@ -359,7 +363,7 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-impl<M: StateMachine> Drop for Group<M> {
+impl<L: Log> Drop for Group<L> {
     fn drop(&mut self) {
         self.switch.network.router().remove(self.log().id().0, &self.replica);
     }

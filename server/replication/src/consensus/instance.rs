@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::{FutureExt, Stream, StreamExt};
+use jangbu_base::platform;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::base::{BoxFuture, BoxStream};
@@ -23,27 +24,28 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::runtime::Handle;
 
+use super::ReplicaId;
 use super::faults::Patience;
+use super::log::Log;
 use super::router::Answers;
 use super::state_machine::Applier;
 use super::types::{LogId, Types};
-use super::{ReplicaId, StateMachine};
 
 /// What openraft calls an instance.
-pub(super) type Core<M> = Raft<Types, Applier<M>>;
+pub(super) type Core<L> = Raft<Types, Applier<L>>;
 
 /// A Raft instance. Clones share it, and are counted along with the calls in progress.
 #[derive(Debug)]
-pub(super) struct Instance<M: StateMachine>(Core<M>, Arc<Patience>, Arc<()>);
+pub(super) struct Instance<L: Log>(Core<L>, Arc<Patience>, Arc<()>);
 
-impl<M: StateMachine> Clone for Instance<M> {
+impl<L: Log> Clone for Instance<L> {
     fn clone(&self) -> Self {
         Self(self.0.clone(), Arc::clone(&self.1), Arc::clone(&self.2))
     }
 }
 
-impl<M: StateMachine> Instance<M> {
-    pub(super) fn new(core: Core<M>, patience: Arc<Patience>) -> Self {
+impl<L: Log> Instance<L> {
+    pub(super) fn new(core: Core<L>, patience: Arc<Patience>) -> Self {
         Self(core, patience, Arc::default())
     }
 
@@ -66,7 +68,7 @@ impl<M: StateMachine> Instance<M> {
     }
 
     /// A call, which is made when it is waited for and then goes on to its end, whoever waits.
-    pub(super) fn call<T, F>(&self, call: impl FnOnce(Core<M>) -> F) -> ToTheEnd<T>
+    pub(super) fn call<T, F>(&self, call: impl FnOnce(Core<L>) -> F) -> ToTheEnd<T>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
@@ -174,7 +176,7 @@ impl<T: Send + 'static> Drop for DrainedToTheEnd<T> {
 /// A runtime that ends takes its tasks with it, and then there is nobody left to panic.
 fn go_on<T: Send + 'static>(rest: impl Future<Output = T> + Send + 'static) {
     if let Ok(runtime) = Handle::try_current() {
-        runtime.spawn(async move { drop(rest.await) });
+        runtime.spawn(platform::task(async move { drop(rest.await) }));
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::Linearizer;
@@ -15,14 +16,14 @@ use super::instance::Instance;
 use super::log::Log;
 use super::replica::Runner;
 use super::types::{StoredMembership, Types, log_id};
-use super::{Error, Group, StateMachine};
+use super::{Error, Group};
 
 /// How long everything proposed so far may take to be applied, plus two syncs.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Rounds of heartbeats until a read fails.
 const READ_ATTEMPTS: u32 = 3;
 
-impl<M: StateMachine> Group<M> {
+impl<L: Log> Group<L> {
     /// Makes sure that a proposal that follows at once finds a leader that may write. That takes a round trip only if no
     /// majority of the current members has acknowledged this leader yet.
     ///
@@ -36,16 +37,17 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    pub(super) async fn renew_lease_of(&self, raft: &Instance<M>) -> Result<(), Error> {
+    #[boxed]
+    pub(super) async fn renew_lease_of(&self, raft: &Instance<L>) -> Result<(), Error> {
         let is_acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked.is_some();
         if (is_acknowledged && self.has_quorum()) || is_sole_voter(raft) {
             return Ok(());
         }
-        Box::pin(self.read_index(raft)).await.map(drop)
+        self.read_index(raft).await.map(drop)
     }
 
     /// The instance that has to confirm the leadership; `None` if a quiesced leader has done so itself.
-    async fn confirm_or_wake(&self) -> Result<Option<Instance<M>>, Error> {
+    async fn confirm_or_wake(&self) -> Result<Option<Instance<L>>, Error> {
         let steady = match self.replica.runner().await? {
             Runner::Instance(raft) => return Ok(Some(raft)),
             Runner::Steady(steady) if steady.is_sole() => return Ok(None),
@@ -60,7 +62,8 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Confirms the leadership with a majority. openraft does not repeat a lost heartbeat, so this does.
-    async fn read_index(&self, raft: &Instance<M>) -> Result<Linearizer<Types>, Error> {
+    #[boxed]
+    async fn read_index(&self, raft: &Instance<L>) -> Result<Linearizer<Types>, Error> {
         for _ in (0..READ_ATTEMPTS).take_while(|_| self.has_quorum() && !self.has_abdicated()) {
             let timeout = BARRIER_TIMEOUT + 3 * self.sync_latency();
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
@@ -78,6 +81,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Timeout`].
+    #[boxed]
     pub async fn settle(&self) -> Result<(), Error> {
         if let Some(raft) = self.confirm_or_wake().await? {
             // It goes to openraft behind the proposals: when it is answered, those are in the log or refused.
@@ -98,6 +102,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`].
+    #[boxed]
     pub async fn linearize(&self) -> Result<(), Error> {
         let Some(raft) = self.confirm_or_wake().await? else { return Ok(()) };
         if is_sole_voter(&raft) && self.leadership().local {
@@ -110,7 +115,7 @@ impl<M: StateMachine> Group<M> {
 }
 
 /// Whether nobody else can lead.
-pub(super) fn is_sole_voter<M: StateMachine>(raft: &Instance<M>) -> bool {
+pub(super) fn is_sole_voter<L: Log>(raft: &Instance<L>) -> bool {
     has_sole_voter(&raft.server_metrics().borrow_watched().membership_config, raft.id())
 }
 

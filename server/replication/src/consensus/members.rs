@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_boxed::boxed;
 use jangbu_engine::{EntryKind, Index};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -18,7 +19,7 @@ use super::instance::{Instance, to_the_end};
 use super::log::Log;
 use super::replica::{Replica, Seat};
 use super::types::{Payload, StoredMembership, Types};
-use super::{Error, Group, Members, ReplicaId, StateMachine};
+use super::{Error, Group, Members, ReplicaId};
 
 /// For so long, at most, a write that came while the leadership is handed over is not answered.
 const HANDING_MAX: Duration = Duration::from_millis(500);
@@ -27,9 +28,10 @@ const TRANSFER_SYNCS: u32 = 10;
 /// Bounds that allowance, because the leader accepts no writes meanwhile.
 const TRANSFER_EXTRA_MAX: Duration = Duration::from_secs(15);
 
-impl<M: StateMachine> Group<M> {
+impl<L: Log> Group<L> {
     /// Stands for election, in tests without a supervisor.
     #[cfg(test)]
+    #[boxed]
     pub async fn elect(&self) {
         self.replica.elect().await;
     }
@@ -54,6 +56,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Timeout`]; [`Error::Members`] for no voter.
+    #[boxed]
     pub async fn transfer(&self, to: ReplicaId, timeout: Duration) -> Result<(), Error> {
         let raft = self.awake().await?;
         if !self.leadership().local {
@@ -131,6 +134,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), Error> {
         let Members { voters, learners, .. } = self.members();
         if voters.contains(&replica) || learners.contains(&replica) {
@@ -148,6 +152,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn change_members(&self, voters: &[ReplicaId]) -> Result<(), Error> {
         let voters: BTreeSet<u64> = voters.iter().map(|replica| replica.0).collect();
         let raft = self.awake().await?;
@@ -159,6 +164,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn remove_learners(&self) -> Result<(), Error> {
         let learners: BTreeSet<u64> = self.members().learners.iter().map(|r| r.0).collect();
         if learners.is_empty() {
@@ -172,6 +178,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
         let raft = self.awake().await?;
         self.renew_lease().await?;
@@ -238,20 +245,13 @@ pub(super) fn members(stored: &StoredMembership) -> Members {
     }
 }
 
-async fn change<M: StateMachine>(
-    raft: &Instance<M>,
-    change: ChangeMembers<u64, ()>,
-) -> Result<(), Error> {
+async fn change<L: Log>(raft: &Instance<L>, change: ChangeMembers<u64, ()>) -> Result<(), Error> {
     let changed = raft.call(|core| async move { core.change_membership(change, false).await });
     changed.await.map(|_| ()).map_err(|error| refused(&error))
 }
 
 /// Waits until a term after `term` has a leader, which should be `leader`.
-async fn led_by<M: StateMachine>(
-    raft: &Instance<M>,
-    leader: ReplicaId,
-    term: u64,
-) -> Result<(), Error> {
+async fn led_by<L: Log>(raft: &Instance<L>, leader: ReplicaId, term: u64) -> Result<(), Error> {
     let mut metrics = raft.server_metrics();
     loop {
         {
@@ -268,7 +268,7 @@ async fn led_by<M: StateMachine>(
     }
 }
 
-impl<M: StateMachine> Replica<M> {
+impl<L: Log> Replica<L> {
     /// Runs a step of a transfer to `to` until `deadline`, and longer while the disks are slow. Their latency is read again and
     /// again, because that of a disk that hung a moment ago says nothing about the election.
     async fn within_transfer<T>(

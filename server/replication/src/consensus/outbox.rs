@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use jangbu_base::platform;
 use jangbu_engine::plug;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
@@ -165,7 +166,7 @@ impl Outboxes {
             let (transport, disks) = (self.transport.clone(), Arc::clone(&self.disks));
             let sender = Sender { node, outbox: Arc::default(), transport, disks };
             let outbox = Arc::clone(&sender.outbox);
-            let task = tokio::spawn(async move { plug::around(pin!(sender.run())).await });
+            let task = platform::spawn(async move { plug::around(pin!(sender.run())).await });
             (outbox, AbortOnDropHandle::new(task))
         };
         Arc::clone(&self.nodes.lock().entry(node).or_insert_with(start).0)

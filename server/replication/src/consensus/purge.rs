@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Index;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder};
@@ -20,7 +21,7 @@ use super::faults::id_at;
 use super::log::Log;
 use super::log_store::LogStore;
 use super::types::{LogId, log_id};
-use super::{Error, Group, StateMachine};
+use super::{Error, Group};
 use jangbu_base::platform::spawn_blocking;
 
 /// How long a purge may take, its snapshot included.
@@ -44,13 +45,14 @@ impl Held {
     }
 }
 
-impl<M: StateMachine> Group<M> {
+impl<L: Log> Group<L> {
     /// Forgets the entries up to and including `upto`, as far as they are applied, after a snapshot of what
     /// they came to. Unless space is short (`pressed`), what other replicas need is kept for a while, and everything while
     /// one is sent what is settled.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when it takes longer than [`PURGE_TIMEOUT`].
+    #[boxed]
     pub async fn purge(&self, upto: Index, pressed: bool) -> Result<(), Error> {
         let purging = async {
             let stopped = |_| Error::Stopped;
@@ -114,6 +116,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// Those of [`Group::purge`].
+    #[boxed]
     pub async fn trim(&self) -> Result<(), Error> {
         let Some(upto) = self.replica.applier.purgeable() else { return Ok(()) };
         self.purge(upto, false).await

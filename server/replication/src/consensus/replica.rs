@@ -15,7 +15,6 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::appends::Append;
@@ -30,7 +29,7 @@ use super::staging::{self, Piece, StageAnswer, Staging};
 use super::state_machine::{Applier, check_snapshot};
 use super::steady::Steady;
 use super::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, log_id};
-use super::{Error, Leadership, ReplicaId, StateMachine};
+use super::{Error, Leadership, ReplicaId};
 use super::{codec, divergence};
 
 /// See [`Replica::waiting`].
@@ -43,24 +42,24 @@ pub(super) fn stored_vote(log: &impl Log) -> Option<Vote> {
 
 /// What runs the replica.
 #[derive(Debug)]
-pub(super) enum Seat<M: StateMachine> {
-    Awake(Instance<M>),
-    Asleep(Arc<Steady<M>>),
+pub(super) enum Seat<L: Log> {
+    Awake(Instance<L>),
+    Asleep(Arc<Steady<L>>),
     Stopped,
 }
 
 /// What takes work for a replica.
-pub(super) enum Runner<M: StateMachine> {
-    Instance(Instance<M>),
-    Steady(Arc<Steady<M>>),
+pub(super) enum Runner<L: Log> {
+    Instance(Instance<L>),
+    Steady(Arc<Steady<L>>),
 }
 
 /// One replica of one group, as its owner and the other replicas share it.
 #[derive(Debug)]
-pub(super) struct Replica<M: StateMachine> {
+pub(super) struct Replica<L: Log> {
     pub(super) id: ReplicaId,
-    pub(super) applier: Applier<M>,
-    pub(super) seat: RwLock<Seat<M>>,
+    pub(super) applier: Applier<L>,
+    pub(super) seat: RwLock<Seat<L>>,
     pub(super) pace: Mutex<Pace>,
     /// Ends the pipeline of appends, which keeps the instance in use.
     pub(super) quiescing: Notify,
@@ -73,33 +72,33 @@ pub(super) struct Replica<M: StateMachine> {
     pub(super) waiting: Arc<Semaphore>,
     pub(super) disks: Arc<Disks>,
     /// Restarts its Raft instance for a rollback.
-    pub(super) switch: OnceLock<Weak<Switch<M>>>,
+    pub(super) switch: OnceLock<Weak<Switch<L>>>,
     /// It has stopped because its log differs from the leader's and could not be rolled back, or because it failed to restart.
     pub(super) diverged: AtomicBool,
 }
 
-impl<M: StateMachine> Replica<M> {
+impl<L: Log> Replica<L> {
     /// The running instance, if the group is awake.
-    pub(super) fn running(&self) -> Option<Instance<M>> {
+    pub(super) fn running(&self) -> Option<Instance<L>> {
         match &*self.seat.read() {
             Seat::Awake(raft) => Some(raft.clone()),
             Seat::Asleep(_) | Seat::Stopped => None,
         }
     }
 
-    pub(super) fn quiesced(&self) -> Option<Arc<Steady<M>>> {
+    pub(super) fn quiesced(&self) -> Option<Arc<Steady<L>>> {
         match &*self.seat.read() {
             Seat::Asleep(steady) => Some(Arc::clone(steady)),
             Seat::Awake(_) | Seat::Stopped => None,
         }
     }
 
-    fn switch(&self) -> Result<Arc<Switch<M>>, Error> {
+    fn switch(&self) -> Result<Arc<Switch<L>>, Error> {
         self.switch.get().and_then(Weak::upgrade).ok_or(Error::Stopped)
     }
 
     /// Waits for the end of a transition, but starts none.
-    pub(super) async fn runner(&self) -> Result<Runner<M>, Error> {
+    pub(super) async fn runner(&self) -> Result<Runner<L>, Error> {
         loop {
             match &*self.seat.read() {
                 Seat::Awake(raft) => return Ok(Runner::Instance(raft.clone())),
@@ -114,7 +113,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// The running instance, which then stays for a while. A quiesced replica is woken.
-    pub(super) async fn awake(&self) -> Result<Instance<M>, Error> {
+    pub(super) async fn awake(&self) -> Result<Instance<L>, Error> {
         self.pace.lock().need();
         match self.running() {
             Some(raft) => Ok(raft),
@@ -179,7 +178,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// The instance, for a request of another replica. None has anything to ask of a quiesced sole voter.
-    async fn asked(&self) -> Result<Instance<M>, String> {
+    async fn asked(&self) -> Result<Instance<L>, String> {
         let stopped = || format!("replica {:#x} is not running", self.id.0);
         if self.quiesced().is_some_and(|steady| steady.is_sole()) {
             return Err(stopped());
@@ -188,7 +187,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Hands an append to the quiesced replica, or returns it with the instance that must take it.
-    async fn offer(&self, mut append: Append) -> Option<(Append, Instance<M>)> {
+    async fn offer(&self, mut append: Append) -> Option<(Append, Instance<L>)> {
         match self.runner().await {
             Ok(Runner::Instance(raft)) => return Some((append, raft)),
             Ok(Runner::Steady(steady)) => append = steady.follow(append).await?,
@@ -204,7 +203,7 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-impl<M: StateMachine> Remote for Replica<M> {
+impl<L: Log> Remote for Replica<L> {
     fn try_append(&self, append: Append) -> Option<Append> {
         match self.quiesced() {
             Some(steady) => steady.try_follow(append),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use jangbu_base::platform;
 use jangbu_panics::sync::Mutex;
 use openraft::raft::StreamAppendResult;
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::types::Types;
@@ -31,7 +30,7 @@ impl SharedResponse {
     /// Sends it after `limit` at the latest, so that a stuck replica does not hold up the other groups.
     pub(super) fn expire(self: &Arc<Self>, limit: Duration) {
         let this = Arc::downgrade(self);
-        tokio::spawn(async move {
+        platform::spawn(async move {
             tokio::time::sleep(limit).await;
             this.upgrade().inspect(|this| this.send());
         });

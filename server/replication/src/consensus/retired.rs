@@ -16,7 +16,6 @@ use jangbu_panics::sync::Mutex;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
-use parking_lot::Mutex;
 
 use super::ReplicaId;
 use super::types::Types;

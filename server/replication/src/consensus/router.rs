@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use jangbu_base::platform;
 use jangbu_engine::{PartitionId, plug};
 use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::base::{BoxFuture, BoxStream};
@@ -26,7 +27,6 @@ use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::ReplicaId;
@@ -178,7 +178,7 @@ impl Router {
                     leader_commit: None,
                 };
                 let heard = Arc::clone(&to.remote).heartbeat(beat);
-                tokio::spawn(async move { reply.send(heard.await.and(Err(why))) });
+                platform::spawn(async move { reply.send(heard.await.and(Err(why))) });
                 true
             }
         }
@@ -283,7 +283,7 @@ impl Router {
     fn heartbeats(&self, beats: proto::Heartbeats, reply: Reply) {
         let answers = beats.appends.into_iter().map(|beat| self.heartbeat(beat));
         let answers: Vec<_> = answers.collect();
-        tokio::spawn(async move {
+        platform::spawn(async move {
             let results = join_all(answers).await;
             reply.send(Ok(Response::Heartbeats(proto::HeartbeatResults { results })));
         });
@@ -372,7 +372,7 @@ fn answer<T: Send + 'static>(
 ) {
     match asked {
         Ok(asked) => {
-            tokio::spawn(async move { reply.send(asked.await.map(response)) });
+            platform::spawn(async move { reply.send(asked.await.map(response)) });
         }
         Err(why) => reply.send(Err(why)),
     }

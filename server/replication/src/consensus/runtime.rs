@@ -42,7 +42,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        TokioRuntime::spawn(jangbu_base::platform::task(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -45,11 +45,11 @@ pub(crate) fn install(
 }
 
 /// Appends and applies entries. All methods may block.
-pub(crate) struct Writer<M: StateMachine>(Applier<M>);
+pub(crate) struct Writer(Applier<PartitionLog>);
 
-impl<M: StateMachine<Log = PartitionLog>> Writer<M> {
+impl Writer {
     /// Continues at the log's checkpoint, and drops the entries after it.
-    pub(crate) fn resume(machine: M, log: &PartitionLog) -> io::Result<Self> {
+    pub(crate) fn resume(machine: Box<dyn StateMachine>, log: &PartitionLog) -> io::Result<Self> {
         let applier = Applier::recover(machine, log.clone())?;
         log.truncate_after(applier.applied_index()).map_err(to_io)?;
         Ok(Self(applier))

@@ -13,7 +13,6 @@ use jangbu_engine::batch::Header;
 use jangbu_engine::{EntryKind, PartitionId};
 use jangbu_panics::sync::Mutex;
 use openraft::EntryPayload;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::types::Entry;

@@ -19,7 +19,6 @@ use jangbu_engine::{EntryKind, Index, LogId as EngineLogId, Offset, Term};
 use jangbu_panics::sync::Mutex;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use parking_lot::Mutex;
 
 use self::proposals::Proposals;
 use super::boundary::{Boundary, Memberships};
@@ -42,15 +41,15 @@ type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
 
 /// The state machine of one group. Clones share it.
 #[derive(Debug)]
-pub(crate) struct Applier<M: StateMachine> {
-    shared: Arc<Mutex<State<M>>>,
+pub(crate) struct Applier<L: Log> {
+    shared: Arc<Mutex<State>>,
     /// Held while a checkpoint is made and stored, so that none is stored behind a newer one.
     saving: Arc<Mutex<()>>,
     transfers: Transfers,
-    log: M::Log,
+    log: L,
 }
 
-impl<M: StateMachine> Clone for Applier<M> {
+impl<L: Log> Clone for Applier<L> {
     fn clone(&self) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
@@ -62,8 +61,8 @@ impl<M: StateMachine> Clone for Applier<M> {
 }
 
 #[derive(Debug)]
-struct State<M> {
-    machine: M,
+struct State {
+    machine: Box<dyn StateMachine>,
     applied: Option<LogId>,
     memberships: Memberships,
     next_offset: Offset,
@@ -82,8 +81,8 @@ struct State<M> {
     snapshot: Option<(SnapshotMeta, Bytes)>,
 }
 
-impl<M: StateMachine> State<M> {
-    fn new(machine: M) -> Self {
+impl State {
+    fn new(machine: Box<dyn StateMachine>) -> Self {
         Self {
             machine,
             applied: None,
@@ -127,7 +126,11 @@ impl<M: StateMachine> State<M> {
             next_offset: self.next_offset.0,
             machine: self.machine.checkpoint(),
             boundary: self.boundary,
-            memberships: if M::IDEMPOTENT { self.memberships.to_vec() } else { Vec::new() },
+            memberships: if self.machine.is_idempotent() {
+                self.memberships.to_vec()
+            } else {
+                Vec::new()
+            },
         }
     }
 
@@ -153,7 +156,7 @@ impl<M: StateMachine> State<M> {
             self.machine.new_term(Term(term(&entry.log_id)), self.next_offset);
         }
         self.entries_since_checkpoint += 1;
-        if !M::IDEMPOTENT {
+        if !self.machine.is_idempotent() {
             let bytes = match &entry.payload {
                 EntryPayload::Normal(payload) => payload.bytes.len() as u64,
                 EntryPayload::Blank | EntryPayload::Membership(_) => 0,
@@ -165,7 +168,7 @@ impl<M: StateMachine> State<M> {
             EntryPayload::Blank => Applied::nothing(),
             EntryPayload::Membership(membership) => {
                 self.memberships.push(StoredMembership::new(Some(entry.log_id), membership));
-                if !M::IDEMPOTENT {
+                if !self.machine.is_idempotent() {
                     self.memberships.forget_before(&entry.log_id);
                 }
                 Applied::nothing()
@@ -188,8 +191,8 @@ impl<M: StateMachine> State<M> {
     }
 
     /// Lets the current snapshot stand where the log was purged up to, or later; `stored` is the checkpoint.
-    fn stand_at(&mut self, log: &M::Log, purged: EngineLogId, stored: Bytes) -> io::Result<()> {
-        if !M::IDEMPOTENT {
+    fn stand_at(&mut self, log: &impl Log, purged: EngineLogId, stored: Bytes) -> io::Result<()> {
+        if !self.machine.is_idempotent() {
             let last_membership = self.memberships.last();
             let meta = SnapshotMeta { last_log_id: self.applied, last_membership };
             self.snapshot = Some((meta, stored));
@@ -201,7 +204,7 @@ impl<M: StateMachine> State<M> {
 
     /// Accounts for the entries that a restart finds applied. Their payloads are not read, so they are kept somewhat longer.
     fn recover_tail(&mut self, purged: Option<EngineLogId>) {
-        let Some(applied) = self.applied.filter(|_| !M::IDEMPOTENT) else { return };
+        let Some(applied) = self.applied.filter(|_| !self.machine.is_idempotent()) else { return };
         let snapshot_bytes = self.machine.checkpoint_bytes();
         let first = purged.map_or(0, |purged| purged.index.0.saturating_add(1));
         for index in first.max(applied.index.saturating_sub(RECOVERED_ENTRIES_MAX))..=applied.index
@@ -254,12 +257,12 @@ fn entry_bytes(kind: EntryKind, payload: &[u8]) -> i64 {
     })
 }
 
-impl<M: StateMachine> Applier<M> {
+impl<L: Log> Applier<L> {
     /// The machine as of its last checkpoint.
     ///
     /// # Errors
     /// When the stored checkpoint cannot be read or does not decode.
-    pub(crate) fn recover(machine: M, log: M::Log) -> io::Result<Self> {
+    pub(crate) fn recover(machine: Box<dyn StateMachine>, log: L) -> io::Result<Self> {
         let mut state = State::new(machine);
         if let Some(bytes) = log.checkpoint().map_err(to_io)? {
             let checkpoint = Checkpoint::decode(&bytes)?;
@@ -269,7 +272,7 @@ impl<M: StateMachine> Applier<M> {
                 // Only a snapshot is stored before its log: the process ended before the log began anew behind it. A
                 // checkpoint of this replica's own that is ahead of its log means that the log has lost entries.
                 let snapshot = checkpoint.boundary.map(|boundary| boundary.id);
-                if M::IDEMPOTENT && snapshot != checkpoint.applied {
+                if state.machine.is_idempotent() && snapshot != checkpoint.applied {
                     return Err(codec::invalid(
                         "log",
                         "the last entry precedes the checkpoint".to_owned(),
@@ -335,7 +338,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// The log it applies.
-    pub(crate) fn log(&self) -> &M::Log {
+    pub(crate) fn log(&self) -> &L {
         &self.log
     }
 
@@ -396,14 +399,23 @@ impl<M: StateMachine> Applier<M> {
         self.save_checkpoint().map(|()| kept.next_offset)
     }
 
+    fn is_idempotent(&self) -> bool {
+        self.shared.lock().machine.is_idempotent()
+    }
+
+    /// See [`StateMachine::quiesces`].
+    pub(super) fn quiesces(&self) -> bool {
+        self.shared.lock().machine.quiesces()
+    }
+
     /// Lets snapshots stand at the entry `upto`, which is applied and not purged. May read the disk. Machines that are
     /// not idempotent have no boundary.
     ///
     /// # Errors
     /// When the entry cannot be read.
     pub(crate) fn move_boundary(&self, upto: Index) -> io::Result<()> {
-        let is_behind = |state: &State<M>| state.boundary.is_none_or(|b| b.id.index < upto.0);
-        if !M::IDEMPOTENT || !is_behind(&self.shared.lock()) {
+        let is_behind = |state: &State| state.boundary.is_none_or(|b| b.id.index < upto.0);
+        if !self.is_idempotent() || !is_behind(&self.shared.lock()) {
             return Ok(());
         }
         let boundary = Boundary::at(&self.log, upto)?;
@@ -416,7 +428,7 @@ impl<M: StateMachine> Applier<M> {
     }
 }
 
-impl<M: StateMachine> RaftStateMachine<Types> for Applier<M> {
+impl<L: Log> RaftStateMachine<Types> for Applier<L> {
     type SnapshotData = Bytes;
     type SnapshotBuilder = Self;
 
@@ -450,7 +462,7 @@ impl<M: StateMachine> RaftStateMachine<Types> for Applier<M> {
     ) -> Result<(), io::Error> {
         let checkpoint = Checkpoint::decode(&snapshot)?;
         if let Some(last) = meta.last_log_id
-            && M::IDEMPOTENT
+            && self.is_idempotent()
             && log::holds(&self.log, codec::engine_log_id(&last))
         {
             return self.install_held(last, &checkpoint).await;
@@ -473,7 +485,7 @@ impl<M: StateMachine> RaftStateMachine<Types> for Applier<M> {
         let mut state = self.shared.lock();
         state.restore(checkpoint)?;
         state.installing = false;
-        state.snapshot = (!M::IDEMPOTENT).then(|| (meta.clone(), snapshot));
+        state.snapshot = (!state.machine.is_idempotent()).then(|| (meta.clone(), snapshot));
         Ok(())
     }
 
@@ -492,7 +504,7 @@ fn as_snapshot(state: &Checkpoint) -> Snapshot {
     Snapshot { meta, snapshot: state.encode() }
 }
 
-impl<M: StateMachine> RaftSnapshotBuilder<Types> for Applier<M> {
+impl<L: Log> RaftSnapshotBuilder<Types> for Applier<L> {
     type SnapshotData = Bytes;
 
     /// A snapshot holds the state derived from the log, never its records: followers read those from
@@ -517,7 +529,7 @@ impl<M: StateMachine> RaftSnapshotBuilder<Types> for Applier<M> {
         })
         .await?;
         let snapshot = snapshot.ok_or_else(|| io::Error::other("no snapshot was created"))?;
-        if !M::IDEMPOTENT {
+        if !self.is_idempotent() {
             let (meta, bytes) = (snapshot.meta.clone(), snapshot.snapshot.clone());
             self.shared.lock().snapshot = Some((meta, bytes));
         }

@@ -21,11 +21,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_base::platform;
 use jangbu_engine::batch::{Header, head_bytes};
 use jangbu_engine::{EntryKind, Index, Offset, PayloadPart};
 use jangbu_panics::sync::{Mutex, MutexGuard};
 use openraft::EntryPayload;
-use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 
 use self::leader::Follower;
@@ -38,7 +38,7 @@ use super::replica::Replica;
 use super::responder::Responder;
 use super::state_machine::Applier;
 use super::types::{Entry, LogId, Payload, StoredMembership, Vote};
-use super::{ReplicaId, StateMachine, codec};
+use super::{ReplicaId, codec};
 
 /// How often a transition checks whether the work in progress has ended.
 pub(super) const POLL: Duration = Duration::from_millis(1);
@@ -76,14 +76,14 @@ struct State {
 
 /// A replica from the end of one Raft instance to the start of the next.
 #[derive(Debug)]
-pub(super) struct Steady<M: StateMachine> {
+pub(super) struct Steady<L: Log> {
     id: ReplicaId,
     pub(super) vote: Vote,
     pub(super) members: Arc<StoredMembership>,
-    applier: Applier<M>,
+    applier: Applier<L>,
     flags: Arc<Flags>,
     network: Network,
-    switch: Weak<Switch<M>>,
+    switch: Weak<Switch<L>>,
     runtime: Handle,
     /// Held while entries are appended.
     order: tokio::sync::Mutex<()>,
@@ -93,8 +93,8 @@ pub(super) struct Steady<M: StateMachine> {
     is_waking: AtomicBool,
 }
 
-impl<M: StateMachine> Steady<M> {
-    pub(super) fn new(replica: &Replica<M>, vote: Vote, network: &Network) -> Arc<Self> {
+impl<L: Log> Steady<L> {
+    pub(super) fn new(replica: &Replica<L>, vote: Vote, network: &Network) -> Arc<Self> {
         Arc::new(Self {
             id: replica.id,
             vote,
@@ -130,7 +130,7 @@ impl<M: StateMachine> Steady<M> {
         is_supervised
     }
 
-    fn log(&self) -> &M::Log {
+    fn log(&self) -> &L {
         self.applier.log()
     }
 
@@ -192,7 +192,7 @@ impl<M: StateMachine> Steady<M> {
             && let Some(switch) = self.switch.upgrade()
         {
             jangbu_log::debug!(log = %self.log().id(), reason, "waking a quiesced leader");
-            self.runtime.spawn(switch.awake());
+            self.runtime.spawn(platform::task(switch.awake()));
         }
     }
 
@@ -254,10 +254,10 @@ impl<M: StateMachine> Steady<M> {
             if !may_block && is_command(&entry) {
                 state.unapplied.push_front(entry);
                 let this = Arc::clone(self);
-                self.runtime.spawn(async move {
+                self.runtime.spawn(platform::task(async move {
                     this.network.write_gate.pass(this.log()).await;
                     this.apply(this.state.lock(), true);
-                });
+                }));
                 return;
             }
             let (id, end) = (entry.log_id, state.committed.min(state.last));

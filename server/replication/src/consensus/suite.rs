@@ -18,8 +18,6 @@ use super::{Committed, StateMachine};
 struct Counter(u64);
 
 impl StateMachine for Counter {
-    type Log = PartitionLog;
-
     fn apply(&mut self, _entry: &Committed) -> Bytes {
         self.0 += 1;
         Bytes::new()
@@ -50,10 +48,10 @@ impl Drop for Guard {
 
 struct Builder;
 
-impl StoreBuilder<Types, LogStore<PartitionLog>, Applier<Counter>, Guard> for Builder {
+impl StoreBuilder<Types, LogStore<PartitionLog>, Applier<PartitionLog>, Guard> for Builder {
     async fn build(
         &self,
-    ) -> Result<(Guard, LogStore<PartitionLog>, Applier<Counter>), StorageError<Types>> {
+    ) -> Result<(Guard, LogStore<PartitionLog>, Applier<PartitionLog>), StorageError<Types>> {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let engine =
             Engine::open(dir.path(), Options::default(), Arc::new(|error| panic!("{error}")))
@@ -62,7 +60,7 @@ impl StoreBuilder<Types, LogStore<PartitionLog>, Applier<Counter>, Guard> for Bu
             .log(PartitionId(7), RetentionClass::from_retention_ms(-1))
             .expect("an empty log opens");
         let applier =
-            Applier::recover(Counter::default(), log.clone()).expect("nothing to recover");
+            Applier::recover(Box::<Counter>::default(), log.clone()).expect("nothing to recover");
         Ok((
             Guard { engine, _dir: dir },
             LogStore::new(log, Arc::default(), Arc::default()),

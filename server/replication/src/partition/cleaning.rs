@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{ActiveSegment, CleanRules, CleanStep, Cleanliness, Offset};
 
 use super::{Error, Partition};
@@ -13,6 +14,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn build_key_index(&self, bytes_max: u64) -> Result<bool, Error> {
         let until = self.bounds().high_watermark;
         self.on_disk(move |log| log.build_key_index(until, bytes_max)).await
@@ -22,6 +24,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn roll_segments(
         &self,
         segment: &mut ActiveSegment,
@@ -47,6 +50,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn dirt(
         &self,
         end: Offset,
@@ -73,6 +77,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn clean_step(
         self: &Arc<Self>,
         rules: CleanRules,

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Offset, PartitionLog};
 use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
@@ -116,6 +117,7 @@ pub struct CleanerHold {
 
 impl CleanerHold {
     /// Whether the cleaner has stayed away so far.
+    #[boxed]
     pub async fn is_intact(&self) -> bool {
         *self.partition.holds.cleaner_steps.lock().await == self.steps
     }
@@ -129,6 +131,7 @@ impl Drop for CleanerHold {
 
 impl Partition {
     /// Holds the cleaner, and waits for its current step.
+    #[boxed]
     pub async fn hold_cleaner(self: &Arc<Self>) -> CleanerHold {
         self.holds.state.lock().cleaner_holds += 1;
         let mut hold = CleanerHold { partition: Arc::clone(self), steps: 0 };

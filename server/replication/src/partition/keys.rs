@@ -5,6 +5,7 @@
 //! Not here: whether this replica may answer ([`Partition::linearize`]), requests and answers (`lookup.rs`).
 
 use bytes::Bytes;
+use jangbu_boxed::boxed;
 use jangbu_engine::{KeyIndex, KeyPage, KeyRecord, Offset, PartitionLog};
 
 use super::{Error, Partition};
@@ -79,6 +80,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn index_committed(&self, priority: Priority, bytes_max: u64) -> Result<bool, Error> {
         self.index_below(self.last_stable(), priority, bytes_max).await
     }
@@ -122,6 +124,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn history(&self, key: Bytes, wanted: Wanted) -> Result<Vec<KeyRecord>, Error> {
         let log_start = self.bounds().log_start;
         let Wanted { below, count_max, bytes_max } = wanted;
@@ -144,6 +147,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn history_until(
         &self,
         key: &Bytes,
@@ -171,6 +175,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn keys_with_prefix(
         &self,
         prefix: &Bytes,

@@ -279,11 +279,14 @@ impl<L: Log> PartitionMachine<L> {
 }
 
 impl<L: Log> StateMachine for PartitionMachine<L> {
-    type Log = L;
-
     /// Recording a batch again, and moving the log start where it is, change nothing.
-    const IDEMPOTENT: bool = true;
-    const QUIESCES: bool = true;
+    fn is_idempotent(&self) -> bool {
+        true
+    }
+
+    fn quiesces(&self) -> bool {
+        true
+    }
 
     fn new_term(&mut self, term: Term, next_offset: Offset) {
         let is_newer = self.newest_term != Term(0) && term > self.newest_term;

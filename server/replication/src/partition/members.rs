@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Index;
 
 use super::{Error, Partition};
@@ -30,6 +31,7 @@ impl<L: Log> Partition<L> {
 
     /// Asks the other voters to elect this replica.
     #[cfg(test)]
+    #[boxed]
     pub async fn elect(&self) {
         self.group.elect().await;
     }
@@ -55,6 +57,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Timeout`].
+    #[boxed]
     pub async fn transfer(&self, to: ReplicaId, timeout: Duration) -> Result<(), Error> {
         Ok(self.group.transfer(to, timeout).await?)
     }
@@ -63,6 +66,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), Error> {
         Ok(self.group.add_learner(replica).await?)
     }
@@ -71,6 +75,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn change_members(&self, voters: &[ReplicaId]) -> Result<(), Error> {
         Ok(self.group.change_members(voters).await?)
     }
@@ -79,6 +84,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn remove_learners(&self) -> Result<(), Error> {
         Ok(self.group.remove_learners().await?)
     }
@@ -87,6 +93,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
+    #[boxed]
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
         Ok(self.group.remove_learner(replica).await?)
     }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Cached, Entry, KeyIndex, LogSize, Offset, PartitionLog, RetentionClass};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -27,6 +28,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn set_keyed(&self, keyed: bool) -> Result<(), Error> {
         if (self.log.key_index() != KeyIndex::Off) == keyed {
             return Ok(());
@@ -39,6 +41,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`].
+    #[boxed]
     pub async fn locally_expired(
         &self,
         limits: Limits,
@@ -75,6 +78,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`].
+    #[boxed]
     pub async fn sizes(&self) -> Result<(LogSize, LogSize), Error> {
         self.on_disk(|log| Ok((log.size()?, log.compressed_size()?))).await
     }
@@ -166,6 +170,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`].
+    #[boxed]
     pub async fn find_timestamp(
         &self,
         timestamp: i64,
@@ -181,6 +186,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`].
+    #[boxed]
     pub async fn find_max_timestamp(&self) -> Result<Option<Entry>, Error> {
         let until = self.bounds().high_watermark;
         let find = || self.on_disk(move |log| log.find_max_timestamp(until));

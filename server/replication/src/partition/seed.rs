@@ -41,7 +41,7 @@ pub struct Seed {
     plan: SeedPlan,
     progress: Arc<Progress>,
     /// `None` before the snapshot.
-    writer: Option<Writer<PartitionMachine<PartitionLog>>>,
+    writer: Option<Writer>,
     /// The epoch of the last staged batch.
     staged: Option<Term>,
 }
@@ -136,7 +136,7 @@ impl Seed {
     }
 
     /// Installs the snapshot if there is none yet. `next` is the base offset of the next batch.
-    fn writer(&mut self, next: i64) -> io::Result<&Writer<PartitionMachine<PartitionLog>>> {
+    fn writer(&mut self, next: i64) -> io::Result<&Writer> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
             None => self.install(next).and_then(|()| self.resume())?,
@@ -165,9 +165,10 @@ impl Seed {
         seed::install(&self.log, voters, position, machine.encode_to_vec().into())
     }
 
-    fn resume(&self) -> io::Result<Writer<PartitionMachine<PartitionLog>>> {
+    fn resume(&self) -> io::Result<Writer> {
         let progress = Arc::clone(&self.progress);
-        Writer::resume(PartitionMachine::new(progress, self.log.clone(), Arc::default()), &self.log)
+        let machine = PartitionMachine::new(progress, self.log.clone(), Arc::default());
+        Writer::resume(Box::new(machine), &self.log)
     }
 }
 

@@ -22,6 +22,7 @@ use std::ops::Range;
 
 use jangbu_base::protocol::proto::partition as proto;
 use jangbu_base::protocol::proto::remote::Extent;
+use jangbu_boxed::boxed;
 use jangbu_engine::{Epoch, Index, Offset, Term};
 use jangbu_remote::index;
 
@@ -95,6 +96,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn trim_local(&self) -> Result<(), Error> {
         let start = Offset(self.progress.tier.get().local_start).min(self.last_stable());
         if start <= self.local_start() || !self.group.force_checkpoint() {
@@ -105,6 +107,7 @@ impl Partition {
 
     /// Purges the tiered entries below the local start, so that a replica which is added next does not copy them. Otherwise
     /// they stay until their space is needed.
+    #[boxed]
     pub async fn purge_tiered(&self) {
         if self.has_remote_records()
             && let Ok(Some(upto)) = self.on_disk(|log| log.last_dead()).await
@@ -118,6 +121,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
+    #[boxed]
     pub async fn follow_starts(&self, start: Offset, local_start: Offset) -> Result<(), Error> {
         let applied = start.min(self.bounds().high_watermark);
         if applied > self.local_start() {

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Aborted, Entry, Offset};
 
@@ -63,6 +64,7 @@ impl<L: Log> Partition<L> {
     /// # Errors
     /// [`Error::Refused`] for a stale producer or coordinator epoch; otherwise as [`Partition::append_guarded`] and
     /// [`Appending::appended`].
+    #[boxed]
     pub async fn append_marker(
         self: &Arc<Self>,
         marker: Marker,
@@ -78,6 +80,7 @@ impl<L: Log> Partition<L> {
     ///
     /// # Errors
     /// As [`Partition::append_marker`].
+    #[boxed]
     pub async fn append_decision(
         self: &Arc<Self>,
         marker: Marker,

@@ -83,7 +83,7 @@ impl Peer {
         });
         for lane in [Lane::Append, Lane::Heartbeat, Lane::Control, Lane::Relay] {
             let keeper = Keeper { core: Arc::clone(core), peer: Arc::clone(&peer), lane };
-            tokio::spawn(keeper.run());
+            platform::spawn(keeper.run());
         }
         peer
     }

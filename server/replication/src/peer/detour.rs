@@ -12,9 +12,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
 
 use super::{Error, Lane, Peers, Request, Response, frame};
+use jangbu_base::platform;
 use jangbu_base::protocol::proto::peer::undelivered::Kind;
 use jangbu_base::protocol::proto::peer::{self as proto, CancelRelay, Detour, detour::Body};
 use jangbu_base::protocol::version;
+use jangbu_boxed::boxed;
 
 /// Bounds how long an intermediary waits for the destination.
 const TIMEOUT_MAX: Duration = Duration::from_secs(120);
@@ -122,6 +124,7 @@ impl Peers {
     ///
     /// # Errors
     /// [`ForwardError`].
+    #[boxed]
     pub async fn forward(
         &self,
         to: i32,
@@ -137,6 +140,7 @@ impl Peers {
     ///
     /// # Errors
     /// [`ForwardError`].
+    #[boxed]
     pub async fn route(
         &self,
         to: i32,
@@ -267,7 +271,7 @@ impl Drop for Awaited<'_> {
         let (from, lane, timeout) = (peers.own_id(), Lane::Relay, CANCEL_TIMEOUT);
         let envelope = Envelope { from, to, request, payloads: Vec::new(), lane, timeout };
         // If this fails, the operation ends at its timeout.
-        runtime.spawn(async move { peers.hop(next, envelope).await });
+        runtime.spawn(platform::task(async move { peers.hop(next, envelope).await }));
     }
 }
 

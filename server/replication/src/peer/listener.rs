@@ -80,6 +80,7 @@ impl Drop for Place<'_> {
 }
 
 /// Takes connections of other nodes until `draining`, and returns when what was taken in has been answered.
+#[boxed]
 pub async fn serve(
     listener: TcpListener,
     peers: Peers,
@@ -112,10 +113,10 @@ pub async fn serve(
             continue;
         };
         let host = Arc::clone(&host);
-        tasks.spawn(async move {
+        tasks.spawn(platform::task(async move {
             evicted.run_until_cancelled(host.connection(stream, address, slot.id)).await;
             host.slots.lock().release(slot.id);
-        });
+        }));
         if slot.evicted {
             // Lets the evicted connection close its descriptor.
             tokio::task::yield_now().await;

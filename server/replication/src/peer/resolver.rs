@@ -78,6 +78,7 @@ impl Resolver {
     ///
     /// # Errors
     /// When the name was never resolved, and its lookup fails or takes longer than `wait`.
+    #[boxed]
     pub async fn resolve(&self, host: &str, wait: Duration) -> io::Result<Vec<SocketAddr>> {
         if let Ok(ip) = host.parse() {
             return Ok(vec![SocketAddr::new(ip, 0)]);

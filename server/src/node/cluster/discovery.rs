@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Cluster;
 use jangbu_base::config::Role;
+use jangbu_base::platform;
 use jangbu_base::protocol::proto::metadata::{Command, RegisterBroker, command};
 use jangbu_base::protocol::proto::peer::{Forward, Locate};
 use jangbu_base::protocol::version;
@@ -45,7 +46,7 @@ impl Cluster {
         // As hints, the listed addresses outlast older ones in the metadata.
         self.learn(self.role.nodes());
         let (cluster, controller, own) = (Arc::clone(self), Arc::clone(controller), own.clone());
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(platform::spawn(async move {
             loop {
                 tokio::time::sleep(PAUSE).await;
                 cluster.learn(registered(&controller));

@@ -21,7 +21,7 @@ use std::time::Duration;
 use super::{Cluster, Standing, names};
 use crate::node::error::Error;
 use jangbu_base::config::Role;
-use jangbu_base::platform::spawn_blocking;
+use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::protocol::proto::peer::{Form, Formed};
 use jangbu_replication::peer::{self, Request, Response};
 
@@ -140,10 +140,10 @@ impl Cluster {
         for id in ids {
             let Some(address) = nodes.get(&id).cloned() else { continue };
             let (peers, form) = (self.peers.clone(), form.clone());
-            asking.spawn(async move {
+            asking.spawn(platform::task(async move {
                 let answer = peers.ask(&address, Request::Form(form), ANSWER_MAX).await;
                 (id, address, answer)
-            });
+            }));
         }
         let mut round = Round::default();
         for (id, address, answer) in asking.join_all().await {

@@ -6,6 +6,7 @@ use super::plan::Plan;
 use super::{Error, Request, failed};
 use jangbu_backup::seed::Replica;
 use jangbu_base::protocol::version;
+use jangbu_boxed::boxed;
 use jangbu_controller::Data;
 use jangbu_remote::catalog::Catalog;
 use jangbu_remote::points::{self, PointId};
@@ -50,6 +51,7 @@ impl Source {
 ///
 /// # Errors
 /// [`Error::NotFound`]; [`Error::Failed`] with a list if several clusters have restore points.
+#[boxed]
 pub async fn choose_cluster(root: &Store, wanted: Option<&str>) -> Result<Store, Error> {
     let (root, url) = (root.read_only(), root.url());
     let ids = root.clusters().await?;

@@ -1,6 +1,6 @@
 //! `jangbu cluster health`: checks once or until the checks pass, and turns the verdict into an exit code.
 //!
-//! Not here: the checks (`client/src/health.rs`), and how a verdict is printed (`health/verdict.rs`).
+//! Not here: the checks (`client/core/src/health.rs`), and how a verdict is printed (`health/verdict.rs`).
 
 mod disks;
 pub mod evaluator;

@@ -8,6 +8,7 @@ use super::{Authenticator, Error, Mechanism, messages};
 use crate::security::principal::Principal;
 use crate::security::scram::exchange::{Challenge, ClientFirst};
 use crate::security::scram::{self, Users};
+use jangbu_boxed::boxed;
 
 /// The server's reaction to an acceptable message.
 pub struct Step {
@@ -47,6 +48,7 @@ impl Exchange {
     ///
     /// # Errors
     /// Any [`Error`]; the login has failed.
+    #[boxed]
     pub async fn step(
         &mut self,
         authenticator: &Authenticator,

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use jangbu_panics::sync::Mutex;
 use lru::LruCache;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 

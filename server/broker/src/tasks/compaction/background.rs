@@ -11,11 +11,13 @@ use tokio::sync::oneshot;
 
 use crate::Broker;
 use jangbu_base::resources::background::make_way;
+use jangbu_boxed::boxed;
 
 /// How much less than others the cleaner is given, of 19 that it could be.
 const NICE: i32 = 5;
 
 /// Cleans until the node drains.
+#[boxed]
 pub async fn run(broker: Arc<Broker>) {
     if jangbu_base::platform::is_simulated() {
         return super::run(broker).await;

@@ -18,6 +18,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::platform;
 use jangbu_engine::{Index, PartitionId};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
@@ -141,10 +142,10 @@ impl Moves {
             }
             if self.busy.insert(placed.group) {
                 let (broker, placed) = (Arc::clone(broker), placed.clone());
-                self.tasks.spawn(async move {
+                self.tasks.spawn(platform::task(async move {
                     step(&broker, &partition, &placed, before).await;
                     placed.group
-                });
+                }));
             }
         }
         self.headway.tell(&led, &broker.stalled, now);

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{Entry, Index, PartitionId, PartitionLog};
 
 use crate::Broker;
@@ -90,6 +91,7 @@ async fn leader_is_intact(broker: &Broker, id: PartitionId) -> bool {
 ///
 /// # Errors
 /// Why another replica must not rely on this copy.
+#[boxed]
 pub async fn verify_log(broker: &Broker, request: VerifyLog) -> Result<Response, String> {
     let id = PartitionId(request.group);
     let source = || {

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{CompactedRange, Offset, PartitionId, PartitionLog, Result};
 
 use super::{Context, blocking, log_of};
@@ -130,6 +131,7 @@ fn payload_bytes(read: &CompactedRead) -> u64 {
 ///
 /// # Errors
 /// If the batches cannot be read.
+#[boxed]
 pub async fn serve(
     broker: Arc<Broker>,
     request: ReadCompacted,

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a replica that may have forgotten entries names no voters, so what it lacks proves nothing.
 
+use jangbu_boxed::boxed;
 use jangbu_engine::{
     Donation, Engine, Entry, EntryKind, Error, Index, Offset, PartitionId, PartitionLog, Term,
 };
@@ -21,6 +22,7 @@ const KINDS: [EntryKind; 4] =
 ///
 /// # Errors
 /// If this node cannot tell what it has.
+#[boxed]
 pub async fn serve(
     engine: Engine,
     network: &Network,

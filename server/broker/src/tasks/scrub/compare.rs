@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jangbu_boxed::boxed;
 use jangbu_engine::{Index, PartitionId};
 
 use super::pace::{self, Settings};
@@ -145,6 +146,7 @@ fn mark(broker: &Broker, replica: &Replica, start: Index) {
 ///
 /// # Errors
 /// Why this replica abstains.
+#[boxed]
 pub async fn serve(broker: Arc<Broker>, request: Checksum) -> Result<Checksummed, String> {
     Settings::of(&broker).ok_or("the scrub is disabled on this broker")?;
     let (group, start, end) =

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use jangbu_base::protocol::proto::share::operation::Kind;
 use jangbu_base::protocol::proto::share::{Operation, Outcome, State};
+use jangbu_boxed::boxed;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
@@ -72,6 +73,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`, `GROUP_MAX_SIZE_REACHED`, and those of the shard.
+    #[boxed]
     pub async fn share_heartbeat(&self, beat: &ShareBeat) -> Result<Heard, Refusal> {
         let broker = self.broker();
         if beat.topics.iter().flatten().any(|name| broker.topic(name).is_none()) {
@@ -102,6 +104,7 @@ impl Coordinator {
     }
 
     /// Loads, writes or checks a delivery state for a partition leader.
+    #[boxed]
     pub async fn share_state(&self, operation: Operation) -> Outcome {
         match self.operate(operation).await {
             Ok(state) => Outcome { error_code: 0, state },
@@ -194,6 +197,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP`, `GROUP_ID_NOT_FOUND` for a group of another type, and those of the shard.
+    #[boxed]
     pub async fn reset_share_offsets(
         &self,
         group: &str,
@@ -209,6 +213,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP`, `GROUP_ID_NOT_FOUND`, and those of the shard.
+    #[boxed]
     pub async fn delete_share_offsets(
         &self,
         group: &str,

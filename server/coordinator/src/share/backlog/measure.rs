@@ -15,7 +15,6 @@ use jangbu_engine::{Aborted, Entry, Offset, PartitionId};
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use lru::LruCache;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 

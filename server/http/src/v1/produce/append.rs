@@ -191,7 +191,7 @@ pub(super) async fn here(
     let appending = tokio::spawn(contained(async move {
         let _admission = admission;
         append_all(&context, &topic, &batches, begun).await
-    });
+    }));
     appending.await.map_err(|_| ApiError::internal("the append failed").in_doubt())
 }
 

@@ -120,7 +120,7 @@ where
             events.send_json("failure", None, error.body()).await;
             events.flush().await;
         }
-    });
+    }));
     let pieces =
         stream::unfold((receiver, permit, true), |(mut receiver, permit, is_between)| async move {
             let piece = match timeout(KEEP_ALIVE, receiver.recv()).await {

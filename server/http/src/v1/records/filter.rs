@@ -22,7 +22,6 @@ use cel::{ExecutionError, Value};
 use jangbu_panics::contain;
 use jangbu_panics::sync::Mutex;
 use lru::LruCache;
-use parking_lot::Mutex;
 
 use self::compile::Program;
 use self::variables::Sources;

@@ -206,7 +206,7 @@ impl Rounds {
                 sleep_until(time).await;
             }
             relay::call(&context, leader, operation, timeout).await
-        });
+        }));
         self.calls.push(Call { leader, partitions, task: AbortOnDropHandle::new(task) });
     }
 

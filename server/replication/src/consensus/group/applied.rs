@@ -1,11 +1,13 @@
 //! How far a replica has applied its group's log.
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Index;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{Error, Group, StateMachine};
+use super::{Error, Group};
+use crate::consensus::log::Log;
 
-impl<M: StateMachine> Group<M> {
+impl<L: Log> Group<L> {
     /// The entry applied last.
     pub fn applied_index(&self) -> Option<Index> {
         self.replica.applier.applied_index()
@@ -15,6 +17,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Stopped`].
+    #[boxed]
     pub async fn wait_for_applied(&self, index: Index) -> Result<(), Error> {
         let raft = self.awake().await?;
         let mut data = raft.data_metrics();

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jangbu_boxed::boxed;
 use jangbu_engine::Index;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, ServerState};
@@ -26,7 +27,7 @@ use super::super::replica::{Replica, Seat};
 use super::super::state_machine::Applier;
 use super::super::transfer::Settled;
 use super::super::turns::Turns;
-use super::super::{Error, ReplicaId, StateMachine};
+use super::super::{Error, ReplicaId};
 use super::super::{config, control};
 use super::memory::untouched;
 use jangbu_base::platform::spawn_blocking;
@@ -38,8 +39,8 @@ const START_TRIES_MAX: u32 = 8;
 
 /// Starts and stops the instances of one replica.
 #[derive(Debug)]
-pub(in crate::consensus) struct Switch<M: StateMachine> {
-    pub(super) replica: Arc<Replica<M>>,
+pub(in crate::consensus) struct Switch<L: Log> {
+    pub(super) replica: Arc<Replica<L>>,
     /// Held while the group falls asleep, wakes, begins anew or stops.
     pub(in crate::consensus) changing: tokio::sync::Mutex<()>,
     pub(super) network: Network,
@@ -48,8 +49,8 @@ pub(in crate::consensus) struct Switch<M: StateMachine> {
     pub(super) is_closing: AtomicBool,
 }
 
-impl<M: StateMachine> Switch<M> {
-    fn log(&self) -> &M::Log {
+impl<L: Log> Switch<L> {
+    fn log(&self) -> &L {
         self.replica.applier.log()
     }
 
@@ -58,7 +59,7 @@ impl<M: StateMachine> Switch<M> {
         Error::Stopped
     }
 
-    async fn instance(&self, mut same_leader: bool) -> Result<Instance<M>, String> {
+    async fn instance(&self, mut same_leader: bool) -> Result<Instance<L>, String> {
         let Replica { id, applier, flags, .. } = &*self.replica;
         let repairs = &self.network.repairs;
         let waits = || repairs.is_held(self.log().id()) && !self.is_closing.load(Ordering::Acquire);
@@ -75,6 +76,7 @@ impl<M: StateMachine> Switch<M> {
     }
 
     /// Stops the instance and starts another one, which leads only once it was elected anew.
+    #[boxed]
     pub(in crate::consensus) async fn begin_anew(self: Arc<Self>) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         let Some(before) = self.replica.running() else { return Ok(()) };
@@ -147,6 +149,7 @@ impl<M: StateMachine> Switch<M> {
     }
 
     /// Stops the replica after storing a checkpoint, so that a restart has nothing to apply again.
+    #[boxed]
     pub(super) async fn shutdown(self: Arc<Self>) {
         self.is_closing.store(true, Ordering::Release);
         let _changing = self.changing.lock().await;
@@ -169,13 +172,14 @@ impl<M: StateMachine> Switch<M> {
 }
 
 /// A Raft instance on the applier's log and state. If it needs a faulty entry, this fails and the replica is held.
-pub(super) async fn instance<M: StateMachine>(
+#[boxed]
+pub(super) async fn instance<L: Log>(
     replica: ReplicaId,
-    applier: &Applier<M>,
+    applier: &Applier<L>,
     (turns, flags): (&Arc<Turns>, &Arc<Flags>),
     network: &Network,
     same_leader: bool,
-) -> Result<Instance<M>, String> {
+) -> Result<Instance<L>, String> {
     let (log, repairs) = (applier.log(), &network.repairs);
     if faults::stays_held(applier, repairs) {
         return Err("it waits for the repair of corrupt entries".to_owned());
@@ -217,7 +221,7 @@ pub(super) async fn instance<M: StateMachine>(
 }
 
 /// Waits until `raft` leads.
-async fn leads<M: StateMachine>(raft: &Instance<M>, timeout: Duration) -> bool {
+async fn leads<L: Log>(raft: &Instance<L>, timeout: Duration) -> bool {
     let mut metrics = raft.server_metrics();
     let waiting = async {
         while metrics.borrow_watched().state != ServerState::Leader {

@@ -15,10 +15,6 @@ use crate::peer::{Identity, Peers};
 struct Counter(u8);
 
 impl StateMachine for Counter {
-    type Log = PartitionLog;
-
-    const IDEMPOTENT: bool = false;
-
     fn apply(&mut self, _entry: &Committed) -> Bytes {
         self.0 += 1;
         Bytes::new()
@@ -37,7 +33,7 @@ impl StateMachine for Counter {
 const REPLICA: ReplicaId = ReplicaId(1 << 32);
 
 /// Starts the replica on its log.
-async fn start(log: &PartitionLog) -> Group<Counter> {
+async fn start(log: &PartitionLog) -> Group {
     let network = Network::new(Peers::new(Identity {
         holds_version: false,
         version_min: 1,
@@ -46,7 +42,7 @@ async fn start(log: &PartitionLog) -> Group<Counter> {
         directory: [1; 16],
         incarnation: 1,
     }));
-    let start = Group::start(REPLICA, log.clone(), Counter::default(), &network);
+    let start = Group::start(REPLICA, log.clone(), Box::<Counter>::default(), &network);
     start.await.unwrap()
 }
 
@@ -54,7 +50,7 @@ async fn start(log: &PartitionLog) -> Group<Counter> {
 struct Alone {
     engine: Engine,
     log: PartitionLog,
-    group: Group<Counter>,
+    group: Group,
     _dir: tempfile::TempDir,
 }
 
@@ -90,7 +86,7 @@ async fn what_was_applied_before_a_sleep_is_not_applied_again_after_a_crash() {
     }
     // The checkpoint is written before this is.
     engine.set_node_value("behind", b"").unwrap();
-    let recovered = Applier::recover(Counter::default(), log.clone()).unwrap();
+    let recovered = Applier::recover(Box::<Counter>::default(), log.clone()).unwrap();
     assert_eq!(recovered.applied_index(), log.state().last.map(|last| last.index));
 }
 

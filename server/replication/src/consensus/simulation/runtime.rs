@@ -14,7 +14,6 @@ use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt::watch::{self, RecvError, SendError};
 use openraft_rt::{AsyncRuntime, OptionalSend, OptionalSync};
 use openraft_rt_tokio::TokioRuntime;
-use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
 use super::random::Random;

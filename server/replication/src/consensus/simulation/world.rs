@@ -272,7 +272,7 @@ impl World {
             terms: Arc::default(),
         };
         self.note(format_args!("{:#x} starts for the {starts}. time", replica.0));
-        match Replica::start(replica, log, &shared).await {
+        match Replica::start_on(replica, log, &shared).await {
             Ok(partition) => {
                 let partition = Some(Arc::new(partition));
                 self.set_process(node, Some(Process { partition, ..process }));

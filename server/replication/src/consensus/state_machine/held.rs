@@ -8,7 +8,6 @@ use std::io;
 use jangbu_engine::{Index, PayloadPart};
 
 use super::Applier;
-use crate::consensus::StateMachine;
 use crate::consensus::boundary::Boundary;
 use crate::consensus::codec::{self, Checkpoint};
 use crate::consensus::log::Log;
@@ -16,7 +15,7 @@ use crate::consensus::log_store::{APPLY_BYTES_MAX, durably, from_engine, to_io};
 use crate::consensus::types::LogId;
 use jangbu_base::platform::spawn_blocking;
 
-impl<M: StateMachine> Applier<M> {
+impl<L: Log> Applier<L> {
     /// Moves the state and the boundary to `last`, where `snapshot` stands. Durable on return.
     pub(super) async fn install_held(&self, last: LogId, snapshot: &Checkpoint) -> io::Result<()> {
         self.apply_held(Index(last.index)).await?;

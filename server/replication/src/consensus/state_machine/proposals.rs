@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use tokio::sync::oneshot;
 
-use super::{Applied, Applier, LogId, StateMachine};
+use super::{Applied, Applier, LogId};
+use crate::consensus::log::Log;
 
 /// In log order. There is one for each unapplied entry, and one for each waiting barrier.
 #[derive(Debug, Default)]
@@ -24,7 +25,7 @@ impl Proposals {
     }
 }
 
-impl<M: StateMachine> Applier<M> {
+impl<L: Log> Applier<L> {
     /// Resolves when the entry is applied or superseded.
     pub(in crate::consensus) fn when_applied(&self, id: LogId) -> oneshot::Receiver<Applied> {
         let ((proposer, applied), mut state) = (oneshot::channel(), self.shared.lock());

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use openraft::raft::StreamAppendError;
 
 use super::super::appends::Append;
-use super::{CAPACITY_KEPT, Stage, State, StateMachine, Steady, is_plain};
+use super::{CAPACITY_KEPT, Stage, State, Steady, is_plain};
+use crate::consensus::log::Log;
 use crate::mutation::{self, Mutation};
 
 /// Appends that wait for a sync.
 const UNSYNCED_MAX: usize = 256;
 
-impl<M: StateMachine> Steady<M> {
+impl<L: Log> Steady<L> {
     /// Takes an append if that needs neither a wait nor the Raft instance, and otherwise returns it.
     pub(in crate::consensus) fn try_follow(self: &Arc<Self>, append: Append) -> Option<Append> {
         let has_room =

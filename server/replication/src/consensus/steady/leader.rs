@@ -17,7 +17,7 @@ use super::super::outbox::{ENTRIES_MAX, Feed, Outbox, Outcome, Part, Sent, Urgen
 use super::super::turns::Turns;
 use super::super::types::{Entry, LogId, Payload, Types};
 use super::super::wire::{self, To};
-use super::super::{Applied, Error, ReplicaId, StateMachine};
+use super::super::{Applied, Error, ReplicaId};
 use super::{Stage, State, Steady};
 
 /// What the leader knows of another voter.
@@ -47,7 +47,7 @@ impl State {
     }
 }
 
-impl<M: StateMachine> Steady<M> {
+impl<L: Log> Steady<L> {
     /// Takes over the instance's knowledge of the followers.
     pub(in crate::consensus) fn set_progress(&self, progress: BTreeMap<ReplicaId, Option<LogId>>) {
         let follower = |(id, matched): (ReplicaId, Option<LogId>)| {
@@ -154,7 +154,7 @@ impl<M: StateMachine> Steady<M> {
     }
 }
 
-impl<M: StateMachine> Feed for Steady<M> {
+impl<L: Log> Feed for Steady<L> {
     fn pull(self: Arc<Self>, node: i32, urgency: Urgency, bytes_max: usize) -> Option<Part> {
         let mut state = self.state.lock();
         let State { stage, last, applied, .. } = *state;

@@ -37,9 +37,9 @@ pub(super) struct Journal {
 }
 
 impl StateMachine for Journal {
-    type Log = PartitionLog;
-
-    const IDEMPOTENT: bool = true;
+    fn is_idempotent(&self) -> bool {
+        true
+    }
 
     fn apply(&mut self, entry: &Committed) -> Bytes {
         if entry.kind == EntryKind::Batch {
@@ -102,7 +102,7 @@ pub(super) struct Node {
     pub(super) peers: Peers,
     pub(super) network: Network,
     listening: Option<Listening>,
-    group: Option<(Group<Journal>, Arc<Mutex<Applications>>)>,
+    group: Option<(Group, Arc<Mutex<Applications>>)>,
     dir: TempDir,
 }
 
@@ -155,7 +155,7 @@ impl Node {
         let log = self.log();
         let journal = Journal::default();
         let applied = Arc::clone(&journal.applied);
-        let group = Group::start(replica(self.id), log, journal, &self.network).await;
+        let group = Group::start(replica(self.id), log, Box::new(journal), &self.network).await;
         self.group = Some((group.unwrap(), applied));
     }
 
@@ -163,7 +163,7 @@ impl Node {
         self.engine.log(GROUP, RetentionClass::from_retention_ms(-1)).unwrap()
     }
 
-    pub(super) fn group(&self) -> &Group<Journal> {
+    pub(super) fn group(&self) -> &Group {
         &self.group.as_ref().expect("the group runs").0
     }
 

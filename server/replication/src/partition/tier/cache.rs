@@ -168,7 +168,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
             state.slots.insert(key, Slot { result: None, bytes, rank: now + PREFERRED, waiter });
             drop(state);
             let (cache, load) = (Arc::clone(self), load());
-            tokio::spawn(async move {
+            platform::spawn(async move {
                 if is_admitted || cache.wait_for_room(key, bytes).await {
                     cache.finish(key, load.await);
                 }
@@ -215,7 +215,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         let loads = load(first..first + missing.len());
         for ((key, _), load) in missing.into_iter().zip(loads) {
             let cache = Arc::clone(self);
-            tokio::spawn(async move { cache.finish(key, load.await) });
+            platform::spawn(async move { cache.finish(key, load.await) });
         }
     }
 

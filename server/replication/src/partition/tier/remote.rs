@@ -11,7 +11,6 @@ use jangbu_engine::Entry;
 use jangbu_panics::sync::Mutex;
 use jangbu_remote::section::SectionIndex;
 use jangbu_remote::{Store, index, names};
-use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 

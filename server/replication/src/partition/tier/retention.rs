@@ -6,6 +6,7 @@ use jangbu_base::config::kafka::{ExtraSettings, Tiering, TopicSettings};
 use jangbu_base::protocol::proto::partition as proto;
 use jangbu_base::protocol::proto::remote::Extent;
 use jangbu_base::protocol::proto::remote::extent::Kind;
+use jangbu_boxed::boxed;
 use jangbu_engine::{EntryKind, Offset, Term};
 use prost::Message;
 
@@ -23,6 +24,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Remote`].
+    #[boxed]
     pub async fn expired(&self, limits: Limits, slack_ms: i64) -> Result<Option<Offset>, Error> {
         if !self.has_remote_records() {
             let start = self.locally_expired(limits, slack_ms).await?;
@@ -80,6 +82,7 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Log`].
+    #[boxed]
     pub async fn advance_tier(
         &self,
         settings: &TopicSettings,
@@ -156,6 +159,7 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::set_log_start`].
+    #[boxed]
     pub async fn delete_tier(&self) -> Result<(), Error> {
         let (term, tier) = (self.group.leadership().term.0, self.progress.tier.get());
         *self.progress.tier.offered.lock() = None;

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{Moves, in_time};
 use crate::Broker;
+use jangbu_base::platform;
 use jangbu_controller::TopicPartition;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::partition::Partition;
@@ -46,12 +47,12 @@ impl Moves {
             }
             if !partition.is_retired(partition.replica()) && self.busy.insert(placed.group) {
                 let (broker, placed) = (Arc::clone(broker), placed.clone());
-                self.tasks.spawn(async move {
+                self.tasks.spawn(platform::task(async move {
                     if let Err(error) = step(&broker, &partition, &placed, &successors).await {
                         jangbu_log::debug!(%error, partition = %placed.group, "renewal step failed; will retry");
                     }
                     placed.group
-                });
+                }));
             }
         }
     }

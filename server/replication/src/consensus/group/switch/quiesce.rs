@@ -6,12 +6,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use jangbu_base::platform;
+use jangbu_boxed::boxed;
 use jangbu_engine::{Index, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftState, ServerState};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Switch, WAKE_TIMEOUT, leads};
+use crate::consensus::Error;
 use crate::consensus::control::TICK;
 use crate::consensus::instance::Instance;
 use crate::consensus::log::Log;
@@ -19,7 +22,6 @@ use crate::consensus::members::members;
 use crate::consensus::replica::{Seat, stored_vote};
 use crate::consensus::steady::{POLL, Steady};
 use crate::consensus::types::{Types, Vote, log_id};
-use crate::consensus::{Error, StateMachine};
 use jangbu_base::protocol::version;
 
 /// How long an instance stays after it was last needed, plus four syncs. It doubles whenever a replica is woken early.
@@ -46,21 +48,23 @@ impl Pace {
     }
 }
 
-impl<M: StateMachine> Switch<M> {
+impl<L: Log> Switch<L> {
     /// Quiesces the replica in the background as soon as it is stable.
     pub(in crate::consensus) fn quiesce_when_stable(self: &Arc<Self>) {
+        let quiesces = self.replica.applier.quiesces();
         let mut pace = self.replica.pace.lock();
         let is_early = pace.quiesced.is_some_and(|at| at.elapsed() < 2 * pace.stay);
         pace.stay = if is_early { (2 * pace.stay).min(STAY.1) } else { STAY.0 };
         pace.wakes += 1;
         pace.need();
-        if M::QUIESCES {
-            tokio::spawn(watch(Arc::downgrade(self), pace.wakes));
+        if quiesces {
+            platform::spawn(watch(Arc::downgrade(self), pace.wakes));
         }
     }
 
     /// Stops the instance if the group is stable and all reachable followers have the entry `level`. Returns whether the replica
     /// is quiesced.
+    #[boxed]
     pub(in crate::consensus) async fn sleep(self: Arc<Self>, level: Option<Index>) -> bool {
         let _changing = self.changing.lock().await;
         let replica = &self.replica;
@@ -103,7 +107,7 @@ impl<M: StateMachine> Switch<M> {
     }
 
     /// The replica's vote, if nothing is going on but normal operation.
-    fn stable_vote(&self, raft: &Instance<M>, level: Option<Index>) -> Option<Vote> {
+    fn stable_vote(&self, raft: &Instance<L>, level: Option<Index>) -> Option<Vote> {
         let (replica, flags) = (&self.replica, &self.replica.flags);
         let metrics = raft.server_metrics().borrow_watched().clone();
         let (vote, members) = (metrics.vote, members(&metrics.membership_config));
@@ -138,7 +142,7 @@ impl<M: StateMachine> Switch<M> {
 
     /// Waits until the instance has no caller, has handed all entries to the log, and has applied what it can. A leader must
     /// commit everything, because its proposers wait inside the instance. Returns the instance's vote.
-    async fn drain(&self, raft: &Instance<M>, leads: bool) -> Option<Vote> {
+    async fn drain(&self, raft: &Instance<L>, leads: bool) -> Option<Vote> {
         while raft.is_in_use() {
             sleep(POLL).await;
         }
@@ -158,7 +162,8 @@ impl<M: StateMachine> Switch<M> {
     }
 
     /// The running instance; a quiesced replica is woken.
-    pub(in crate::consensus) async fn awake(self: Arc<Self>) -> Result<Instance<M>, Error> {
+    #[boxed]
+    pub(in crate::consensus) async fn awake(self: Arc<Self>) -> Result<Instance<L>, Error> {
         let _changing = self.changing.lock().await;
         match self.replica.quiesced() {
             Some(steady) => self.resume(&steady).await,
@@ -166,7 +171,7 @@ impl<M: StateMachine> Switch<M> {
         }
     }
 
-    async fn resume(self: &Arc<Self>, steady: &Steady<M>) -> Result<Instance<M>, Error> {
+    async fn resume(self: &Arc<Self>, steady: &Steady<L>) -> Result<Instance<L>, Error> {
         let raft = self.succeed(steady).await.map_err(|reason| {
             self.break_down();
             self.failed("failed to resume a quiesced Raft group", &reason)
@@ -178,7 +183,7 @@ impl<M: StateMachine> Switch<M> {
     }
 
     /// Starts the instance that continues where `steady` ends, in the same term.
-    async fn succeed(&self, steady: &Steady<M>) -> Result<Instance<M>, String> {
+    async fn succeed(&self, steady: &Steady<L>) -> Result<Instance<L>, String> {
         steady.close().await.map_err(|error| error.to_string())?;
         self.replica.flags.set_inherited(steady.vote, steady.progress());
         let raft = self.instance(steady.leads()).await?;
@@ -191,7 +196,7 @@ impl<M: StateMachine> Switch<M> {
         Ok(raft)
     }
 
-    pub(super) fn seat(&self, raft: Instance<M>) {
+    pub(super) fn seat(&self, raft: Instance<L>) {
         *self.replica.seat.write() = Seat::Awake(raft);
         self.network.router().dirty.mark([self.log().id().0]);
     }
@@ -206,7 +211,7 @@ impl<M: StateMachine> Switch<M> {
 }
 
 /// Tries to quiesce a replica until it is. Followers count as level if they have what the log held at the previous attempt.
-async fn watch<M: StateMachine>(switch: Weak<Switch<M>>, wake: u64) {
+async fn watch<L: Log>(switch: Weak<Switch<L>>, wake: u64) {
     let (mut pause, mut previous) = (TICK, None);
     loop {
         sleep(pause).await;

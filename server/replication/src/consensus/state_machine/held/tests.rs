@@ -4,12 +4,11 @@ use jangbu_engine::{Index, Offset, PartitionLog};
 use openraft::storage::RaftStateMachine;
 
 use super::super::Applier;
-use crate::consensus::StateMachine;
 use crate::fixtures::{Stored, abort, data, plain};
 use crate::partition::test_machine;
 
-fn start(log: &PartitionLog) -> Applier<impl StateMachine<Log = PartitionLog>> {
-    Applier::recover(test_machine(log.clone()), log.clone()).unwrap()
+fn start(log: &PartitionLog) -> Applier<PartitionLog> {
+    Applier::recover(Box::new(test_machine(log.clone())), log.clone()).unwrap()
 }
 
 #[tokio::test]
