@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo check test-one test test-clients sim scale soak build console fmt lint docs reference bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build console fmt lint docs reference bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -25,17 +25,14 @@ demo: ## Stream 336,776 rows through a node, kill it midway and verify them; the
 cluster-demo: ## Stream the same rows through three nodes and kill a leader
 	@scripts/demo cluster_demo
 
-check: ## Run the linters, the unit tests and the quick integration tests
-	@scripts/test check
+test: ## Tier 1: Rust tests, simulation seeds, real clients, a kill and a failover; STEP=text selects steps by name
+	@scripts/test test '$(STEP)'
 
-test-one: ## Run the Rust tests whose name contains TEST=name, built as in CI
+test-one: ## Run the Rust tests whose name contains TEST=name
 	@scripts/test one '$(TEST)'
 
-test: ## Run every check, as CI does; STEP=text selects steps by name
-	@scripts/test all '$(STEP)'
-
-test-clients: ## Run the suites with real Kafka clients, crashes, power cuts and cluster faults
-	@scripts/test clients
+test-system: ## Tier 2, which .ci/run adds: the linters and one run of each kind of system test; needs root; STEP=text
+	@scripts/test system '$(STEP)'
 
 sim: ## Simulate whole clusters: SEED=7 prints one timeline, SEED=1-100 runs a range; OPTIONS=--help
 	@scripts/test sim $(or $(strip $(SEED) $(OPTIONS)),--fixed)
@@ -43,17 +40,18 @@ sim: ## Simulate whole clusters: SEED=7 prints one timeline, SEED=1-100 runs a r
 scale: ## Measure metadata changes and healing with 100 nodes and 200,000 partitions; OPTIONS=--help
 	@scripts/test scale $(OPTIONS)
 
-soak: ## Run mixed cluster faults for MINUTES=60, then the other long tests for as long
-	@scripts/soak $(MINUTES)
+soak: ## Tier 3: everything else, for hours; needs root; STEP=text runs single parts, MINUTES=60 scales them
+	@MINUTES='$(MINUTES)' scripts/test soak '$(STEP)'
 
-build: ## Build target/release/jangbu
+build: ## Build target/release/jangbu; with JANGBU_ROCKSDB=prebuilt, without compiling RocksDB
 	@scripts/install-deps build
-	@. scripts/rust.sh && cargo build --release --locked -p jangbu-tools
+	@scripts/build release
 
 console: ## Rebuild the committed bundle of the web console
 	@scripts/console build
 
-deb: build ## Build a Debian package in target/debian
+deb: ## Build a Debian package in target/debian
+	@$(MAKE) --no-print-directory build JANGBU_ROCKSDB=bundled
 	@scripts/deb
 
 fmt: ## Format the Rust code

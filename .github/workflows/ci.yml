@@ -21,7 +21,7 @@ jobs:
           version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
           rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
           rustup default "$version"
-      - name: Put the runner's conda on PATH, for the prebuilt RocksDB and SeaweedFS
+      - name: Put the runner's conda on PATH, for the prebuilt RocksDB and tools
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
       - uses: actions/cache@v5
         with:
@@ -31,8 +31,7 @@ jobs:
             ~/.cache/jangbu-clients
             ~/.cache/jangbu-tools
             ~/.cargo/registry
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', 'scripts/tests.toml') }}
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/cpu.toml') }}
           restore-keys: ${{ runner.os }}-
       - run: .ci/run
-      - name: Leave incremental build state out of the cache
-        run: find ~/.cache/jangbu-ci -type d -name incremental -prune -exec rm -rf {} +
+      - run: scripts/check-deps advisories

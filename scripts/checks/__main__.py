@@ -1,6 +1,6 @@
 """Runs a plan, or those of its steps whose name contains TEXT together with the steps that they need.
 
-Usage: python3 -m checks all|clients|check|lint|docs|reference [TEXT]
+Usage: python3 -m checks test|system|soak|lint|docs|reference [TEXT]
 """
 
 import os
@@ -9,10 +9,27 @@ import sys
 import tempfile
 from pathlib import Path
 
-from checks import plan, rust
-from checks.runner import Runner, Step, as_root
+from checks import plan, rust, soak
+from checks.runner import Budget, Runner, Step, as_root
 
-NEED_ROOT = ("all", "clients")
+PLANS = {
+    "test": plan.test,
+    "system": plan.system,
+    "soak": soak.soak,
+    "lint": plan.lint,
+    "docs": plan.docs,
+    "reference": plan.reference,
+}
+NEED_ROOT = ("system", "soak")
+
+
+def budget_of(name: str) -> Budget | None:
+    """What a tier may take on two slow cores with the prebuilt RocksDB. Exceeding it is reported, and is no failure."""
+    if name == "test":
+        return Budget(15 if os.path.exists(rust.JANGBU) else 30)
+    if name == "system":
+        return Budget(50, spent_seconds=float(os.environ.get("JANGBU_TIER_SPENT_SECONDS", 0)))
+    return None
 
 
 def select(steps: list[Step], text: str) -> list[Step]:
@@ -34,9 +51,12 @@ def keep_logs(temporary: Path, kept: Path) -> None:
 
 
 def main(name: str, text: str = "") -> int:
-    steps = select(plan.PLANS[name](), text)
+    every_step = PLANS[name]()
+    steps = select(every_step, text)
     if not steps:
-        sys.exit(f"error: no step name contains {text!r}")
+        sys.exit(
+            "\n  ".join([f"error: no step name contains {text!r}; the steps are:", *(it.name for it in every_step)])
+        )
     logs = rust.TARGET / "test-logs"
     logs.mkdir(parents=True, exist_ok=True)
     uses_sudo = name in NEED_ROOT and os.geteuid() != 0
@@ -45,9 +65,9 @@ def main(name: str, text: str = "") -> int:
     temporary = os.environ["TMPDIR"] = tempfile.mkdtemp(prefix="jangbu-")
     os.chmod(temporary, 0o711)
     try:
-        code = Runner(steps, capacity, logs, uses_sudo).run()
+        code = Runner(steps, capacity, logs, uses_sudo, budget_of(name)).run()
         if code:
-            keep_logs(Path(temporary), logs / "failed")
+            keep_logs(Path(temporary), logs / f"failed-{name}")
         return code
     finally:
         shutil.rmtree(temporary, ignore_errors=True)
@@ -56,6 +76,6 @@ def main(name: str, text: str = "") -> int:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) not in (2, 3) or sys.argv[1] not in plan.PLANS:
+    if len(sys.argv) not in (2, 3) or sys.argv[1] not in PLANS:
         sys.exit(__doc__)
     sys.exit(main(*sys.argv[1:]))

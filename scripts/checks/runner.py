@@ -46,8 +46,19 @@ class Result:
     seconds: float = 0
 
 
+@dataclass(frozen=True)
+class Budget:
+    """The time that a tier should take, and what an earlier run has used of it."""
+
+    minutes: int
+    spent_seconds: float = 0
+
+    def share(self, seconds: float) -> str:
+        return f"{seconds / 60 / self.minutes:.0%}"
+
+
 def count(output: str) -> tuple[int, int]:
-    """Returns the passed and failed tests in the output of libtest, unittest or a suite's `ok` and `FAIL` lines."""
+    """Returns the passed and failed tests in the output of nextest, libtest, unittest or a suite's `ok` and `FAIL` lines."""
 
     def total(pattern: str) -> int:
         return sum(map(int, re.findall(pattern, output, re.MULTILINE)))
@@ -56,13 +67,8 @@ def count(output: str) -> tuple[int, int]:
         return len(re.findall(pattern, output, re.MULTILINE))
 
     passed = total(r"^test result: .* (\d+) passed;") + total(r"^Ran (\d+) tests? in .*\n\nOK") + lines(r"^ok ")
-    return passed, total(r"^test result: .* (\d+) failed;") + lines(r"^FAIL ")
-
-
-def unfinished(output: str) -> list[str]:
-    """Returns the tests that libtest reported as slow and that have no result."""
-    slow = re.findall(r"^test (\S+) has been running for over", output, re.MULTILINE)
-    return [name for name in slow if f"test {name} ... " not in output]
+    failed = total(r"^test result: .* (\d+) failed;") + lines(r"^FAIL ")
+    return passed + total(r"^ +Summary \[.* run: (\d+) passed"), failed + total(r"^ +Summary \[.* (\d+) failed")
 
 
 def as_root(*command: str) -> bool:
@@ -124,7 +130,7 @@ class Job:
     def result(self, output: str) -> Result:
         passed, failed = count(output)
         if self.stop_reason:
-            problem = " in ".join(filter(None, [self.stop_reason, ", ".join(unfinished(output))]))
+            problem = self.stop_reason
         elif failed:
             problem = f"{failed} failed"
         elif self.process.returncode:
@@ -139,7 +145,9 @@ class Job:
 class Runner:
     """Starts each step as soon as it may run. Earlier steps have priority, so long ones should come first."""
 
-    def __init__(self, steps: Sequence[Step], capacity: int, logs: Path, uses_sudo: bool = False) -> None:
+    def __init__(
+        self, steps: Sequence[Step], capacity: int, logs: Path, uses_sudo: bool = False, budget: Budget | None = None
+    ) -> None:
         for at, step in enumerate(steps):
             earlier = {each.name for each in steps[:at]}
             if step.name in earlier or not earlier.issuperset(step.needs) or step.load > capacity:
@@ -147,6 +155,7 @@ class Runner:
                     f"step {step.name!r} is a duplicate, needs a step that is not before it, or is too big"
                 )
         self.steps, self.capacity, self.logs, self.uses_sudo = steps, capacity, logs, uses_sudo
+        self.budget = budget
         self.waiting = list(steps)
         self.jobs: list[Job] = []
         self.results: dict[str, Result] = {}
@@ -222,11 +231,23 @@ class Runner:
     def line(self, step: Step) -> str:
         result = self.results[step.name]
         status, detail = ("FAILED", f": {result.problem}") if result.problem else ("ok", "")
-        return f"{status:<7}{result.seconds:5.0f}s  {step.name}{detail}"
+        share = f"{self.budget.share(result.seconds):>5}" if self.budget else ""
+        return f"{status:<7}{result.seconds:5.0f}s{share}  {step.name}{detail}"
+
+    def total(self) -> str:
+        seconds, times = time.monotonic() - self.began, os.times()
+        text = f"{seconds:.0f} s, {times.children_user + times.children_system:.0f} CPU s"
+        if not self.budget:
+            return text
+        used = self.budget.share(self.budget.spent_seconds + seconds)
+        return (
+            f"{text}; the tier has used {used} of its budget of {self.budget.minutes} minutes, in which steps overlap"
+        )
 
     def summarise(self) -> int:
         failures_last = sorted(self.steps, key=lambda step: bool(self.results[step.name].problem))
         print("\n=== Result", *map(self.line, failures_last), sep="\n")
+        self.say(self.total())
         self.say(f"logs are in {self.logs}")
         failed = sum(result.failed for result in self.results.values())
         print(f"{sum(result.passed for result in self.results.values())} passed, {failed} failed", flush=True)

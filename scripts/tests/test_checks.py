@@ -24,9 +24,9 @@ class InTemporaryDirectory(unittest.TestCase):
 
 
 class RunnerTest(InTemporaryDirectory):
-    def run_steps(self, *steps, capacity=2):
+    def run_steps(self, *steps, capacity=2, budget=None):
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            code = runner.Runner(steps, capacity, pathlib.Path.cwd()).run()
+            code = runner.Runner(steps, capacity, pathlib.Path.cwd(), budget=budget).run()
         self.printed = printed.getvalue()
         return code, self.printed.splitlines()[-1]
 
@@ -35,9 +35,10 @@ class RunnerTest(InTemporaryDirectory):
             step("libtest", "echo 'test result: ok. 12 passed; 0 failed; 0 ignored'", has_tests=True),
             step("unittest", r"printf 'Ran 3 tests in 0.1s\n\nOK\n'", has_tests=True),
             step("suite", "echo ok a; echo ok b; echo 2 passed, 0 failed", has_tests=True),
+            step("nextest", "echo '  Summary [ 1.0s] 5 tests run: 5 passed (1 slow), 2 skipped'", has_tests=True),
             step("plain", "true"),
         )
-        self.assertEqual(outcome, (0, "18 passed, 0 failed"))
+        self.assertEqual(outcome, (0, "23 passed, 0 failed"))
 
     def test_every_kind_of_failure_fails_the_run(self):
         for failing in [
@@ -45,6 +46,7 @@ class RunnerTest(InTemporaryDirectory):
             step("signal", "kill -9 $$"),
             step("failed test with exit code 0", "echo FAIL a"),
             step("libtest", "echo 'test result: FAILED. 2 passed; 1 failed; 0 ignored'"),
+            step("nextest", "echo '  Summary [ 1.0s] 3 tests run: 2 passed, 1 failed, 0 skipped'"),
             step("no test", "echo 'test result: ok. 0 passed; 0 failed; 9 filtered out'", has_tests=True),
             runner.Step("missing program", ["./missing"]),
         ]:
@@ -79,10 +81,10 @@ class RunnerTest(InTemporaryDirectory):
         self.assertEqual(outcome, (1, "1 passed, 1 failed"))
         self.assertIn("hangs: timed out", self.printed)
 
-    def test_a_timeout_names_the_rust_tests_that_did_not_finish(self):
-        slow = "printf 'test %s has been running for over 60 seconds\\n' m::done m::stuck"
-        self.run_steps(step("suite", f"{slow}; echo 'test m::done ... ok'; sleep 60", timeout_seconds=2))
-        self.assertIn("suite: timed out after 2 s in m::stuck\n", self.printed)
+    def test_each_step_is_shown_against_the_budget_and_an_overrun_is_no_failure(self):
+        self.assertEqual(self.run_steps(step("a", "true"), budget=runner.Budget(1000, spent_seconds=120_000))[0], 0)
+        self.assertRegex(self.printed, r"ok +\d+s +0%  a\n")
+        self.assertIn("used 200% of its budget of 1000 minutes", self.printed)
 
     def test_an_interrupt_lets_steps_clean_up_and_starts_no_more(self):
         running = step("a", "trap 'touch cleaned; exit' INT; kill -INT $PPID; while :; do sleep 0.05; done")

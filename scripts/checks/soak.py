@@ -1,0 +1,150 @@
+"""The third tier: every test that the first two leave out, one part after the other.
+
+The mixed faults take all of MINUTES. The other randomised parts share as many minutes again; the rest have a fixed size.
+Processes run the release binary, unless a part needs test hooks.
+"""
+
+import os
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+
+from checks import plan, rust
+from checks.plan import BUILD, CLIENTS
+from checks.runner import Step
+
+RELEASE = str(rust.TARGET / "release/jangbu")
+BUILD_RELEASE = plan.cargo("build the release binary", "scripts/build", "release")
+# A directory of its own, because this build has test hooks and would replace the release binary.
+OPTIMISED = ["--release", f"--target-dir={rust.TARGET / 'soak'}"]
+BUILD_OPTIMISED_TESTS = plan.cargo("build the optimised tests", *rust.build(["--workspace", "--tests", *OPTIMISED]))
+CLUSTER = f'{CLIENTS}/cluster.sh "$JANGBU"'
+POWER_CUTS = f'{CLIENTS}/powercut.sh "$JANGBU"'
+BENCH = 'benches/side-by-side/bench {} --jangbu "$JANGBU"'
+FRESH_SEED = "$((RANDOM * 32768 + RANDOM))"
+# What a part may take beyond its share: a last round, and the build of an earlier release.
+OVERRUN_MINUTES = 180
+
+
+def part(name: str, shell: str, percent: int = 0, build: Step = BUILD_RELEASE) -> Step:
+    """A shell command, with the release binary in $JANGBU and its share of the minutes in $MINUTES."""
+    minutes = float(os.environ.get("MINUTES") or 60) * percent / 100
+    env = {"JANGBU": RELEASE, "MINUTES": f"{minutes:g}", "SHARE_SECONDS": str(int(60 * minutes))}
+    timeout_seconds = 60 * (minutes + OVERRUN_MINUTES)
+    command = ["bash", "-eo", "pipefail", "-c", shell]
+    return Step(name, command, timeout_seconds=timeout_seconds, needs=[build.name], resource="cargo", env=env)
+
+
+def again(shell: str) -> str:
+    """Repeats a command until its share of the minutes is over."""
+    return f"end=$((SECONDS + SHARE_SECONDS)); while :; do {shell} || exit; ((SECONDS < end)) || break; done"
+
+
+def released(version: str, shell: str) -> str:
+    return f'RELEASED="$(scripts/build-released {version})"; {shell}'
+
+
+def rust_part(name: str, percent: int, settings: str, targets: str, filters: Sequence[str]) -> Step:
+    # Not nextest, whose timeout is too short for these. The settings are printed, so that a seed can be replayed.
+    tests = shlex.join(
+        ["cargo", "test", "--locked", "--no-fail-fast", "--workspace", targets, *OPTIMISED, "--", *filters]
+    )
+    shell = again(f'settings="{settings}"; echo "$settings"; env $settings {tests}')
+    return replace(part(name, shell, percent, BUILD_OPTIMISED_TESTS), has_tests=True)
+
+
+def faults() -> list[Step]:
+    # Each run passes only if the test notices the injected bug.
+    lost = r"grep '^FAIL \(writing\|acknowledged\)'"
+    no_sync = f'for kind in payloads wal; do {lost} <({POWER_CUTS} --cuts 30 --skip-sync "$kind"); done'
+    bugs = "skip-marker no-aborted-after-snapshot no-fencing"
+    mutations = f'for bug in {bugs}; do {CLIENTS}/cluster.sh "{rust.JANGBU}" bank --mutation "$bug"; done'
+    return [
+        part("mixed faults", f'{CLUSTER} mixed --minutes "$MINUTES"', 100),
+        part("cluster faults", again(f"{CLUSTER} --minutes 5"), 4),
+        part("replica killed during a snapshot transfer", f"{CLUSTER} transfer"),
+        part("slow disks and relaxed power cuts in a cluster", f"{CLUSTER} disk_faults"),
+        part("link faults and a lost rack", f"{CLUSTER} link_faults"),
+        part("300 trials of damage to one node", f"{CLUSTER} damage --trials 300"),
+        part("lost records and readiness", f"{CLUSTER} lost_records"),
+        part("bank transfers", again(f"{CLUSTER} bank --minutes 5"), 8),
+        part("bank transfers with injected bugs", mutations, build=BUILD),
+        part("disk space properties", f'{CLUSTER} space && {CLUSTER} space --minutes "$MINUTES"', 8),
+        part("coordinator failover, classic protocol", f'{CLIENTS}/coordinator.sh "$JANGBU"'),
+        part("coordinator failover, consumer protocol", f'{CLIENTS}/coordinator.sh "$JANGBU" 3 consumer'),
+        part("power cuts under load", f'{POWER_CUTS} --cuts 200 --minutes "$MINUTES"', 8),
+        part("power cuts without a sync", no_sync),
+        part("power cuts during compaction", f'{POWER_CUTS} --compacted --minutes "$MINUTES"', 4),
+        part("power cuts during reclamation", f'{POWER_CUTS} --reclaim --minutes "$MINUTES"', 6),
+        part("kill -9 under load", f'{CLIENTS}/crash.sh "$JANGBU" --minutes "$MINUTES"', 4),
+        part("kill -9 with relaxed durability", f'{CLIENTS}/crash.sh "$JANGBU" --config jangbu.durability=relaxed'),
+        part("kill -9 during compaction", f'{CLIENTS}/compaction.sh "$JANGBU"'),
+    ]
+
+
+def upgrades() -> list[Step]:
+    upgrade, rollback = (again(f'{CLUSTER} {name} --released "$RELEASED"') for name in ("upgrade", "rollback"))
+    shrink = f'{CLUSTER} space --minutes "$MINUTES" --released "$RELEASED" --steps churn'
+    return [
+        *(part(f"rolling upgrade from {each}", released(each, upgrade), 1) for each in ("0.1.0", "0.2.0", "0.3.0")),
+        *(part(f"rollback of one node to {each}", released(each, rollback), 1) for each in ("0.2.0", "0.3.0")),
+        *(part(f"a store of {each} shrinks", released(each, shrink), 1) for each in ("0.1.0", "0.2.0")),
+    ]
+
+
+def compatibility() -> list[Step]:
+    tests = rust.test("client::", "everyday::", selection=["--workspace", "--test=tools"])
+    against_kafka = shlex.join(["scripts/with-kafka", *tests])
+    return [
+        part("every Kafka client", f"""scripts/with-node "$JANGBU" sh -c '{CLIENTS}/run.sh "$BOOTSTRAP"'"""),
+        part("Kafka's tools against a cluster", f'{CLIENTS}/cluster-tools.sh "$JANGBU"'),
+        part("schema registry and enforcement", f'{CLIENTS}/schemas.sh "$JANGBU"'),
+        part("share groups with real clients", f'{CLIENTS}/queues.sh "$JANGBU"'),
+        part("Kafka Streams, exactly once", again(f"{CLUSTER} streams --rounds 3"), 2),
+        part("Flink, exactly once", again(f"{CLUSTER} flink --rounds 3"), 2),
+        part("responses compared with a live Kafka", f'{CLIENTS}/responses.sh "$JANGBU" --live'),
+        part("the migration guide, from a secured Kafka", f'{CLIENTS}/migration.sh "$JANGBU"'),
+        replace(part("Rust client and CLI against Kafka", against_kafka, build=BUILD), has_tests=True),
+        part("HTTP API against its OpenAPI document", 'scripts/test-openapi "$JANGBU"'),
+    ]
+
+
+def delivery() -> list[Step]:
+    smoke = ["schemas", "transactions", "queues", "security", "http", "repair"]
+    return [
+        part("cluster demo", 'scripts/demo cluster_demo "$JANGBU"'),
+        part("Debian package", 'scripts/test-deb "$JANGBU"'),
+        part("Compose file and StatefulSet", 'scripts/test-deploy "$JANGBU"'),
+        part("older CPUs", 'scripts/test-cpu "$JANGBU"'),
+        part("benchmark smoke test", 'benches/side-by-side/tests/smoke "$JANGBU"'),
+        *(part(f"benchmark smoke test: {name}", BENCH.format(f"{name} --smoke")) for name in smoke),
+        part("a million aborted transactions", BENCH.format("aborts")),
+        plan.RUSTDOC,
+        plan.clippy("clippy without test hooks", "--package=jangbu-tools"),
+        plan.cargo("clippy with each feature of the client", "scripts/check-wire", "features"),
+        plan.clippy("clippy without default features", "--package=jangbu-tools", "--no-default-features"),
+    ]
+
+
+def randomised() -> list[Step]:
+    simulation = f'"{rust.TARGET}/soak/release/jangbu-simulation"'
+    decoders = ["panic", "decode", "damage", "changed", "come_back", "frames"]
+    models = ["model::", "table::", "retention::", "reclamation::"]
+    damage = ["damage::", "corruption::", "inspect::", "crash::"]
+    raft_seeds = f"JANGBU_SIM_FROM={FRESH_SEED} JANGBU_SIM_SEEDS=20000"
+    cases = f"PROPTEST_CASES=20000 PROPTEST_RNG_SEED={FRESH_SEED}"
+    return [
+        rust_part("Raft simulation", 6, raft_seeds, "--lib", ["whatever_happens"]),
+        rust_part("engine models", 6, "PROPTEST_CASES=500", "--test=engine", models),
+        rust_part("decoders with mutated input", 6, cases, "--lib", decoders),
+        rust_part("schemas with mutated input", 6, cases, "--lib", ["fuzz_"]),
+        rust_part("engine damage", 5, "JANGBU_DAMAGE_SEEDS=20", "--test=engine", damage),
+        rust_part("ageing, and the other long Rust tests", 6, "JANGBU_AGEING_DAYS=400", "--tests", plan.SOAK_TESTS),
+        part("cluster simulation, seeds 1 to 220", f"{simulation} 1-220", build=BUILD_OPTIMISED_TESTS),
+        part("cluster simulation, fresh seeds", f'{simulation} --minutes "$MINUTES"', 12, BUILD_OPTIMISED_TESTS),
+    ]
+
+
+def soak() -> list[Step]:
+    builds = [BUILD_RELEASE, BUILD, BUILD_OPTIMISED_TESTS]
+    return [*builds, *faults(), *upgrades(), *compatibility(), *delivery(), *randomised()]
