@@ -156,6 +156,22 @@ def delete_and_restore(node):
         subprocess.run([node.binary, *words, "--brokers", node.kafka], timeout=PRODUCE_SECONDS, check=True)
 
 
+def measure(binary: str) -> None:
+    """Prints the rates of two workloads, each on a fresh node without a backup."""
+    workloads = {
+        "produce, acknowledged after an fsync": "json-16k --warm-up 1 --seconds 3",
+        "fetch by three consumers": "replay-16k --bytes 256MiB",
+    }
+    for name, preset in workloads.items():
+        bench = f'exec "$0" bench preset {preset} --rounds 1 --json --brokers "$BOOTSTRAP"'
+        done = subprocess.run(["scripts/with-node", binary, "sh", "-c", bench, binary],
+                              capture_output=True, text=True, timeout=PRODUCE_SECONDS)
+        if done.returncode != 0:
+            raise Off(f"jangbu bench preset {preset} failed:\n{done.stdout}{done.stderr}")
+        rates = json.loads(done.stdout)["sides"][0]["runs"][0]
+        print(f"{name}: {rates['records_per_s']:,.0f} records/s, {rates['mb_per_s']:.0f} MB/s")
+
+
 def run(node, path):
     header, by_key, total = read_input(path)
     step(f"Start a node on {node.kafka} and create a topic with {PARTITIONS} partitions")
@@ -177,6 +193,8 @@ def run(node, path):
     delete_and_restore(node)
     compare(header, by_key, total, read_back(node))
     print(f"stopped with SIGTERM in {node.stop() * 1000:.0f} ms")
+    step("Measure this build on this machine, with 300-byte JSON records in 16 kB batches")
+    measure(node.binary)
 
 
 def play(make, run):
