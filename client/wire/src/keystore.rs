@@ -17,7 +17,8 @@ mod names;
 mod pem;
 #[cfg(feature = "keystore")]
 mod pkcs12;
-#[cfg(all(test, feature = "keystore"))]
+#[cfg(test)]
+#[cfg(feature = "keystore")]
 mod tests;
 
 use x509_cert::der::{Encode, Tag, Tagged};
