@@ -5,7 +5,9 @@
 //! - When the last [`Engine`] and [`crate::PartitionLog`] is dropped, or `close` is called, the threads
 //!   end and RocksDB's lock is released.
 
+mod clock;
 mod renumber;
+mod resize;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -235,7 +237,7 @@ impl Engine {
             queued_bytes: core.room.taken(),
             queue_bytes_max: core.room.bytes_max(),
             queue_full_nanos: core.room.waited_nanos(),
-            memtables_bytes_max: core.memtables_bytes_max,
+            memtables_bytes_max: core.sizes.memtables_bytes_max(),
             buckets: core.buckets.lock().count(),
             corrupt_reads: core.corrupt_reads.count(),
             read_wait_nanos: core.read_gate.waited_nanos(),
@@ -279,7 +281,7 @@ impl Engine {
         core.read()?.payloads.release_memory();
         core.recent_batches.clear();
         core.read_cache.clear();
-        if core.read()?.is_worth_flushing(core.small_table_bytes / 16) {
+        if core.read()?.is_worth_flushing(core.sizes.small_table_bytes() / 16) {
             return self.rest();
         }
         core.evict_to(0);

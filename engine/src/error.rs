@@ -48,7 +48,7 @@ pub enum Error {
         dir: PathBuf,
     },
     /// The data directory cannot be created, read or written.
-    #[error("{dir} cannot be used: {reason}; check that it exists on a writable disk and is owned by this user", dir = dir.display())]
+    #[error("{dir} cannot be used: {reason}{advice}", dir = dir.display(), advice = directory_advice(reason))]
     Directory {
         /// The data directory.
         dir: PathBuf,
@@ -105,6 +105,16 @@ pub enum Error {
 
 /// How [`Error::Corrupt`] begins to describe damage in a column family that all logs share.
 pub(crate) const SHARED_BLOCK: &str = "block of a shared SST file";
+
+/// How [`Error::Directory`] begins to describe a library of another version.
+pub(crate) const WRONG_LIBRARY: &str = "the linked RocksDB library";
+
+fn directory_advice(reason: &str) -> &'static str {
+    match reason.starts_with(WRONG_LIBRARY) {
+        true => "",
+        false => "; check that it exists on a writable disk and is owned by this user",
+    }
+}
 
 impl Error {
     /// Whether this is damage that [`crate::Engine::repair_shared_files`] or a [`crate::CompactedRepair`] removes.

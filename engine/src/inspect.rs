@@ -1,7 +1,7 @@
 //! Looking into a stopped store: what `jangbu inspect` shows.
 //!
 //! Invariants:
-//! - [`Store`] opens RocksDB read only, and its lock is held meanwhile: a node neither runs nor starts.
+//! - [`Store`] opens RocksDB read only, and its lock is held meanwhile: a node neither runs nor starts. The directory may be read-only.
 //! - Damage is a finding, not an error: what can be read is read.
 //!
 //! Not here: checking everything (`inspect/verify.rs`), repairing (`inspect/repair.rs`), how it is shown (`tools/src/inspect.rs`).
@@ -12,7 +12,8 @@ mod repair;
 mod salvage;
 mod verify;
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -44,7 +45,7 @@ pub struct Store {
     db: Db,
     families: Vec<BucketId>,
     /// Held as long as the store is looked at.
-    _lock: File,
+    _lock: Option<File>,
 }
 
 /// A bucket, as its row and RocksDB describe it.
@@ -325,19 +326,20 @@ fn state_name(state: BucketState) -> &'static str {
     }
 }
 
-/// Takes RocksDB's own lock, as a node would.
-fn lock(dir: &Path) -> Result<File> {
-    let unusable = |reason: String| Error::Directory { dir: dir.to_owned(), reason };
-    let path = format::store(dir).join("LOCK");
-    let file = OpenOptions::new()
-        .write(true)
-        .open(&path)
-        .map_err(|error| unusable(format!("{}: {error}", path.display())))?;
-    match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
+/// Takes RocksDB's lock for reading, which excludes a node and needs no write access. A copy may lack the file.
+fn lock(dir: &Path) -> Result<Option<File>> {
+    let (store, path) = (format::store(dir), format::store(dir).join("LOCK"));
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && store.join("CURRENT").exists() => {
+            return Ok(None);
+        }
+        opened => opened.map_err(format::unusable(dir, &path))?,
+    };
+    match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
+        Ok(()) => Ok(Some(file)),
         Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => {
             Err(Error::Locked { dir: dir.to_owned() })
         }
-        Err(error) => Err(unusable(format!("{}: {error}", path.display()))),
+        Err(error) => Err(format::unusable(dir, &path)(error.into())),
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bucket;
 pub(crate) mod carve;
+pub(crate) mod clock;
 pub(crate) mod compression;
 pub(crate) mod corrupt;
 pub(crate) mod db;

@@ -45,7 +45,7 @@ use crate::error::{Error, Result};
 use crate::log::recovery::partitions;
 use crate::options::Options;
 use crate::store::db::manifest::{Manifest, select_newest};
-use crate::store::db::preflight::{self, Findings, REPAIRED_ID, REPAIRING};
+use crate::store::db::preflight::{self, Findings, REPAIRED_ID, REPAIRING, Scope};
 use crate::store::db::{Db, failed};
 use crate::store::descriptors::{self, Budget};
 use crate::store::format::{self, unusable};
@@ -137,7 +137,8 @@ fn repair_locked(dir: &Path, mode: Mode, mut damage: Damage) -> Result<Repair> {
 
 /// `None` if RocksDB's files are inconsistent; the reason is then added to `damage`.
 fn examine(dir: &Path, damage: &mut Damage) -> Result<Option<Findings>> {
-    match preflight::examine(dir, &Options::default(), Budget::new(descriptors::default_share())) {
+    let budget = Budget::new(descriptors::default_share());
+    match preflight::examine(dir, &Options::default(), budget, Scope::All) {
         // RocksDB reports some failures to open a file as corruption.
         Err(Error::Damaged { dir, reason })
             if is_resource_shortage(&reason) || reason.contains("Permission denied") =>

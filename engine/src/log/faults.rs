@@ -47,7 +47,12 @@ impl Engine {
     pub fn repair_stats(&self) -> RepairStats {
         let core = &self.handle.core;
         let damaged_buckets = core.buckets.lock().damaged().len();
-        RepairStats { damaged_buckets, ..core.corrupt_reads.repairs.lock().stats.clone() }
+        let mut stats = core.corrupt_reads.repairs.lock().stats.clone();
+        let (history, now_ms) = (core.clock.history(), crate::clock::now_ms());
+        for ms in &mut stats.incidents_ms {
+            *ms = history.correct(ms.cast_signed(), now_ms).max(0).unsigned_abs();
+        }
+        RepairStats { damaged_buckets, ..stats }
     }
 
     /// Adds damage in `place`, such as a file name, to [`RepairStats::incidents_ms`], unless it is there already.

@@ -55,8 +55,11 @@ impl Engine {
     /// are evaluated.
     pub(crate) fn expect_compressible(&self, class: RetentionClass) -> Result<()> {
         let core = &self.handle.core;
-        let old =
-            core.compression.trends.lock().insert(class, Trend::shrinking(core.memtable_bytes));
+        let old = core
+            .compression
+            .trends
+            .lock()
+            .insert(class, Trend::shrinking(core.sizes.memtable_bytes()));
         if old.is_some_and(|old| old.shrinks) { Ok(()) } else { self.evaluate_samples() }
     }
 
@@ -71,7 +74,8 @@ impl Engine {
             .extract_if(.., |id, window| window.is_ready() || !open.contains(id))
             .collect();
         for (id, window) in ready {
-            let bytes = window.evaluate(trends.entry(id.class).or_default(), core.memtable_bytes);
+            let bytes =
+                window.evaluate(trends.entry(id.class).or_default(), core.sizes.memtable_bytes());
             core.buckets.lock().add_saving(id, bytes);
         }
         for (class, trend) in &*trends {

@@ -37,6 +37,7 @@ impl PartitionLog {
         if until <= log_start {
             return Ok(None);
         }
+        let unknown_ms = self.handle.core.clock.history().correct(unknown_ms, clock::now_ms());
         let untimed_expired = unknown_ms < expired_before_ms;
         let expired = |timestamp: i64| match timestamp {
             ..0 => untimed_expired,
@@ -119,9 +120,11 @@ impl PartitionLog {
             self.barrier()?;
         }
         let db = self.handle.core.read()?;
+        let (history, now_ms) = (self.handle.core.clock.history(), clock::now_ms());
         for row in append_times::scan(&db, self.id()) {
             let row = row?;
-            if row.first >= until || (row.end > log_start && row.ms >= since_ms) {
+            let is_young = history.correct(row.ms, now_ms) >= since_ms;
+            if row.first >= until || (row.end > log_start && is_young) {
                 return Ok(row.first.min(until));
             }
         }
@@ -137,11 +140,11 @@ impl PartitionLog {
         if !times.has_rows {
             return Ok(());
         }
-        let closed_ms = clock::now_ms() - CLOSED_MS;
+        let (history, now_ms) = (self.handle.core.clock.history(), clock::now_ms());
         let mut deletes = Vec::new();
         for row in append_times::scan(&*self.handle.core.read()?, self.id()).take(TRIM_ROWS_MAX) {
             let row = row?;
-            if row.end > log_start || row.ms > closed_ms {
+            if row.end > log_start || history.age_ms(row.ms, now_ms) < CLOSED_MS {
                 break;
             }
             let key = keys::append_time(self.id(), row.first);

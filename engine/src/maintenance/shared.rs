@@ -24,6 +24,7 @@ use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::state::command::Op;
 use crate::state::{Change, clear_area, put_table};
+use crate::store::db::property::Property;
 use crate::store::db::reopen::SHARED;
 use crate::store::shared::lost_rows::{self, LostRows};
 use crate::store::shared::rebuild::Replacement;
@@ -62,7 +63,7 @@ impl Engine {
         let mut repairs = self.handle.core.shared_repairs.lock();
         let db = self.handle.core.read()?;
         repairs.room_bytes = Some(room_bytes);
-        let version = |family| db.property(&family, "rocksdb.current-super-version-number");
+        let version = |family| db.property(&family, Property::SuperVersion);
         let versions = Some(db.others().map(version));
         if repairs.copied != versions && copies::update(&db, room_bytes)? {
             repairs.copied = versions;

@@ -91,8 +91,11 @@ impl Engine {
     pub fn pending_write_bytes(&self) -> u64 {
         let core = &self.handle.core;
         let Ok(db) = core.read() else { return 0 };
-        let compaction =
-            if db.is_compacting() { db.compaction_bytes_max(core.memtable_bytes) } else { 0 };
+        let compaction = if db.is_compacting() {
+            db.compaction_bytes_max(core.sizes.memtable_bytes())
+        } else {
+            0
+        };
         (2 * core.room.taken() + db.memtables_bytes()) as u64 + compaction
     }
 
@@ -107,7 +110,7 @@ impl Engine {
     #[must_use]
     pub fn compaction_space_bytes(&self) -> u64 {
         let core = &self.handle.core;
-        core.read().map_or(0, |db| db.compaction_bytes_max(core.memtable_bytes))
+        core.read().map_or(0, |db| db.compaction_bytes_max(core.sizes.memtable_bytes()))
     }
 
     /// The logs that must be purged, and up to where, so that their space can be reclaimed. `pressed` says that space is short: then
@@ -205,12 +208,14 @@ impl Engine {
         core.bucket_rows_bytes_max.store(largest.unwrap_or(0), Ordering::Relaxed);
         let mut usage = core.disk_usage.lock();
         usage.retained_bytes = live + leveled.bytes - leveled.dead_bytes;
-        usage.compressible_bytes =
-            buckets.values().map(|bucket| bucket.compressible_bytes(core.small_table_bytes)).sum();
+        usage.compressible_bytes = buckets
+            .values()
+            .map(|bucket| bucket.compressible_bytes(core.sizes.small_table_bytes()))
+            .sum();
         usage.reclaimable_bytes = stored - live + leveled.dead_bytes;
         // The slack of the closed buckets, and half as much each for the active ones and for the leveled column families.
         usage.allowance_bytes =
-            2 * core.slack_bytes + self.wal_bytes_max() + options_bytes + FIXED_BYTES;
+            2 * core.sizes.slack_bytes() + self.wal_bytes_max() + options_bytes + FIXED_BYTES;
         Ok(())
     }
 }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::clock::is_future;
 use crate::ids::Offset;
 
 /// Marks in a run: a sweep reads them all again when one of them expires or a mark is written among them.
@@ -46,31 +47,43 @@ impl Run {
 
 /// The known runs of one log, by their start.
 #[derive(Debug, Default)]
-pub(crate) struct Unexpired(BTreeMap<Offset, Run>);
+pub(crate) struct Unexpired {
+    runs: BTreeMap<Offset, Run>,
+    /// The delete retention time of the last sweep, and since when on the monotonic clock the sweeps have had it.
+    retention: Option<(i64, i64)>,
+}
 
 impl Unexpired {
-    /// Removes and returns the run that starts at `offset`, unless one of its marks has expired.
-    pub(crate) fn take(&mut self, offset: Offset, now_ms: i64) -> Option<Run> {
-        self.0.remove(&offset).filter(|run| run.horizon > now_ms)
+    /// Removes and returns the run that starts at `offset`, unless one of its marks has expired, or expires after `latest_ms`
+    /// because the clock or the retention time has changed.
+    pub(crate) fn take(&mut self, offset: Offset, now_ms: i64, latest_ms: i64) -> Option<Run> {
+        let is_current = |run: &Run| run.horizon > now_ms && !is_future(run.horizon, latest_ms);
+        self.runs.remove(&offset).filter(is_current)
+    }
+
+    /// For how long the sweeps have had this delete retention time. Marks that were written under another one are older than that.
+    pub(crate) fn retention_age_ms(&mut self, retention_ms: i64, monotonic_ms: i64) -> i64 {
+        self.retention.take_if(|(known_ms, _)| *known_ms != retention_ms);
+        monotonic_ms - self.retention.get_or_insert((retention_ms, monotonic_ms)).1
     }
 
     /// Remembers runs that overlap no known one.
     pub(crate) fn remember(&mut self, runs: &[Run]) {
-        let room = RUNS_MAX.saturating_sub(self.0.len());
+        let room = RUNS_MAX.saturating_sub(self.runs.len());
         let long = runs.iter().filter(|run| run.count >= MARKS_MIN);
-        self.0.extend(long.take(room).map(|run| (run.start, *run)));
+        self.runs.extend(long.take(room).map(|run| (run.start, *run)));
     }
 
     /// Forgets the run that contains `offset`.
     pub(crate) fn forget(&mut self, offset: Offset) {
-        let before = self.0.range(..=offset).next_back().map(|(_, run)| *run);
+        let before = self.runs.range(..=offset).next_back().map(|(_, run)| *run);
         if let Some(run) = before.filter(|run| offset < run.end) {
-            self.0.remove(&run.start);
+            self.runs.remove(&run.start);
         }
     }
 
     /// Forgets the runs that start below the log start offset, where RocksDB's compaction drops marks.
     pub(crate) fn trim(&mut self, log_start: Offset) {
-        self.0 = self.0.split_off(&log_start);
+        self.runs = self.runs.split_off(&log_start);
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use rocksdb::{IteratorMode, WriteBatch};
 
 use self::spares::Spares;
-use crate::clock;
+use crate::clock::{self, History};
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::rows::{self, BucketRow, BucketState};
 use crate::encoding::usage::UsageRow;
@@ -110,19 +110,26 @@ impl Buckets {
         let mut buckets = Self {
             usage: rows.keys().map(|id| (*id, read_usage(db, *id))).collect(),
             spares,
-            slack_bytes: options.slack_bytes(),
+            slack_bytes: 0,
             overcrowded: Vec::new(),
             rows,
             active,
             next_seq,
-            bytes_max: options.bucket_bytes_max,
+            bytes_max: 0,
             age_max: options.bucket_age_max,
             uncounted_bytes: 0,
-            count_every_bytes: options.memtable_bytes as u64 / 16,
+            count_every_bytes: 0,
             crowded: Vec::new(),
         };
+        buckets.set_sizes(options);
         buckets.count_tables(db);
         Ok(buckets)
+    }
+
+    /// An active bucket that is too large for the new sizes is closed by the next append.
+    pub(crate) fn set_sizes(&mut self, options: &Options) {
+        (self.slack_bytes, self.bytes_max) = (options.slack_bytes(), options.bucket_bytes_max);
+        self.count_every_bytes = options.memtable_bytes as u64 / 16;
     }
 
     /// Those that exist.
@@ -271,9 +278,9 @@ impl Buckets {
     }
 
     /// Whether an active bucket is to be closed; `unneeded` says that no log has entries in it.
-    pub(crate) fn is_finished(&self, id: BucketId, unneeded: bool) -> bool {
+    pub(crate) fn is_finished(&self, id: BucketId, unneeded: bool, history: &History) -> bool {
         let Some(row) = self.rows.get(&id).filter(|row| row.bytes > 0) else { return false };
-        let age_ms = clock::unsigned_ms().saturating_sub(row.created_ms);
+        let age_ms = history.age_ms(row.created_ms.cast_signed(), clock::now_ms()).unsigned_abs();
         let is_old = Duration::from_millis(age_ms) >= self.age_max;
         let is_overdue =
             age_ms >= id.class.time_ms().map_or(UNLIMITED_AGE_MAX_MS, |ms| ms / RETENTION_PART);

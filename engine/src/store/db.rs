@@ -14,11 +14,13 @@ mod merge;
 pub(crate) mod open;
 mod options;
 pub(crate) mod preflight;
+pub(crate) mod property;
 pub(crate) mod reopen;
 pub(crate) mod stamp;
 pub(crate) mod stats;
 mod tables;
 mod trash;
+pub(crate) mod version;
 pub(crate) mod wal;
 pub(crate) mod wal_files;
 mod wal_gaps;
@@ -36,6 +38,7 @@ use rocksdb::{
 use self::backlog::Backlog;
 use self::families::Families;
 use self::options::Kinds;
+use self::property::Property;
 use self::trash::Trash;
 
 use crate::encoding::keys::{self, BucketId, META};
@@ -82,7 +85,7 @@ pub(crate) struct Db {
     pub(crate) uncompacted: Mutex<HashSet<String>>,
     pub(crate) suspects: Suspects,
     /// `None` unless it was opened for a node.
-    opened_with: Option<(crate::options::Options, rocksdb::Options)>,
+    opened_with: Option<crate::options::Options>,
 }
 
 /// A column family of an open RocksDB.
@@ -231,15 +234,14 @@ impl Db {
     /// more of them.)
     pub(crate) fn is_flushing(&self, buckets: &[BucketId]) -> bool {
         let buckets = buckets.iter().filter_map(|id| self.bucket(*id));
-        let pending =
-            |family: Family<'_>| self.property(&family, "rocksdb.mem-table-flush-pending") > 0;
+        let pending = |family: Family<'_>| self.property(&family, Property::FlushPending) > 0;
         buckets.chain(self.others()).any(pending)
-            || self.property(&self.node(), "rocksdb.num-running-flushes") > 0
+            || self.property(&self.node(), Property::RunningFlushes) > 0
     }
 
     /// Errors of flushes and compactions since the start.
     pub(crate) fn background_errors(&self) -> u64 {
-        self.property(&self.node(), "rocksdb.background-errors")
+        self.property(&self.node(), Property::BackgroundErrors)
     }
 
     /// Starts writing every memtable that holds anything to disk, and waits for it with `wait`.
@@ -263,8 +265,8 @@ impl Db {
     }
 
     fn is_unflushed(&self, family: &Family<'_>) -> bool {
-        let holds = |name| self.property(family, name) > 0;
-        holds("rocksdb.num-entries-active-mem-table") || holds("rocksdb.num-immutable-mem-table")
+        let holds = |property| self.property(family, property) > 0;
+        holds(Property::ActiveMemtableEntries) || holds(Property::ImmutableMemtables)
     }
 
     /// Whether a flush of everything frees at least `bytes_min` of memory, or disk space: old log files, or what cleaning has
@@ -283,15 +285,10 @@ impl Db {
 
     /// Bytes of a family on disk and in memory.
     pub(crate) fn family_bytes(&self, family: &Family<'_>) -> u64 {
-        ["rocksdb.total-sst-files-size", "rocksdb.cur-size-all-mem-tables"]
+        [Property::TotalSstBytes, Property::MemtableBytes]
             .iter()
-            .map(|name| self.property(family, name))
+            .map(|property| self.property(family, *property))
             .sum()
-    }
-
-    /// A number that RocksDB keeps of a family; 0 when it has none of that name.
-    pub(crate) fn property(&self, family: &Family<'_>, name: &str) -> u64 {
-        self.inner.property_int_value_cf(family, name).ok().flatten().unwrap_or(0)
     }
 
     /// Goes through rows of the key index up to `end`.

@@ -1,6 +1,6 @@
 //! The data directory: making it, and the file that says in which format it is written.
 //!
-//! Invariant: the format is on stable storage before RocksDB writes anything, and is checked before
+//! Invariant: the format is on stable storage before RocksDB writes anything. It and RocksDB's version are checked before
 //! RocksDB is opened, so that a version that does not know it touches nothing.
 
 use std::fs::{self, File};
@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
+use crate::store::db::version;
 use crate::store::read_error::is_file_damage;
 
 /// The format of a new store, and the newest that this version reads.
@@ -68,11 +69,26 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     File::open(path.with_file_name("."))?.sync_all()
 }
 
+/// The error for intact bytes of one of RocksDB's files that this version does not understand. They are never damage.
+pub(crate) fn unknown(what: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("unknown {what}"))
+}
+
+/// Whether `error` is from [`unknown`].
+pub(crate) fn is_unknown(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Unsupported && error.raw_os_error().is_none()
+}
+
 /// The engine's error for a failed operation on `path` in the data directory `dir`.
 pub(crate) fn unusable(dir: &Path, path: &Path) -> impl FnOnce(io::Error) -> Error {
-    move |error| Error::Directory {
-        dir: dir.to_owned(),
-        reason: format!("{}: {error}", path.display()),
+    move |error| {
+        let (dir, path) = (dir.to_owned(), path.display());
+        match is_unknown(&error) {
+            true => {
+                Error::UnknownFormat { dir, found: format!("({error} in {path})"), known: FORMAT }
+            }
+            false => Error::Directory { dir, reason: format!("{path}: {error}") },
+        }
     }
 }
 
@@ -80,6 +96,7 @@ pub(crate) fn unusable(dir: &Path, path: &Path) -> impl FnOnce(io::Error) -> Err
 pub(crate) fn prepare(dir: &Path) -> Result<u32> {
     let unusable =
         |error: io::Error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() };
+    version::check(dir)?;
     fs::create_dir_all(dir).map_err(unusable)?;
     match fs::read_to_string(dir.join(FILE)) {
         Ok(text) if stated(&text).parse().is_ok_and(|stated| EARLIER.contains(&stated)) => {
@@ -107,6 +124,7 @@ pub(crate) fn upgrade(dir: &Path) -> Result<()> {
 
 /// Checks the format of a directory that must exist, and changes nothing.
 pub(crate) fn check_existing(dir: &Path) -> Result<()> {
+    version::check(dir)?;
     match fs::read_to_string(dir.join(FILE)) {
         Ok(text) => check(dir, &text).map(drop),
         Err(_) if store(dir).exists() => check(dir, "none").map(drop),

@@ -20,6 +20,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use jangbu_panics::sync::Mutex;
@@ -46,7 +47,9 @@ const DIRECT_BYTES_MIN: usize = 32 << 10;
 #[derive(Debug)]
 pub(crate) struct Payloads {
     data_dir: PathBuf,
-    is_direct: bool,
+    pub(crate) is_direct: bool,
+    /// See [`Payloads::holes_free_space`].
+    holes_free_space: AtomicBool,
     sizes: Mutex<BTreeMap<BucketId, u64>>,
     buffers: Buffers,
 }
@@ -55,7 +58,9 @@ impl Payloads {
     /// Lists the payload files of `data_dir`, and changes nothing.
     pub(crate) fn open(data_dir: &Path, is_direct: bool) -> Result<Self, Error> {
         let (sizes, buffers) = Default::default();
-        let payloads = Self { data_dir: data_dir.to_owned(), is_direct, sizes, buffers };
+        let holes_free_space = holes::free_space_in(data_dir).into();
+        let payloads =
+            Self { data_dir: data_dir.to_owned(), is_direct, holes_free_space, sizes, buffers };
         match payloads.list() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 let reason = format!("{DIRECTORY}: {error}");

@@ -1,6 +1,6 @@
 //! A counting semaphore that bounds queued bytes and open SST files.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use jangbu_panics::sync::{Condvar, Mutex};
@@ -13,7 +13,7 @@ use crate::metrics::histogram::nanos;
 pub(crate) struct Room {
     state: Mutex<(usize, bool)>,
     freed: Condvar,
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
     waited_nanos: AtomicU64,
 }
 
@@ -21,15 +21,15 @@ impl Room {
     /// Room for `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (state, waited_nanos) = (Mutex::new((0, false)), AtomicU64::new(0));
-        Self { state, freed: Condvar::new(), bytes_max, waited_nanos }
+        Self { state, freed: Condvar::new(), bytes_max: bytes_max.into(), waited_nanos }
     }
 
     /// Takes room for `bytes`, waiting while the bound is reached.
     pub(crate) fn take(&self, bytes: usize) -> Result<()> {
         let mut state = self.state.lock();
-        if state.0 >= self.bytes_max && !state.1 {
+        if state.0 >= self.bytes_max() && !state.1 {
             let begun = Instant::now();
-            while state.0 >= self.bytes_max && !state.1 {
+            while state.0 >= self.bytes_max() && !state.1 {
                 self.freed.wait(&mut state);
             }
             self.waited_nanos.fetch_add(nanos(begun.elapsed()), Ordering::Relaxed);
@@ -67,7 +67,12 @@ impl Room {
 
     /// The bound of the bytes taken.
     pub(crate) fn bytes_max(&self) -> usize {
-        self.bytes_max
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Changes the bound. Callers that wait see it when something is given back.
+    pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
+        self.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Time that callers of [`Room::take`] have waited, in nanoseconds.

@@ -91,7 +91,6 @@ pub(crate) fn damage(dir: &Path, file: &LiveFile) -> Result<Option<String>> {
         Err(error) if is_file_damage(&error) => {
             Ok(Some(format!("{} of {}: {error}", path.display(), file.column_family_name)))
         }
-        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
         other => other.map(|()| None).map_err(unusable(dir, &path)),
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! Invariant: only a wrong checksum is `InvalidData`. Intact bytes that do not parse are `Unsupported`, never damage.
 //!
-//! Source: `table/format.cc` of RocksDB, format versions 6 and 7.
+//! Source: `table/format.cc` of RocksDB, format versions 6 and 7. `db/options.rs` pins the options that this relies on.
 
 use std::fs::File;
 use std::io;
@@ -17,6 +17,7 @@ use std::path::Path;
 
 use crate::store::db::log_file::varint;
 use crate::store::direct_io::open_uncached;
+use crate::store::format;
 
 const FOOTER_BYTES: u64 = 53;
 const TRAILER_BYTES: u64 = 5;
@@ -123,7 +124,7 @@ impl Reader {
         if checksum(&footer, start, salt) != Some(stored) {
             // One flipped bit can change the version or the checksum type, but not the marker as well.
             let is_foreign = footer.ends_with(&MAGIC.to_le_bytes())
-                && version < 6
+                && (1..6).contains(&version)
                 && footer[1..5] != [0x3e, 0, 0x7a, 0];
             return Err(if is_foreign { unsupported() } else { mismatch(start) });
         }
@@ -225,7 +226,7 @@ fn mismatch(offset: u64) -> io::Error {
 }
 
 fn unsupported() -> io::Error {
-    io::Error::new(io::ErrorKind::Unsupported, "unsupported SST file layout")
+    format::unknown("SST file layout")
 }
 
 #[cfg(test)]

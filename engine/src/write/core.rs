@@ -5,6 +5,7 @@
 //! - RocksDB is dropped in `close`, when no thread and no read holds it any more.
 
 mod reopen;
+mod sizes;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use std::time::Instant;
 
 use jangbu_panics::sync::{Mutex, RwLock, RwLockReadGuard};
 
+use self::sizes::Sizes;
 use crate::error::{Error, Result};
 use crate::metrics::latency::Latency;
 use crate::metrics::stats::{Counters, DiskUsage};
@@ -24,6 +26,7 @@ use crate::state::reclamation::Reclamation;
 use crate::state::survey::Survey;
 use crate::state::{Change, State};
 use crate::store::bucket::Buckets;
+use crate::store::clock::Clock;
 use crate::store::compression::Compression;
 use crate::store::corrupt::CorruptReads;
 use crate::store::db::Db;
@@ -88,7 +91,8 @@ pub(crate) struct Core {
     pub(crate) disk_usage: Mutex<DiskUsage>,
     /// The most live bytes that any bucket has in SST files, as of the last step.
     pub(crate) bucket_rows_bytes_max: AtomicU64,
-    pub(crate) slack_bytes: u64,
+    pub(crate) sizes: Sizes,
+    pub(crate) clock: Clock,
     pub(crate) compression: Compression,
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
@@ -98,10 +102,6 @@ pub(crate) struct Core {
     closed: AtomicBool,
     cache_bytes: AtomicUsize,
     cache_bytes_max: usize,
-    pub(crate) memtables_bytes_max: usize,
-    pub(crate) memtable_bytes: u64,
-    /// Tables below this size are worth merging.
-    pub(crate) small_table_bytes: u64,
     shares: Mutex<VecDeque<Share>>,
 }
 
@@ -130,7 +130,8 @@ impl Core {
             reclamation: Mutex::default(),
             disk_usage: Mutex::default(),
             bucket_rows_bytes_max: AtomicU64::new(0),
-            slack_bytes: options.slack_bytes(),
+            sizes: Sizes::new(options),
+            clock: Clock::load(&db),
             compression: Compression::default(),
             survey: Mutex::default(),
             recent_batches: RecentBatches::default(),
@@ -161,11 +162,16 @@ impl Core {
             closed: AtomicBool::new(false),
             cache_bytes: AtomicUsize::new(0),
             cache_bytes_max: options.cache_bytes_max,
-            memtables_bytes_max: options.memtables_bytes_max,
-            memtable_bytes: options.memtable_bytes as u64,
-            small_table_bytes: options.memtable_bytes as u64 / 8,
             shares: Mutex::new(VecDeque::new()),
         }
+    }
+
+    /// Applies the sizes that do not need RocksDB to be reopened.
+    pub(crate) fn set_sizes(&self, options: &crate::options::Options) {
+        self.sizes.set(options);
+        self.room.set_bytes_max(options.queue_bytes_max);
+        self.unsynced.set_room(options.queue_bytes_max);
+        self.buckets.lock().set_sizes(options);
     }
 
     /// The database, for one read.

@@ -7,6 +7,7 @@
 //!   at once when they take up a good part of that room, so that the delay itself does not.
 //! - Whoever syncs takes over what is held *before* the sync, so that the sync covers it.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use jangbu_panics::sync::{Condvar, Mutex};
@@ -37,21 +38,25 @@ struct Held {
 pub(crate) struct Unsynced {
     held: Mutex<Held>,
     changed: Condvar,
-    bytes_max: usize,
+    room_bytes: AtomicUsize,
 }
 
 impl Unsynced {
     /// Holds nothing; `room_bytes` is the room for what is accepted and not durable.
     pub(crate) fn new(room_bytes: usize) -> Self {
         let (held, changed) = (Mutex::default(), Condvar::new());
-        Self { held, changed, bytes_max: room_bytes / HELD_PART }
+        Self { held, changed, room_bytes: room_bytes.into() }
+    }
+
+    pub(crate) fn set_room(&self, room_bytes: usize) {
+        self.room_bytes.store(room_bytes, Ordering::Relaxed);
     }
 
     /// Holds `bytes` more, which are written.
     pub(crate) fn hold(&self, bytes: usize) {
         let mut held = self.held.lock();
         held.bytes += bytes;
-        let is_full = held.bytes >= self.bytes_max;
+        let is_full = held.bytes >= self.room_bytes.load(Ordering::Relaxed) / HELD_PART;
         self.schedule(&mut held, if is_full { Duration::ZERO } else { SYNC_DELAY_MAX });
     }
 

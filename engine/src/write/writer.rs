@@ -291,7 +291,7 @@ impl<'db> Writer<'db> {
 
     /// Whether the memtables are over their bound.
     fn is_over(&self) -> bool {
-        self.db.memtables_bytes() > self.core.memtables_bytes_max
+        self.db.memtables_bytes() > self.core.sizes.memtables_bytes_max()
     }
 
     /// `before_sync` is called if the group has a frame, once that is written.

@@ -56,6 +56,16 @@ fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
+fn a_copy_without_the_lock_file_is_verified_and_not_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    fill(dir.path());
+    let lock = dir.path().join("store/LOCK");
+    std::fs::remove_file(&lock).unwrap();
+    assert_eq!(verify(dir.path()).problems, []);
+    assert!(!lock.exists());
+}
+
+#[test]
 fn a_whole_store_has_no_problem_and_is_not_changed() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());

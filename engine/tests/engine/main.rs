@@ -23,6 +23,7 @@ mod opening;
 mod payloads;
 mod read_cache;
 mod reclamation;
+mod resizing;
 mod retention;
 mod salvage;
 mod scrub;

@@ -3,7 +3,7 @@
 //! The lock is held by a real second process: this test binary runs itself with a variable set.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
@@ -130,6 +130,39 @@ fn a_purge_of_a_log_without_records_leaves_as_many_changes_as_it_states() {
     assert_eq!(open(dir.path(), small()).stats().lost_changes, 0);
 }
 
+/// The newest file of the store whose name begins with `prefix`.
+fn newest(dir: &Path, prefix: &str) -> PathBuf {
+    let paths = std::fs::read_dir(dir.join("store")).unwrap().map(|entry| entry.unwrap().path());
+    let is_match = |path: &PathBuf| {
+        path.extension().is_none()
+            && path.file_name().unwrap().to_string_lossy().starts_with(prefix)
+    };
+    paths.filter(is_match).max().unwrap()
+}
+
+/// The options that are in effect.
+pub(crate) fn options_file(dir: &Path) -> String {
+    std::fs::read_to_string(newest(dir, "OPTIONS-")).unwrap()
+}
+
+#[test]
+fn an_unknown_manifest_tag_is_refused_although_rocksdb_would_skip_it() {
+    let dir = tempfile::tempdir().unwrap();
+    open(dir.path(), small()).close().unwrap();
+    let path = newest(dir.path(), "MANIFEST-");
+    // A whole record with tag 8300 and a value of one byte.
+    let covered = [1, 0xec, 0x40, 1, 0];
+    let checksum = crc32c::crc32c(&covered).rotate_right(15).wrapping_add(0xa282_ead8);
+    let mut manifest = std::fs::read(&path).unwrap();
+    manifest.extend([&checksum.to_le_bytes()[..], &[4, 0], &covered].concat());
+    std::fs::write(&path, &manifest).unwrap();
+    for error in [refused(dir.path()), jangbu_engine::inspect::repair(dir.path()).unwrap_err()] {
+        assert!(matches!(error, Error::UnknownFormat { .. }), "{error}");
+        assert!(error.to_string().contains("tag 8300"), "{error}");
+    }
+    assert!(std::fs::read(&path).unwrap() == manifest);
+}
+
 #[test]
 fn options_reach_rocksdb() {
     let dir = tempfile::tempdir().unwrap();
@@ -137,13 +170,7 @@ fn options_reach_rocksdb() {
     let engine = open(dir.path(), options);
     append(&log(&engine, 1), vec![batch_entry(0, 1, 1, 10)]);
     engine.close().unwrap();
-    let mut files: Vec<_> = std::fs::read_dir(dir.path().join("store"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("OPTIONS-"))
-        .collect();
-    files.sort();
-    let text = std::fs::read_to_string(files.last().unwrap()).unwrap();
+    let text = options_file(dir.path());
     // A family's options stand in two sections.
     let family = |name: &str| {
         let sections = ["CFOptions", "TableOptions/BlockBasedTable"].map(|section| {
@@ -174,5 +201,9 @@ fn options_reach_rocksdb() {
         (keys, "min_write_buffer_number_to_merge=8"),
     ] {
         assert!(part.lines().any(|l| l.trim() == line), "{line} is not in effect");
+    }
+    let families = text.matches("[TableOptions/").count();
+    for line in ["format_version=7", "checksum=kXXH3", "index_block_restart_interval=1"] {
+        assert_eq!(text.lines().filter(|l| l.trim() == line).count(), families, "{line}");
     }
 }

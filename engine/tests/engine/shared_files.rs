@@ -320,6 +320,24 @@ fn the_scrub_replaces_a_damaged_copy_and_a_damaged_file_while_appends_go_on() {
 }
 
 #[test]
+fn a_missing_copy_is_made_again_and_only_a_damaged_one_is_an_incident() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), small());
+    engine.set_node_value("kept", b"value").unwrap();
+    engine.flush().unwrap();
+    engine.copy_shared_files(u64::MAX).unwrap();
+    let mut copies = fs::read_dir(dir.path().join("store/copies")).unwrap();
+    let copy = copies.next().unwrap().unwrap().path();
+    for (kind, incidents) in [(Damage::Remove, 0), (Damage::Flip, 1)] {
+        damage(&copy, kind, 1);
+        assert_eq!(scrub(&engine), 0);
+        assert_eq!(engine.repair_stats().incidents_ms.len(), incidents, "{kind:?}");
+        engine.copy_shared_files(u64::MAX).unwrap();
+        assert!(copy.exists(), "{kind:?}");
+    }
+}
+
+#[test]
 fn a_compaction_that_meets_damage_does_not_stop_the_engine() {
     let mut replica = replica(4, 0b001);
     damage(&files(&replica, "keys")[0], Damage::Flip, 10);

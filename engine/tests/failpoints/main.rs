@@ -1,4 +1,4 @@
-//! Tests that inject failures. Fail points are global to the process, so these tests have their own binary,
+//! Tests that inject failures. Fail points and the clock are global to the process, so these tests have their own binary,
 //! and each holds a `FailScenario` to run alone.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,9 +9,11 @@ mod keyed;
 #[path = "../support/replica.rs"]
 mod replica;
 
+mod clock;
 mod failures;
 mod faults;
 mod frames;
+mod holes;
 mod relaxed;
 mod salvage;
 mod table_failures;

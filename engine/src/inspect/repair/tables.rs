@@ -55,7 +55,6 @@ fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Resul
         let path = format::table(dir, &table);
         match check(&path, &table, reads_entries) {
             Err(error) if is_file_damage(&error) => damaged.push((table, path, error)),
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
             checked => checked.map_err(unusable(dir, &path))?,
         }
     }

@@ -1,6 +1,8 @@
 //! Reads the marks for one step of a sweep, skipping the runs that are known not to have expired (`unexpired.rs`).
 
 use super::View;
+use crate::clock;
+use crate::encoding::table::CleanRules;
 use crate::encoding::table::row::{self, Mark};
 use crate::error::Result;
 use crate::ids::{Index, Offset};
@@ -34,9 +36,22 @@ impl Marks {
 
 impl PartitionLog {
     /// The next marks from `from` on. The caller holds `maintaining`, so no mark is written meanwhile.
-    pub(super) fn marks(&self, db: &Db, view: &View, from: Offset, now_ms: i64) -> Result<Marks> {
+    pub(super) fn marks(
+        &self,
+        db: &Db,
+        view: &View,
+        from: Offset,
+        rules: &CleanRules,
+    ) -> Result<Marks> {
         let mut known = std::mem::take(&mut self.partition.live()?.unexpired);
         known.trim(view.log_start);
+        let (now_ms, retention_ms) = (rules.now_ms, rules.delete_retention_ms.max(0));
+        let known_ms = known.retention_age_ms(retention_ms, clock::monotonic_ms());
+        let history = self.handle.core.clock.history().known_for(known_ms);
+        // A mark holds the time at which it was written plus the retention time.
+        let correct = |ms: i64| {
+            history.correct(ms - retention_ms, now_ms).saturating_add(retention_ms).max(0)
+        };
         let (start, end) = row::marks_from(view.area, from);
         let mut iterator = db.key_rows(end);
         iterator.seek(start);
@@ -52,12 +67,16 @@ impl PartitionLog {
                 break;
             }
             read += 1;
-            if let Some(run) = known.take(at, now_ms) {
+            if let Some(run) = known.take(at, now_ms, rules.horizon()) {
                 marks.add_unexpired(run);
                 iterator.seek(row::mark_key(view.area, run.end));
                 continue;
             }
-            match Mark::decode(value).ok_or_else(corrupt)? {
+            let mark = match Mark::decode(value).ok_or_else(corrupt)? {
+                Mark::Tombstone(ms @ 0..) => Mark::Tombstone(correct(ms)),
+                mark => mark,
+            };
+            match mark {
                 Mark::Tombstone(ms) if ms > now_ms.max(-1) => marks.add_unexpired(Run::of(at, ms)),
                 mark => marks.others.push((at, mark)),
             }

@@ -32,8 +32,7 @@ impl PartitionLog {
         let sweep = std::mem::take(&mut self.partition.live()?.sweep);
         let from = sweep.to;
         let db = self.handle.core.read()?;
-        let Marks { others: marks, unexpired, mut next } =
-            self.marks(&db, view, from, rules.now_ms)?;
+        let Marks { others: marks, unexpired, mut next } = self.marks(&db, view, from, rules)?;
         let mut sweeping = Sweeping {
             log: self,
             view,

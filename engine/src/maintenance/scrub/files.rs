@@ -19,7 +19,7 @@ use crate::log::logs::{Engine, live};
 use crate::log::read::READ_AT_ONCE_MAX;
 use crate::store::db::failed;
 use crate::store::read_error::is_file_damage;
-use crate::store::shared::copies;
+use crate::store::shared::copies::{self, Checked};
 
 /// Bytes of entries that are verified when damage is found in a bucket. Relocation verifies the rest.
 const EXAMINED_BYTES_MAX: usize = 64 << 20;
@@ -180,8 +180,11 @@ impl Engine {
             step.damage = self.attribute(file, &bad).map_err(io::Error::other)?;
         } else if step.next.is_none() && file.bucket().is_none() {
             let dir = core.read().map_err(io::Error::other)?.payloads.data_dir().to_owned();
-            if copies::remove_if_damaged(&dir, &file.live) {
+            let copy = copies::check(&dir, &file.live);
+            if copy == Checked::Removed {
                 self.note_incident(file.name());
+            }
+            if copy != Checked::Kept {
                 core.shared_repairs.lock().copied = None;
             }
         }

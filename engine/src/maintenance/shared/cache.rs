@@ -5,6 +5,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, DBRawIterator, ReadOpti
 use crate::error::Result;
 use crate::log::logs::Engine;
 use crate::store::db::failed;
+use crate::store::db::property::Property;
 
 /// A larger family takes so long to rewrite that the cache may evict the intact blocks first.
 const REWRITE_BYTES_MAX: u64 = 16 << 20;
@@ -22,7 +23,7 @@ impl Engine {
     pub(super) fn rewrite_from_cache(&self, name: &str) -> Result<()> {
         let db = self.handle.core.read()?;
         let Some(family) = db.raw().cf_handle(name) else { return Ok(()) };
-        if db.property(&family, "rocksdb.live-sst-files-size") > REWRITE_BYTES_MAX {
+        if db.property(&family, Property::LiveSstBytes) > REWRITE_BYTES_MAX {
             return Ok(());
         }
         // The compaction will read overwritten and deleted rows, so the trial must not seek past them.

@@ -33,12 +33,12 @@ impl Engine {
         has_time: impl Fn() -> bool,
     ) -> Result<usize> {
         let (core, mut unneeded) = (&self.handle.core, Vec::new());
-        let db = core.read()?;
+        let (db, history) = (core.read()?, core.clock.history());
         core.buckets.lock().count_tables(&db);
         for (id, row, _) in &census.rows {
             let is_unneeded = !census.weights.contains_key(id) && !census.pinned.contains(id);
             if row.state == BucketState::Active {
-                let is_finished = core.buckets.lock().is_finished(*id, is_unneeded);
+                let is_finished = core.buckets.lock().is_finished(*id, is_unneeded, &history);
                 if !is_finished && !self.has_small_tables(&db, *id, row) {
                     continue;
                 }
@@ -79,7 +79,7 @@ impl Engine {
     /// The tables that buckets of `bytes` in all have beyond what their size justifies. If there are any, copying them costs at most
     /// one small table's worth of bytes for each table that goes.
     pub(super) fn surplus_tables(&self, db: &Db, ids: &[BucketId], bytes: u64) -> u64 {
-        let justified = bytes / self.handle.core.small_table_bytes.max(1);
+        let justified = bytes / self.handle.core.sizes.small_table_bytes().max(1);
         ids.iter().map(|id| db.bucket_tables(*id) as u64).sum::<u64>().saturating_sub(justified)
     }
 

@@ -107,6 +107,7 @@ impl Engine {
                 unflushed_bytes: if usage.saving_bytes > 0 { db.unflushed_bytes(*id) } else { 0 },
                 saved_bytes: db.block_saving(*id, usage).map_or(0, |saved| saved.bytes),
                 payload_bytes: db.payloads.allocated(*id),
+                holes_free_space: db.payloads.holes_free_space(),
                 weight: match census.pinned.contains(id) {
                     true => usage.weight,
                     false => census.weights.get(id).map_or(0, &weight),
@@ -124,7 +125,7 @@ impl Engine {
         for id in small.into_values().flatten() {
             buckets.entry(id).and_modify(|bucket| bucket.is_fragmented = true);
         }
-        Ok(Plan { buckets, slack_bytes: core.slack_bytes, pressed })
+        Ok(Plan { buckets, slack_bytes: core.sizes.slack_bytes(), pressed })
     }
 }
 

@@ -84,6 +84,13 @@ impl Step<'_> {
         if stored.is_none() {
             self.engine.set_node_value(SCHEDULE, &join([from_ms, erased_ms]))?;
         }
+        // A deadline must not be missed, so here the earliest reading of a stored time counts. One in the future proves nothing.
+        let history = self.engine.handle.core.clock.history();
+        let earliest = |ms: u64| {
+            let corrected = history.correct(ms.cast_signed(), now_ms.cast_signed());
+            (ms <= now_ms).then(|| ms.min(corrected.max(0).unsigned_abs()))
+        };
+        let (from_ms, erased_ms) = earliest(from_ms).zip(earliest(erased_ms)).unwrap_or_default();
         self.engine.handle.core.disk_usage.lock().erased_before_ms = erased_ms;
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
         // A time in the future was written before the clock was set back.

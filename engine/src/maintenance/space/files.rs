@@ -35,7 +35,7 @@ impl Engine {
     pub fn merge_small_files(&self) -> Result<()> {
         let core = &self.handle.core;
         let db = core.read()?;
-        db.merge_small_tables(core.small_table_bytes)?;
+        db.merge_small_tables(core.sizes.small_table_bytes())?;
         let files = wal_files(&db)?;
         let mut bytes: u64 = files.iter().map(|file| file.bytes).sum();
         for file in files.iter().filter(|file| file.is_obsolete && file.bytes > 0) {
@@ -52,7 +52,7 @@ impl Engine {
 
     /// The space of the live WAL, and as much for files that are kept for reuse.
     pub(super) fn wal_bytes_max(&self) -> u64 {
-        4 * self.handle.core.memtables_bytes_max as u64
+        4 * self.handle.core.sizes.memtables_bytes_max() as u64
     }
 
     fn truncate_wal(&self, db: &Db, file: &WalFile) -> Result<bool> {

@@ -33,6 +33,8 @@ pub(super) struct Bucket {
     pub(super) is_fragmented: bool,
     pub(super) usage: UsageRow,
     pub(super) payload_bytes: u64,
+    /// Whether parts of its payload file can be freed.
+    pub(super) holes_free_space: bool,
     /// What block compression has saved of its rows.
     pub(super) saved_bytes: u64,
     /// Its memtables, which a flush may yet compress.
@@ -103,11 +105,13 @@ impl Bucket {
         self.stored_bytes().saturating_sub(lost).min(self.live_bytes())
     }
 
-    /// The free space that emptying it takes. SST files are freed only with the bucket, but a payload file as it is copied.
+    /// The free space that emptying it takes. SST files are freed only with the bucket, but a payload file as it is copied,
+    /// if holes free space.
     pub(super) fn copy_bytes(&self) -> u64 {
         // Rows pass through the WAL without block compression.
-        (self.live_bytes() + self.saved_bytes.min(self.weight.saturating_sub(self.live_bytes())))
-            .min(self.usage.row_bytes)
+        let live = self.live_bytes();
+        let bytes = live + self.saved_bytes.min(self.weight.saturating_sub(live));
+        if self.holes_free_space { bytes.min(self.usage.row_bytes) } else { bytes }
     }
 
     fn dead_bytes_max(&self) -> u64 {
@@ -165,7 +169,9 @@ impl Plan {
         }
         let needs_sweep = bucket.needs_sweep();
         let part = match self.pressed && bucket.has_residue() {
-            true if needs_sweep && bucket.payload_bytes > size / 2 => PRESSED_SWEEP_PART,
+            true if needs_sweep && bucket.holes_free_space && bucket.payload_bytes > size / 2 => {
+                PRESSED_SWEEP_PART
+            }
             true => PRESSED_PART,
             false => TOLERATED_PART + 1,
         };
@@ -200,6 +206,7 @@ mod tests {
             is_fragmented: false,
             usage,
             payload_bytes: 0,
+            holes_free_space: true,
             saved_bytes: 0,
             unflushed_bytes: 0,
             weight,

@@ -17,6 +17,7 @@ use crate::log::{self, PartitionLog};
 use crate::state::Change;
 use crate::state::command::{Home, Op, RowChange};
 use crate::state::reclamation::{PruneCursor, Rewrite, RewriteStep};
+use crate::store::db::property::Property;
 use crate::store::db::{COMPACTED, Db, KEYS, failed};
 use crate::store::starts::{Bounds, Filter};
 
@@ -42,7 +43,7 @@ pub(super) struct Leveled {
 fn file_bytes(db: &Db) -> u64 {
     [db.keys(), db.compacted()]
         .iter()
-        .map(|family| db.property(family, "rocksdb.live-sst-files-size"))
+        .map(|family| db.property(family, Property::LiveSstBytes))
         .sum()
 }
 
@@ -156,7 +157,8 @@ impl Step<'_> {
             let is_damaged =
                 [KEYS, COMPACTED].iter().any(|name| db.uncompacted.lock().contains(*name));
             if is_damaged
-                || (self.room)() <= owned_bytes.min(db.compaction_bytes_max(core.memtable_bytes))
+                || (self.room)()
+                    <= owned_bytes.min(db.compaction_bytes_max(core.sizes.memtable_bytes()))
             {
                 return Ok(Outcome::Blocked);
             }

@@ -128,7 +128,7 @@ impl<'a> Step<'a> {
             return Ok(false);
         }
         let due = self.plan.buckets.iter().find(|(id, bucket)| {
-            bucket.compressible_bytes(core.small_table_bytes) > 0
+            bucket.compressible_bytes(core.sizes.small_table_bytes()) > 0
                 && self.is_available(**id)
                 && !self.state.emptying.contains(id)
                 && !bucket.usage.is_damaged

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use rocksdb::{ReadOptions, ReadTier};
 
+use super::property::Property;
 use super::{Db, failed};
 use crate::encoding::keys::{self, BucketId};
 use crate::encoding::usage::UsageRow;
@@ -64,7 +65,7 @@ impl Db {
         }
         // In this order, so that a flush in between is counted twice rather than missed.
         let unflushed = self.unflushed_bytes(id);
-        let file_bytes = self.property(&self.bucket(id)?, "rocksdb.total-sst-files-size");
+        let file_bytes = self.property(&self.bucket(id)?, Property::TotalSstBytes);
         let (bytes, row_bytes) =
             (usage.row_bytes.saturating_sub(file_bytes + unflushed), usage.row_bytes);
         (bytes > row_bytes / 16).then_some(BlockSaving { bytes, row_bytes, file_bytes })
@@ -72,8 +73,7 @@ impl Db {
 
     /// The size of a bucket's memtables.
     pub(crate) fn unflushed_bytes(&self, id: BucketId) -> u64 {
-        self.bucket(id)
-            .map_or(0, |family| self.property(&family, "rocksdb.cur-size-all-mem-tables"))
+        self.bucket(id).map_or(0, |family| self.property(&family, Property::MemtableBytes))
     }
 
     /// Flushes a bucket's memtables, and waits for that.

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use jangbu_wire::varint::unsigned_varint;
 
+use crate::store::format;
 use crate::store::read_error::is_file_damage;
 
 /// A reader skips zeros up to the end of a block.
@@ -54,16 +55,7 @@ pub(crate) fn number(path: &Path) -> Option<[u8; 4]> {
     wal_number(path)?.to_le_bytes().first_chunk().copied()
 }
 
-/// Passes every intact record to `each`, and skips damage and the earlier contents of a recycled file.
-pub(crate) fn read(path: &Path, mut each: impl FnMut(&[u8])) -> io::Result<()> {
-    scan(path, |record| {
-        if record.is_whole && !record.is_searched && record.corrections.is_empty() {
-            each(&record.bytes);
-        }
-    })
-}
-
-/// Passes on all records, intact or not. Pages that cannot be read count as zeros.
+/// Passes on all records, intact or not. Pages that cannot be read count as zeros. Fails at an intact fragment of an unknown type.
 pub(crate) fn scan(path: &Path, each: impl FnMut(Record)) -> io::Result<()> {
     let file = match File::open(path) {
         Err(error) if is_file_damage(&error) => return Ok(()),
@@ -81,7 +73,7 @@ pub(crate) fn scan(path: &Path, each: impl FnMut(Record)) -> io::Result<()> {
                 }
             }
         }
-        scan.block(&mut block, start);
+        scan.block(&mut block, start)?;
     }
     scan.end_record(false);
     Ok(())
@@ -94,7 +86,7 @@ struct Scan<F> {
 }
 
 impl<F: FnMut(Record)> Scan<F> {
-    fn block(&mut self, block: &mut [u8], start: u64) {
+    fn block(&mut self, block: &mut [u8], start: u64) -> io::Result<()> {
         let (number, mut at, mut is_searched, mut correction) = (self.number, 0, false, None);
         while block.len() - at >= header_bytes(number) {
             let rest = &mut block[at..];
@@ -110,6 +102,10 @@ impl<F: FnMut(Record)> Scan<F> {
                     self.end_record(true);
                 }
                 at += header_bytes(number) + bytes.len();
+            } else if let Some(kind) = unknown_type(rest, number, start + at as u64 == 0)
+                && !is_searched
+            {
+                return Err(format::unknown(format_args!("log record type {kind}")));
             } else if let Some(byte) = correct(rest, number) {
                 correction = Some((start + (at + byte) as u64, rest[byte]));
             } else {
@@ -127,6 +123,7 @@ impl<F: FnMut(Record)> Scan<F> {
                 (self.record.is_whole, at) = (false, at + next);
             }
         }
+        Ok(())
     }
 
     fn end_record(&mut self, has_end: bool) {
@@ -164,6 +161,18 @@ fn fragment(rest: &[u8], number: Option<[u8; 4]>) -> Option<(u8, &[u8])> {
         None => (covered[0], &covered[1..]),
     };
     ((FULL..=LAST).contains(&kind) && rest.starts_with(&checksum(covered))).then_some((kind, bytes))
+}
+
+/// The type of the fragment at the start of `rest`, if that is intact and of none of the types 1 to 8. In a WAL file it must have the
+/// file's number or be the first, because anything can follow the last record of a recycled file.
+fn unknown_type(rest: &[u8], number: Option<[u8; 4]>, is_first: bool) -> Option<u8> {
+    let kind = rest.get(HEADER_BYTES - 1).copied().filter(|kind| *kind > 2 * LAST)?;
+    let is_intact = |number| {
+        let covered = stated_end(rest, number).and_then(|end| rest.get(HEADER_BYTES - 1..end));
+        covered.is_some_and(|covered| rest.starts_with(&checksum(covered)))
+    };
+    let is_own = number.is_none_or(|number| rest[HEADER_BYTES..].starts_with(&number));
+    ((is_own && is_intact(number)) || (is_first && is_intact(None))).then_some(kind)
 }
 
 /// Flips the one bit that makes the fragment at the start of `rest` intact, and returns the position of its byte. Up to the size
@@ -233,4 +242,38 @@ pub(crate) fn varint(rest: &mut &[u8]) -> Option<u64> {
 pub(crate) fn prefixed<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(varint(rest)?).ok()?;
     rest.split_off(..length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Scans a file with an intact record if `follows`, and then a fragment of type `kind`.
+    fn scan_with(name: &str, follows: bool, kind: u8, number: &[u8]) -> io::Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, mut bytes) = (dir.path().join(name), Vec::new());
+        if follows {
+            append(&mut bytes, super::number(&path), b"record");
+        }
+        let covered = [&[kind], number, b"contents"].concat();
+        bytes.extend([&checksum(&covered)[..], &[8, 0], &covered].concat());
+        std::fs::write(&path, bytes).unwrap();
+        scan(&path, drop)
+    }
+
+    #[test]
+    fn an_intact_record_of_an_unknown_type_is_not_taken_for_damage() {
+        let (own, other) = (7_u32.to_le_bytes(), 3_u32.to_le_bytes());
+        for (name, follows, kind, number) in [
+            ("MANIFEST-000007", true, 9, &[][..]),
+            ("000007.log", false, 9, &[]),
+            ("000007.log", true, 131, &own),
+        ] {
+            let error = scan_with(name, follows, kind, number).unwrap_err();
+            assert!(format::is_unknown(&error), "{name} {kind}: {error}");
+        }
+        for old_contents in [&[][..], &other] {
+            scan_with("000007.log", true, 131, old_contents).unwrap();
+        }
+    }
 }

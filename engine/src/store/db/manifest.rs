@@ -1,6 +1,8 @@
 //! Reads and amends the MANIFEST of a stopped store, for which RocksDB has no API. Source: `db/version_edit.cc`.
 //!
-//! Invariant: files are replaced atomically, and intact records are copied unchanged.
+//! Invariants:
+//! - Files are replaced atomically, and intact records are copied unchanged.
+//! - Every edit is decoded to its end. An unknown tag is an error, even one that RocksDB may ignore.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::log_file::{self, prefixed, varint};
-use crate::store::format::replace;
+use crate::store::format::{replace, unknown};
 
 const COMPARATOR: u64 = 1;
 const LOG_NUMBER: u64 = 2;
@@ -23,12 +25,34 @@ const ADD_FAMILY: u64 = 201;
 const DROP_FAMILY: u64 = 202;
 const MAX_FAMILY: u64 = 203;
 const STORE_ID: u64 = 8193;
-const WAL_DELETION: u64 = 8197;
+/// The form without a length, which RocksDB reads but no longer writes.
+const BARE_WAL_DELETION: u64 = 8197;
 const WAL_ADDITION: u64 = 8199;
+const WAL_DELETION: u64 = 8200;
+const PERSISTS_TIMESTAMPS: u64 = 8201;
+const COMPACTED_SIZE: u64 = 8203;
 /// A tag within a WAL addition.
 const SYNCED_SIZE: u64 = 2;
-/// The tag behind the optional fields of a new file.
-const END_OF_FILE: u64 = 1;
+/// The tag that ends a WAL addition, and the optional fields of a new file.
+const END_OF_FIELDS: u64 = 1;
+/// The last of those optional fields. None of them matters here.
+const FILE_FIELD_MAX: u64 = 17;
+
+/// A live SST file.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Table {
+    pub(super) family: u64,
+    pub(super) bytes: u64,
+}
+
+/// What an edit says about SST files. Their column family follows them.
+#[derive(Default)]
+struct Edit {
+    family: u64,
+    /// Numbers and sizes.
+    added: Vec<(u64, u64)>,
+    last_sequence: u64,
+}
 
 /// The MANIFEST that `CURRENT` names.
 #[derive(Debug, Default)]
@@ -44,6 +68,10 @@ pub(crate) struct Manifest {
     pub(crate) families: BTreeMap<u64, String>,
     /// The highest sequence number that was flushed, by column family id.
     pub(crate) flushed: BTreeMap<u64, u64>,
+    /// The live SST files by number.
+    pub(super) tables: BTreeMap<u64, Table>,
+    /// Whether a record was skipped for a single wrong bit. If that is in its length, RocksDB silently drops the later ones too.
+    pub(super) has_flipped_bit: bool,
     next_file: u64,
     contents: Vec<u8>,
 }
@@ -52,45 +80,81 @@ impl Manifest {
     pub(crate) fn read(store: &Path) -> io::Result<Self> {
         let path = store.join(fs::read_to_string(store.join("CURRENT"))?.trim_end());
         let mut manifest = Self { families: [(0, "default".to_owned())].into(), ..Self::default() };
-        log_file::read(&path, |edit| manifest.push(edit))?;
-        Ok(Self { path, ..manifest })
+        let mut decoded = Ok(());
+        log_file::scan(&path, |record| {
+            if record.is_whole && !record.corrections.is_empty() {
+                manifest.has_flipped_bit = true;
+            } else if record.is_whole && decoded.is_ok() {
+                decoded = manifest.push(&record.bytes);
+            }
+        })?;
+        decoded.map(|()| Self { path, ..manifest })
     }
 
-    fn push(&mut self, edit: &[u8]) {
-        let (mut family, mut flushed) = (0, 0);
-        self.decode(edit, &mut family, &mut flushed);
-        let known = self.flushed.entry(family).or_default();
-        *known = flushed.max(*known);
-        log_file::append(&mut self.contents, None, edit);
+    fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let (mut edit, mut rest) = (Edit::default(), bytes);
+        while !rest.is_empty() {
+            let tag = varint(&mut rest).unwrap_or_default();
+            let decoded = self.decode(tag, &mut rest, &mut edit);
+            decoded.ok_or_else(|| unknown(format_args!("MANIFEST tag or field (tag {tag})")))?;
+        }
+        let Edit { family, added, last_sequence } = edit;
+        self.tables.extend(added.into_iter().map(|(at, bytes)| (at, Table { family, bytes })));
+        let flushed = self.flushed.entry(family).or_default();
+        *flushed = last_sequence.max(*flushed);
+        log_file::append(&mut self.contents, None, bytes);
+        Ok(())
     }
 
-    /// Stops at the first deleted file of an edit. The sequence number precedes it, and edits of families have none.
-    fn decode(&mut self, mut edit: &[u8], family: &mut u64, flushed: &mut u64) -> Option<()> {
-        let rest = &mut edit;
+    /// Consumes the value of one tag; `None` if the tag or the form of its value is unknown.
+    fn decode(&mut self, tag: u64, rest: &mut &[u8], edit: &mut Edit) -> Option<()> {
+        match tag {
+            COMPARATOR | STORE_ID | PERSISTS_TIMESTAMPS | COMPACTED_SIZE => _ = prefixed(rest)?,
+            NEXT_FILE => self.next_file = self.next_file.max(varint(rest)?),
+            LOG_NUMBER | PREVIOUS_LOG | MAX_FAMILY => _ = varint(rest)?,
+            LAST_SEQUENCE => self.last_sequence = self.last_sequence.max(varint(rest)?),
+            OLDEST_LOG => self.oldest_log = self.oldest_log.max(varint(rest)?),
+            WAL_ADDITION => self.add_wal(prefixed(rest)?)?,
+            WAL_DELETION => {
+                self.wal_sizes = self.wal_sizes.split_off(&varint(&mut prefixed(rest)?)?);
+            }
+            BARE_WAL_DELETION => self.wal_sizes = self.wal_sizes.split_off(&varint(rest)?),
+            DELETED_FILE => {
+                let (_level, number) = (varint(rest)?, varint(rest)?);
+                self.tables.remove(&number);
+            }
+            NEW_FILE => edit.add_file(rest)?,
+            FAMILY => edit.family = varint(rest)?,
+            ADD_FAMILY => {
+                self.families.insert(edit.family, String::from_utf8_lossy(prefixed(rest)?).into());
+            }
+            DROP_FAMILY => {
+                self.families.remove(&edit.family);
+                self.tables.retain(|_, table| table.family != edit.family);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn add_wal(&mut self, mut addition: &[u8]) -> Option<()> {
+        let number = varint(&mut addition)?;
         loop {
-            match varint(rest)? {
-                COMPARATOR | STORE_ID => _ = prefixed(rest)?,
-                NEXT_FILE => self.next_file = self.next_file.max(varint(rest)?),
-                LOG_NUMBER | PREVIOUS_LOG | MAX_FAMILY => _ = varint(rest)?,
-                LAST_SEQUENCE => self.last_sequence = self.last_sequence.max(varint(rest)?),
-                OLDEST_LOG => self.oldest_log = self.oldest_log.max(varint(rest)?),
-                WAL_ADDITION => {
-                    let addition = &mut prefixed(rest)?;
-                    if let (number, SYNCED_SIZE) = (varint(addition)?, varint(addition)?) {
-                        let size = self.wal_sizes.entry(number).or_default();
-                        *size = varint(addition)?.max(*size);
-                    }
+            match varint(&mut addition)? {
+                SYNCED_SIZE => {
+                    let size = self.wal_sizes.entry(number).or_default();
+                    *size = varint(&mut addition)?.max(*size);
                 }
-                WAL_DELETION => self.wal_sizes = self.wal_sizes.split_off(&varint(rest)?),
-                NEW_FILE => *flushed = last_sequence_of_file(rest)?.max(*flushed),
-                FAMILY => *family = varint(rest)?,
-                ADD_FAMILY => {
-                    self.families.insert(*family, String::from_utf8_lossy(prefixed(rest)?).into());
-                }
-                DROP_FAMILY => _ = self.families.remove(family),
-                _ => return Some(()),
+                END_OF_FIELDS => return Some(()),
+                _ => return None,
             }
         }
+    }
+
+    /// The paths and sizes of the live SST files.
+    pub(super) fn table_files(&self) -> impl Iterator<Item = (PathBuf, u64)> {
+        let path = |number| self.path.with_file_name(format!("{number:06}.sst"));
+        self.tables.iter().map(move |(number, table)| (path(*number), table.bytes))
     }
 
     fn edit(&mut self, numbers: &[u64], text: &str) {
@@ -99,10 +163,10 @@ impl Manifest {
             jangbu_wire::varint::put_varint(&mut edit, *number);
         }
         edit.extend(text.bytes());
-        self.push(&edit);
+        self.push(&edit).expect("it has only known tags");
     }
 
-    fn family(&self, name: &str) -> Option<u64> {
+    pub(super) fn family(&self, name: &str) -> Option<u64> {
         self.families.iter().find(|(_, known)| *known == name).map(|(id, _)| *id)
     }
 
@@ -136,7 +200,7 @@ impl Manifest {
 
     /// Lets RocksDB open although WAL files are missing or shorter than they were.
     pub(crate) fn forget_wal_sizes(&mut self) {
-        self.edit(&[WAL_DELETION, self.next_file], "");
+        self.edit(&[BARE_WAL_DELETION, self.next_file], "");
     }
 
     pub(crate) fn set_store_id(&mut self, id: &str) {
@@ -149,15 +213,22 @@ impl Manifest {
     }
 }
 
-/// Consumes the description of a new file.
-fn last_sequence_of_file(rest: &mut &[u8]) -> Option<u64> {
-    let (_level, _number, _size) = (varint(rest)?, varint(rest)?, varint(rest)?);
-    let (_first_key, _last_key) = (prefixed(rest)?, prefixed(rest)?);
-    let (_first, last) = (varint(rest)?, varint(rest)?);
-    while varint(rest)? != END_OF_FILE {
-        prefixed(rest)?;
+impl Edit {
+    /// Consumes the description of a new file.
+    fn add_file(&mut self, rest: &mut &[u8]) -> Option<()> {
+        let (_level, number, bytes) = (varint(rest)?, varint(rest)?, varint(rest)?);
+        let (_first_key, _last_key) = (prefixed(rest)?, prefixed(rest)?);
+        let (_first, last) = (varint(rest)?, varint(rest)?);
+        self.added.push((number, bytes));
+        self.last_sequence = self.last_sequence.max(last);
+        loop {
+            match varint(rest)? {
+                END_OF_FIELDS => return Some(()),
+                2..=FILE_FIELD_MAX => _ = prefixed(rest)?,
+                _ => return None,
+            }
+        }
     }
-    Some(last)
 }
 
 /// Makes `CURRENT` name the newest MANIFEST; false if it does already, or there is none.

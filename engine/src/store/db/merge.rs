@@ -12,6 +12,7 @@ use rocksdb::{
 };
 
 use super::options::{COMPACTION_MEMTABLES, Kinds, database_options, merging_options};
+use super::property::Property;
 use super::{Db, failed};
 use crate::encoding::keys::BucketId;
 use crate::error::Result;
@@ -78,22 +79,20 @@ impl Db {
 
     /// Whether a compaction runs or is due.
     pub(crate) fn is_compacting(&self) -> bool {
-        self.property(&self.node(), "rocksdb.num-running-compactions") > 0
+        self.property(&self.node(), Property::RunningCompactions) > 0
             || self
                 .others()
                 .iter()
-                .any(|family| self.property(family, "rocksdb.compaction-pending") > 0)
+                .any(|family| self.property(family, Property::CompactionPending) > 0)
     }
 
     /// The most that the next compaction writes: level 0 with the level below it, which is larger while compactions lag.
     pub(crate) fn compaction_bytes_max(&self, memtable_bytes: u64) -> u64 {
         let bytes = |family| {
-            let memtables =
-                COMPACTION_MEMTABLES + self.property(family, "rocksdb.num-files-at-level0");
+            let memtables = COMPACTION_MEMTABLES + self.property(family, Property::Level0Files);
             // RocksDB's estimate multiplies the excess of a level by the fan-out.
-            let excess = self.property(family, "rocksdb.estimate-pending-compaction-bytes") / 10;
-            self.property(family, "rocksdb.live-sst-files-size")
-                .min(memtables * memtable_bytes + excess)
+            let excess = self.property(family, Property::PendingCompactionBytes) / 10;
+            self.property(family, Property::LiveSstBytes).min(memtables * memtable_bytes + excess)
         };
         self.others().iter().map(bytes).max().unwrap_or(0)
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
 
-use super::options::{Kinds, database_options};
+use super::options::{Kinds, database_options, node_options};
 use super::trash::Trash;
 use super::{COMPACTED, Db, KEYS, failed, merge, preflight, tables};
 use crate::encoding::keys::{self, BucketId, META};
@@ -54,11 +54,10 @@ impl Db {
         let store = format::store(dir);
         let direct_io = options.direct_io && direct_io::is_supported(dir)?;
         let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
-        let mut database_options = database_options(direct_io, options, budget)
-            .map_err(failed("building RocksDB options"))?;
         let memtables =
             WriteBufferManager::new_write_buffer_manager(options.memtables_bytes_max, false);
-        database_options.set_write_buffer_manager(&memtables);
+        let database_options = node_options(direct_io, options, budget, &memtables)
+            .map_err(failed("building RocksDB options"))?;
         let existing = if store.join("CURRENT").exists() {
             DB::list_cf(&database_options, &store).map_err(|error| refused(dir, error))?
         } else {
@@ -81,7 +80,7 @@ impl Db {
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
         let db = Self::new((inner, payloads), kinds, memtables, budget);
-        let opened_with = Some((options.clone(), database_options));
+        let opened_with = Some(options.clone());
         Ok((Self { watermark, trash, lost_changes, opened_with, ..db }, buckets))
     }
 
@@ -134,22 +133,24 @@ impl Db {
     pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
         let budget = Budget::new(descriptors::default_share());
         let files = tables::open_all_if_possible(&format::store(dir), budget);
-        let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict);
+        let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict, |_| true);
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         view(true).or_else(|_| view(false))
     }
 
     /// Opens a quarantined snapshot read-only, with few descriptors: the node is running.
     pub(crate) fn open_snapshot(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
-        Self::view(dir, &Options::default(), 20, false)
+        Self::view(dir, &Options::default(), 20, false, |_| true)
     }
 
-    /// Opens RocksDB read-only, with the column families that it has. The WAL is replayed into memory.
+    /// Opens RocksDB read-only, with `default` and the other column families that are `wanted`. Their part of the WAL is replayed
+    /// into memory, however large it is. Returns all buckets.
     pub(super) fn view(
         dir: &Path,
         options: &Options,
         open_files_max: i32,
         is_strict: bool,
+        wanted: impl Fn(&str) -> bool,
     ) -> Result<(Self, Vec<BucketId>)> {
         let store = format::store(dir);
         let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
@@ -165,7 +166,8 @@ impl Db {
         database.set_max_file_opening_threads(1);
         let names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
         let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
-        let families = names.into_iter().map(|name| kinds.descriptor(name));
+        let names = names.into_iter().filter(|name| name == "default" || wanted(name));
+        let families = names.map(|name| kinds.descriptor(name));
         let inner = DB::open_cf_descriptors_read_only(&database, &store, families, false)
             .map_err(|error| refused(dir, error))?;
         let budget = Budget::new(descriptors::default_share());

@@ -2,7 +2,10 @@
 //!
 //! Sources of the values: `docs/reference/storage-format.md`.
 
-use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBRecoveryMode};
+use rocksdb::{
+    BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBRecoveryMode,
+    WriteBufferManager,
+};
 
 use super::{BLOCK_BYTES, COMPACTED, KEYS};
 use crate::encoding::keys::BucketId;
@@ -19,6 +22,28 @@ const META_MEMTABLE_BYTES: usize = 32 << 20;
 /// The size of a compaction below level 0, in memtables. They are small on a small disk, and so is the free space that it needs.
 pub(super) const COMPACTION_MEMTABLES: u64 = 6;
 
+/// The layout of SST files that `store/sst.rs` parses. RocksDB's defaults change between versions.
+fn pinned_table() -> BlockBasedOptions {
+    let mut table = BlockBasedOptions::default();
+    table.set_format_version(7);
+    table.set_checksum_type(ChecksumType::XXH3);
+    table.set_index_block_restart_interval(1);
+    table
+}
+
+/// [`database_options`] for a node, whose `memtables` share one budget.
+pub(super) fn node_options(
+    direct_io: bool,
+    options: &Options,
+    budget: Budget,
+    memtables: &WriteBufferManager,
+) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
+    let mut out = database_options(direct_io, options, budget)?;
+    memtables.set_buffer_size(options.memtables_bytes_max);
+    out.set_write_buffer_manager(memtables);
+    Ok(out)
+}
+
 pub(super) fn database_options(
     direct_io: bool,
     options: &Options,
@@ -31,8 +56,11 @@ pub(super) fn database_options(
     let mut out = rocksdb::Options::default().get_options_from_string(
         "max_background_flushes=2;max_background_compactions=1;strict_bytes_per_sync=true;\
          delayed_write_rate=68719476736;allow_fallocate=false;\
-         writable_file_max_buffer_size=131072;compaction_readahead_size=524288",
+         writable_file_max_buffer_size=131072;compaction_readahead_size=524288;\
+         enforce_write_buffer_manager_during_recovery=true",
     )?;
+    // RocksDB's repair writes SST files with these options.
+    out.set_block_based_table_factory(&pinned_table());
     out.create_if_missing(true);
     out.create_missing_column_families(true);
     out.set_max_open_files(max_open_files(budget));
@@ -74,7 +102,9 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     // each file. Insertion hints are kept per partition: runs of one partition insert in O(1). Most of the
     // cache is for index blocks, without which a read begins with one from each table of its bucket; few
     // shards, so that a block with a large batch in it drives out no index.
-    let mut out = rocksdb::Options::default().get_options_from_string(format!(
+    let mut pinned = rocksdb::Options::default();
+    pinned.set_block_based_table_factory(&pinned_table());
+    let mut out = pinned.get_options_from_string(format!(
         "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4;compression_opts={{level=1}};\
          block_based_table_factory={{index_type=kBinarySearchWithFirstKey;\
          index_shortening=kNoShortening;block_size={BLOCK_BYTES};filter_policy=bloomfilter:10:false;\
@@ -196,7 +226,7 @@ fn keys_options(
 
 /// Tables with blocks of so many bytes.
 fn table(cache: &Cache, block_bytes: usize) -> BlockBasedOptions {
-    let mut table = BlockBasedOptions::default();
+    let mut table = pinned_table();
     table.set_block_size(block_bytes);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
@@ -228,7 +258,7 @@ fn unstalled(out: &mut rocksdb::Options) {
 }
 
 fn meta_options(options: &Options, cache: &Cache) -> rocksdb::Options {
-    let mut table = BlockBasedOptions::default();
+    let mut table = pinned_table();
     table.set_block_size(8 << 10);
     table.set_bloom_filter(10.0, false);
     table.set_block_cache(cache);

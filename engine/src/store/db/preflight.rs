@@ -6,6 +6,7 @@
 //! Invariants:
 //! - A refusal deletes nothing and needs no disk space.
 //! - Unless the watermark confirms that the store is complete, whatever the opening deletes is kept in `store/lost`.
+//! - A start replays no entries into the view: the WAL may be from a run with more memory, and a view cannot flush.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use super::manifest::Manifest;
 use super::open::refused;
 use super::options::max_open_files;
 use super::stamp::Stamp;
+use super::wal::Survey;
 use super::{Db, failed, tables, wal, wal_gaps};
 use crate::encoding::keys::{self, BucketId, META, Tag};
 use crate::encoding::rows::{self, BucketState};
@@ -33,6 +35,15 @@ use crate::store::watermark::{self, Mark, Stated};
 pub(crate) const REPAIRING: &str = "jangbu-repairing";
 /// The prefix of the id that a repair gives to a store.
 pub(crate) const REPAIRED_ID: &str = "repaired-";
+
+/// Which column families RocksDB opens for an examination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// `meta` and `default`, whose memtables are small. Opening for writing refuses damage to the others before it deletes anything.
+    Metadata,
+    /// All, so that the store is known to open afterwards.
+    All,
+}
 
 /// What is wrong with a store that RocksDB can open.
 #[derive(Debug, Default)]
@@ -57,7 +68,7 @@ pub(super) fn admit(dir: &Path, options: &Options, budget: Budget) -> Result<()>
     if dir.join(REPAIRING).exists() {
         return Err(damaged(dir, "a repair is unfinished"));
     }
-    let findings = examine(dir, options, budget)?;
+    let findings = examine(dir, options, budget, Scope::Metadata)?;
     if let Some(reason) = &findings.lost_rows {
         return Err(damaged(dir, reason));
     }
@@ -91,7 +102,12 @@ pub(crate) fn check_unlocked(dir: &Path) -> Result<()> {
 }
 
 /// Examines a stopped store. [`Error::Damaged`] means that RocksDB's own files are inconsistent.
-pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<Findings> {
+pub(crate) fn examine(
+    dir: &Path,
+    options: &Options,
+    budget: Budget,
+    scope: Scope,
+) -> Result<Findings> {
     let mark = match watermark::read(dir).map_err(unusable(dir, &watermark::path(dir)))? {
         Stated::Mark(mark) => Some(mark),
         Stated::Nothing | Stated::Unreadable => None,
@@ -103,13 +119,23 @@ pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<F
     if !dir.join(REPAIRING).exists() {
         wal_gaps::guard(dir)?;
     }
-    let (db, families) = Db::view(dir, options, max_open_files(budget), true)?;
-    tables::check_present(dir, db.raw())?;
+    let view = |wanted: &dyn Fn(&str) -> bool| {
+        Db::view(dir, options, max_open_files(budget), true, wanted)
+    };
+    let (db, families) = view(&|name| scope == Scope::All || name == META)?;
+    let store = format::store(dir);
+    let manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
+    if manifest.has_flipped_bit {
+        return Err(damaged(dir, "a record of the MANIFEST is damaged"));
+    }
+    tables::check_present(dir, &manifest)?;
     let identity = db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
     let store_id = watermark::store_id(&identity);
-    let mut findings = Findings { strays: unlisted_tables(dir, &db)?, ..Findings::default() };
+    let survey = wal::survey(&wal::live_files(dir)?, &store_id).map_err(unusable(dir, &store))?;
+    let strays = tables_except(dir, manifest.table_files().map(|(path, _)| path).collect())?;
+    let mut findings = Findings { strays, ..Findings::default() };
     if !findings.strays.is_empty() {
-        check_manifest_reaches_wal(dir, mark.filter(|mark| mark.store == store_id))?;
+        check_manifest_reaches_wal(dir, &manifest, mark.filter(|mark| mark.store == store_id))?;
     }
     findings.awaits_acceptance = identity.starts_with(REPAIRED_ID.as_bytes())
         && mark.is_some_and(|mark| mark.store != store_id);
@@ -120,11 +146,15 @@ pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<F
         let is_new = mark.is_none() && !has_records;
         return if is_new { Ok(findings) } else { Err(damaged(dir, "`meta` is missing")) };
     }
-    match findings.buckets(&db, &families) {
+    let has_entries = |id: BucketId| {
+        let name = id.family();
+        Ok(was_written(&name, &manifest, &survey) && view(&|it| it == name)?.0.has_entries(id))
+    };
+    match findings.buckets(&db, &families, has_entries) {
         Err(Error::Storage { source, .. }) if is_damage(&source) => {
             findings.lost_rows = Some(source.to_string());
         }
-        Ok(live) => match check_complete(dir, &db, &live, mark, store_id) {
+        Ok(live) => match check_complete(&db, &live, &survey, mark, store_id) {
             Err(error @ (Error::Lost { .. } | Error::Damaged { .. })) => {
                 findings.loss = Some(error)
             }
@@ -133,6 +163,13 @@ pub(crate) fn examine(dir: &Path, options: &Options, budget: Budget) -> Result<F
         Err(error) => return Err(error),
     }
     Ok(findings)
+}
+
+/// Whether a column family has an SST file, or rows in the WAL. A spare has neither.
+fn was_written(name: &str, manifest: &Manifest, survey: &Survey) -> bool {
+    manifest.family(name).is_none_or(|id| {
+        survey.families.contains(&id) || manifest.tables.values().any(|table| table.family == id)
+    })
 }
 
 /// Without `CURRENT`, RocksDB creates an empty store.
@@ -151,15 +188,17 @@ fn examine_absent(dir: &Path, mark: Option<Mark>) -> Result<Findings> {
 /// A crash leaves such files, from an unfinished flush, compaction or drop. So does a MANIFEST that has lost its end.
 pub(crate) fn unlisted_tables(dir: &Path, db: &Db) -> Result<Vec<PathBuf>> {
     let live = db.raw().live_files().map_err(failed("listing SST files"))?;
-    let live: HashSet<_> = live.iter().map(|table| format::table(dir, table)).collect();
+    tables_except(dir, live.iter().map(|table| format::table(dir, table)).collect())
+}
+
+fn tables_except(dir: &Path, live: HashSet<PathBuf>) -> Result<Vec<PathBuf>> {
     Ok(format::files(dir, "sst")?.into_iter().filter(|file| !live.contains(file)).collect())
 }
 
 /// RocksDB takes a truncated or outdated MANIFEST for complete. It is not, if the change after its last one is in no WAL file.
-fn check_manifest_reaches_wal(dir: &Path, mark: Option<Mark>) -> Result<()> {
-    let store = format::store(dir);
-    let flushed = Manifest::read(&store).map_err(unusable(dir, &store))?.last_sequence;
-    let logged = wal_gaps::oldest_sequence(&store);
+fn check_manifest_reaches_wal(dir: &Path, manifest: &Manifest, mark: Option<Mark>) -> Result<()> {
+    let (flushed, logged) =
+        (manifest.last_sequence, wal_gaps::oldest_sequence(&format::store(dir)));
     let has_more = mark.map_or(logged.is_some(), |mark| mark.sequence > flushed);
     if has_more && logged.is_none_or(|first| first > flushed.saturating_add(1)) {
         return Err(damaged(dir, "the MANIFEST is truncated or outdated, and omits SST files"));
@@ -168,16 +207,17 @@ fn check_manifest_reaches_wal(dir: &Path, mark: Option<Mark>) -> Result<()> {
 }
 
 fn check_complete(
-    dir: &Path,
     db: &Db,
     buckets: &[BucketId],
+    survey: &Survey,
     mark: Option<Mark>,
     store: [u8; 36],
 ) -> Result<()> {
+    let dir = db.payloads.data_dir();
     let pending = recovery::unreplayed_changes(db.raw(), &db.payloads)?;
     let latest = db.raw().latest_sequence_number() + pending;
     let reason = match mark.and_then(|mark| watermark::loss(&mark, store, latest)) {
-        None => synced_damage(db, &store, mark.map_or(0, |mark| mark.sequence), latest)?,
+        None => synced_damage(db, survey, &store, mark.map_or(0, |mark| mark.sequence), latest)?,
         reason => reason,
     };
     if let Some(reason) = reason {
@@ -189,10 +229,13 @@ fn check_complete(
 }
 
 /// Describes a write that is missing although the watermark or a later write states that it was synced. Recovery ends at `latest`.
-fn synced_damage(db: &Db, store: &[u8], marked: u64, latest: u64) -> Result<Option<String>> {
-    let dir = db.payloads.data_dir();
-    let survey =
-        wal::survey(&wal::live_files(dir)?, store).map_err(unusable(dir, &format::store(dir)))?;
+fn synced_damage(
+    db: &Db,
+    survey: &Survey,
+    store: &[u8],
+    marked: u64,
+    latest: u64,
+) -> Result<Option<String>> {
     let (mut synced, mut framed) = (survey.synced.max(marked), HashSet::new());
     let group = recovery::last_group(db.raw(), &db.payloads, |rows| {
         if let Some(stamp) = Stamp::of(rows, store) {
@@ -219,7 +262,12 @@ impl Findings {
     }
 
     /// Compares `meta` with the column families and payload files. Returns the buckets that stay.
-    fn buckets(&mut self, db: &Db, families: &[BucketId]) -> Result<Vec<BucketId>> {
+    fn buckets(
+        &mut self,
+        db: &Db,
+        families: &[BucketId],
+        has_entries: impl Fn(BucketId) -> Result<bool>,
+    ) -> Result<Vec<BucketId>> {
         db.tagged(Tag::Partition).try_for_each(|row| row.map(drop))?;
         let mut states = BTreeMap::new();
         for row in db.tagged(Tag::Bucket) {
@@ -230,13 +278,16 @@ impl Findings {
             }
         }
         let is_unlisted = |id: &BucketId| !states.contains_key(id);
-        if let Some(id) = families.iter().find(|id| is_unlisted(id) && db.has_entries(**id)) {
-            self.lost_rows = Some(format!("{} has entries but no metadata row", id.family()));
+        for id in families.iter().filter(|id| is_unlisted(id)) {
+            if has_entries(*id)? {
+                self.lost_rows = Some(format!("{} has entries but no metadata row", id.family()));
+                break;
+            }
         }
         let files = db.payloads.sizes().into_keys().filter(is_unlisted);
         self.strays.extend(files.map(|id| db.payloads.path(id)));
         states.retain(|_, state| *state != BucketState::Dropping);
-        let missing = states.keys().find(|id| db.bucket(**id).is_none());
+        let missing = states.keys().find(|id| !families.contains(id));
         self.lost_bucket = missing.map(|id| format!("{} is missing", id.family()));
         Ok(states.into_keys().collect())
     }

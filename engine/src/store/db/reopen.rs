@@ -9,10 +9,11 @@ use rocksdb::{DB, ErrorKind, LiveFile, WriteBatch};
 
 use super::families::Families;
 use super::open::refused;
-use super::options::{Kinds, max_open_files};
+use super::options::{Kinds, max_open_files, node_options};
 use super::{COMPACTED, Db, KEYS, failed};
 use crate::encoding::keys::META;
 use crate::error::{Error, Result};
+use crate::options::Options;
 use crate::store::format;
 use crate::store::read_error::is_damage;
 use crate::store::shared::suspects::named;
@@ -47,9 +48,23 @@ impl Db {
         Ok(())
     }
 
+    /// Reopens it with other memtable sizes. The bounds of the WAL follow from them, and RocksDB's C API cannot change those.
+    pub(crate) fn resize(mut self, options: &Options) -> Result<Self> {
+        let suspended = self.uncompacted.lock().clone();
+        self.opened_with = Some(options.clone());
+        let db = self.reopen(|_| ())?;
+        for name in SHARED {
+            db.suspend_compactions(name, suspended.contains(name))?;
+        }
+        Ok(db)
+    }
+
     /// Calls `while_closed` with the shared files. All compactions are suspended afterwards.
     pub(crate) fn reopen(mut self, while_closed: impl FnOnce(&[LiveFile])) -> Result<Self> {
-        let (options, database) = self.opened_with.clone().ok_or(Error::Closed)?;
+        let options = self.opened_with.clone().ok_or(Error::Closed)?;
+        let database =
+            node_options(self.payloads.is_direct, &options, self.budget, &self.memtables)
+                .map_err(failed("building RocksDB options"))?;
         let dir = self.payloads.data_dir().to_owned();
         let store = format::store(&dir);
         // With new block caches, which cannot serve a block that a replacement lacks.
@@ -63,7 +78,7 @@ impl Db {
         drop(self.inner);
         while_closed(&files);
         // Read-only first: with a damaged MANIFEST or WAL, opening would delete what a salvage needs.
-        let (view, _) = Self::view(&dir, &options, max_open_files(self.budget), true)?;
+        let (view, _) = Self::view(&dir, &options, max_open_files(self.budget), true, |_| true)?;
         if view.inner.latest_sequence_number() < sequence || bucket_files(&view)? < buckets {
             let reason = "the MANIFEST or the write-ahead log has lost changes".to_owned();
             return Err(Error::Damaged { dir, reason });

@@ -3,6 +3,7 @@
 use crate::encoding::keys::BucketId;
 use crate::error::Result;
 use crate::metrics::stats::{LevelStats, StoreStats};
+use crate::store::db::property::Property;
 use crate::store::db::{Db, failed};
 
 /// Asks RocksDB what it holds.
@@ -11,16 +12,16 @@ pub(crate) fn store(db: &Db, buckets: &[BucketId]) -> Result<StoreStats> {
     let buckets: Vec<_> = buckets.iter().filter_map(|id| db.bucket(*id)).collect();
     let others = db.others();
     for family in buckets.iter().chain(&others) {
-        stats.immutable_memtables += db.property(family, "rocksdb.num-immutable-mem-table");
+        stats.immutable_memtables += db.property(family, Property::ImmutableMemtables);
     }
     // All buckets share one block cache, key indexes have one, and everything else has one.
     for family in buckets.first().into_iter().chain([&db.keys(), &db.meta()]) {
-        stats.block_cache_bytes += db.property(family, "rocksdb.block-cache-usage");
+        stats.block_cache_bytes += db.property(family, Property::BlockCacheBytes);
     }
     stats.memtable_bytes = db.memtables_bytes() as u64;
     stats.background_errors = db.background_errors();
-    stats.delayed_write_rate = db.property(&db.node(), "rocksdb.actual-delayed-write-rate");
-    stats.writes_stopped = db.property(&db.node(), "rocksdb.is-write-stopped") != 0;
+    stats.delayed_write_rate = db.property(&db.node(), Property::DelayedWriteRate);
+    stats.writes_stopped = db.property(&db.node(), Property::WritesStopped) != 0;
     stats.wal_bytes = db.wal_files().unwrap_or_default().iter().map(|file| file.bytes).sum();
     Ok(stats)
 }

@@ -5,9 +5,9 @@
 use std::fs;
 use std::path::Path;
 
-use rocksdb::DB;
-
+use super::manifest::Manifest;
 use super::options::max_open_files;
+use super::property::Property;
 use super::{Db, failed};
 use crate::encoding::keys::BucketId;
 use crate::error::{Error, Result};
@@ -30,7 +30,7 @@ impl Drop for Reserved<'_> {
 impl Db {
     /// The number of a bucket's table files.
     pub(crate) fn bucket_tables(&self, id: BucketId) -> usize {
-        let count = |family| self.property(&family, "rocksdb.num-files-at-level0");
+        let count = |family| self.property(&family, Property::Level0Files);
         usize::try_from(self.bucket(id).map_or(0, count)).unwrap_or(usize::MAX)
     }
 
@@ -71,20 +71,15 @@ impl Db {
 }
 
 /// Refuses a store with a missing or truncated table. RocksDB notices that only in the few tables that it opens at the start.
-pub(super) fn check_present(dir: &Path, db: &DB) -> Result<()> {
-    for table in db.live_files().map_err(failed("listing SST files"))? {
-        let path = db.path().join(table.name.trim_start_matches('/'));
+pub(super) fn check_present(dir: &Path, manifest: &Manifest) -> Result<()> {
+    for (path, bytes) in manifest.table_files() {
         let problem = match fs::metadata(&path) {
-            Ok(found) if found.len() >= table.size as u64 => continue,
-            Ok(found) => format!("has {} bytes, expected {}", found.len(), table.size),
+            Ok(found) if found.len() >= bytes => continue,
+            Ok(found) => format!("has {} bytes, expected {bytes}", found.len()),
             Err(error) => format!("cannot be read: {error}"),
         };
-        // A compaction may have replaced it since it was listed.
-        let live = db.live_files().map_err(failed("listing SST files"))?;
-        if live.iter().any(|other| other.name == table.name) {
-            let reason = format!("SST file {} {problem}", path.display());
-            return Err(Error::Damaged { dir: dir.to_owned(), reason });
-        }
+        let reason = format!("SST file {} {problem}", path.display());
+        return Err(Error::Damaged { dir: dir.to_owned(), reason });
     }
     Ok(())
 }

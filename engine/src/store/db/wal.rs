@@ -2,6 +2,7 @@
 //!
 //! Not here: making use of the records behind damage (`inspect/repair/wal.rs`).
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
@@ -12,6 +13,7 @@ use super::manifest::Manifest;
 use super::stamp::Stamp;
 use crate::error::Result;
 use crate::store::format::{self, unusable};
+use crate::store::write_batch;
 
 /// What the intact records of some WAL files show.
 #[derive(Debug, Default)]
@@ -22,6 +24,8 @@ pub(crate) struct Survey {
     pub(crate) first_missing: Option<u64>,
     /// The highest sequence number that any of them states as synced.
     pub(crate) synced: u64,
+    /// The ids of the column families that they put rows into, except `default`.
+    pub(super) families: BTreeSet<u64>,
 }
 
 /// The WAL files that the MANIFEST needs, oldest first.
@@ -54,6 +58,7 @@ pub(crate) fn survey(files: &[PathBuf], store: &[u8]) -> io::Result<Survey> {
                 survey.first_missing.get_or_insert(all.end);
             }
             all.end = range.end;
+            survey.families.extend(write_batch::puts(&record.bytes).map(|put| put.family));
             if let Some(stamp) = Stamp::of(&record.bytes, store) {
                 survey.synced = survey.synced.max(stamp.synced);
             }

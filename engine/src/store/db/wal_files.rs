@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use super::property::Property;
 use super::{Db, log_file};
 
 /// A WAL file. Reuse changes its path, but not its inode.
@@ -34,7 +35,7 @@ impl WalFile {
 impl Db {
     /// Lists the WAL files. Fails if one is renamed or deleted meanwhile, several times in a row.
     pub(crate) fn wal_files(&self) -> io::Result<Vec<WalFile>> {
-        let first_live = self.property(&self.node(), "rocksdb.min-log-number-to-keep");
+        let first_live = self.property(&self.node(), Property::OldestLiveWal);
         let list = || {
             let mut files = Vec::new();
             for entry in fs::read_dir(self.inner.path())? {

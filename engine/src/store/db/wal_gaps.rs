@@ -36,8 +36,14 @@ pub(super) fn guard(dir: &Path) -> Result<()> {
     };
     let store = format::store(dir);
     let path = |number| wal_path(&store, number);
-    // Recovery reports a file that is missing or cannot be read.
-    for (number, size) in Manifest::read(&store).unwrap_or_default().wal_sizes {
+    let manifest = match Manifest::read(&store) {
+        Err(error) if format::is_unknown(&error) => {
+            return Err(format::unusable(dir, &store)(error));
+        }
+        // Recovery reports a file that is missing or cannot be read.
+        read => read.unwrap_or_default(),
+    };
+    for (number, size) in manifest.wal_sizes {
         let _ = repeat_truncation(&path(number), size);
     }
     for pair in numbers(&store).windows(2) {

@@ -3,13 +3,16 @@
 //! Invariants:
 //! - A file keeps its length, and every kept byte its position.
 //! - A file with a second hard link is not changed.
+//! - No hole is punched or counted where it may free nothing. Reclamation then relocates the bucket.
 
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::atomic::Ordering;
 
-use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
+use rustix::fs::{FallocateFlags, FsWord, SeekFrom, fallocate, seek, statfs};
 use rustix::io::Errno;
 
 use super::Payloads;
@@ -20,6 +23,23 @@ use crate::encoding::keys::BucketId;
 const HOLE_BYTES_MAX: u64 = 8 << 20;
 /// A shorter gap holds no record, only a frame header or the length of the next batch.
 const GAP_BYTES_MIN: u64 = 61;
+
+/// File system types, from `linux/magic.h`.
+const BTRFS: FsWord = 0x9123_683e;
+const TMPFS: FsWord = 0x0102_1994;
+
+/// Whether holes free their blocks on the file system of `dir`.
+pub(super) fn free_space_in(dir: &Path) -> bool {
+    fail::fail_point!("engine-holes-free-nothing", |_| false);
+    statfs(dir).is_ok_and(|found| free_space_on(found.f_type, found.f_files))
+}
+
+/// Btrfs frees an extent only when no part of it is referenced, although a hole lowers the file's block count. Measuring the effect
+/// is unreliable: space returns with a later commit, and other writers take it. Below overlayfs or NFS, Btrfs shows only by its
+/// lack of an inode count.
+fn free_space_on(kind: FsWord, inodes: u64) -> bool {
+    kind == TMPFS || (kind != BTRFS && inodes > 0)
+}
 
 /// How much of a gap between kept ranges is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,9 +66,17 @@ fn gaps(mut kept: Vec<Range<u64>>, size: u64, precision: Precision) -> Vec<Range
 }
 
 impl Payloads {
+    /// Whether [`Payloads::keep_only`] gives space back.
+    pub(crate) fn holes_free_space(&self) -> bool {
+        self.holes_free_space.load(Ordering::Relaxed)
+    }
+
     /// The disk space of a bucket's file.
     pub(crate) fn allocated(&self, bucket: BucketId) -> u64 {
         let Some(size) = self.size(bucket) else { return 0 };
+        if !self.holes_free_space() {
+            return size;
+        }
         fs::metadata(self.path(bucket)).map_or(size, |file| size.min(file.blocks() * 512))
     }
 
@@ -61,6 +89,9 @@ impl Payloads {
         mut pace: impl FnMut() -> io::Result<()>,
     ) -> io::Result<()> {
         let Some(size) = self.size(bucket) else { return Ok(()) };
+        if !self.holes_free_space() {
+            return Err(io::Error::other("holes free no space on this file system"));
+        }
         let file = File::options().write(true).open(self.path(bucket))?;
         if file.metadata()?.nlink() > 1 {
             return Err(io::Error::other("the file has another hard link"));
@@ -75,7 +106,9 @@ impl Payloads {
                 pace()?;
                 gap.start = gap.end.min((start + 1).next_multiple_of(HOLE_BYTES_MAX));
                 let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-                fallocate(&file, flags, start, gap.start - start)?;
+                fallocate(&file, flags, start, gap.start - start).inspect_err(|error| {
+                    self.holes_free_space.fetch_and(*error != Errno::OPNOTSUPP, Ordering::Relaxed);
+                })?;
             }
         }
         file.sync_all()
@@ -87,6 +120,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn holes_are_not_trusted_on_btrfs_even_below_another_file_system() {
+        let (ext4, overlay) = (0xef53, 0x794c_7630);
+        assert!(free_space_on(ext4, 100) && free_space_on(overlay, 100) && free_space_on(TMPFS, 0));
+        assert!(!free_space_on(BTRFS, 0) && !free_space_on(overlay, 0));
+    }
 
     proptest! {
         #[test]

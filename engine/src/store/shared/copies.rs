@@ -56,7 +56,7 @@ pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
     for stale in list(dir).filter(|copy| !missing.remove(copy) && !is_kind(copy, DAMAGED)) {
         fs::remove_file(&stale).map_err(unusable(dir, &stale))?;
     }
-    let mut is_complete = true;
+    let (mut is_complete, mut unknown) = (true, None);
     for file in files.iter().filter(|file| missing.contains(&path(dir, file))) {
         match make(dir, file, &mut room_bytes) {
             Ok(is_made) => is_complete &= is_made,
@@ -66,11 +66,14 @@ pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
                     db.suspects.add(&file.name);
                 }
             }
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+            // The other files still get their copies.
+            Err(error) if format::is_unknown(&error) => {
+                unknown = Some(unusable(dir, &format::table(dir, file))(error));
+            }
             Err(error) => return Err(unusable(dir, &path(dir, file))(error)),
         }
     }
-    Ok(is_complete)
+    unknown.map_or(Ok(is_complete), Err)
 }
 
 /// Verifies the part of a file that is copied, and opens the file there. Returns the length of that part too.
@@ -102,18 +105,38 @@ fn make(dir: &Path, file: &LiveFile, room_bytes: &mut u64) -> io::Result<bool> {
     fs::rename(unfinished, path(dir, file)).map(|()| true)
 }
 
-/// Removes the copy of an intact file if the two differ, and returns whether it did.
-pub(crate) fn remove_if_damaged(dir: &Path, file: &LiveFile) -> bool {
+/// What the scrub finds of the copy of an intact file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checked {
+    /// Nothing is known to be wrong with it.
+    Kept,
+    /// It has not been made yet, or there was no space for it. That is no damage.
+    Missing,
+    /// It was damaged.
+    Removed,
+}
+
+/// Removes the copy of an intact file if the two differ.
+pub(crate) fn check(dir: &Path, file: &LiveFile) -> Checked {
     let copy = path(dir, file);
-    let is_damaged = if is_recoverable(file) {
+    let is_intact = if is_recoverable(file) {
         let mut tail = Vec::new();
-        source(dir, file).and_then(|(mut source, _)| source.read_to_end(&mut tail)).is_ok()
-            && fs::read(&copy).map_or_else(|error| is_file_damage(&error), |found| found != tail)
+        if source(dir, file).and_then(|(mut source, _)| source.read_to_end(&mut tail)).is_err() {
+            return Checked::Kept;
+        }
+        fs::read(&copy).map(|found| found == tail)
     } else {
-        verify(&copy, file.size as u64).is_err_and(|error| is_file_damage(&error))
-            && source(dir, file).is_ok()
+        verify(&copy, file.size as u64).map(|()| true)
     };
-    is_damaged && fs::remove_file(copy).is_ok()
+    let is_damaged = match is_intact {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Checked::Missing,
+        Err(error) => is_file_damage(&error) && source(dir, file).is_ok(),
+        Ok(is_intact) => !is_intact,
+    };
+    if !is_damaged {
+        return Checked::Kept;
+    }
+    if fs::remove_file(copy).is_ok() { Checked::Removed } else { Checked::Kept }
 }
 
 /// The damaged files that are kept.

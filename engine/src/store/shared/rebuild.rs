@@ -76,7 +76,7 @@ impl Replacement {
         let counts = self.write_blocks(file, source.as_ref(), &out, &layout)?;
         let extent = Reader::open(&self.path, size)?.properties()?;
         let mut properties = read_block(&out, extent, layout.salt)?;
-        counts.store(&mut properties).ok_or(io::ErrorKind::Unsupported)?;
+        counts.store(&mut properties).ok_or_else(|| format::unknown("SST file properties"))?;
         sst::seal(&mut properties, extent.start, layout.salt);
         out.write_all_at(&properties, extent.start)?;
         out.sync_all()?;
@@ -110,7 +110,7 @@ impl Replacement {
                 }
             }
             let contents = sst::contents(&block, extent.start, *salt)?;
-            counts.add(&contents).ok_or(io::ErrorKind::Unsupported)?;
+            counts.add(&contents).ok_or_else(|| format::unknown("SST block layout"))?;
             out.write_all_at(&block, extent.start)?;
             (first, follows_loss) = (last_key, is_lost);
         }

@@ -9,6 +9,7 @@ use rocksdb::LiveFile;
 
 use super::{Core, Reading};
 use crate::error::{Error, Result};
+use crate::store::db::Db;
 
 /// How long a pause waits for the reads in progress.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -26,15 +27,21 @@ impl Core {
         guard.is_some().then(|| Reading(guard))
     }
 
-    /// See [`crate::store::db::Db::reopen`]. Does nothing if a read takes too long. A failure stops the engine.
+    /// [`Db::reopen`] in a [pause](Core::pause).
     pub(crate) fn reopen(&self, while_closed: impl FnOnce(&[LiveFile])) -> Result<()> {
+        self.pause(|db| db.reopen(while_closed)).map(drop)
+    }
+
+    /// Replaces the database while nothing uses it. Does nothing, and returns false, if a read takes too long. A failure stops the
+    /// engine.
+    pub(crate) fn pause(&self, replace: impl FnOnce(Db) -> Result<Db>) -> Result<bool> {
         self.pausing.fetch_add(1, Ordering::Relaxed);
         let guard = self.db.try_write_for(DRAIN_MAX);
         self.pausing.fetch_sub(1, Ordering::Relaxed);
-        let Some(mut guard) = guard else { return Ok(()) };
+        let Some(mut guard) = guard else { return Ok(false) };
         let db = guard.take_if(|_| !self.is_failed()).ok_or(Error::Closed)?;
-        *guard = Some(db.reopen(while_closed).inspect_err(|error| self.fail(error))?);
-        Ok(())
+        *guard = Some(replace(db).inspect_err(|error| self.fail(error))?);
+        Ok(true)
     }
 
     /// The database for the next write group, reopened if a compaction has failed on a damaged file.

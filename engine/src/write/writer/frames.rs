@@ -228,7 +228,7 @@ impl Writer<'_> {
         for (frame, end) in ends {
             self.core.unsynced.add_frame(end - frame.position);
             // RocksDB's repair keeps only column families that have an SST file, and pointers would take long to fill a memtable.
-            if (frame.position..end).contains(&self.core.memtable_bytes) {
+            if (frame.position..end).contains(&self.core.sizes.memtable_bytes()) {
                 self.db.flush_bucket(frame.bucket)?;
             }
         }
