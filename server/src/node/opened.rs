@@ -102,9 +102,9 @@ impl Opened {
             sizes.log();
             status.security().tls_buffers.add_permits(sizes.tls);
             let options = parts::engine_options(&config, &sizes)?;
-            let engine = parts::open_engine(&config, options.clone(), failed.clone()).await?;
+            let engine = parts::open_engine(&config, options, failed.clone()).await?;
             engine.set_read_cache_limit(sizes.read_cache);
-            let disk = Arc::new(parts::open_disk(&config, &options, engine.clone())?);
+            let disk = Arc::new(parts::open_disk(&config, &sizes, engine.clone()));
             let (closing, running) = (engine.clone(), (tasks.clone(), draining, failed));
             let opened = Self::with_engine(
                 config,

@@ -11,12 +11,10 @@ use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::{Config, Role};
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::resources::disk::{self, Ballast, Disk, Limits};
+use jangbu_base::resources::disk::{self, Ballast, Disk, Sizing};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
 const PEER_PORT: u16 = 9093;
-/// Startup, and creating or dropping a bucket, take time linear in their number.
-const BUCKETS_PER_DISK: u64 = 1024;
 
 pub(super) async fn bind(address: SocketAddr, flag: &'static str) -> Result<TcpListener, Error> {
     bind_named(&address.to_string(), flag).await
@@ -55,26 +53,21 @@ pub(super) fn local(listener: &TcpListener) -> Result<SocketAddr, Error> {
     listener.local_addr().map_err(|e| Error::Start(e.to_string()))
 }
 
-/// The engine's sizes, smaller on a small volume. Buckets are larger on a very large one.
+/// The engine's sizes for the volume as it is now.
 pub(super) fn engine_options(config: &Config, sizes: &Sizes) -> Result<Options, Error> {
     let unusable = |error: std::io::Error| {
         let text = format!("the data directory {} cannot be used: {error}", config.data.display());
         Error::Start(text)
     };
     std::fs::create_dir_all(&config.data).map_err(unusable)?;
-    let (total_bytes, _) = disk::volume(&config.data).map_err(unusable)?;
-    let mut options =
-        Options { accept_loss: config.accept_loss, ..sizes.engine().fit(total_bytes) };
-    options.bucket_bytes_max = options.bucket_bytes_max.max(total_bytes / BUCKETS_PER_DISK);
+    let total_bytes = disk::volume(&config.data).map_err(unusable)?.total;
+    let options = Sizing::new(config, sizes).options(total_bytes);
     options.validate().map_err(Error::Start)?;
     Ok(options)
 }
 
-pub(super) fn open_disk(config: &Config, options: &Options, engine: Engine) -> Result<Disk, Error> {
-    let (total_bytes, _) =
-        disk::volume(&config.data).map_err(|error| Error::Start(error.to_string()))?;
-    let limits = Limits::new(total_bytes, config.disk_reserve_bytes, options);
-    Ok(Disk::new(config.data.clone(), limits, Some(engine)))
+pub(super) fn open_disk(config: &Config, sizes: &Sizes, engine: Engine) -> Disk {
+    Disk::new(config.data.clone(), Sizing::new(config, sizes), Some(engine))
 }
 
 pub(super) async fn open_engine(

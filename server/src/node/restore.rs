@@ -29,7 +29,7 @@ use jangbu_backup::seed::{self, Replica, Seeder, Tier};
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::{Config, ObjectStoreConfig, Role, voter_count};
 use jangbu_base::platform::{spawn_blocking, volume};
-use jangbu_base::resources::disk::{Disk, Limits};
+use jangbu_base::resources::disk::{Disk, Sizing};
 use jangbu_controller::{Broker, Data, METADATA, replica_id, successor};
 use jangbu_coordinator::restore::required_topic;
 use jangbu_remote::{Store, catalog, index, names};
@@ -299,9 +299,9 @@ impl Restore {
 fn open(config: &Config) -> Result<(Engine, Disk), Error> {
     let options = parts::engine_options(config, &Sizes::of(config)).map_err(failed)?;
     // A failure also fails every later write, and closing.
-    let engine = Engine::open(&config.data, options.clone(), Arc::new(|_| {})).map_err(failed)?;
+    let engine = Engine::open(&config.data, options, Arc::new(|_| {})).map_err(failed)?;
     engine.create_buckets_ahead().map_err(failed)?;
-    let disk = parts::open_disk(config, &options, engine.clone()).map_err(failed)?;
+    let disk = parts::open_disk(config, &Sizes::of(config), engine.clone());
     Ok((engine, disk))
 }
 
@@ -325,12 +325,11 @@ async fn check_unused(root: &Store, id: &str, node: i32) -> Result<(), Error> {
 fn check_space(config: &Config, summary: &Summary) -> Result<(), Error> {
     let dir = std::path::absolute(&config.data).map_err(failed)?;
     let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
-    let (total, free) = volume(existing).map_err(failed)?;
-    let options = Sizes::of(config).engine().fit(total);
-    let limits = Limits::new(total, config.disk_reserve_bytes, &options);
-    let reserve = Disk::new(existing.to_owned(), limits, None).reserve_bytes();
+    let found = volume(existing).map_err(failed)?;
+    let (free, reserve) =
+        (found.free, Sizing::new(config, &Sizes::of(config)).reserve_bytes(found.total));
     let needed = (summary.bytes - summary.tiered_bytes).saturating_add(reserve);
-    if summary.resumes || needed <= free {
+    if summary.resumes || !found.is_limited() || needed <= free {
         return Ok(());
     }
     Err(failed(format!(

@@ -5,6 +5,7 @@
 
 mod budget;
 mod site;
+mod volumes;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{BufRead, BufReader};

@@ -3,14 +3,18 @@
 //! Invariants:
 //! - A writer holds a [`Grant`] from its admission until the engine or Raft has its bytes.
 //! - The ledger is never locked across I/O.
+//! - The thresholds follow the volume's size at each measurement, and the engine's sizes soon after.
 //!
-//! Not here: the thresholds (`disk/limits.rs`), the accounting (`disk/ledger.rs`), the priority of a replica's appends
+//! Not here: the thresholds (`disk/limits.rs`, `disk/inodes.rs`), the accounting (`disk/ledger.rs`), the priority of a replica's appends
 //! (`server/broker/src/space.rs`).
 
 mod ballast;
 pub mod cost;
+mod inodes;
 mod ledger;
 mod limits;
+mod shortage;
+mod sizing;
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -25,10 +29,12 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::ballast::Ballast;
 use self::ledger::{Ledger, Sample};
-
-pub use self::limits::{Limits, Priority};
+use self::limits::Limits;
+pub use self::limits::Priority;
+pub use self::shortage::{NEARLY_FULL, Shortage};
+pub use self::sizing::Sizing;
 pub use crate::platform::volume;
-use crate::platform::{is_simulated, spawn_blocking};
+use crate::platform::{Inodes, Volume, is_simulated, spawn_blocking};
 
 /// The time between measurements, ...
 const PERIOD: Duration = Duration::from_millis(250);
@@ -51,8 +57,10 @@ const THROTTLE_MICROS: u64 = 4;
 const THROTTLE_PARTS: u32 = 4;
 /// At most one refusal is logged in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// The start of every [`Shortage`] message, by which a leader recognises a follower's.
-pub const NEARLY_FULL: &str = "the broker's disk is nearly full";
+/// The engine is resized when the volume's size has changed by this part, ...
+const RESIZE_PART: u64 = 8;
+/// ... at most this often. On ZFS the size changes all the time.
+const RESIZE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Space for one write.
 #[derive(Debug)]
@@ -66,20 +74,6 @@ impl Drop for Grant {
     fn drop(&mut self) {
         self.ledger.lock().give_back(self.bytes);
     }
-}
-
-/// A write does not fit.
-#[derive(Debug, Clone, Copy, thiserror::Error)]
-#[error(
-    "{NEARLY_FULL}: {} MiB free, {} MiB not yet flushed, reserve {} MiB; the write needs up to {} KiB",
-    .sample.free >> 20, .sample.pending >> 20, .reserve >> 20, .needed.div_ceil(1024)
-)]
-pub struct Shortage {
-    sample: Sample,
-    reserve: u64,
-    needed: u64,
-    /// Since when the disk is full; `None` if there is only too little room at the moment.
-    pub since: Option<Instant>,
 }
 
 /// Lets something happen at most once per interval.
@@ -110,7 +104,9 @@ struct Wanted {
 #[derive(Debug)]
 pub struct Disk {
     dir: PathBuf,
-    limits: Limits,
+    sizing: Sizing,
+    /// The size of the volume that the engine's sizes are for.
+    engine_total: AtomicU64,
     /// Without one, nothing is pending and there is no ballast.
     engine: Option<Engine>,
     ledger: Arc<Mutex<Ledger>>,
@@ -121,6 +117,7 @@ pub struct Disk {
     retries: Pacer,
     refusal_log: Pacer,
     ballast_log: Pacer,
+    resizes: Pacer,
 }
 
 fn is_recent(denial: Option<Instant>) -> bool {
@@ -128,13 +125,17 @@ fn is_recent(denial: Option<Instant>) -> bool {
 }
 
 impl Disk {
-    /// The budget for `engine` in `dir`. Allocates the ballast.
-    pub fn new(dir: PathBuf, limits: Limits, engine: Option<Engine>) -> Self {
+    /// The budget for `engine` in `dir`. The engine has the [options](Sizing::options) for the present volume. Allocates the
+    /// ballast.
+    pub fn new(dir: PathBuf, sizing: Sizing, engine: Option<Engine>) -> Self {
         // RocksDB's sizes differ between runs, and a simulated volume has no blocks for a ballast.
         let engine = engine.filter(|_| !is_simulated());
+        let total = volume(&dir).unwrap_or_default().total;
+        let limits = sizing.limits(total);
         let disk = Self {
             dir,
-            limits,
+            sizing,
+            engine_total: AtomicU64::new(total),
             ballast_wanted: Mutex::new(Wanted {
                 bytes: limits.ballast,
                 since: Instant::now(),
@@ -147,6 +148,7 @@ impl Disk {
             retries: Pacer::default(),
             refusal_log: Pacer::default(),
             ballast_log: Pacer::default(),
+            resizes: Pacer::default(),
         };
         disk.look();
         disk
@@ -161,49 +163,81 @@ impl Disk {
         let begun = Instant::now();
         // In this order, so that a flush in between is counted twice rather than missed.
         let pending = self.engine.as_ref().map_or(0, Engine::pending_write_bytes);
-        let (total, free) = match volume(&self.dir) {
+        let volume = match volume(&self.dir) {
             Ok(found) => found,
             Err(error) => {
                 return jangbu_log::warn!(%error, "cannot determine the free space in the data directory");
             }
         };
-        let mut sample = Sample { total, free, pending, ballast: Ballast::of(&self.dir).bytes() };
-        self.adjust_ballast(&mut sample, ballast_wanted);
+        let mut sample = Sample { volume, pending, ballast: Ballast::of(&self.dir).bytes() };
+        let limits = self.sizing.limits(volume.total);
+        if let Some(inodes) = sample.volume.inodes.as_mut().filter(|_| self.engine.is_some()) {
+            self.adjust_inode_ballast(inodes);
+        }
+        self.adjust_ballast(&mut sample, &limits, ballast_wanted);
         let working = self.engine.as_ref().map_or(0, Engine::working_space_bytes);
         let mut ledger = self.ledger.lock();
+        ledger.limits = limits;
         ledger.limits.working = working;
         let was_short = ledger.short_since.is_some();
         ledger.measured(sample, begun, Instant::now());
         let is_short = ledger.short_since.is_some();
         drop(ledger);
-        let (free, reserve) = (sample.free, self.limits.reserve);
+        let (free, reserve) = (sample.volume.free, limits.reserve);
+        let free_inodes = sample.volume.inodes.map(|inodes| inodes.free);
         if is_short && !was_short {
-            jangbu_log::warn!(free, pending, reserve, "the disk is nearly full; rejecting writes");
+            jangbu_log::warn!(
+                free,
+                pending,
+                reserve,
+                free_inodes,
+                "the disk is nearly full; rejecting writes"
+            );
         } else if was_short && !is_short {
             jangbu_log::info!(free, reserve, "disk space recovered; accepting writes");
         }
     }
 
-    fn adjust_ballast(&self, sample: &mut Sample, wanted: &mut Wanted) {
-        let Sample { total, free, pending, ballast: held } = *sample;
+    fn adjust_inode_ballast(&self, inodes: &mut Inodes) {
+        let ballast = Ballast::of(&self.dir);
+        let adjusted = ballast.inodes().and_then(|held| {
+            let target = inodes::ballast_target(*inodes, held);
+            if target != held {
+                ballast.set_inodes(target)?;
+                inodes.free = (inodes.free.saturating_add(held)).saturating_sub(target);
+            }
+            Ok(())
+        });
+        if let Err(error) = adjusted
+            && self.ballast_log.is_due(LOG_INTERVAL)
+        {
+            jangbu_log::warn!(%error, "cannot adjust the ballast's inodes; will retry");
+        }
+    }
+
+    fn adjust_ballast(&self, sample: &mut Sample, limits: &Limits, wanted: &mut Wanted) {
+        let Sample { volume: Volume { total, free, .. }, pending, ballast: held } = *sample;
         let Some(engine) = &self.engine else { return };
-        let needed = self.limits.ballast_needed(total, pending, engine.compaction_space_bytes());
+        // The volume may have shrunk.
+        wanted.bytes = wanted.bytes.min(Limits::ballast_bound(total));
+        let needed = limits.ballast_needed(total, pending, engine.compaction_space_bytes());
         let may_grow =
             needed.saturating_sub(wanted.bytes) <= self.room(Priority::Records).min(free);
         if may_grow && (needed >= wanted.bytes || wanted.since.elapsed() >= BALLAST_HOLD) {
             *wanted = Wanted { bytes: needed, since: Instant::now(), ..*wanted };
         }
         let (released, wanted) = (&mut wanted.released, wanted.bytes);
-        let mut target = self.limits.ballast_target(held, wanted, free, pending);
+        let mut target = limits.ballast_target(held, wanted, free, pending);
         if released.is_some_and(|at| at.elapsed() < RELEASE_PAUSE) {
-            target = target.max(self.limits.restart_bytes(pending).min(held));
+            target = target.max(limits.restart_bytes(pending).min(held));
         }
         if target == held || (target != wanted && target.abs_diff(held) < held / 64) {
             return;
         }
         match Ballast::of(&self.dir).resize(target) {
             Ok(()) => {
-                (sample.free, sample.ballast) = ((free + held).saturating_sub(target), target);
+                (sample.volume.free, sample.ballast) =
+                    ((free + held).saturating_sub(target), target);
                 if target < held.min(wanted) {
                     *released = Some(Instant::now());
                     if self.ballast_log.is_due(LOG_INTERVAL) {
@@ -222,13 +256,40 @@ impl Disk {
         }
     }
 
+    /// Gives the engine the sizes for a volume that has grown or shrunk, once there is room to reopen it. Blocks.
+    fn resize_engine(&self) {
+        let (total, before) = (self.total_bytes(), self.engine_total.load(Ordering::Relaxed));
+        let is_due = total.abs_diff(before) > before / RESIZE_PART
+            && self.room(Priority::Quorum) > 0
+            && self.resizes.is_due(RESIZE_INTERVAL);
+        let Some(engine) = self.engine.as_ref().filter(|_| is_due) else { return };
+        match engine.resize(&self.sizing.options(total)) {
+            Ok(true) => {
+                self.engine_total.store(total, Ordering::Relaxed);
+                jangbu_log::info!(
+                    before,
+                    total,
+                    "the volume was resized; adjusted the storage engine"
+                );
+            }
+            Ok(false) | Err(jangbu_engine::Error::Closed) => {}
+            Err(error) => {
+                jangbu_log::warn!(%error, "cannot adjust the storage engine to the volume")
+            }
+        }
+    }
+
     /// Releases ballast if another program has filled the disk since the last measurement. Cheap enough for every write.
     pub fn check(&self) {
         if !self.checks.is_due(CHECK_INTERVAL) {
             return;
         }
-        let Ok((_, free)) = volume(&self.dir) else { return };
-        if free < self.free_bytes() / 2 {
+        let Ok(found) = volume(&self.dir) else { return };
+        let last = self.ledger.lock().sample.volume;
+        let inodes = found.inodes.zip(last.inodes);
+        if found.free < last.free / 2
+            || inodes.is_some_and(|(found, last)| found.free < last.free / 2)
+        {
             self.look();
         }
     }
@@ -263,8 +324,7 @@ impl Disk {
         if bytes > ledger.measured_room(Priority::Cleaner) {
             ledger.too_large_at = ledger.denied_at;
         }
-        let (sample, since) = (ledger.sample, ledger.short_since);
-        Err(Shortage { sample, reserve: self.limits.reserve, needed: bytes, since })
+        Err(Shortage::of(&ledger, priority, bytes))
     }
 
     /// Admits a coordinator's write within `patience`. Coordinators slow down before they use the space in which their topics
@@ -359,7 +419,7 @@ impl Disk {
     /// Whether writes are refused or delayed, or soon will be.
     pub fn is_pressed(&self) -> bool {
         let ledger = self.ledger.lock();
-        ledger.measured_room(Priority::Records) <= self.limits.reserve / 2
+        ledger.measured_room(Priority::Records) <= ledger.limits.reserve / 2
             || is_recent(ledger.denied_at)
     }
 
@@ -375,17 +435,17 @@ impl Disk {
 
     /// Free bytes below which records are refused.
     pub fn reserve_bytes(&self) -> u64 {
-        self.limits.reserve
+        self.ledger.lock().limits.reserve
     }
 
-    /// Bytes of the file system.
+    /// Bytes of the file system; 0 if it has no limit, and then so are the free bytes and the reserve.
     pub fn total_bytes(&self) -> u64 {
-        self.ledger.lock().sample.total
+        self.ledger.lock().sample.volume.total
     }
 
     /// Bytes of it that were free at the last measurement.
     pub fn free_bytes(&self) -> u64 {
-        self.ledger.lock().sample.free
+        self.ledger.lock().sample.volume.free
     }
 
     /// Measures periodically until the node drains.
@@ -395,7 +455,11 @@ impl Disk {
             loop {
                 tokio::time::sleep(PERIOD).await;
                 let disk = Arc::clone(&self);
-                if spawn_blocking(move || disk.look()).await.is_err() {
+                let looking = spawn_blocking(move || {
+                    disk.look();
+                    disk.resize_engine();
+                });
+                if looking.await.is_err() {
                     return;
                 }
             }

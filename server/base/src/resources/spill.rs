@@ -207,11 +207,11 @@ impl Drop for Extent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resources::disk::Limits;
+    use crate::resources::disk::Sizing;
 
     fn disk(dir: &Path, reserve: u64) -> Disk {
-        let limits = Limits::new(1 << 30, Some(reserve), &jangbu_engine::Options::default());
-        Disk::new(dir.to_owned(), limits, None)
+        let sizing = Sizing { engine: jangbu_engine::Options::default(), reserve: Some(reserve) };
+        Disk::new(dir.to_owned(), sizing, None)
     }
 
     fn pattern(bytes: usize, seed: u8) -> Bytes {

@@ -77,8 +77,9 @@ async fn control(broker: &Broker) {
     let (mut controller, mut before) = (Controller::new(cores), Counts::of(broker, None));
     for window in 0_u64.. {
         let counts = Counts::of(broker, Some(&before));
-        let room = disk.free_bytes().saturating_sub(disk.reserve_bytes());
-        let is_space_short = room < ROOM_BYTES_MIN.max(disk.total_bytes() / ROOM_PART);
+        let (room, total) =
+            (disk.free_bytes().saturating_sub(disk.reserve_bytes()), disk.total_bytes());
+        let is_space_short = total > 0 && room < ROOM_BYTES_MIN.max(total / ROOM_PART);
         let load = Load { is_space_short, ..counts.since(&before, cores) };
         let effort = controller.observe(load);
         jangbu_log::trace!(?effort, ?load, "chose the compression effort");

@@ -88,7 +88,10 @@ async fn describe(
         }
     }
     broker.disk.look();
-    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    // -1 is unknown.
+    let is_limited = broker.disk.total_bytes() > 0;
+    let signed =
+        |bytes: u64| if is_limited { i64::try_from(bytes).unwrap_or(i64::MAX) } else { -1 };
     let result = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(log_dir(broker)))
         .with_topics(found)

@@ -10,14 +10,14 @@ use jangbu_client::{
 use super::site::{PATIENCE, Site, until};
 use super::{NOISE, create, fill, numbers, producer, record};
 
-async fn write(client: &Client, topic: &str, range: Range<usize>) {
+pub(super) async fn write(client: &Client, topic: &str, range: Range<usize>) {
     let producer = producer(client, PATIENCE);
     for number in range {
         producer.send_to(topic, Some(0), record(number)).await.unwrap().await.unwrap();
     }
 }
 
-async fn commit(client: &Client, topic: &str, offset: i64) {
+pub(super) async fn commit(client: &Client, topic: &str, offset: i64) {
     let at = TopicPartition::new(topic, 0);
     client.commit_offsets("group", &BTreeMap::from([(at.clone(), offset)])).await.unwrap();
     assert_eq!(client.committed("group").await.unwrap()[&at].offset, offset);

@@ -18,6 +18,10 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 /// A tmpfs in the mount namespace of a process that lives as long as its standard input.
 pub(super) struct Volume {
     holder: Child,
+    pid: String,
+    /// The mount point in that namespace, ...
+    point: PathBuf,
+    /// ... and as seen from outside.
     root: PathBuf,
 }
 
@@ -31,16 +35,59 @@ impl Volume {
             .unwrap();
         let pid = BufReader::new(holder.stdout.take().unwrap()).lines().next();
         let pid = pid.expect(CANNOT_MOUNT).unwrap();
-        Self { holder, root: format!("/proc/{pid}/root{}", point.display()).into() }
+        let root = format!("/proc/{pid}/root{}", point.display()).into();
+        Self { holder, pid, point: point.to_owned(), root }
+    }
+
+    /// Changes mount options, with the privileges that mounted it.
+    pub(super) fn remount(&self, options: &str) {
+        let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/user")).unwrap();
+        let enter: &[&str] = if namespace(&self.pid) != namespace("self") {
+            &["nsenter", "--user", "--preserve-credentials"]
+        } else if self.point.metadata().unwrap().uid() == 0 {
+            &["nsenter"]
+        } else {
+            &["sudo", "-n", "nsenter"]
+        };
+        let mut command = Command::new("env");
+        command.args(enter).args(["--mount", "--target", &self.pid]);
+        command.args(["mount", "-o", &format!("remount,{options}"), "tmpfs"]).arg(&self.point);
+        assert!(command.status().unwrap().success(), "{command:?}");
+    }
+
+    /// Takes all free inodes but `left`, as another program would.
+    pub(super) fn occupy_inodes(&self, left: usize) {
+        let dir = self.root.join("others");
+        fs::create_dir_all(&dir).unwrap();
+        let (taken, free) =
+            (fs::read_dir(&dir).unwrap().count(), usize::try_from(self.stat("%d")).unwrap());
+        for number in taken..taken + free - left {
+            fs::write(dir.join(number.to_string()), "").unwrap();
+        }
+    }
+
+    pub(super) fn vacate_inodes(&self) {
+        fs::remove_dir_all(self.root.join("others")).unwrap();
+    }
+
+    /// The product of the fields that `stat --file-system` prints for `format`.
+    fn stat(&self, format: &str) -> u64 {
+        let stat = Command::new("stat").args(["-f", "-c", format]).arg(&self.root).output();
+        let stat = String::from_utf8(stat.unwrap().stdout).unwrap();
+        stat.split_whitespace().map(|n| n.parse::<u64>().unwrap()).product()
+    }
+
+    /// The data directory of its node.
+    pub(super) fn data_dir(&self) -> PathBuf {
+        let mut entries = fs::read_dir(&self.root).unwrap().map(|entry| entry.unwrap().path());
+        entries.find(|dir| dir.join("store").exists()).unwrap()
     }
 
     /// Takes all free space but `left_mib`, as another program would.
     pub(super) fn occupy(&self, left_mib: u64) {
         let path = self.root.join("other");
         let mut file = OpenOptions::new().append(true).create(true).open(path).unwrap();
-        let stat = Command::new("stat").args(["-f", "-c", "%a %S"]).arg(&self.root).output();
-        let stat = String::from_utf8(stat.unwrap().stdout).unwrap();
-        let free: u64 = stat.split_whitespace().map(|n| n.parse::<u64>().unwrap()).product();
+        let free = self.stat("%a %S");
         let mut zeros = io::Read::take(io::repeat(0), free - (left_mib << 20));
         if let Err(error) = io::copy(&mut zeros, &mut file) {
             assert_eq!(error.kind(), io::ErrorKind::StorageFull);
@@ -52,9 +99,7 @@ impl Volume {
     }
 
     pub(super) fn ballast_bytes(&self) -> u64 {
-        let entries = fs::read_dir(&self.root).unwrap().map(|entry| entry.unwrap().path());
-        let files = entries.filter_map(|dir| dir.join("ballast").metadata().ok());
-        files.map(|file| file.blocks() * 512).sum()
+        self.data_dir().join("ballast").metadata().map_or(0, |file| file.blocks() * 512)
     }
 }
 

@@ -5,16 +5,19 @@
 
 use std::time::{Duration, Instant};
 
+use super::inodes;
 use super::limits::{Limits, Priority};
+use crate::platform::Volume;
 
 /// The time that a proposed batch is given to pass from Raft's queue to the engine's.
 const HANDOFF: Duration = Duration::from_millis(50);
+/// The room on a file system without a size. Sums of it must not overflow.
+const UNLIMITED: u64 = 1 << 60;
 
 /// One measurement, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sample {
-    pub(super) total: u64,
-    pub(super) free: u64,
+    pub(super) volume: Volume,
     /// What the engine may still write of what it has accepted.
     pub(super) pending: u64,
     pub(super) ballast: u64,
@@ -67,12 +70,27 @@ impl Ledger {
         self.short_since = is_short.then(|| self.short_since.unwrap_or(now));
     }
 
+    /// The free inodes and those that a writer must leave, if there are no more. Records resume a little above their floor.
+    pub(super) fn lacking_inodes(&self, priority: Priority) -> Option<(u64, u64)> {
+        let found = self.sample.volume.inodes?;
+        let floor = inodes::floor(found, priority);
+        let is_stopped = priority == Priority::Records && self.short_since.is_some();
+        let floor = if is_stopped { floor + floor / 4 } else { floor };
+        (found.free <= floor).then_some((found.free, floor))
+    }
+
     /// What a writer could use if nothing had been granted since the measurement.
     pub(super) fn measured_room(&self, priority: Priority) -> u64 {
-        let Sample { free, pending, ballast, .. } = self.sample;
+        let Sample { volume, pending, ballast } = self.sample;
+        if self.lacking_inodes(priority).is_some() {
+            return 0;
+        }
+        if !volume.is_limited() {
+            return UNLIMITED;
+        }
         let reserve = if priority == Priority::Records { self.limits.reserve } else { 0 };
         let floor = self.limits.floor(priority, ballast).saturating_add(pending);
-        free.saturating_sub(floor.max(reserve))
+        volume.free.saturating_sub(floor.max(reserve))
     }
 
     /// What a writer may use now.
@@ -115,6 +133,7 @@ mod tests {
     use jangbu_engine::Options;
 
     use super::*;
+    use crate::platform::Inodes;
 
     const MIB: u64 = 1 << 20;
 
@@ -126,7 +145,8 @@ mod tests {
     fn measure(ledger: &mut Ledger, free_mib: u64, pending_mib: u64) {
         let (free, pending) = (free_mib * MIB, pending_mib * MIB);
         let now = ledger.aging_since + HANDOFF;
-        ledger.measured(Sample { total: 64 * MIB, free, pending, ballast: 4 * MIB }, now, now);
+        let volume = Volume { total: 64 * MIB, free, inodes: None };
+        ledger.measured(Sample { volume, pending, ballast: 4 * MIB }, now, now);
     }
 
     #[test]
@@ -155,5 +175,17 @@ mod tests {
         assert!(ledger.short_since.is_some());
         measure(&mut ledger, 19, 0);
         assert!(ledger.take(Priority::Records, 1));
+    }
+
+    #[test]
+    fn without_a_size_only_inodes_stop_writers() {
+        let mut ledger = ledger();
+        for (free, takes_records) in [(1000, true), (64, false), (70, false), (81, true)] {
+            let volume = Volume { inodes: Some(Inodes { total: 4000, free }), ..Volume::default() };
+            let now = Instant::now();
+            ledger.measured(Sample { volume, pending: MIB, ballast: 0 }, now, now);
+            assert_eq!(ledger.take(Priority::Records, 1 << 40), takes_records, "{free}");
+            assert!(ledger.take(Priority::Coordinator, 1));
+        }
     }
 }

@@ -35,7 +35,7 @@ pub enum Priority {
 
 /// The thresholds of one node, in bytes.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub(super) struct Limits {
     /// Free space below which [`Priority::Records`] is refused.
     pub(super) reserve: u64,
     /// The ballast of an idle node, and that of a node with full memtables.
@@ -51,7 +51,7 @@ pub struct Limits {
 
 impl Limits {
     /// The limits on a file system of `total_bytes`. A configured `reserve` that is too small to be safe is raised.
-    pub fn new(total_bytes: u64, reserve: Option<u64>, options: &Options) -> Self {
+    pub(super) fn new(total_bytes: u64, reserve: Option<u64>, options: &Options) -> Self {
         let part = total_bytes / 16;
         let ballast = (total_bytes >> 14).clamp(BALLAST_BYTES, BALLAST_BYTES_MAX).min(part);
         let ballast_max = (ballast + options.memtables_bytes_max as u64).min(part);
@@ -68,6 +68,11 @@ impl Limits {
             working: 0,
         };
         Self { reserve: limits.reserve.max(limits.floor(Priority::Records, ballast)), ..limits }
+    }
+
+    /// For a file system without a size, on which no write is refused.
+    pub(super) fn without_reserve(self) -> Self {
+        Self { reserve: 0, ..self }
     }
 
     /// Margins shrink with the ballast, so that the space which it releases can be used.
@@ -99,7 +104,12 @@ impl Limits {
     pub(super) fn ballast_needed(&self, total: u64, pending: u64, compaction: u64) -> u64 {
         let step = (self.ballast / 2).max(1);
         let flush = (self.ballast + pending / step * step).min(self.ballast_max);
-        (flush + compaction / step * step).min(total / 8).max(flush)
+        (flush + compaction / step * step).min(Self::ballast_bound(total)).max(flush)
+    }
+
+    /// The largest ballast on a file system of `total` bytes.
+    pub(super) fn ballast_bound(total: u64) -> u64 {
+        total / 8
     }
 
     /// What a restart writes: the pending bytes, and a new MANIFEST, OPTIONS file and info log.

@@ -161,8 +161,8 @@ fn summarize(
             is_controller: controller == Some(id),
             replicas: replicas.get(&id).copied().unwrap_or(0),
             leaders: leaders.get(&id).copied().unwrap_or(0),
-            disk_total_bytes: disk.map(|disk| disk.total_bytes),
-            disk_free_bytes: disk.map(|disk| disk.free_bytes),
+            disk_total_bytes: disk.map(|disk| disk.total_bytes).filter(|bytes| *bytes > 0),
+            disk_free_bytes: disk.filter(|disk| disk.total_bytes > 0).map(|disk| disk.free_bytes),
             data_bytes: disk.and_then(|disk| disk.data_bytes),
             space: disk.and_then(|disk| disk.space.clone()),
         }
