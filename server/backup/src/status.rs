@@ -6,6 +6,7 @@
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::backup::{Description, Status};
 use jangbu_broker::{Broker, backup, now_ms};
+use jangbu_engine::clock::is_future;
 use jangbu_remote::names;
 use prost::Message;
 
@@ -30,13 +31,15 @@ fn show(broker: &Broker, status: Status) {
         error_ms: status.error_ms,
         backlog_records: status.backlog_records,
         collector_error: status.collector_error,
+        ..backup::Status::default()
     });
 }
 
-/// `status`, with the progress that only `other` knows of.
+/// `status`, with the progress that only `other` knows of. A point in the future must not hide the later ones.
 pub(crate) fn merge(status: Status, other: &Status) -> Status {
+    let points = status.newest_point_ms.into_iter().chain(other.newest_point_ms);
     Status {
-        newest_point_ms: status.newest_point_ms.max(other.newest_point_ms),
+        newest_point_ms: points.max_by_key(|ms| (!is_future(*ms, now_ms()), *ms)),
         since_ms: status.since_ms.min(other.since_ms),
         manifest: status.manifest.max(other.manifest),
         ..status
@@ -73,5 +76,19 @@ impl Backups {
             status: self.broker.store.is_some().then(|| self.known_status()),
             tiered_object: newest.as_ref().map(names::of),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_point_in_the_future_is_the_newest_only_if_there_is_no_other() {
+        let status = |newest_point_ms| Status { newest_point_ms, ..Status::default() };
+        let newest = |own, other| merge(status(own), &status(other)).newest_point_ms;
+        assert_eq!(newest(Some(5), Some(7)), Some(7));
+        assert_eq!(newest(Some(i64::MAX), Some(7)), Some(7));
+        assert_eq!(newest(None, Some(i64::MAX)), Some(i64::MAX));
     }
 }

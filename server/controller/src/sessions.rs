@@ -42,12 +42,13 @@ impl SessionTable {
         self.0.retain(|_, session| keep(session));
     }
 
-    /// Records a login or a logout, and drops what had expired when that session was opened.
+    /// Records a login or a logout. A login drops what had expired by then; a logout may carry the time of a wrong clock long after
+    /// its correction.
     pub fn merge(&mut self, mut session: Session) {
         if self.covers(&session) {
             return;
         }
-        self.retain(|known| known.expires_ms > session.opened_ms);
+        self.retain(|known| session.closed || known.expires_ms > session.opened_ms);
         if session.closed {
             if let Some(oldest) = self.oldest_at_limit(SESSIONS_MAX, |known| known.closed) {
                 self.0.remove(&oldest.digest);
@@ -155,5 +156,14 @@ mod tests {
         assert_eq!((open(&table)[0], open(&table).pop()), (4097, Some(9000)));
         table.merge(session("late", 109_000, false));
         assert_eq!(table.0.len(), 1);
+    }
+
+    #[test]
+    fn closing_a_session_from_the_future_ends_no_other() {
+        let mut table = SessionTable::default();
+        for (number, closed) in [(900_000, false), (1, false), (900_000, true)] {
+            table.merge(session("a", number, closed));
+        }
+        assert_eq!(open(&table), [1]);
     }
 }

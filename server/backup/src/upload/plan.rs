@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use jangbu_engine::clock::is_future;
 use jangbu_remote::index::sealed;
 use jangbu_remote::proto::{Chain, Extent};
 use jangbu_replication::partition::Compacted;
@@ -128,7 +129,7 @@ impl Limits {
     }
 
     fn renewal(self, chain: &Chain, facts: &Facts, now_ms: i64) -> Option<Job> {
-        let age_ms = now_ms.saturating_sub(state(chain).outdated_ms?);
+        let age_ms = age_ms(state(chain).outdated_ms?, now_ms);
         let replaced = bytes(below(&chain.extents, facts.compacted.end.0));
         let saved = replaced.saturating_sub(facts.compacted.bytes);
         let is_outgrown = saved >= (bytes(&chain.extents) - saved).max(SMALL_BYTES);
@@ -140,7 +141,7 @@ impl Limits {
     fn erasure(self, chain: &Chain, now_ms: i64) -> Option<Job> {
         let state = state(chain);
         let is_due = state.erasing_end > state.erased_end
-            && now_ms.saturating_sub(state.erasing_ms) >= self.erase_deadline_ms / 3;
+            && age_ms(state.erasing_ms, now_ms) >= self.erase_deadline_ms / 3;
         let task = Task::Erase { end: state.erasing_end };
         is_due.then(|| Job { task, range: chain.start..sealed_end(chain) })
     }
@@ -154,7 +155,9 @@ impl Limits {
         let phase_ms = (facts.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 16).cast_signed();
         let due_by = |ms: i64| {
             let slot_ms = ms - (ms - phase_ms).rem_euclid(period_ms);
-            packs.iter().rposition(|pack| pack.uploaded_ms < slot_ms).map_or(0, |last| last + 1)
+            let is_due =
+                |pack: &Extent| pack.uploaded_ms < slot_ms || is_future(pack.uploaded_ms, now_ms);
+            packs.iter().rposition(is_due).map_or(0, |last| last + 1)
         };
         if packs.len() - stable.len() >= PACKS_MAX || due_by(now_ms - grace_ms) > stable.len() {
             return Some(Job { task: Task::SealProvisionally, range: start..chain.end });
@@ -196,6 +199,11 @@ impl Limits {
     }
 }
 
+/// A time in the future is from a wrong clock, and may be of any age. These timers are deadlines, so it counts as overdue.
+fn age_ms(stored_ms: i64, now_ms: i64) -> i64 {
+    if is_future(stored_ms, now_ms) { i64::MAX } else { now_ms.saturating_sub(stored_ms) }
+}
+
 pub(super) fn base(chain: &Chain, facts: &Facts) -> Job {
     Job { task: Task::Base, range: chain.start..facts.stable.max(chain.compacted_end) }
 }
@@ -210,7 +218,7 @@ fn tier_seal(chain: &Chain, facts: &Facts, now_ms: i64) -> Option<Job> {
     let (tier, packs) = (facts.tiering?, packs(chain));
     let first = packs.first().filter(|first| first.start < chain.stable)?;
     let is_due = bytes(packs) >= tier.segment_bytes
-        || now_ms.saturating_sub(first.uploaded_ms) >= tier.segment_ms
+        || age_ms(first.uploaded_ms, now_ms) >= tier.segment_ms
         || tier.expired > first.start;
     is_due.then_some(Job { task: Task::Seal, range: first.start..chain.stable })
 }

@@ -1,5 +1,6 @@
 //! The state of the cluster's backup, as the controller last published it to this node.
 
+use jangbu_engine::clock;
 use jangbu_panics::sync::Mutex;
 
 /// Times are in milliseconds since the Unix epoch.
@@ -16,17 +17,21 @@ pub struct Status {
     pub backlog_records: u64,
     /// Why the last garbage collection failed.
     pub collector_error: Option<String>,
+    /// How long this node has known of the newest point. [`BackupState::status`] fills it in.
+    pub known_ms: i64,
 }
 
 impl Status {
+    /// A point that a clock has dated in the future still ages, so that a backup that stops is noticed.
     pub fn age_ms(&self, now_ms: i64) -> i64 {
-        now_ms.saturating_sub(self.newest_point_ms.unwrap_or(self.since_ms)).max(0)
+        now_ms.saturating_sub(self.newest_point_ms.unwrap_or(self.since_ms)).max(self.known_ms)
     }
 }
 
 #[derive(Debug, Default)]
 pub struct BackupState {
-    status: Mutex<Option<Status>>,
+    /// With the monotonic time at which its newest point became known.
+    status: Mutex<Option<(Status, i64)>>,
     /// Why this node could not use the store in the last round. That prevents a point only if it leads a partition.
     pub own_error: Mutex<Option<String>>,
     /// How many bad objects the last verification found, and a description of the first.
@@ -36,10 +41,31 @@ pub struct BackupState {
 impl BackupState {
     /// Returns `None` if this node has no object store.
     pub fn status(&self) -> Option<Status> {
-        self.status.lock().clone()
+        let (status, learnt_ms) = self.status.lock().clone()?;
+        Some(Status { known_ms: clock::monotonic_ms() - learnt_ms, ..status })
     }
 
     pub fn set(&self, status: Status) {
-        *self.status.lock() = Some(status);
+        let mut known = self.status.lock();
+        let same = known.take().filter(|(old, _)| old.newest_point_ms == status.newest_point_ms);
+        *known = Some((status, same.map_or_else(clock::monotonic_ms, |(_, learnt_ms)| learnt_ms)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_point_in_the_future_ages_from_when_it_became_known() {
+        let (state, status) = (
+            BackupState::default(),
+            Status { newest_point_ms: Some(i64::MAX), ..Status::default() },
+        );
+        *state.status.lock() = Some((status.clone(), clock::monotonic_ms() - 90_000));
+        state.set(Status { error: Some("the store is down".to_owned()), ..status });
+        assert!(state.status().unwrap().age_ms(0) >= 90_000);
+        state.set(Status { newest_point_ms: Some(0), ..Status::default() });
+        assert!(state.status().unwrap().age_ms(0) < 90_000);
     }
 }

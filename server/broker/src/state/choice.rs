@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use jangbu_engine::clock::is_future;
 use jangbu_engine::{Cleanliness, Offset, PartitionId};
 
 use jangbu_base::config::kafka::TopicSettings;
@@ -81,8 +82,12 @@ fn is_due(
     let is_overdue =
         dirty_bytes > 0 && oldest_dirty_ms >= 0 && age_ms > settings.max_compaction_lag_ms;
     let pause_ms = (settings.delete_retention_ms / HORIZON_PARTS).min(HORIZON_PAUSE_MS);
-    let has_rested = last_ms.is_none_or(|last| now_ms.saturating_sub(last) >= pause_ms);
-    is_dirty || is_overdue || (next_horizon_ms <= now_ms && has_rested)
+    let has_rested =
+        last_ms.is_none_or(|last| now_ms.saturating_sub(last).saturating_abs() >= pause_ms);
+    // No tombstone has that long to stay, unless the clock or the config has changed. A pass dates them again.
+    let is_misdated = next_horizon_ms < i64::MAX
+        && is_future(next_horizon_ms, now_ms.saturating_add(settings.delete_retention_ms));
+    is_dirty || is_overdue || ((next_horizon_ms <= now_ms || is_misdated) && has_rested)
 }
 
 /// Those that are due, the dirtiest first, without those that are not to be touched now.
@@ -155,5 +160,15 @@ mod tests {
         assert!(due(5_000, None));
         assert!(!due(5_000, Some(-4_999)));
         assert!(due(5_001, Some(-4_999)));
+    }
+
+    #[test]
+    fn a_pass_or_a_tombstone_in_the_future_delays_no_pass() {
+        let due = |next_horizon_ms, last_ms| {
+            is_due(&Cleanliness { next_horizon_ms, ..dirty(100, 0) }, &settings(), 5_000, last_ms)
+        };
+        assert!(due(5_000, Some(3_600_000)));
+        assert!(due(3_600_000, None));
+        assert!(!due(165_000, None) && !due(i64::MAX, None));
     }
 }

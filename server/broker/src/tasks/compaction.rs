@@ -303,7 +303,10 @@ async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result
     if is_full {
         tracked.uncleaned.roll_now(high_watermark);
     }
-    let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, now_ms).await?;
+    // What has expired by a clock that was ahead may not have expired yet.
+    tracked.pass.take_if(|pass| pass.now_ms > now_ms);
+    let time = (&broker.engine.clock_history(), now_ms);
+    let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, time).await?;
     let end = if is_pressed(broker) { end } else { partition.holds.limit_cleaning(end) };
     // Bounded by the last stable offset, and by how far committed transactions are indexed.
     let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;

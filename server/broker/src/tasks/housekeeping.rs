@@ -1,4 +1,4 @@
-//! What a node does from time to time: move log starts as retention says, and give space back.
+//! What a node does from time to time: move log starts as retention says, give space back, and notice steps of the clock.
 //!
 //! Retention runs at its configured interval, and sooner when much has been written or space is short. Reclamation follows it, follows
 //! any change within about a second, and repeats while it makes progress. A pass that fails is tried again at the next.
@@ -60,7 +60,21 @@ pub async fn run(broker: Arc<Broker>) {
     if let Err(error) = broker.engine.create_buckets_ahead() {
         jangbu_log::warn!(%error, "cannot start a thread; writes will wait while buckets are created");
     }
-    broker.draining.run_until_cancelled(run_passes(&broker)).await;
+    let both = async { tokio::join!(run_passes(&broker), follow_clock(&broker)) };
+    broker.draining.run_until_cancelled(both).await;
+}
+
+/// Beside the passes, which can wait for long.
+async fn follow_clock(broker: &Broker) {
+    loop {
+        tokio::time::sleep(TICK).await;
+        if broker.engine.has_clock_stepped() {
+            jangbu_log::warn!("the system clock was set, or the machine was suspended");
+            if let Err(error) = blocking(broker, Engine::save_clock_history).await {
+                jangbu_log::debug!(%error, "failed to save the steps of the clock");
+            }
+        }
+    }
 }
 
 async fn run_passes(broker: &Arc<Broker>) {

@@ -112,7 +112,8 @@ impl Coordinator {
             let cleaned = shard.act(|ask| {
                 // Read while the shard is locked: no commit in it can be for a topic that came later.
                 ask.machine.learn(self.shared.catalog(true));
-                ask.machine.expire_offsets(ask.table, ask.now, ask.limits, ask.fx);
+                let history = self.shared.broker.engine.clock_history();
+                ask.machine.expire_offsets(ask.table, (&history, ask.now), ask.limits, ask.fx);
             });
             if let Err(code) = cleaned {
                 jangbu_log::trace!(?code, "skipping offset expiry: not the coordinator");

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use jangbu_engine::clock::History;
+
 use super::consumer::Catalog;
 use super::effects::{Effects, Then};
 use super::group::{CONSUMER, Group, State};
@@ -18,26 +20,47 @@ const TOGETHER_MAX: usize = 1_000;
 /// The groups that hold the progress of `jangbu group redrive`. If it expired, the next run would repeat every record.
 const REDRIVE_PREFIX: &str = "jangbu-redrive-";
 
+/// Decides whether the retention time of an offset is over.
+pub(super) struct Retention {
+    history: History,
+    now_ms: i64,
+    retention_ms: i64,
+}
+
+impl Retention {
+    /// For an offset that has not been in use since `unused_ms`.
+    pub(super) fn is_over(&self, offset: &Committed, unused_ms: i64) -> bool {
+        let (from_ms, kept_ms) = match offset.expires_ms {
+            Some(at) => (offset.committed_ms, at.saturating_sub(offset.committed_ms)),
+            None => (unused_ms, self.retention_ms),
+        };
+        self.history.age_ms(from_ms, self.now_ms) >= kept_ms
+    }
+}
+
 impl Machine {
     /// Forgets offsets whose time is over, offsets of topics that are no more, and groups for which nothing else is left. The
     /// catalog must know every topic for which something is committed.
     pub(crate) fn expire_offsets(
         &mut self,
         table: &Table,
-        now: Now,
+        (history, now): (&History, Now),
         limits: &Limits,
         fx: &mut Effects,
     ) {
         let ids: Vec<String> = self.groups.keys().cloned().collect();
         let topics = Arc::clone(&self.topics);
-        self.expire_consumer_offsets(table, now, limits, fx);
+        let history = now.since_load(history, self.loaded_ms);
+        let retention =
+            Retention { history, now_ms: now.wall_ms, retention_ms: limits.retention_ms };
+        self.expire_consumer_offsets(table, &retention, fx);
         self.remove_deleted_share_topics(fx);
         for id in ids {
             let (Some(group), stored) = (self.groups.get(&id), table.get(&id)) else { continue };
             let expired = |topic: &str, partition: i32, offset: &Committed| {
                 let has_expired = || {
                     !is_pending(stored, topic, partition)
-                        && group.has_expired(topic, offset, now, limits)
+                        && group.has_expired(topic, offset, &retention)
                 };
                 may_go(&topics, topic, offset, group.committing > 0, has_expired)
             };
@@ -60,7 +83,7 @@ impl Machine {
 impl Group {
     /// Whether an offset has not been of use for as long as offsets are kept: since it was committed, and not while
     /// the group may still need it.
-    fn has_expired(&self, topic: &str, offset: &Committed, now: Now, limits: &Limits) -> bool {
+    fn has_expired(&self, topic: &str, offset: &Committed, retention: &Retention) -> bool {
         let base = match (&self.protocol_type, self.state) {
             (None, _) if self.id.starts_with(REDRIVE_PREFIX) => return false,
             (None, _) => offset.committed_ms,
@@ -72,10 +95,7 @@ impl Group {
             },
             _ => return false,
         };
-        match offset.expires_ms {
-            Some(at) => now.wall_ms >= at,
-            None => now.wall_ms.saturating_sub(base) >= limits.retention_ms,
-        }
+        retention.is_over(offset, base)
     }
 }
 

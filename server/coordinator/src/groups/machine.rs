@@ -38,6 +38,8 @@ pub struct Machine {
     pub(super) topics: Arc<Catalog>,
     /// When to look at which group. An entry may be early, never late.
     timers: BTreeSet<(u64, String)>,
+    /// When it began to coordinate, on the clock of [`Now::ms`].
+    pub(super) loaded_ms: u64,
 }
 
 impl Machine {
@@ -49,7 +51,7 @@ impl Machine {
         limits: &Limits,
         fx: &mut Effects,
     ) -> Self {
-        let mut machine = Self { topics, ..Self::default() };
+        let mut machine = Self { topics, loaded_ms: now.ms, ..Self::default() };
         for (id, stored) in table.iter() {
             machine.take_up(id, stored, now, limits, fx);
         }

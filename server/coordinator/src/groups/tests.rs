@@ -284,6 +284,28 @@ fn a_group_without_members_is_forgotten_when_its_offsets_expire() {
 }
 
 #[test]
+fn offsets_of_a_wrong_clock_expire_neither_early_nor_late_after_the_correction() {
+    for (error_ms, fails_over) in [(1 << 35, false), (-900_000, false), (1 << 35, true)] {
+        let mut world = World::new();
+        world.topic("t", 1);
+        world.now.wall_ms += error_ms;
+        if !fails_over {
+            world.expire_offsets();
+        }
+        assert_eq!(world.commit("g", "", -1, 7), Ok(()));
+        world.now.wall_ms -= error_ms;
+        if fails_over {
+            world.fail_over();
+        }
+        for (ms, left) in [(0, Some(7)), (world.limits.retention_ms - 1, Some(7)), (1, None)] {
+            world.pass(ms.unsigned_abs());
+            world.expire_offsets();
+            assert_eq!(world.offset("g"), left, "{error_ms} {fails_over}");
+        }
+    }
+}
+
+#[test]
 fn offsets_go_with_their_topic_though_the_group_commits() {
     let mut world = World::new();
     world.topic("t", 1);

@@ -99,6 +99,8 @@ impl Trends {
             let mut known = earlier.remove(&group).unwrap_or_default();
             let appended = lags.into_iter().map(|(topic, lag)| {
                 let mut series = known.remove(&topic).unwrap_or_default();
+                // The clock may have been set back.
+                series.retain(|(earlier_ms, _)| *earlier_ms < time_ms);
                 if series.len() == SAMPLES_MAX {
                     series.pop_front();
                 }
@@ -243,5 +245,14 @@ mod tests {
         trends.record(1, vec![sample("a", &one), sample("b", &many), sample("c", &one)]);
         let lengths = ["a", "b", "c"].map(|group| trends.of(group, [A].into_iter()).totals.len());
         assert_eq!(lengths, [1, 0, 1]);
+    }
+
+    #[test]
+    fn a_sample_in_the_future_is_not_shown_as_the_newest() {
+        let trends = Trends::default();
+        for time_ms in [1, 900, 2] {
+            trends.record(time_ms, vec![sample("g", &[(A, Some(time_ms))])]);
+        }
+        assert_eq!(trends.of("g", [A].into_iter()).totals, [(1, 1), (2, 2)]);
     }
 }

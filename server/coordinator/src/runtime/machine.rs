@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use jangbu_engine::clock::History;
 use kafka_protocol::ResponseError;
 
 use super::{Error, InternalTopic, Pair};
@@ -17,6 +18,13 @@ pub struct Now {
     pub ms: u64,
     /// Milliseconds since the epoch, for what is stored.
     pub(crate) wall_ms: i64,
+}
+
+impl Now {
+    /// `history` for the times in a table, which earlier coordinators may have stored until `loaded_ms`, on the clock of [`Now::ms`].
+    pub(crate) fn since_load(self, history: &History, loaded_ms: u64) -> History {
+        history.clone().known_for(self.ms.saturating_sub(loaded_ms).cast_signed())
+    }
 }
 
 /// The transaction that a write belongs to.

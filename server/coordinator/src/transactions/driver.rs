@@ -100,6 +100,7 @@ impl Driver {
 
     /// See [`Machine::expire`].
     pub(super) fn expire(request: Request<'_, Self>) -> bool {
+        let history = request.context.broker.engine.clock_history();
         Self::run(request, |machine, step| {
             let used_bytes = step.table.bytes();
             if used_bytes >= step.limits.bytes_max / 4 * 3 {
@@ -109,7 +110,7 @@ impl Driver {
                      ids; lower transactional.id.expiration.ms or raise --memory"
                 );
             }
-            machine.expire(step)
+            machine.expire(&history, step)
         })
     }
 

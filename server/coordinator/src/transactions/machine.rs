@@ -12,6 +12,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use jangbu_engine::clock::History;
 use kafka_protocol::ResponseError;
 
 use super::records::Record;
@@ -104,6 +105,8 @@ pub(super) struct Machine {
     timers: BTreeSet<(u64, Arc<str>)>,
     /// The memory of the states that are being written.
     writing_bytes: usize,
+    /// When it began to coordinate, on the clock of [`Now::ms`].
+    loaded_ms: u64,
     /// Transactions whose markers are to be sent. The caller takes them, and reports with [`Self::markers_written`].
     pub(super) prepared: Vec<(Arc<str>, Arc<Transaction>)>,
 }
@@ -111,7 +114,7 @@ pub(super) struct Machine {
 impl Machine {
     /// Resumes the time-out of every ongoing transaction and the markers of every prepared one.
     pub(super) fn load(step: &mut Step<'_>) -> Self {
-        let mut machine = Self::default();
+        let mut machine = Self { loaded_ms: step.now.ms, ..Self::default() };
         let table = step.table;
         for (id, _) in table.iter().filter(|(_, transaction)| transaction.state.is_open()) {
             machine.advance(Arc::clone(id), Active::default(), step);
@@ -173,12 +176,15 @@ impl Machine {
     }
 
     /// Removes ids that have been unused for `transactional.id.expiration.ms`. Returns whether more have expired.
-    pub(super) fn expire(&mut self, step: &mut Step<'_>) -> bool {
+    pub(super) fn expire(&mut self, history: &History, step: &mut Step<'_>) -> bool {
         let (table, mut bytes) = (step.table, 0);
-        let used_since_ms = step.now.wall_ms.saturating_sub(step.limits.expiration_ms);
+        let (history, now_ms) = (step.now.since_load(history, self.loaded_ms), step.now.wall_ms);
         for (id, transaction) in table.iter() {
+            // Within an epoch the time of the update never goes back, so it can be left over from a clock that was ahead.
+            let [updated, started] = [transaction.updated_ms, transaction.started_ms]
+                .map(|ms| history.age_ms(ms, now_ms));
             // An open transaction is always active.
-            if transaction.updated_ms > used_since_ms || self.active.contains_key(id) {
+            if updated.min(started) < step.limits.expiration_ms || self.active.contains_key(id) {
                 continue;
             }
             if bytes >= EXPIRED_BYTES_MAX {
@@ -307,7 +313,8 @@ impl Machine {
         if let Some(mut next) = next {
             // Partitions tell the markers of two transactions in one epoch apart by the time of the Prepare.
             let step_ms = i64::from(next.state.is_prepared() && !next.is_v2);
-            let floor_ms = stored.map_or(0, |stored| stored.updated_ms.saturating_add(step_ms));
+            let same_epoch = stored.filter(|stored| stored.producer == next.producer);
+            let floor_ms = same_epoch.map_or(0, |stored| stored.updated_ms.saturating_add(step_ms));
             next.updated_ms = next.updated_ms.max(floor_ms);
             let record = Record { id: Arc::clone(id), state: Some(Arc::new(next)) };
             self.write(record, replies, active, step);

@@ -7,6 +7,7 @@ mod protocol;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use jangbu_engine::clock::History;
 use kafka_protocol::ResponseError;
 
 use super::machine::{Effects, Limits, Machine, Reply, Request, Step, Then};
@@ -24,6 +25,8 @@ struct World {
     machine: Machine,
     limits: Limits,
     now: Now,
+    /// Sees the clocks whenever ids are checked.
+    history: History,
     writes: VecDeque<Write<Record, Then>>,
     /// Prepared transactions whose markers are being sent.
     jobs: VecDeque<Listed>,
@@ -40,6 +43,7 @@ impl World {
             machine: Machine::default(),
             limits: Limits { timeout_ms_max: 900_000, expiration_ms, bytes_max: 8 << 20 },
             now: Now { ms: 0, wall_ms: 1_000_000 },
+            history: History::default(),
             writes: VecDeque::new(),
             jobs: VecDeque::new(),
             replies: BTreeMap::new(),
@@ -70,6 +74,12 @@ impl World {
             self.jobs.push_back((id, prepared));
         }
         result
+    }
+
+    fn expire(&mut self) -> bool {
+        self.history.observe(self.now.ms.cast_signed(), self.now.wall_ms);
+        let history = self.history.clone();
+        self.run(|machine, step| machine.expire(&history, step))
     }
 
     fn submit_for(&mut self, id: &str, operation: &Operation, has_fresh_id: bool) -> Token {

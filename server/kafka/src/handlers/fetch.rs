@@ -32,10 +32,11 @@ use super::metadata::rack;
 use crate::call::{Answer, Call, Refused};
 use encode::{Body, Row};
 use jangbu_base::security::acl::Operation;
+use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::fetch_sessions::{Outcome, PartitionFetch, Topic};
 use jangbu_broker::isolation::Isolation;
-use jangbu_broker::{Broker, now_ms};
+use jangbu_engine::clock::monotonic_ms;
 pub(super) use read::response_bytes_max;
 use read::{Read, read_all};
 use source::{Notice, Source};
@@ -51,11 +52,15 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let mut request: FetchRequest = call.decode()?;
     let quota = FetchQuota::of(&broker, &call);
     request.max_bytes = quota.limit(request.max_bytes);
-    let plan =
-        match broker.sessions.begin(&call.caller().principal, &request, call.version, now_ms()) {
-            Ok(plan) => plan,
-            Err(error) => return refuse(&call, error.code()),
-        };
+    let plan = match broker.sessions.begin(
+        &call.caller().principal,
+        &request,
+        call.version,
+        monotonic_ms(),
+    ) {
+        Ok(plan) => plan,
+        Err(error) => return refuse(&call, error.code()),
+    };
     let mut sources = find_sources(&broker, call.access(), plan.partitions(), &request);
     let pressed = broker.admission.wanted_of(call.bytes);
     let mut read = if quota.is_overdrawn() {
@@ -80,7 +85,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     ahead::read_ahead(&read, &sources, request.session_epoch >= 0);
     let outcomes =
         sources.iter().enumerate().map(|(at, source)| outcome(source, read.of(at).is_some()));
-    let (session, news) = match broker.sessions.conclude(&plan, outcomes, now_ms()) {
+    let (session, news) = match broker.sessions.conclude(&plan, outcomes, monotonic_ms()) {
         Ok(concluded) => concluded,
         Err(error) => return refuse(&call, error.code()),
     };

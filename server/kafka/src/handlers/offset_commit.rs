@@ -89,7 +89,7 @@ fn encode(call: &Call, response: &OffsetCommitResponse) -> Result<Response, Refu
 }
 
 /// What can be committed, and for each partition of the request why it cannot.
-/// `timestamps` say when each offset counts as committed, where the client tells.
+/// `timestamps` say when each offset counts as committed, where the client tells. None may be in the future.
 fn check_all(
     broker: &Broker,
     call: &Call,
@@ -116,7 +116,7 @@ fn check_all(
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: metadata(partition).to_owned(),
-                    committed_ms: told.filter(|told| *told >= 0).unwrap_or(now_ms),
+                    committed_ms: told.filter(|told| (0..=now_ms).contains(told)).unwrap_or(now_ms),
                     expires_ms,
                     topic_id: topic.id,
                 };

@@ -283,3 +283,23 @@ fn a_replaced_segment_is_retired_while_replicas_may_read_it() {
     chain::retire(&mut chain, [replacement, replicated[2]].into_iter());
     assert!(chain.retired.is_empty());
 }
+
+#[test]
+fn times_in_the_future_do_not_postpone_sealing_erasure_or_a_new_base() {
+    let (limits, ahead_ms) = (Limits::new(256 << 20, 7 * DAY_MS.unsigned_abs()), 400 * DAY_MS);
+    let mut model = Model { now_ms: ahead_ms, ..Model::new(1, None) };
+    (model.facts.end, model.facts.stable) = (2, 2);
+    model.extend(limits);
+    let state = state_mut(&mut model.chain);
+    (state.erasing_end, state.erasing_ms, state.outdated_ms) = (1, ahead_ms, Some(ahead_ms));
+    model.chain.stable = 2;
+    for (now_ms, is_due) in [(ahead_ms, false), (DAY_MS, true)] {
+        let Model { chain, facts, .. } = &model;
+        let jobs = [
+            limits.seal(chain, facts, now_ms),
+            limits.erasure(chain, now_ms),
+            limits.renewal(chain, facts, now_ms),
+        ];
+        assert_eq!(jobs.map(|job| job.is_some()), [is_due; 3]);
+    }
+}

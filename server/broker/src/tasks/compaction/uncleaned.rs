@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 
+use jangbu_engine::clock::History;
 use jangbu_engine::{ActiveSegment, Error as EngineError, Offset};
 
 use super::ages::{SAVE_INTERVAL_MS, Samples};
@@ -78,7 +79,7 @@ impl UncleanedEnd {
         partition: &Partition,
         roll: Roll,
         high_watermark: Offset,
-        now_ms: i64,
+        (history, now_ms): (&History, i64),
     ) -> Result<Offset, Error> {
         match partition.roll_segments(&mut self.segment, high_watermark, roll.ms, roll.bytes).await
         {
@@ -86,7 +87,7 @@ impl UncleanedEnd {
             Ok(()) | Err(Error::Log(EngineError::Corrupt { .. })) => {}
             Err(error) => return Err(error),
         }
-        let aged = self.age(high_watermark, roll.ms, now_ms);
+        let aged = self.age(high_watermark, roll.ms, (history, now_ms));
         Ok(self.segment.start().max(aged).min(high_watermark))
     }
 
@@ -97,9 +98,14 @@ impl UncleanedEnd {
     }
 
     /// Samples the high watermark; returns the offset below which everything was committed at least `roll_ms` ago.
-    fn age(&mut self, high_watermark: Offset, roll_ms: i64, now_ms: i64) -> Offset {
+    fn age(
+        &mut self,
+        high_watermark: Offset,
+        roll_ms: i64,
+        (history, now_ms): (&History, i64),
+    ) -> Offset {
         self.is_brief = roll_ms <= i64::from(SAVE_INTERVAL_MS);
-        let age_ms = |at_ms: i64| now_ms.saturating_sub(at_ms);
+        let age_ms = |at_ms: i64| history.age_ms(at_ms, now_ms);
         while let Some(&(_, end)) = self.samples.front().filter(|(at, _)| age_ms(*at) >= roll_ms) {
             self.aged = end;
             self.samples.pop_front();
@@ -121,6 +127,12 @@ mod tests {
 
     use super::*;
     use jangbu_base::config::kafka::{BrokerConfigs, ExtraSettings, TopicSettings};
+
+    /// A time of a clock that has never been set.
+    fn at(now_ms: i64) -> (&'static History, i64) {
+        static STEADY: std::sync::LazyLock<History> = std::sync::LazyLock::new(History::default);
+        (&STEADY, now_ms)
+    }
 
     fn roll(name: &str, configs: &[(&str, &str)]) -> (i64, u64) {
         let configs: BTreeMap<_, _> =
@@ -155,7 +167,7 @@ mod tests {
         let mut end = UncleanedEnd::default();
         // One record per millisecond, then none.
         for now_ms in 0..5_000 {
-            let aged = end.age(Offset(now_ms.min(3_000)), 800, now_ms).0;
+            let aged = end.age(Offset(now_ms.min(3_000)), 800, at(now_ms)).0;
             assert!(aged <= (now_ms - 800).max(0), "{aged} at {now_ms}");
             assert!(aged >= (now_ms - 901).min(3_000), "{aged} at {now_ms}");
             assert!(end.samples.len() <= 9);
@@ -171,19 +183,41 @@ mod tests {
             [(0, 5, 0), (4, 9, 0), (8, 9, 5), (11, 9, 5), (12, 9, 9)]
         {
             end = UncleanedEnd::restored(&end.to_store(), Offset(high_watermark));
-            assert_eq!(end.age(Offset(high_watermark), 8 * HOUR, hours * HOUR), Offset(aged));
+            assert_eq!(end.age(Offset(high_watermark), 8 * HOUR, at(hours * HOUR)), Offset(aged));
         }
         let mut shortened = UncleanedEnd::restored(&end.to_store(), Offset(3));
-        assert_eq!(shortened.age(Offset(9), 8 * HOUR, 13 * HOUR), Offset(3));
-        end.age(Offset(9), OFFSETS_MS, 13 * HOUR);
+        assert_eq!(shortened.age(Offset(9), 8 * HOUR, at(13 * HOUR)), Offset(3));
+        end.age(Offset(9), OFFSETS_MS, at(13 * HOUR));
         assert!(end.to_store().is_empty(), "the coordinators' topics cause no writes");
     }
 
     #[test]
     fn a_clock_that_goes_back_makes_nothing_cleanable() {
         let mut end = UncleanedEnd::default();
-        assert_eq!(end.age(Offset(5), 100, 10_000), Offset(0));
-        assert_eq!(end.age(Offset(9), 100, 0), Offset(0));
-        assert_eq!(end.age(Offset(9), 100, 10_100), Offset(5));
+        assert_eq!(end.age(Offset(5), 100, at(10_000)), Offset(0));
+        assert_eq!(end.age(Offset(9), 100, at(0)), Offset(0));
+        assert_eq!(end.age(Offset(9), 100, at(10_100)), Offset(5));
+    }
+
+    #[test]
+    fn a_sample_of_a_wrong_clock_ages_in_real_time_after_the_correction() {
+        const START: i64 = 1 << 40;
+        for error_ms in [3_600_000, -3_600_000] {
+            let (mut end, mut history) = (UncleanedEnd::default(), History::default());
+            for (ms, error_ms, high_watermark, aged) in [
+                (0, error_ms, 5, 0),
+                (1_000, 0, 9, 0),
+                (2_999, 0, 9, 0),
+                (3_000, 0, 9, 5),
+                (4_000, 0, 9, 9),
+            ] {
+                let now_ms = START + ms + error_ms;
+                history.observe(ms, now_ms);
+                assert_eq!(
+                    end.age(Offset(high_watermark), 3_000, (&history, now_ms)),
+                    Offset(aged)
+                );
+            }
+        }
     }
 }

@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use super::group::{Context, Group};
 use super::{Beat, Heard, Refusal};
 use crate::groups::effects::{Effects, Reply, Then};
-use crate::groups::expiry::{is_pending, may_go, tombstones, write_all};
+use crate::groups::expiry::{Retention, is_pending, may_go, tombstones, write_all};
 use crate::groups::group::State;
 use crate::groups::machine::Machine;
 use crate::groups::offsets::Committed;
@@ -163,8 +163,7 @@ impl Machine {
     pub(in crate::groups) fn expire_consumer_offsets(
         &mut self,
         table: &Table,
-        now: Now,
-        limits: &Limits,
+        retention: &Retention,
         fx: &mut Effects,
     ) {
         let ids: Vec<String> = self.consumers.keys().cloned().collect();
@@ -174,12 +173,7 @@ impl Machine {
             let is_committing = group.committing > 0;
             let names = group.names();
             let is_old = |topic: &str, offset: &Committed| {
-                let kept_ms = now.wall_ms.saturating_sub(offset.committed_ms);
-                let is_over = match offset.expires_ms {
-                    Some(at) => now.wall_ms >= at,
-                    None => kept_ms >= limits.retention_ms,
-                };
-                is_over && !names.contains(topic)
+                retention.is_over(offset, offset.committed_ms) && !names.contains(topic)
             };
             let goes = |topic: &str, partition: i32, offset: &Committed| {
                 let has_expired =

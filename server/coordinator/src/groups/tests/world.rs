@@ -22,6 +22,8 @@ pub(super) struct World {
     pub(super) table: Table,
     pub(super) limits: Limits,
     pub(super) now: Now,
+    /// Sees the clocks whenever offsets are checked.
+    history: jangbu_engine::clock::History,
     writes: VecDeque<Write>,
     /// What each request was answered.
     replies: BTreeMap<Token, Reply>,
@@ -76,6 +78,7 @@ impl World {
             table: Table::default(),
             limits,
             now: Now { ms: 1, wall_ms: 1_000_000 },
+            history: Default::default(),
             writes: VecDeque::new(),
             replies: BTreeMap::new(),
             next: 0,
@@ -313,7 +316,8 @@ impl World {
     pub(super) fn expire_offsets(&mut self) {
         let mut fx = Effects::default();
         let (table, limits) = (&self.table, &self.limits);
-        self.machine.expire_offsets(table, self.now, limits, &mut fx);
+        self.history.observe(self.now.ms.cast_signed(), self.now.wall_ms);
+        self.machine.expire_offsets(table, (&self.history, self.now), limits, &mut fx);
         self.take(fx);
         self.store_all();
     }

@@ -251,7 +251,7 @@ fn an_unused_id_expires_and_an_open_transaction_does_not() {
     assert_eq!(world.call_for("open", &add(other, 0)), added());
     for (ms, count) in [(EXPIRATION_MS - 1, 2), (1, 1)] {
         world.pass(ms);
-        assert!(!world.run(Machine::expire));
+        assert!(!world.expire());
         world.settle();
         assert_eq!(world.table.iter().count(), count);
     }
@@ -259,6 +259,40 @@ fn an_unused_id_expires_and_an_open_transaction_does_not() {
     let new = world.grant(&init(Some(producer)));
     assert_eq!((new.epoch, new.id == producer.id), (0, false));
     assert_eq!(world.grant(&init(Some(producer))), new, "a retry");
+}
+
+#[test]
+fn an_id_that_was_used_under_a_wrong_clock_expires_by_its_last_use() {
+    for (error_ms, is_used_again) in [(1 << 35, false), (-900_000, false), (1 << 35, true)] {
+        let mut world = World::new();
+        world.now.wall_ms += error_ms;
+        world.expire();
+        let producer = world.grant(&init(None));
+        world.now.wall_ms -= error_ms;
+        world.expire();
+        if is_used_again {
+            world.pass(EXPIRATION_MS / 2);
+            world.begin(producer);
+            world.grant(&end(producer, true, false));
+            world.settle();
+        }
+        for (ms, count) in [(EXPIRATION_MS - 1, 1), (1, 0)] {
+            world.pass(ms);
+            world.expire();
+            world.settle();
+            assert_eq!(world.table.iter().count(), count, "{error_ms} {is_used_again}");
+        }
+    }
+}
+
+#[test]
+fn the_markers_of_a_new_epoch_follow_a_clock_that_was_set_back() {
+    let (mut world, producer) = World::at_epoch(0);
+    world.now.wall_ms -= 900_000;
+    world.begin(producer);
+    world.grant(&end(producer, true, true));
+    world.settle();
+    assert_eq!(world.stored().updated_ms, world.now.wall_ms);
 }
 
 #[test]
@@ -277,7 +311,7 @@ fn new_ids_are_refused_at_the_memory_budget_until_old_ones_expire() {
 
     world.pass(EXPIRATION_MS);
     let mut passes = 1;
-    while world.run(Machine::expire) {
+    while world.expire() {
         passes += 1;
     }
     world.settle();

@@ -10,12 +10,17 @@ use jangbu_base::security::principal::Principal;
 use jangbu_base::security::scram::{User, Users};
 use jangbu_broker::Broker;
 
+/// A session that was opened later than this after now is from a wrong clock. It would outlive its lifetime by that clock's error.
+const SKEW_MS_MAX: u64 = 300_000;
+
 /// The conditions of one authentication. The default has none, as for a client certificate.
 #[derive(Debug, Clone, Default)]
 pub struct Grant {
     /// The fingerprint of the credentials that a password was checked against.
     pub(super) credentials: Option<Vec<u8>>,
     pub(super) expires_ms: Option<u64>,
+    /// 0 without a session.
+    opened_ms: u64,
     /// The digest of the session that must stay open.
     session: Option<Vec<u8>>,
 }
@@ -32,12 +37,17 @@ impl Grant {
     }
 
     pub(super) fn by_session(session: Session) -> Self {
-        let Session { credentials, expires_ms, digest, .. } = session;
-        Self { credentials, expires_ms: Some(expires_ms), session: Some(digest) }
+        let Session { credentials, opened_ms, expires_ms, digest, .. } = session;
+        Self { credentials, opened_ms, expires_ms: Some(expires_ms), session: Some(digest) }
     }
 
     pub(crate) fn is_session(&self) -> bool {
         self.session.is_some()
+    }
+
+    fn is_valid_at(&self, now_ms: u64) -> bool {
+        self.opened_ms <= now_ms.saturating_add(SKEW_MS_MAX)
+            && self.expires_ms.is_none_or(|expiry| now_ms < expiry)
     }
 
     /// # Errors
@@ -49,7 +59,7 @@ impl Grant {
         principal: &Principal,
     ) -> Result<(), ApiError> {
         let is_closed = |digest| sessions.find(broker, digest).is_none_or(|it| it.closed);
-        if self.expires_ms.is_some_and(|expiry| expiry <= unix_ms(SystemTime::now()))
+        if !self.is_valid_at(unix_ms(SystemTime::now()))
             || self.session.as_deref().is_some_and(is_closed)
         {
             return Err(ended());
@@ -77,4 +87,17 @@ pub(super) fn ended() -> ApiError {
 fn find<'a>(security: &'a Security, users: &'a Users, name: &str) -> Option<&'a User> {
     let bootstrap = security.sasl.bootstrap().filter(|it| users.is_empty() && it.0 == name);
     users.get(name).or(bootstrap.map(|(_, user)| user))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_is_invalid_after_its_lifetime_and_long_before_its_login() {
+        let (opened_ms, expires_ms) = (9_000_000, 9_500_000);
+        let grant = Grant::by_session(Session { opened_ms, expires_ms, ..Session::default() });
+        let times = [1_000_000, opened_ms - 60_000, expires_ms - 1, expires_ms];
+        assert_eq!(times.map(|now_ms| grant.is_valid_at(now_ms)), [false, true, true, false]);
+    }
 }
