@@ -5,7 +5,6 @@ use kafka_protocol::ResponseError::{
     InvalidTransactionTimeout, InvalidTxnState, PolicyViolation, ProducerFenced,
 };
 
-use super::super::machine::Machine;
 use super::super::rules::EPOCH_MAX;
 use super::super::{Operation, Outcome, Partitions, Producer, State};
 use super::{
