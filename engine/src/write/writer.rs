@@ -123,13 +123,31 @@ pub(crate) fn write_queued(core: &Core) -> Vec<Command> {
     while !core.commands.is_empty()
         && let Some((mut commands, _turn)) = next_group(core)
     {
-        match core.writable() {
-            Some(db) => _ = Writer::new(core, &db, 0).take_in(&mut commands),
-            None => _ = answer_relaxed(core, &mut commands),
-        }
+        write_group(core, &mut commands);
         written.append(&mut commands);
     }
     written
+}
+
+#[cfg(feature = "simulation")]
+pub(crate) fn write_group(core: &Core, commands: &mut [Command]) {
+    match core.writable() {
+        Some(db) => _ = Writer::new(core, &db, 0).take_in(commands),
+        None => _ = answer_relaxed(core, commands),
+    }
+}
+
+/// Completes the relaxed appends at the front of the queue, and returns them unwritten, with the lazy commands behind them.
+#[cfg(feature = "simulation")]
+pub(crate) fn complete_relaxed(core: &Core, mut has_begun: bool) -> Vec<Command> {
+    let needs_no_sync = |next: &Command| {
+        has_begun |= next.is_relaxed();
+        next.is_relaxed() || has_begun && next.done.is_none() && !matches!(next.op, Op::Relocate(_))
+    };
+    let taken = (!core.commands.is_empty()).then(|| core.commands.drain(needs_no_sync)).flatten();
+    let mut commands = taken.map(|(commands, _turn)| commands).unwrap_or_default();
+    answer_relaxed(core, &mut commands);
+    commands
 }
 
 /// What is left to do when a log thread ends, however it ends.

@@ -278,6 +278,11 @@ impl Peers {
         self.book.peer(node).map_or(Duration::ZERO, |peer| *peer.round_trip.lock())
     }
 
+    /// The bytes of appends to `node` that have no response yet.
+    pub fn queued_bytes(&self, node: i32) -> usize {
+        self.book.peer(node).map_or(0, |peer| peer.link(Lane::Append).queued_bytes())
+    }
+
     /// The disk space that `node` has for records.
     pub fn room(&self, node: i32) -> room::Room {
         self.book.peer(node).map(|peer| *peer.room.lock()).unwrap_or_default()

@@ -10,6 +10,7 @@ use jangbu_remote::points::PointId;
 use tokio::sync::{mpsc, watch};
 
 use crate::store::ObjectStore;
+use crate::world::Operation;
 
 /// A node, as an operator knows it.
 #[derive(Clone, Debug)]
@@ -50,6 +51,7 @@ pub(crate) enum Signal {
     Hint(Hint),
     Restore(Restore),
     Restart,
+    Operate(Operation),
 }
 
 /// A cluster to build from a backup.
@@ -95,6 +97,9 @@ pub(crate) struct Context {
     pub nodes: Arc<[NodeInfo]>,
     /// The round trip time between nodes without faults.
     pub round_trip: Duration,
+    /// The nodes whose disks an incident loses or turns back.
+    pub forgetful: BTreeSet<i32>,
+    pub has_clock_jumps: bool,
     /// Empty unless the seed has a backup.
     pub store: ObjectStore,
     pub phase: watch::Receiver<Phase>,
@@ -125,6 +130,11 @@ impl Context {
     /// Kills every process and starts it again.
     pub(crate) fn restart(&self) {
         self.signal(Signal::Restart);
+    }
+
+    /// Takes effect before the next millisecond.
+    pub(crate) fn operate(&self, operation: Operation) {
+        self.signal(Signal::Operate(operation));
     }
 
     fn signal(&self, signal: Signal) {

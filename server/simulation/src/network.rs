@@ -27,6 +27,8 @@ use crate::timeline;
 pub(crate) const CLIENTS: i32 = 0;
 /// The longest wait for a retransmission after a fault has ended.
 const RETRANSMIT_MS_MAX: u64 = 3000;
+/// A thin link delivers data in pieces of this size.
+const PIECE_BYTES: usize = 8 << 10;
 
 thread_local! {
     static NETWORK: RefCell<Network> = RefCell::new(Network::new());
@@ -64,6 +66,8 @@ pub(crate) struct Conditions {
     /// One way, between nodes.
     pub latency_ms: u64,
     pub delays_ms: BTreeMap<(i32, i32), u64>,
+    /// Bytes per second. All connections of such a link share one queue.
+    pub rates: BTreeMap<(i32, i32), u64>,
     pub cuts: BTreeSet<(i32, i32)>,
     pub dead_hosts: BTreeSet<i32>,
     pub silent: BTreeSet<EndId>,
@@ -125,6 +129,10 @@ pub(crate) struct Network {
     /// An end with segments in flight is in one of these two, with the time of the next arrival or of the missed one.
     due: BTreeSet<(u64, EndId)>,
     held: Vec<(u64, EndId)>,
+    /// When each thin link has sent what it has queued, in microseconds.
+    busy_until: BTreeMap<(i32, i32), u64>,
+    /// The bytes that each host was sent by other nodes.
+    carried: BTreeMap<i32, u64>,
 }
 
 impl Network {
@@ -136,6 +144,8 @@ impl Network {
             ports: BTreeMap::new(),
             due: BTreeSet::new(),
             held: Vec::new(),
+            busy_until: BTreeMap::new(),
+            carried: BTreeMap::new(),
         }
     }
 
@@ -149,6 +159,11 @@ impl Network {
                 self.due.insert((now_ms() + self.random.random_range(0..=backoff), id));
             }
         }
+    }
+
+    /// The bytes that other nodes have sent to `host`.
+    pub(crate) fn carried_to(&self, host: i32) -> u64 {
+        self.carried.get(&host).copied().unwrap_or(0)
     }
 
     /// The connecting ends of the open connections from one host to another.
@@ -241,11 +256,35 @@ impl Network {
     }
 
     fn send(&mut self, id: EndId, segment: Segment) {
+        match segment {
+            Segment::Data(bytes) if self.conditions.rates.contains_key(&self.link(id)) => {
+                for piece in bytes.chunks(PIECE_BYTES) {
+                    self.transmit(id, Segment::Data(piece.to_vec()));
+                }
+            }
+            segment => self.transmit(id, segment),
+        }
+    }
+
+    /// When the last of `bytes` leaves the link's queue.
+    fn departure_ms(&mut self, link: (i32, i32), bytes: u64) -> u64 {
+        if link.0 != CLIENTS {
+            *self.carried.entry(link.1).or_default() += bytes;
+        }
+        let Some(rate) = self.conditions.rates.get(&link) else { return now_ms() };
+        let busy_until = self.busy_until.entry(link).or_default();
+        *busy_until = (*busy_until).max(1000 * now_ms()) + 1_000_000 * bytes / rate;
+        *busy_until / 1000
+    }
+
+    fn transmit(&mut self, id: EndId, segment: Segment) {
         let link = self.link(id);
+        let bytes = if let Segment::Data(bytes) = &segment { bytes.len() } else { 0 };
+        let departure = self.departure_ms(link, bytes as u64);
         let is_between_nodes = link.0 != CLIENTS && link.1 != CLIENTS && link.0 != link.1;
         let base = if is_between_nodes { self.conditions.latency_ms } else { 0 };
         let delay = self.conditions.delays_ms.get(&link).map_or(base, |delay| base.max(*delay));
-        let at = now_ms() + delay + self.random.random_range(1..=2);
+        let at = departure + delay + self.random.random_range(1..=2);
         let in_flight = &mut self.ends[id.0].in_flight;
         if in_flight.is_empty() {
             self.due.insert((at, id));

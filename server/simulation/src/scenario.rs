@@ -1,4 +1,4 @@
-//! Which seeds have an object store, and which damage stored data, and how. The world and the workload both derive this from the seed.
+//! Which seeds have an object store or an incident, and which damage stored data, and how. The world and the workload both derive this from the seed.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,8 @@ use crate::client::records::{LARGE_WRITERS, Value};
 
 /// Lower seeds and odd ones damage nothing, so those in `seeds.txt` keep their scenarios.
 const DAMAGE_FROM: u64 = 2000;
+/// Lower seeds have no [`Incident`].
+const INCIDENTS_FROM: u64 = 4000;
 /// The ways to damage four entries on three replicas.
 const PATTERNS: u64 = 1 << 12;
 const SLICES: u64 = 16;
@@ -18,6 +20,38 @@ pub(crate) const BACKUP_RETENTION_MS: u64 = 12_000;
 /// Whether the cluster has an object store. A third of these seeds also have a failing disk.
 pub(crate) fn has_backup(seed: u64) -> bool {
     seed >= DAMAGE_FROM && matches!(seed % 16, 4 | 7 | 15)
+}
+
+/// What an operator does to the cluster, beside the random faults. Each has a module in `workload/incidents`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Incident {
+    OldCopy,
+    LostDisks,
+    ThinLink,
+    PowerCuts,
+    Clone,
+    Fork,
+    Snapshots,
+    Membership,
+    PausedLeader,
+}
+
+impl Incident {
+    pub(crate) fn of(seed: u64) -> Option<Self> {
+        Some(match seed % 32 {
+            _ if seed < INCIDENTS_FROM => return None,
+            1 | 22 => Self::OldCopy,
+            3 | 21 => Self::LostDisks,
+            5 => Self::ThinLink,
+            6 | 25 => Self::PowerCuts,
+            9 => Self::Clone,
+            11 => Self::Fork,
+            13 => Self::Snapshots,
+            14 => Self::Membership,
+            17 => Self::PausedLeader,
+            _ => return None,
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod consume;
 mod groups;
 mod http_produce;
 mod idle;
+mod incidents;
 mod liveness;
 mod lookups;
 mod metadata;
@@ -20,6 +21,7 @@ mod queues;
 mod racks;
 mod reassign;
 mod repair;
+mod retention;
 mod run;
 mod schemas;
 mod sessions;
@@ -35,7 +37,7 @@ use tokio::time::timeout;
 use self::run::Run;
 use crate::context::{Context, Failure, Summary};
 use crate::oracle::Checked;
-use crate::scenario::{self, Scenario};
+use crate::scenario::{self, Incident, Scenario};
 
 /// The time for each stage without faults.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -75,16 +77,26 @@ async fn phases(run: &Rc<Run>) -> Checked {
     let mut drawn: Vec<_> =
         WORKLOADS.iter().filter(|(_, percent, _)| run.chance(*percent)).collect();
     drawn.retain(|(name, ..)| !has_backup || BESIDE_BACKUP.contains(name));
+    let incident = Incident::of(run.context.seed);
+    // Two lost disks can be the majority of a topic that the cluster places.
+    let is_alone = run.context.forgetful.len() > 1;
+    drawn.retain(|_| incident.is_none() || !is_alone && run.chance(50));
     let names: Vec<_> = drawn.iter().map(|(name, ..)| *name).collect();
     tracing::info!("workloads: {}", names.join(", "));
     stage(run, "liveness/setup", topics::configure_internal(run)).await?;
+    if let Some(incident) = incident {
+        incidents::before_setup(run, incident).await?;
+        if !is_alone && run.chance(50) {
+            stage(run, "liveness/setup", retention::start(run)).await?;
+        }
+    }
     stage(run, "liveness/setup", try_join_all(drawn.iter().map(|(.., start)| start(run))))
         .await??;
-    if sessions::is_in(run.context.seed) {
+    if sessions::is_in(run.context.seed) && !is_alone {
         stage(run, "liveness/setup", sessions::start(run)).await?;
     }
     if queues::is_in(run.context.seed) {
-        stage(run, "liveness/setup", queues::start(run)).await?;
+        stage(run, "liveness/setup", queues::start(run)).await??;
     }
     let scenario = Scenario::of(run.context.seed);
     if scenario != Scenario::Intact {
@@ -95,6 +107,9 @@ async fn phases(run: &Rc<Run>) -> Checked {
     } else {
         None
     };
+    if let Some(incident) = incident {
+        incidents::after_setup(run, incident).await?;
+    }
     run.context.setup_done();
 
     liveness::check(run).await?;

@@ -5,6 +5,7 @@ mod faults;
 mod host;
 mod machine;
 mod nemesis;
+mod operations;
 mod plan;
 mod runtime;
 
@@ -13,10 +14,14 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
-pub(crate) use self::disk::copies;
+pub(crate) use self::disk::{copies, set_aside};
+pub(crate) use self::faults::Fault;
 use self::machine::Machine;
-pub(crate) use self::machine::replicas;
+pub(crate) use self::machine::{
+    Power, applied_entries, has_process, has_unsynced, queued_bytes, replicas,
+};
 use self::nemesis::Nemesis;
+pub(crate) use self::operations::{EXTRA_HOST, Operation};
 use self::runtime::Runtime;
 use crate::context::{Context, Failure, Phase, Restore, Signal, Summary};
 use crate::network::{self, CLIENTS, Network};
@@ -63,6 +68,8 @@ impl World {
             seed,
             nodes: plan.ids().into_iter().map(|id| plan.node(id)).collect(),
             round_trip: Duration::from_millis(plan.round_trip_ms),
+            forgetful: plan.forgetful.clone(),
+            has_clock_jumps: plan.has_clock_jumps(),
             store,
             phase: phase.subscribe(),
             signals: sender,
@@ -133,6 +140,7 @@ impl World {
             Signal::Hint(hint) if self.is_in_faults() => self.nemesis.hint(*hint),
             Signal::Hint(_) => {}
             Signal::Restore(restore) => self.replace_cluster(restore),
+            Signal::Operate(operation) => self.operate(operation),
             Signal::Restart => self.machines.iter_mut().for_each(Machine::kill),
         }
     }

@@ -187,6 +187,10 @@ impl<L: Log> Group<L> {
         self.replica.flags.set_relaxed(self.log(), relaxed);
     }
 
+    pub(crate) fn is_relaxed(&self) -> bool {
+        self.replica.flags.is_relaxed()
+    }
+
     /// Sets the replicas that the metadata places. Their predecessors are retired.
     pub fn set_placed(&self, placed: impl Iterator<Item = ReplicaId>) {
         if self.replica.flags.retired.set_placed(placed) {

@@ -24,6 +24,11 @@ impl Partition {
         self.group.set_relaxed(durability == Durability::Relaxed);
     }
 
+    /// Whether batches may be acknowledged before their sync, by this broker's metadata.
+    pub fn is_relaxed(&self) -> bool {
+        self.group.is_relaxed()
+    }
+
     /// Says whether the log keeps a key index from now on.
     ///
     /// # Errors

@@ -215,6 +215,12 @@ impl Link {
         (inner.responses, Duration::from_secs((inner.bytes / BYTES_PER_SECOND_MIN) as u64))
     }
 
+    /// The bytes of the requests that wait or are in flight.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let inner = self.inner.lock();
+        inner.bytes + inner.waiting.iter().map(|waiting| waiting.frame.bytes()).sum::<usize>()
+    }
+
     /// There is no connection: everything that waits fails, and so does what is called from now on.
     pub(super) fn close(&self, reason: &str) {
         let mut inner = self.inner.lock();

@@ -81,6 +81,7 @@ apis! {
     DescribeClientQuotasRequest, 1, 5 s, |r| [r.error_code];
     DescribeConfigsRequest, 4, 5 s, |r| each!(r.results);
     AlterPartitionReassignmentsRequest, 0, 8 s, |r| each!(r.responses, partitions).chain([r.error_code]);
+    UnregisterBrokerRequest, 0, 8 s, |r| [r.error_code];
     ElectLeadersRequest, 2, 8 s, |r| each!(r.replica_election_results, partition_result).chain([r.error_code]);
     ListPartitionReassignmentsRequest, 0, 5 s, |r| [r.error_code];
 }

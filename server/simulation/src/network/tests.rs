@@ -71,3 +71,15 @@ fn a_dead_host_is_silent_and_resets_old_connections_after_a_reboot() {
     settle(&mut network);
     assert_eq!(network.ends[id.0].state, State::Reset);
 }
+
+#[test]
+fn the_connections_of_a_thin_link_share_its_rate() {
+    let (mut network, first) = connected();
+    let second = dial(&mut network);
+    network.set_conditions(Conditions { rates: [((1, 2), 1000)].into(), ..Conditions::default() });
+    network.send(first, Segment::Data(vec![0; 10_000]));
+    assert_eq!(send(&mut network, second, "a"), "", "it waits behind ten seconds of data");
+    assert_eq!(send(&mut network, second.other(), "x"), "x");
+    assert_eq!(network.ends[second.other().0].received, "a");
+    assert_eq!(network.carried_to(2), 10_001);
+}

@@ -3,6 +3,7 @@
 //! 1. Each completes an operation that it began in the phase, within [`DEADLINE`].
 //! 2. A period of [`QUIET`] without a new term begins within [`DEADLINE`].
 //! 3. Each then completes another operation, since the first may have preceded the cluster's reaction to the faults.
+//! 4. Within [`DEADLINE`], every node of the core serves, and its renewed replicas of those groups vote.
 //!
 //! Meanwhile, no node of the core may keep reporting a healthy cluster while an actor is stalled, with or without a majority.
 
@@ -43,12 +44,15 @@ struct Liveness<'a> {
 
 pub(super) async fn check(run: &Run) -> Checked {
     let core = run.core().await;
-    let quorums = Quorums::new(core.clone()).into();
-    let phase = Liveness { run, start: Instant::now(), quorums, passed: false.into() };
+    let mut quorums = Quorums::new(core.clone());
+    quorums.forgetful.clone_from(&run.context.forgetful);
+    let (start, quorums) = (Instant::now(), quorums.into());
+    let phase = Liveness { run, start, quorums, passed: false.into() };
     let progress = async {
         phase.progress().await?;
         phase.stable_terms().await?;
         phase.progress().await?;
+        phase.renewals().await?;
         phase.passed.set(true);
         Ok(())
     };
@@ -78,6 +82,25 @@ impl Liveness<'_> {
                 describe(self.run, &late)
             );
         }
+    }
+
+    async fn renewals(&self) -> Checked {
+        let since = Instant::now();
+        for node in self.run.context.forgetful.iter().copied() {
+            loop {
+                let (goals, replicas) = (self.poll().await, world::replicas(node));
+                let renewing = replicas.iter().filter(|replica| replica.is_renewing).map(group_of);
+                let mut late =
+                    renewing.filter(|it| goals.iter().any(|goal| goal.groups.contains(it)));
+                let late = match late.next() {
+                    Some(group) => format!("has no vote in {}", describe_group(self.run, &group)),
+                    None if replicas.is_empty() => "does not serve".to_owned(),
+                    None => break,
+                };
+                ensure!(since.elapsed() < DEADLINE, "liveness/renewal", "node {node} {late}");
+            }
+        }
+        Ok(())
     }
 
     async fn stable_terms(&self) -> Checked {

@@ -22,7 +22,7 @@ use crate::client::{Client, Partition, Route, text};
 use crate::context::Phase;
 use crate::oracle::queue::Queue;
 use crate::oracle::{Checked, ensure};
-use crate::scenario;
+use crate::scenario::{self, Incident};
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
@@ -41,14 +41,15 @@ struct Team {
 
 /// Lower seeds keep their scenarios.
 pub(super) fn is_in(seed: u64) -> bool {
-    seed >= 3000 && !scenario::has_backup(seed)
+    let has_other_incident = Incident::of(seed).is_some_and(|it| it != Incident::PausedLeader);
+    seed >= 3000 && !scenario::has_backup(seed) && !has_other_incident
 }
 
 fn coordinator() -> Route {
     Route::Group(GROUP.to_owned())
 }
 
-pub(super) async fn start(run: &Rc<Run>) {
+pub(super) async fn start(run: &Rc<Run>) -> Checked {
     let partitions = topics::create(run, topics::placed(run, TOPIC, 2)).await;
     let state = topics::coordinator_partition(run, &coordinator()).await;
     let transactions = Route::Transaction(TRANSACTIONAL_ID.to_owned());
@@ -71,7 +72,6 @@ pub(super) async fn start(run: &Rc<Run>) {
 
     let member = Actor::new(run, "liveness/share-heartbeat", "share member".to_owned(), [&state]);
     let mut teams = Vec::new();
-    produce::attach(run, &partitions[0]);
     let (id, needs) = (TRANSACTIONAL_ID.to_owned(), [&partitions[1], &transactions]);
     let submitter = Actor::new(run, "liveness/transaction", id.clone(), needs);
     run.spawn(submit(Session::new(submitter, id, true), partitions[1].clone()));
@@ -82,13 +82,20 @@ pub(super) async fn start(run: &Rc<Run>) {
             Actor::new(run, "liveness/acknowledge", format!("workers of {partition}"), needs);
         let team =
             Rc::new(Team { actor, partition, queue: RefCell::default(), is_done: false.into() });
-        for _ in 0..run.draw(2..5) {
-            run.spawn(worker::run(Rc::clone(&team)));
-        }
         teams.push(Rc::clone(&team));
         run.spawn(audit(team));
     }
-    run.spawn(heartbeat(member, teams));
+    run.spawn(heartbeat(member, teams.clone()));
+    if Incident::of(run.context.seed) == Some(Incident::PausedLeader) {
+        worker::return_to_paused_leader(&teams[0]).await?;
+    }
+    produce::attach(run, &teams[0].partition);
+    for team in teams {
+        for _ in 0..run.draw(2..5) {
+            run.spawn(worker::run(Rc::clone(&team)));
+        }
+    }
+    Ok(())
 }
 
 async fn create_dead_letters(run: &Rc<Run>) -> Partition {

@@ -19,6 +19,8 @@ use crate::context::{Hint, Phase};
 use crate::oracle::Checked;
 use crate::oracle::quorums::Group;
 
+const BROKER: i8 = 4;
+
 pub(super) async fn start(run: &Rc<Run>) -> Checked {
     for number in 0..run.draw(0..4) {
         run.spawn(create_during_faults(Rc::clone(run), format!("new{number}")));
@@ -156,8 +158,16 @@ async fn until_applied_everywhere(run: &Run) {
 }
 
 pub(super) async fn configure_brokers(run: &Rc<Run>, configs: &[(&str, usize)]) {
-    const BROKER: i8 = 4;
     configure(run, BROKER, "", configs).await;
+}
+
+pub(super) async fn configure_broker(run: &Rc<Run>, node: i32, configs: &[(&str, &str)]) {
+    configure(run, BROKER, &node.to_string(), configs).await;
+}
+
+pub(super) async fn configure_topic(run: &Rc<Run>, topic: &str, configs: &[(&str, &str)]) {
+    const TOPIC: i8 = 2;
+    configure(run, TOPIC, topic, configs).await;
 }
 
 pub(super) async fn configure_group(run: &Rc<Run>, group: &str, configs: &[(&str, &str)]) {

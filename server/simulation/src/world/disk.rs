@@ -1,6 +1,6 @@
-//! Damage to the files of a node, and the loss and return of its disk.
+//! Damage to the files of a node, the loss and return of its disk, and copies of it.
 //!
-//! Files change only between two processes. RocksDB's threads decide how `meta` and the MANIFEST are laid out, so these are damaged
+//! A copy can be taken at any time, but files change only between two processes. RocksDB's threads decide how `meta` and the MANIFEST are laid out, so these are damaged
 //! at their start and in every file, which has the same effect in every run.
 
 use std::collections::BTreeSet;
@@ -42,6 +42,8 @@ pub(super) enum Damage {
     Loss,
     /// The disk that was lost last replaces the current one, for one start.
     Return,
+    /// The last snapshot replaces the disk.
+    OldCopy,
 }
 
 pub(super) struct Disk {
@@ -62,6 +64,10 @@ impl Disk {
     /// Whether the cluster knows that this disk has replaced a lost one.
     pub(super) fn can_return(&self) -> bool {
         self.has_served && self.data.with_extension("lost").exists()
+    }
+
+    pub(super) fn snapshot(&self) -> io::Result<()> {
+        copy(&self.data, &self.data.with_extension("snapshot"))
     }
 
     /// Applies the pending damage.
@@ -88,6 +94,7 @@ impl Disk {
                 }
                 Damage::Loss => fs::remove_dir_all(&self.data)?,
                 Damage::Return => returns = true,
+                Damage::OldCopy => copy(&self.data.with_extension("snapshot"), &self.data)?,
             }
         }
         if returns && self.can_return() {
@@ -194,6 +201,45 @@ pub(crate) fn copies(node: i32) -> Copies {
         copies.damaged.extend(values(DAMAGED_MARK));
     }
     copies
+}
+
+/// The large records that a node has set aside after a conflict.
+pub(crate) fn set_aside(node: i32) -> BTreeSet<Value> {
+    let files = fs::read_dir(directory(node).join("conflicts")).into_iter().flatten().flatten();
+    let contents = files.flat_map(|file| fs::read(file.path()));
+    contents.flat_map(|bytes| marked(&bytes, LARGE_MARK)).map(|(_, value)| value).collect()
+}
+
+/// Replaces `to` by the state of `from` at one instant. It starts over if RocksDB's threads change a file meanwhile.
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    loop {
+        let Ok(before) = listing(from) else { continue };
+        if to.exists() {
+            fs::remove_dir_all(to)?;
+        }
+        let copied = before.iter().try_for_each(|(path, _)| {
+            let target = to.join(path.strip_prefix(from).map_err(io::Error::other)?);
+            target.parent().map_or(Ok(()), fs::create_dir_all)?;
+            fs::copy(path, target).map(drop)
+        });
+        if listing(from).is_ok_and(|after| after == before) {
+            return copied;
+        }
+    }
+}
+
+/// The files below `folder`, with their sizes.
+fn listing(folder: &Path) -> io::Result<BTreeSet<(PathBuf, u64)>> {
+    let mut found = BTreeSet::new();
+    for entry in fs::read_dir(folder)? {
+        let (path, metadata) = entry.and_then(|it| Ok((it.path(), it.metadata()?)))?;
+        if metadata.is_dir() {
+            found.extend(listing(&path)?);
+        } else {
+            found.insert((path, metadata.len()));
+        }
+    }
+    Ok(found)
 }
 
 /// Relative, so that logs and responses are the same in every run.

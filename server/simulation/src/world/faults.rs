@@ -28,6 +28,8 @@ pub(super) enum Kind {
     SilentPair,
     SlowLink,
     SlowLinks,
+    /// Only in seeds with an incident.
+    ThinLinks,
     LostReplies,
     LostClientReplies,
     ClockJump,
@@ -59,8 +61,8 @@ pub(super) const KINDS: [Kind; 20] = [
     Kind::FullDisk,
 ];
 
-#[derive(Clone, Debug)]
-pub(super) enum Fault {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
     Process {
         node: i32,
         power: Power,
@@ -73,6 +75,11 @@ pub(super) enum Fault {
         from: i32,
         to: i32,
         ms: u64,
+    },
+    Thin {
+        from: i32,
+        to: i32,
+        bytes_per_second: u64,
     },
     /// These connections deliver nothing in either direction.
     Silent {
@@ -108,7 +115,7 @@ impl Fault {
         match self {
             Self::Silent { .. } | Self::Skew { .. } => true,
             Self::LostReplies { from, .. } => *from != CLIENTS,
-            Self::Cut { from, to } | Self::Delay { from, to, .. } => {
+            Self::Cut { from, to } | Self::Delay { from, to, .. } | Self::Thin { from, to, .. } => {
                 !core.contains(from) || !core.contains(to)
             }
             Self::Process { node, .. }
@@ -127,6 +134,9 @@ impl fmt::Display for Fault {
             }
             Self::Cut { from, to } => write!(out, "cut {from}->{to}"),
             Self::Delay { from, to, ms } => write!(out, "delay {from}->{to} {ms} ms"),
+            Self::Thin { from, to, bytes_per_second } => {
+                write!(out, "link {from}->{to} carries {bytes_per_second} B/s")
+            }
             Self::Silent { from, to, connections } => {
                 write!(out, "silence on {} of the connections {from}->{to}", connections.len())
             }
@@ -180,6 +190,11 @@ impl Kind {
                 .into(),
             Self::SlowLink => delays(random, node, &[peer]),
             Self::SlowLinks => delays(random, node, &others),
+            Self::ThinLinks => {
+                let bytes_per_second = pick(random, &[10_000, 100_000]);
+                let thin = |(from, to)| Fault::Thin { from, to, bytes_per_second };
+                some_way(random, &[node], &others).into_iter().map(thin).collect()
+            }
             Self::LostReplies => {
                 vec![Fault::LostReplies { from: node, to: peer, connections: open(node, peer) }]
             }

@@ -6,7 +6,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use jangbu_engine::Stepper;
+use bytes::Bytes;
+use jangbu_engine::{PartitionId, Stepper};
 use jangbu_server::simulation::{self, ReplicaState};
 use jangbu_server::{Node, Settings, restore};
 use tokio::sync::oneshot;
@@ -22,20 +23,46 @@ use crate::{network, system};
 pub(super) const SHUTDOWN_MS_MAX: u64 = 10_000;
 /// How long a node may try to start from a stale disk before it gets its current one back.
 const STALE_MS_MAX: u64 = 5000;
+/// How long a relaxed append waits for its sync.
+const RELAXED_MS: u64 = 50;
 
 thread_local! {
     static SERVING: RefCell<BTreeMap<i32, Weak<Node>>> = RefCell::default();
+    static ENGINES: RefCell<BTreeMap<i32, Arc<Stepper>>> = RefCell::default();
+}
+
+fn serving(node: i32) -> Option<Rc<Node>> {
+    SERVING.with_borrow(|serving| serving.get(&node)?.upgrade())
 }
 
 /// The replicas of a node, that of the metadata group first. Empty unless it serves.
 pub(crate) fn replicas(node: i32) -> Vec<ReplicaState> {
-    let node = SERVING.with_borrow(|serving| serving.get(&node)?.upgrade());
-    node.map(|node| simulation::replicas(&node)).unwrap_or_default()
+    serving(node).map(|node| simulation::replicas(&node)).unwrap_or_default()
+}
+
+/// The bytes of appends that `node` holds for `peer`.
+pub(crate) fn queued_bytes(node: i32, peer: i32) -> usize {
+    serving(node).map_or(0, |node| simulation::queued_bytes(&node, peer))
+}
+
+/// See [`simulation::applied_entries`].
+pub(crate) fn applied_entries(node: i32, log: u32) -> Option<Vec<Bytes>> {
+    simulation::applied_entries(&*serving(node)?, log)
+}
+
+/// Whether a process runs on the host, serving or not.
+pub(crate) fn has_process(host: i32) -> bool {
+    ENGINES.with_borrow(|engines| engines.contains_key(&host))
+}
+
+/// Whether a power cut would take entries from this log that the node has confirmed.
+pub(crate) fn has_unsynced(node: i32, log: u32) -> bool {
+    ENGINES.with_borrow(|all| all.get(&node).is_some_and(|it| it.has_unsynced(PartitionId(log))))
 }
 
 /// What happens to the process. Of several, the last in this order applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Power {
+pub(crate) enum Power {
     #[default]
     Running,
     Paused,
@@ -63,6 +90,8 @@ struct Process {
     stop: Option<oneshot::Sender<()>>,
     kill_at_ms: u64,
     sync: Option<DiskSync>,
+    /// When the relaxed appends that have completed are synced.
+    sync_due_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -73,11 +102,22 @@ struct DiskSync {
     is_written: bool,
 }
 
+/// What follows when the process exits with an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exit {
+    /// The run fails.
+    Forbidden,
+    /// The process is not started again.
+    Allowed,
+    Taken,
+}
+
 pub(super) struct Machine {
     pub id: i32,
     /// Its replica of the metadata group, when it was last seen serving.
     pub metadata: Option<ReplicaState>,
     pub disk: Disk,
+    pub exit: Exit,
     settings: Settings,
     /// Each process runs it before the node.
     restore: Option<Restore>,
@@ -91,6 +131,7 @@ impl Machine {
         Self {
             id,
             disk,
+            exit: Exit::Forbidden,
             metadata: None,
             settings,
             restore,
@@ -121,6 +162,7 @@ impl Machine {
             Power::Killed => self.kill(),
             Power::Crashed => {
                 network::with(|network| network.power_off(self.id));
+                process.host.engine.cut_power();
                 self.kill();
             }
         }
@@ -129,7 +171,7 @@ impl Machine {
     /// Runs the current millisecond.
     pub(super) fn step(&mut self, now: u64, has_input: bool) -> Result<(), Failure> {
         let Condition { power, sync_delay_ms, .. } = self.condition;
-        if self.process.is_none() && power == Power::Running {
+        if self.process.is_none() && power == Power::Running && self.exit != Exit::Taken {
             self.start();
         }
         let Some(process) = self.process.as_mut().filter(|_| power != Power::Paused) else {
@@ -143,7 +185,14 @@ impl Machine {
         if let Some(sync) = sync {
             process.finish_sync(sync)?;
         }
-        let has_exited = process.runtime.step().transpose()?.is_some();
+        let has_exited = match process.runtime.step() {
+            Some(Err(failure)) if self.exit == Exit::Allowed => {
+                tracing::info!("exited: {}", failure.detail);
+                self.exit = Exit::Taken;
+                true
+            }
+            ended => ended.transpose()?.is_some(),
+        };
         process.begin_sync(now);
         drop(entered);
         if has_exited || now >= process.kill_at_ms {
@@ -160,6 +209,7 @@ impl Machine {
         let kill_at_ms = if is_stale { system::now_ms() + STALE_MS_MAX } else { u64::MAX };
         let is_full = self.condition.is_full.into();
         let host = Arc::new(SimulatedHost { id: self.id, is_full, ..SimulatedHost::default() });
+        ENGINES.with_borrow_mut(|engines| engines.insert(self.id, Arc::clone(&host.engine)));
         let (stop, stopped) = oneshot::channel();
         let _entered = Entered::new(&host, self.condition.skew_ms);
         let (id, settings, pending) = (self.id, self.settings.clone(), self.restore.clone());
@@ -170,7 +220,8 @@ impl Machine {
             }
             serve(id, settings, is_stale, stopped).await
         }));
-        self.process = Some(Process { runtime, host, stop: Some(stop), kill_at_ms, sync: None });
+        let (stop, sync, sync_due_ms) = (Some(stop), None, None);
+        self.process = Some(Process { runtime, host, stop, kill_at_ms, sync, sync_due_ms });
     }
 
     /// Removes the machine with its disk.
@@ -183,6 +234,7 @@ impl Machine {
         let Some(Process { runtime, host, .. }) = self.process.take() else { return };
         let _entered = Entered::new(&host, self.condition.skew_ms);
         timeline::set_source(Source::Killed);
+        ENGINES.with_borrow_mut(|engines| engines.remove(&self.id));
         network::with(|network| network.close_all(self.id));
         host.engine.crash();
         runtime.kill();
@@ -191,7 +243,13 @@ impl Machine {
 
 impl Process {
     fn begin_sync(&mut self, now: u64) {
-        if self.sync.is_none() && self.host.engine.begin_sync() {
+        if self.sync.is_some() {
+            return;
+        }
+        let has_unsynced = self.host.engine.complete_relaxed();
+        self.sync_due_ms = has_unsynced.then(|| self.sync_due_ms.unwrap_or(now + RELAXED_MS));
+        if self.host.engine.begin_sync(self.sync_due_ms.is_some_and(|due| due <= now)) {
+            self.sync_due_ms = None;
             let is_written = rand::random();
             if is_written {
                 self.host.engine.write();

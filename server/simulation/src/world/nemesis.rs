@@ -14,6 +14,7 @@ use super::machine::{Condition, Machine, Power, SHUTDOWN_MS_MAX};
 use super::plan::{Plan, Schedule, pick};
 use crate::context::Hint;
 use crate::network::{self, Conditions};
+use crate::oracle::quorums::holds_majority;
 use crate::scenario::Scenario;
 use crate::system::now_ms;
 
@@ -221,7 +222,7 @@ impl Nemesis {
                 |core: &_| self.active.iter().filter(|(_, fault)| fault.spares(core)).count();
             cores.sort_by_key(|core| (kept(core), core.len()));
         }
-        let core = cores.pop().expect("the whole cluster is a core");
+        let core = cores.pop().unwrap_or_else(|| self.plan.ids().into_iter().collect());
         self.heal(machines, |_, fault| !fault.spares(&core));
         core
     }
@@ -233,7 +234,7 @@ impl Nemesis {
         if self.plan.scenario != Scenario::Intact {
             return vec![all];
         }
-        let mut sets = vec![&all];
+        let (mut sets, forgetful) = (vec![&all], &self.plan.forgetful);
         // It is the cluster's duty to place its voters so that it survives the loss of a rack.
         if self.plan.schedule != Schedule::RackLoss {
             let views = machines.iter().filter_map(|machine| machine.metadata.as_ref());
@@ -241,8 +242,17 @@ impl Nemesis {
         }
         (0..1 << all.len())
             .map(|bits: u32| all.iter().copied().filter(|id| bits >> (id - 1) & 1 == 1).collect())
-            .filter(|core| sets.iter().all(|set| 2 * set.intersection(core).count() > set.len()))
+            // A node that has lost data must be renewed, by a majority that does not count it.
+            .filter(|core| forgetful.is_subset(core))
+            .filter(|core| sets.iter().all(|set| holds_majority(&(core - forgetful), set)))
             .collect()
+    }
+
+    /// Adds faults that last until they are healed.
+    pub(super) fn impose(&mut self, machines: &mut [Machine], faults: &[Fault]) {
+        tracing::info!("fault: {}", list(faults));
+        self.active.extend(faults.iter().map(|fault| (NEVER, fault.clone())));
+        self.apply(machines);
     }
 
     /// Ends the faults that `ends` selects, given their scheduled end.
@@ -269,6 +279,9 @@ impl Nemesis {
                 Fault::Process { node, power: Power::Crashed } => links.dead_hosts.extend([node]),
                 Fault::Cut { from, to } => links.cuts.extend([(*from, *to)]),
                 Fault::Delay { from, to, ms } => links.delays_ms.extend([((*from, *to), *ms)]),
+                Fault::Thin { from, to, bytes_per_second } => {
+                    links.rates.extend([((*from, *to), *bytes_per_second)]);
+                }
                 Fault::Silent { connections, .. } => {
                     links.silent.extend(connections.iter().flat_map(|id| [*id, id.other()]))
                 }

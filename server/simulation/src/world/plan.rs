@@ -1,15 +1,18 @@
 //! What a seed decides before the run: the cluster, its settings, and which faults can happen.
 
+use std::collections::BTreeSet;
+
 use jangbu_server::{Config, Settings};
 use rand::Rng;
 use rand::rngs::StdRng;
+use rand::seq::IteratorRandom;
 
 use super::disk;
 use super::faults::{KINDS, Kind};
 use super::machine::Power;
 use crate::context::NodeInfo;
 use crate::network::address;
-use crate::scenario::{self, BACKUP_RETENTION_MS, Scenario};
+use crate::scenario::{self, BACKUP_RETENTION_MS, Incident, Scenario};
 
 /// Lower seeds have no [`Plan::last_faults`], so those in `seeds.txt` keep their scenarios.
 const COMPOUND_FROM: u64 = 1000;
@@ -30,6 +33,9 @@ pub(super) enum Schedule {
 #[derive(Debug)]
 pub(super) struct Plan {
     pub scenario: Scenario,
+    pub incident: Option<Incident>,
+    /// The nodes whose disks the incident loses or turns back.
+    pub forgetful: BTreeSet<i32>,
     pub nodes: i32,
     /// The rack of each node; empty if there are none.
     pub racks: Vec<i32>,
@@ -82,6 +88,8 @@ impl Plan {
         let last_faults = if is_compound { random.random_range(1..=6) } else { 0 };
         let plan = Self {
             scenario: Scenario::of(seed),
+            incident: Incident::of(seed),
+            forgetful: BTreeSet::new(),
             last_faults,
             nodes,
             racks,
@@ -93,7 +101,35 @@ impl Plan {
             backup_interval_ms: None,
         };
         let plan = if scenario::has_backup(seed) { plan.with_backup(random) } else { plan };
+        let plan = if plan.incident.is_some() { plan.with_incident(random) } else { plan };
         if plan.scenario == Scenario::Intact { plan } else { plan.with_damage(random) }
+    }
+
+    /// Keeps the cluster small, and gives the incident time.
+    fn with_incident(mut self, random: &mut StdRng) -> Self {
+        let (nodes, forgetful) = match self.incident {
+            Some(Incident::LostDisks) => pick(random, &[(5, 2), (5, 2), (5, 1), (4, 1)]),
+            Some(Incident::OldCopy) => (pick(random, &[3, 3, 4, 5]), 1),
+            Some(Incident::Membership | Incident::Snapshots) => (pick(random, &[3, 3, 4, 5]), 0),
+            _ => (3, 0),
+        };
+        self.nodes = nodes;
+        // The last node stays intact, so that an incident can take it down for good.
+        self.forgetful = (1..nodes).choose_multiple(random, forgetful).into_iter().collect();
+        self.racks.clear();
+        self.round_trip_ms = self.round_trip_ms.min(100);
+        // Re-replication could give a partition a majority on the lost disks.
+        self.has_short_timeouts &= self.incident != Some(Incident::LostDisks);
+        self.schedule = Schedule::Storm { interval_ms: pick(random, &[2000, 5000, 10_000]) };
+        self.kinds.extend(random.random_bool(0.4).then_some(Kind::ThinLinks));
+        self.faults_ms = match self.incident {
+            Some(Incident::OldCopy | Incident::LostDisks | Incident::Membership) => {
+                random.random_range(10_000..30_000)
+            }
+            Some(Incident::PowerCuts) => 30_000,
+            _ => 4000,
+        };
+        self
     }
 
     /// Makes faults overlap with many rounds of the backup.
@@ -125,6 +161,11 @@ impl Plan {
         self
     }
 
+    /// Whether a clock can be wrong at any time of the run.
+    pub(super) fn has_clock_jumps(&self) -> bool {
+        self.last_faults > 0 || self.kinds.iter().any(|kind| matches!(kind, Kind::ClockJump))
+    }
+
     pub(super) fn ids(&self) -> Vec<i32> {
         (1..=self.nodes).collect()
     }
@@ -142,6 +183,15 @@ impl Plan {
     pub(super) fn node(&self, id: i32) -> NodeInfo {
         let rack = self.rack(id).map(|rack| format!("rack-{rack}"));
         NodeInfo { id, kafka: address(id, 9092), http: address(id, 9600), rack }
+    }
+
+    /// The settings of a process on a further host, which knows the cluster only by the address of `contact`.
+    pub(super) fn joiner_settings(&self, host: i32, contact: i32) -> Settings {
+        let mut settings = self.settings(host, None);
+        (settings.node.node, settings.node.cluster) = (None, None);
+        settings.node.join = Some(address(contact, 9093).to_string());
+        settings.node.peer_listen = Some(address(host, 9093));
+        settings
     }
 
     pub(super) fn settings(&self, id: i32, store_url: Option<String>) -> Settings {
@@ -164,6 +214,9 @@ impl Plan {
             settings.node.replica_lag_max_ms = 5000;
             settings.node.heal_after_ms = 10_000;
             settings.node.retention_check_ms = 5000;
+        }
+        if self.incident.is_some() {
+            settings.node.retention_check_ms = 2000;
         }
         if let Some(interval_ms) = self.backup_interval_ms {
             settings.object_store.object_store = store_url;

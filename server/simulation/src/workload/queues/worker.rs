@@ -18,7 +18,9 @@ use crate::client::{Client, Route, text};
 use crate::context::Phase;
 use crate::oracle::queue::Ack;
 use crate::oracle::{Checked, ensure};
-use crate::world;
+use crate::workload::actor::Actor;
+use crate::workload::{incidents, produce};
+use crate::world::{self, Power};
 
 struct Worker {
     team: Rc<Team>,
@@ -32,7 +34,7 @@ struct Worker {
     terms: Vec<u64>,
 }
 
-pub(super) async fn run(team: Rc<Team>) -> Checked {
+async fn hire(team: Rc<Team>) -> Worker {
     let run = Rc::clone(&team.actor.run);
     let bootstrap = run.nodes().iter().map(|node| node.kafka).collect();
     let mut client = Client::new(bootstrap, team.actor.client.trail.clone());
@@ -52,10 +54,35 @@ pub(super) async fn run(team: Rc<Team>) -> Checked {
         .with_batch_size(run.draw(1..30))
         .with_topics(vec![topic]);
     let fetch = Instant::now()..Instant::now();
-    let mut worker = Worker { team, client, request, acks: Vec::new(), fetch, terms: Vec::new() };
+    Worker { team, client, request, acks: Vec::new(), fetch, terms: Vec::new() }
+}
+
+/// The leader is paused with undelivered records. Its successor finishes some, and then it resumes with a fetch waiting.
+pub(super) async fn return_to_paused_leader(team: &Rc<Team>) -> Checked {
+    let (run, partition) = (&team.actor.run, &team.partition);
+    let mut loyal = hire(Rc::clone(team)).await;
+    loyal.exchange_once().await?;
+    let mut writer = Actor::new(run, "liveness/produce", "first jobs".to_owned(), [partition]);
+    for _ in 0..run.draw(3..8) {
+        produce::write_one(&mut writer, partition).await?;
+    }
+    let Some(node) = incidents::leader_of(run, Some(partition)) else { return Ok(()) };
+    let pause = incidents::impose(run, incidents::power(&[node], Power::Paused));
+    let mut other = hire(Rc::clone(team)).await;
+    for _ in 0..3 {
+        other.exchange_once().await?;
+    }
+    let resume = async {
+        run.pause(5..200).await;
+        drop(pause);
+    };
+    tokio::join!(loyal.exchange(), resume).0.map(drop)
+}
+
+pub(super) async fn run(team: Rc<Team>) -> Checked {
+    let (run, mut worker) = (Rc::clone(&team.actor.run), hire(team).await);
     while !worker.team.is_done.get() {
-        worker.request.member_id = Some(text(&format!("worker{}", run.unique_id())));
-        worker.request.share_session_epoch = 0;
+        worker.open_session();
         while !worker.team.is_done.get() && worker.exchange().await? {
             worker.request.share_session_epoch += 1;
             // A slow worker returns to a leader that may have been replaced meanwhile.
@@ -67,6 +94,21 @@ pub(super) async fn run(team: Rc<Team>) -> Checked {
 }
 
 impl Worker {
+    fn open_session(&mut self) {
+        let id = self.team.actor.run.unique_id();
+        self.request.member_id = Some(text(&format!("worker{id}")));
+        self.request.share_session_epoch = 0;
+    }
+
+    /// Repeats an exchange until it succeeds.
+    async fn exchange_once(&mut self) -> Checked {
+        while self.request.member_id.is_none() || !self.exchange().await? {
+            self.open_session();
+        }
+        self.request.share_session_epoch += 1;
+        Ok(())
+    }
+
     /// Sends the acknowledgements, alone or with a fetch. Returns whether the session continues.
     async fn exchange(&mut self) -> Checked<bool> {
         let (team, acks) = (Rc::clone(&self.team), std::mem::take(&mut self.acks));

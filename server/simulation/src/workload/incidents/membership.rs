@@ -1,0 +1,69 @@
+//! A node joins during the faults, takes over a partition, and is drained and removed again.
+
+use std::rc::Rc;
+
+use kafka_protocol::messages::UnregisterBrokerRequest;
+
+use super::{create_busy, failure, impose, others, replica, wait_until};
+use crate::client::{Client, Partition, Route, Trail};
+use crate::context::Phase;
+use crate::oracle::Checked;
+use crate::oracle::quorums::Group;
+use crate::workload::actor::Actor;
+use crate::workload::run::Run;
+use crate::workload::{reassign, topics};
+use crate::world::{self, EXTRA_HOST, Operation};
+
+pub(super) async fn start(run: &Rc<Run>) -> Checked {
+    let partition = create_busy(run, "guest", &others(run, &[])[..3]).await;
+    run.spawn(join_and_leave(Rc::clone(run), partition));
+    Ok(())
+}
+
+async fn join_and_leave(run: Rc<Run>, partition: Partition) -> Checked {
+    let id = run.context.nodes.last().expect("there are nodes").id + 1;
+    run.until(|phase| *phase != Phase::Setup).await;
+    run.assignments.borrow_mut().remove(&Group::Partition(partition.clone()));
+    run.context.operate(Operation::Join);
+    let bootstrap = run.nodes().iter().map(|node| node.kafka).collect();
+    let mut client = Client::new(bootstrap, Trail::new("operator".to_owned()));
+    let target = [&[id], &others(&run, &[])[..2]].concat();
+    let request = reassign::request(&partition, Some(target));
+    while run.phase() == Phase::Faults {
+        let longest = if run.chance(50) { 300 } else { 5000 };
+        run.pause(0..longest).await;
+        let _down = run.chance(30).then(|| impose(&run, failure(&run, &[EXTRA_HOST])));
+        drop(client.call(&Route::Any, &request).await);
+    }
+    run.until(|phase| *phase == Phase::Healed).await;
+    let mut actor = Actor::new(&run, "liveness/membership", format!("removal of node {id}"), []);
+    actor.client.retry(&Route::Any, &request).await;
+    let voters = || replica(EXTRA_HOST, Some(&partition)).map(|it| it.voters).unwrap_or_default();
+    let votes = || matches!(&voters()[..], [only] if only.contains(&id));
+    wait_until("liveness/membership", &format!("node {id} votes in {partition}"), votes).await?;
+    topics::configure_broker(&run, id, &[("jangbu.draining", "true")]).await;
+    run.context.operate(Operation::Dismiss);
+    let removal = UnregisterBrokerRequest::default().with_broker_id(id.into());
+    while actor.client.call(&Route::Any, &removal).await.is_err() {
+        drain(&mut actor, id).await;
+    }
+    run.count("removed nodes");
+    let voters = || run.context.nodes.iter().filter_map(|node| replica(node.id, None));
+    let has_left = || voters().flat_map(|it| it.voters).all(|set| !set.contains(&id));
+    wait_until("liveness/membership", &format!("node {id} has no metadata vote"), has_left).await
+}
+
+/// Moves the replicas of the node to others, as `jangbu cluster drain` does.
+async fn drain(actor: &mut Actor, id: i32) {
+    for hosted in world::replicas(EXTRA_HOST) {
+        let (Some((topic, index)), [voters]) = (hosted.partition, &hosted.voters[..]) else {
+            continue;
+        };
+        let mut target: Vec<_> = voters.iter().copied().filter(|voter| *voter != id).collect();
+        let free = (1..id).find(|node| !voters.contains(node));
+        target.extend(free.filter(|_| voters.contains(&id)));
+        let request = reassign::request(&Partition::new(&topic, index), Some(target));
+        drop(actor.client.call(&Route::Any, &request).await);
+    }
+    actor.run.pause(2000..3000).await;
+}
