@@ -1,7 +1,7 @@
 //! A Kafka client for Rust: producer, consumer, groups of both protocols and administration, with typed errors.
 //!
 //! It speaks the Kafka protocol, so it works with jangbu and with Apache Kafka; key lookups ([`Client::get`]), backups,
-//! topic restores, [`ClusterHealth::discard_lost`] and [`Client::finalize_upgrade`] need jangbu.
+//! topic restores, [`ClusterHealth::discard_lost`], [`ClusterHealth::conflicts`] and [`Client::finalize_upgrade`] need jangbu.
 //!
 //! This crate is `jangbu-client-core` with its features turned on. Use that one to compile less.
 //!

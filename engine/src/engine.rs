@@ -211,6 +211,7 @@ impl Engine {
             core.submit(&partition, 0, Some(done), |state| Ok(Some(state.delete())))?;
             core.corrupt_reads.forget(id);
             core.starts.forget(id);
+            core.changed_logs.lock().remove(&id);
             self.handle.logs.lock().remove(&id);
             drop(opening);
             Ok(())

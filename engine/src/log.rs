@@ -16,6 +16,7 @@ mod give_up;
 pub(crate) mod handle;
 pub(crate) mod locate;
 pub(crate) mod logs;
+mod positions;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod restore;
@@ -110,6 +111,7 @@ impl PartitionLog {
             .map_err(invalid)?;
         retry(WRITE_RETRY_MAX, || self.totals())?;
         let bytes = prepared.iter().map(Prepared::bytes).sum();
+        self.note_change();
         self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
             state.append(self.id(), prepared).map(Some).map_err(invalid)
         })
@@ -226,6 +228,7 @@ impl PartitionLog {
     /// [`crate::Error::Closed`].
     pub fn save_vote(&self, vote: Bytes, done: Box<dyn FnOnce(Result<()>) + Send>) -> Result<()> {
         let row = self.row(Tag::Vote, &vote);
+        self.note_change();
         let core = &self.handle.core;
         core.submit_row(&self.partition, row, Some(done), |state, _| state.vote = Some(vote))
     }
@@ -236,8 +239,8 @@ impl PartitionLog {
         self.partition.state.lock().vote.clone()
     }
 
-    /// Remembers the committed position (opaque). Lazy: it goes to the disk with the next append, and
-    /// is forgotten by a crash before that.
+    /// Remembers the committed position (opaque). Lazy: it goes to the disk with the next append or
+    /// [`Engine::save_commit_positions`](crate::Engine::save_commit_positions), and is forgotten by a crash before that.
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Deleted`].
@@ -248,6 +251,8 @@ impl PartitionLog {
         let mut state = self.partition.live()?;
         state.committed = Some(committed);
         state.committed_moved = true;
+        drop(state);
+        self.note_change();
         Ok(())
     }
 

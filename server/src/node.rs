@@ -50,7 +50,7 @@ use jangbu_boxed::boxed;
 use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
 use jangbu_broker::replicas::Replicas;
 use jangbu_broker::tasks::{
-    compaction, compression, health, housekeeping, idle, scrub, shared_files, tiering,
+    compaction, compression, conflicts, health, housekeeping, idle, scrub, shared_files, tiering,
 };
 use jangbu_broker::{Broker, leadership};
 use jangbu_controller::Controller;
@@ -86,6 +86,7 @@ pub struct Node {
     http_addr: SocketAddr,
     registry_addr: Option<SocketAddr>,
     failed: CancellationToken,
+    restart: CancellationToken,
     local: Local,
 }
 
@@ -171,13 +172,22 @@ impl Node {
         settings: Settings,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
-        Self::open_and_serve(settings, std::pin::pin!(stop)).await
+        let mut stop = std::pin::pin!(stop);
+        loop {
+            let restart = &mut false;
+            let started = Self::open_and_serve(settings.clone(), stop.as_mut(), restart).await;
+            if !*restart {
+                return started;
+            }
+        }
     }
 
+    /// Sets `restart` if the start has failed for a reason that the next one resolves.
     #[boxed]
     async fn open_and_serve(
         settings: Settings,
         stop: std::pin::Pin<&mut (dyn Future<Output = ()> + Send)>,
+        restart: &mut bool,
     ) -> Result<Option<Self>, Error> {
         let Settings {
             node: config, security, http, storage, object_store, holds_readiness, ..
@@ -202,6 +212,7 @@ impl Node {
         if !matches!(started, Ok(Some(_))) {
             opened.give_up().await;
         }
+        *restart = started.is_err() && opened.cluster.restart.is_cancelled();
         started
     }
 
@@ -253,6 +264,7 @@ impl Node {
             in_sync: Default::default(),
             stalled: Default::default(),
             compaction: Default::default(),
+            conflicts: conflicts::Store::open(&opened.config.data),
             scrub: Default::default(),
             backup: Default::default(),
             disk_slow: AtomicBool::new(false),
@@ -285,6 +297,7 @@ impl Node {
             http_addr: opened.http_addr,
             registry_addr: opened.status.services().settings.registry_listen,
             failed: opened.failed.clone(),
+            restart: opened.cluster.restart.clone(),
         };
         node.spawn(kafka, opened);
         node.spawn_cluster(&node.broker.controller, opened);
@@ -296,6 +309,7 @@ impl Node {
         let router = opened.cluster.network.router();
         router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(broker));
         broker.supervisor.set_broker(broker);
+        conflicts::fork::finish(broker).await.map_err(Error::Start)?;
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(broker));
         opened.cluster.set_broker(broker);
@@ -330,6 +344,7 @@ impl Node {
         self.tasks.spawn(platform::task(housekeeping::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(compaction::background::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(compression::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(conflicts::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(scrub::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(health::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(async move { coordinators.run().await }));
@@ -421,11 +436,20 @@ impl Node {
         jangbu_engine::inspect::awaits_salvage(&self.broker.config.data)
     }
 
+    /// Whether the node has failed for a reason that its next start resolves, after [`Node::shutdown`]: corrupt data, a data
+    /// directory that is an older copy, or metadata that conflicts with the controller's.
+    #[must_use]
+    pub fn needs_restart(&self) -> bool {
+        self.restart.is_cancelled() || self.needs_salvage()
+    }
+
     /// Hands over what it leads, stops taking requests, answers what was taken in, stores checkpoints and closes the
     /// engine.
     #[boxed]
     pub async fn shutdown(self) {
-        leadership::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
+        if !self.restart.is_cancelled() {
+            leadership::hand_over(&self.broker, HAND_OVER_TIMEOUT).await;
+        }
         let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
         self.broker.draining.cancel();
         self.tasks.close();
@@ -434,6 +458,7 @@ impl Node {
         }
         self.broker.replicas.shutdown().await;
         self.broker.controller.shutdown().await;
+        self.broker.peers.withdraw();
         opened::close(self.broker.engine.clone()).await;
     }
 }

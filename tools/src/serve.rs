@@ -50,7 +50,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     raise_file_limit();
     return_memory_when_idle();
     let mut signalled = async || stop.requested().await;
-    let mut salvages = Vec::new();
+    let (mut salvages, mut has_restarted) = (Vec::new(), false);
     loop {
         let was_due = awaits_salvage(&data);
         let starting = systemd::starting(has_peers, signalled());
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
                 checksums::warn_if_slow(&data);
                 let shown = banner(&node, &data, http_scheme, has_console, json);
                 // Whoever read the first banner may have closed the pipe.
-                if salvages.is_empty() {
+                if salvages.is_empty() && !has_restarted {
                     shown?;
                 }
                 systemd::ready();
@@ -73,7 +73,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
                     () = reload.serve(&node) => false,
                     () = node.failed() => true,
                 };
-                if has_failed && !node.needs_salvage() {
+                if has_failed && !node.needs_restart() {
                     bail!("the node stopped after a fatal error; see the log for the cause");
                 }
                 if tokio::time::timeout(STOP_TIMEOUT, node.shutdown()).await.is_err() {
@@ -81,13 +81,14 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
                         "shutdown did not finish within {} s; exiting",
                         STOP_TIMEOUT.as_secs()
                     );
-                    ensure!(
-                        !has_failed,
-                        "the node stopped because of corrupt data; start it again"
-                    );
+                    ensure!(!has_failed, "the node stopped in order to restart; start it again");
                 }
                 if !has_failed {
                     return Ok(());
+                }
+                has_restarted = true;
+                if !awaits_salvage(&data) {
+                    continue;
                 }
             }
             Err(error) if was_due || !awaits_salvage(&data) => return Err(error),

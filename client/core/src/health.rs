@@ -5,6 +5,7 @@
 mod backup;
 mod brokers;
 mod certificates;
+mod conflicts;
 mod damage;
 mod dead_letters;
 mod discard;
@@ -21,6 +22,7 @@ mod view;
 mod wire;
 
 pub use self::backup::BackupStatus;
+pub use self::conflicts::{Conflict, ConflictReader};
 pub use self::damage::DamagedRange;
 pub use self::space::{BrokerDisk, BrokerSpace};
 use self::view::View;
@@ -40,6 +42,7 @@ const SCRUB: &str = "scrub";
 const CERTIFICATES: &str = "certificates";
 const BACKUP: &str = "backup";
 const DEAD_LETTERS: &str = "dead_letters";
+const CONFLICTS: &str = "conflicts";
 
 /// The state of a cluster at one moment.
 ///
@@ -181,6 +184,7 @@ impl ClusterHealth {
             HealthCheck { name: CERTIFICATES, findings: certificates::check(view) },
             HealthCheck { name: BACKUP, findings: backup::check(view) },
             HealthCheck { name: DEAD_LETTERS, findings: dead_letters::check(view) },
+            HealthCheck { name: CONFLICTS, findings: conflicts::check(view) },
         ]
     }
 
@@ -226,6 +230,7 @@ impl HealthCheck {
         CERTIFICATES,
         BACKUP,
         DEAD_LETTERS,
+        CONFLICTS,
     ];
 
     /// The status of its most serious finding.

@@ -105,8 +105,8 @@ pub use consumer::{
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 #[cfg(feature = "health")]
 pub use health::{
-    BackupStatus, BrokerDisk, BrokerSpace, ClusterHealth, DamagedRange, HealthCheck, HealthFinding,
-    HealthStatus,
+    BackupStatus, BrokerDisk, BrokerSpace, ClusterHealth, Conflict, ConflictReader, DamagedRange,
+    HealthCheck, HealthFinding, HealthStatus,
 };
 #[doc(inline)]
 pub use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType};

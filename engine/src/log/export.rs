@@ -6,11 +6,45 @@ use std::ops::Range;
 
 use super::read::{Walk, Want};
 use super::{Budget, PartitionLog};
-use crate::encoding::entry::{Aborted, Entry, EntryKind, PayloadPart};
-use crate::error::Result;
+use crate::encoding::entry::{Aborted, Entry, EntryKind, LogId, PayloadPart};
+use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 
+const READ_BYTES: usize = 4 << 20;
+
 impl PartitionLog {
+    /// Passes on every readable batch from the entry `first` on, committed or not. From a purged entry on, that is all of them. Blocks.
+    ///
+    /// # Errors
+    /// Those of `each`, and as [`PartitionLog::read`], except that corrupt entries are skipped.
+    pub fn each_batch<E: From<Error>>(
+        &self,
+        first: Index,
+        mut each: impl FnMut(&Entry) -> std::result::Result<(), E>,
+    ) -> std::result::Result<(), E> {
+        let (state, after) = (self.state(), |id: Option<LogId>| id.map_or(0, |id| id.index.0 + 1));
+        let (mut from, unpurged) = (state.log_start_offset, after(state.purged));
+        let compacted = self.settled().filter(|_| first.0 < unpurged.max(1));
+        let compacted = compacted.map_or(from, |settled| settled.next_offset);
+        while from < compacted {
+            let found = self.settled_batches(from, compacted, READ_BYTES)?;
+            found.iter().try_for_each(&mut each)?;
+            from = found.last().map_or(compacted, Entry::next_offset);
+        }
+        let (mut at, end) = (first.0.max(unpurged), after(state.last));
+        while at < end {
+            let found = self.entries(Index(at), Index(end), READ_BYTES, PayloadPart::Full);
+            let mut found = match found {
+                Err(Error::Corrupt { .. }) => Vec::new(),
+                found => found?,
+            };
+            at = found.last().map_or(at, |last| last.index.0) + 1;
+            found.retain(|entry| entry.kind == EntryKind::Batch && entry.next_offset() > from);
+            found.iter().try_for_each(&mut each)?;
+        }
+        Ok(())
+    }
+
     /// The first uncompacted batches that end within `offsets`, still [compressed at rest](crate::at_rest), and the aborted
     /// transactions that are known to overlap them. `None` if the first offset is deleted or compacted.
     ///

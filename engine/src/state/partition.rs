@@ -29,6 +29,8 @@ pub(crate) struct Partition {
     /// The number of the replica whose log this is; changed only by `renumber.rs`.
     pub(crate) replica: AtomicU32,
     class: AtomicU8,
+    /// Whether it is listed as changed (`log/positions.rs`).
+    pub(crate) is_changed: AtomicBool,
     pub(crate) state: Mutex<State>,
     /// Which bucket holds which entries, oldest first.
     pub(crate) segments: Mutex<Vec<Segment>>,
@@ -88,6 +90,7 @@ impl Partition {
             id,
             serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
             replica: replica.into(),
+            is_changed: AtomicBool::new(false),
             class,
             state,
             segments,

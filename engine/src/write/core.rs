@@ -73,6 +73,8 @@ pub(crate) struct Core {
     pub(crate) uses_payload_files: AtomicBool,
     /// Whether a group without a frame was written since the last sync of the WAL began.
     pub(crate) has_unsynced_group: AtomicBool,
+    /// See `log/positions.rs`.
+    pub(crate) changed_logs: Mutex<std::collections::BTreeSet<crate::ids::PartitionId>>,
     /// Log threads that have not ended.
     pub(crate) running: AtomicUsize,
     pub(crate) room: Room,
@@ -149,6 +151,7 @@ impl Core {
             uses_payload_files: AtomicBool::new(journal.group.is_some()),
             journal: Mutex::new(journal),
             has_unsynced_group: AtomicBool::new(false),
+            changed_logs: Mutex::default(),
             running: AtomicUsize::new(0),
             room: Room::new(options.queue_bytes_max),
             buckets: Mutex::new(buckets),

@@ -10,6 +10,7 @@
 )]
 
 pub mod config;
+pub mod history;
 pub mod platform;
 pub mod protocol;
 pub mod resources;

@@ -4,7 +4,7 @@
 //! local replica + peers' status + metadata → decide → publish a claim; stand, transfer or send a heartbeat
 //! ```
 //!
-//! A group is decided again when one of its inputs changes or a timer is due. Raft's safety does not depend on any of this.
+//! Groups that were written to lately elect their leaders first. A group is decided again when one of its inputs changes or a timer is due. Raft's safety does not depend on any of this.
 
 mod decide;
 mod history;
@@ -37,6 +37,8 @@ use jangbu_replication::repair::Repairs;
 const SWEEP: Duration = Duration::from_secs(5);
 /// The groups that are decided before other tasks get a turn, and the pause that follows.
 const BATCH: (usize, Duration) = (512, Duration::from_millis(5));
+/// How long the elections of idle groups wait for those of active ones at most, and how often they check.
+const DEFERRAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(50));
 
 #[derive(Debug, Default)]
 struct State {
@@ -44,12 +46,24 @@ struct State {
     groups: BTreeMap<u32, History>,
     /// The groups that are about to elect a leader, or at it.
     electing: BTreeSet<u32>,
+    /// The active ones among them.
+    urgent: BTreeSet<u32>,
 }
 
 impl State {
-    /// The metadata group does not wait for the partitions.
+    fn is_active(&self, group: u32) -> bool {
+        group == METADATA.0 || self.groups.get(&group).is_some_and(History::is_active)
+    }
+
+    /// The metadata group does not wait for the partitions, nor an active partition for the idle ones.
     fn backlog(&self, group: u32) -> Duration {
-        decide::backlog(if group == METADATA.0 { 0 } else { self.electing.len() })
+        let ahead = if self.is_active(group) { &self.urgent } else { &self.electing };
+        decide::backlog(if group == METADATA.0 { 0 } else { ahead.len() })
+    }
+
+    fn end_election(&mut self, group: u32) {
+        self.electing.remove(&group);
+        self.urgent.remove(&group);
     }
 }
 
@@ -126,7 +140,9 @@ impl Supervisor {
                 swept = now;
                 groups.extend(self.state.lock().groups.keys());
             }
-            for batch in Vec::from_iter(groups).chunks(BATCH.0) {
+            let mut groups = Vec::from_iter(groups);
+            groups.sort_by_cached_key(|group| !self.state.lock().is_active(*group));
+            for batch in groups.chunks(BATCH.0) {
                 timers.extend(batch.iter().filter_map(|group| Some((*group, self.visit(*group)?))));
                 sleep(BATCH.1).await;
             }
@@ -155,7 +171,7 @@ impl Supervisor {
         let replica = self.router.control(group);
         let Some((replica, raft)) = replica.as_ref().and_then(|it| Some((it, it.observe()?)))
         else {
-            state.electing.remove(&group);
+            state.end_election(group);
             let audience = state.groups.remove(&group)?.audience;
             audience.into_iter().for_each(|node| self.peers.publish(node, group, None));
             replica?.restrict(true, false);
@@ -169,17 +185,19 @@ impl Supervisor {
         if history.summary() != before {
             jangbu_log::debug!(group, phase = ?history.phase, ?decision, "leadership decision");
         }
-        if decision.turn.is_some() {
-            state.electing.insert(group);
-        } else if history.phase != Phase::Syncing {
-            state.electing.remove(&group);
-        }
+        let (is_active, is_syncing) = (history.is_active(), history.phase == Phase::Syncing);
         replica.restrict(decision.claim.handicap & NO_QUORUM == 0, decision.abdicate);
         for node in history.audience.iter().filter(|node| !audience.contains(node)) {
             self.peers.publish(*node, group, None);
         }
         audience.iter().for_each(|node| self.peers.publish(*node, group, Some(decision.claim)));
         history.audience = audience;
+        if decision.turn.is_some() {
+            state.electing.insert(group);
+            state.urgent.extend(is_active.then_some(group));
+        } else if !is_syncing {
+            state.end_election(group);
+        }
         Some((decision, from, situation.raft))
     }
 
@@ -192,10 +210,14 @@ impl Supervisor {
         let mut state = self.state.lock();
         let (decision, from, raft) = self.evaluate(&mut state, group)?;
         let latency = raft.latency + state.backlog(group);
+        let yields = !state.urgent.is_empty() && !state.is_active(group);
         let (history, replica) = (state.groups.get_mut(&group)?, self.router.control(group)?);
         let (now, is_metadata) = (Instant::now(), group == METADATA.0 && raft.members.len() > 1);
         let mut due = now + TICK;
-        if let Some(turn) = decision.turn {
+        if decision.turn.is_some() && yields && now < from + DEFERRAL.0 {
+            (history.deferred, due) = (Some(now), now + DEFERRAL.1);
+        } else if let Some(turn) = decision.turn {
+            let from = history.deferred.map_or(from, |deferred| deferred.max(from));
             due = due.min(history.retry(from + turn, latency, || {
                 self.broker().filter(|_| !is_metadata).inspect(|it| it.metrics.elections.add(1));
                 replica.stand();

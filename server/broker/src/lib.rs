@@ -100,6 +100,8 @@ pub struct Broker {
     pub stalled: Stalled,
     /// What the cleaner does.
     pub compaction: Report,
+    /// The records that its replicas have set aside.
+    pub conflicts: tasks::conflicts::Store,
     /// What the scrub has verified and found.
     pub scrub: Scrub,
     pub backup: backup::BackupState,

@@ -296,6 +296,7 @@ impl Replicas {
         if wanted.partition.is_restarting() {
             self.restart_alone(&log, wanted.replica).await.map_err(|e| failed(e.to_string()))?;
         }
+        self.resume_outdated(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         if let Some(members) = self.first_members(&wanted.partition) {
             let last = self.controller.image().last_term;
             let begun = consensus::begin(&log, wanted.replica, &members, last).await;
@@ -303,6 +304,9 @@ impl Replicas {
         }
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
+        if let Some((topic, _)) = self.controller.image().partition(id) {
+            partition.set_topic(topic.id.as_bytes());
+        }
         partition.set_durability(wanted.durability);
         partition.set_compression(wanted.at_rest_level);
         partition.set_placed(wanted.partition.members().map(|(_, replica)| replica));
@@ -409,6 +413,7 @@ fn delete_log(engine: &Engine, id: PartitionId) -> jangbu_engine::Result<()> {
         }
         engine.forget_rebuilt(id)?;
     }
+    repaired::copy_checkpoint(engine, id, None)?;
     engine.delete(id)
 }
 

@@ -4,6 +4,7 @@
 
 pub mod compaction;
 pub mod compression;
+pub mod conflicts;
 pub mod health;
 pub mod housekeeping;
 pub mod idle;

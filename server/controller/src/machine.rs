@@ -54,6 +54,15 @@ impl StateMachine for MetadataMachine {
         outcome.encode_to_vec().into()
     }
 
+    fn contradicts(&self, snapshot: &[u8]) -> bool {
+        let Ok(other) = checkpoint::decode(snapshot, &self.holder) else { return false };
+        let own = self.image.read();
+        let topic_of = |data: &Data, group| data.partition(group).map(|(topic, _)| topic.id);
+        let is_reused =
+            |group| topic_of(&other, group).is_some_and(|id| Some(id) != topic_of(&own, group));
+        own.next_group > other.next_group || own.placements().any(|placed| is_reused(placed.group))
+    }
+
     fn checkpoint(&self) -> Bytes {
         checkpoint::encode(&self.image.read()).into()
     }

@@ -16,6 +16,7 @@ use super::{Broker, Controller};
 use crate::replica_id;
 use jangbu_base::config::voter_count;
 use jangbu_replication::consensus::{self, Members, ReplicaId};
+use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::peer::PeerState;
 
 /// Entries of the metadata group that a new voter may still lack.
@@ -113,7 +114,7 @@ fn step(members: &Members, seen: &Seen<'_>) -> Option<Step> {
     let all = || members.voters.iter().chain(&members.learners);
     let known = |replica: &ReplicaId| all().any(|member| member.broker() == replica.broker());
     let unheard = seen.brokers.iter().map(|broker| replica_id(broker.id)).find(|id| !known(id));
-    if let Some(replica) = unheard {
+    if let Some(replica) = unheard.filter(|_| !mutation::is_on(Mutation::IgnoreJoiner)) {
         return Some(Step::AddLearner(replica));
     }
     let removed = |replica: &&ReplicaId| {

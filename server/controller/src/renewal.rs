@@ -16,7 +16,7 @@ use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 
-use super::{Broker, Command, Controller, Data, Error, proto};
+use super::{Broker, Command, Controller, Data, Error, TopicPartition, proto};
 use jangbu_base::protocol::version;
 use jangbu_replication::consensus::ReplicaId;
 
@@ -50,6 +50,15 @@ impl Data {
                 && (placed.is_renewing(broker)
                     || suffice(&placed.replicas()) && suffice(&placed.target_replicas()))
         })
+    }
+
+    /// A partition that would be left without a leader if all replicas of `broker` were renewed now.
+    pub fn indispensable(&self, broker: i32) -> Option<PartitionId> {
+        let is_needed = |placed: &&TopicPartition| {
+            let is_dispensable = |own| self.is_dispensable(placed.group, own);
+            placed.brokers.len() > 1 && !placed.replica_of(broker).is_some_and(is_dispensable)
+        };
+        self.hosted(broker).find(is_needed).map(|placed| placed.group)
     }
 }
 

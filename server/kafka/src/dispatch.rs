@@ -210,6 +210,8 @@ pub static APIS: &[Api] = &[
         => raw handlers::discard_lost::handle),
     api!(own ManageBackup, 0..=0, Handler("Alter on the cluster; to restore, Read on the topic and Create on the new one")
         => raw handlers::manage_backup::handle),
+    api!(own ManageConflict, 0..=0, Handler("Alter on the cluster; to read, also Read on the topic")
+        => raw handlers::manage_conflict::handle),
 ];
 
 /// Looks up the API and version that a request frame names.

@@ -22,6 +22,7 @@ mod disks;
 mod divergence;
 mod faults;
 mod flags;
+mod floors;
 pub mod force;
 mod group;
 mod instance;
@@ -55,6 +56,7 @@ mod transfer;
 mod transport;
 mod turns;
 mod types;
+mod window;
 mod wire;
 mod write_gate;
 
@@ -63,7 +65,9 @@ use jangbu_engine::{EntryKind, Index, Offset, Term};
 
 pub use begin::begin;
 pub use control::{Observation, Phase, TICK};
+pub use divergence::{Conflict, Conflicts, fingerprint};
 pub use faults::committed;
+pub use floors::{Floors, LogEnd};
 pub use group::{Group, Proposal};
 pub use log::Log;
 pub use network::Network;
@@ -171,6 +175,11 @@ pub trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
 
     /// Forgets the batches from `next_offset` on, which a power cut has taken from the leader. False if it cannot.
     fn roll_back(&mut self, _next_offset: Offset) -> bool {
+        false
+    }
+
+    /// Whether a snapshot belongs to another history than the applied entries, as far as its state shows.
+    fn contradicts(&self, _snapshot: &[u8]) -> bool {
         false
     }
 

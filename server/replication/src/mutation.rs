@@ -1,4 +1,4 @@
-//! Deliberate bugs, with which the transaction tests show that their checkers can fail.
+//! Deliberate bugs, with which the simulations and the transaction tests show that their checkers can fail.
 //!
 //! `JANGBU_TEST_MUTATION` selects one, in builds with the engine's `failpoints` feature only. In any other build
 //! [`is_on`] is constant false and the variable is never read.
@@ -26,6 +26,24 @@ pub enum Mutation {
     EarlyShareAck,
     /// A leader delivers to a share group without confirming its leadership.
     UnconfirmedShareFetch,
+    /// The proxy of a retired voter ignores a survivor's refusal.
+    IgnoreSurvivor,
+    /// Appends to a peer are not bounded by its window.
+    UnboundedWindow,
+    /// A connection counts as silent while a large request is on the wire.
+    NoTransferNotices,
+    /// A follower goes by its own view of the topic's durability.
+    IgnoreLeaderDurability,
+    /// A follower does not compare a new leader's entries with its committed ones.
+    NoDivergenceGuard,
+    /// A node accepts a peer whose directory went back in time.
+    IgnoreOutdated,
+    /// A renewal waits until every broker is up.
+    RenewalNeedsAllNodes,
+    /// A broker that joins is not added to the metadata group.
+    IgnoreJoiner,
+    /// Retention keeps records for half of their time.
+    EarlyRetention,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -37,12 +55,21 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "cut-per-partition" => Mutation::CutPerPartition,
         "early-share-ack" => Mutation::EarlyShareAck,
         "unconfirmed-share-fetch" => Mutation::UnconfirmedShareFetch,
+        "ignore-survivor" => Mutation::IgnoreSurvivor,
+        "unbounded-window" => Mutation::UnboundedWindow,
+        "no-transfer-notices" => Mutation::NoTransferNotices,
+        "ignore-leader-durability" => Mutation::IgnoreLeaderDurability,
+        "no-divergence-guard" => Mutation::NoDivergenceGuard,
+        "ignore-outdated" => Mutation::IgnoreOutdated,
+        "renewal-needs-all-nodes" => Mutation::RenewalNeedsAllNodes,
+        "ignore-joiner" => Mutation::IgnoreJoiner,
+        "early-retention" => Mutation::EarlyRetention,
         _ => {
             jangbu_log::error!(name, "ignoring an unknown JANGBU_TEST_MUTATION");
             return None;
         }
     };
-    jangbu_log::warn!(name, "test mutation is active; transactions are not safe");
+    jangbu_log::warn!(name, "test mutation is active; data is not safe");
     Some(mutation)
 });
 

@@ -6,6 +6,7 @@
 //! Invariants:
 //! - If peer authentication is required, mutual TLS precedes every frame.
 //! - Nothing is sent to, or taken from, a node of another cluster or data directory, or without a common version.
+//! - Nor to or from one whose data directory has gone back in time (`peer/past.rs`).
 //! - Frames are bounded and checksummed; bytes in flight per lane are bounded.
 //! - Requests of one lane reach [`Service::serve`] in the order in which [`Peers::call`] was first polled.
 //!
@@ -28,6 +29,7 @@ mod link;
 mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
+mod past;
 mod pings;
 pub mod resolver;
 mod room;
@@ -35,6 +37,7 @@ mod routes;
 mod status;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -72,7 +75,7 @@ const NODE_ZERO_VERSION: u32 = 2;
 /// Connections of their own, so that bulk data keeps nothing waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// Log entries.
+    /// Log entries of partitions.
     Append,
     /// Pings and heartbeats.
     Heartbeat,
@@ -80,6 +83,8 @@ pub enum Lane {
     Control,
     /// Requests of the HTTP API, from version 7. It is connected only once [`Peers::open_relay`] asks for it.
     Relay,
+    /// Entries of the metadata log. It is connected only once [`Peers::metadata_lane`] asks for it.
+    Metadata,
 }
 
 /// Who this node is. A node that has not joined a cluster has no id and no cluster.
@@ -201,6 +206,11 @@ pub trait Service: Send + Sync + 'static {
     }
     /// Whether others should lead what this node could lead, as the others are told with every answer to a ping.
     fn steps_back(&self) -> bool;
+
+    /// Whether this node does not run its partitions yet; sent with every ping response.
+    fn is_starting(&self) -> bool {
+        false
+    }
 
     /// Whether a replica here should not lead. Nodes that read no claims are told that the whole node steps back, or they would
     /// keep returning the leadership to it.
@@ -398,6 +408,26 @@ impl Peers {
     /// Whether a lane to `node` is connected. A broken connection shows here before the node counts as lost.
     pub fn is_open(&self, node: i32, lane: Lane) -> bool {
         self.book.peer(node).is_some_and(|peer| peer.link(lane).is_open())
+    }
+
+    /// The lane for metadata entries to `node`: their own once that is connected, and until then that of the partitions.
+    pub(crate) fn metadata_lane(&self, node: i32) -> Lane {
+        let Some(peer) = self.book.peer(node) else { return Lane::Append };
+        peer.metadata_wanted.cancel();
+        if peer.link(Lane::Metadata).is_open() { Lane::Metadata } else { Lane::Append }
+    }
+
+    /// Whether a request on this lane needs no timeout, because the connection ends when no byte moves, and only then.
+    pub(crate) fn is_watched(&self, node: i32, lane: Lane) -> bool {
+        self.book.peer(node).is_some_and(|peer| peer.link(lane).reports_transfers())
+    }
+
+    /// Whether entries can be sent to `node`, and its process has said that it runs its partitions.
+    pub(crate) fn takes_appends(&self, node: i32) -> bool {
+        self.book.peer(node).is_some_and(|peer| {
+            let started = *peer.started.lock();
+            started.is_some() && started == peer.link(Lane::Append).incarnation()
+        })
     }
 
     /// Waits until a lane to `node` is connected; for ever if the node is unknown.

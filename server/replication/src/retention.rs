@@ -8,6 +8,7 @@
 
 use jangbu_engine::RetentionClass;
 
+use crate::mutation::{self, Mutation};
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 
 /// Expired batches stay for at most this part of `retention.ms`, ...
@@ -29,8 +30,8 @@ pub fn limits(settings: &TopicSettings, now_ms: i64) -> Option<Limits> {
     if !settings.deletes_old_records {
         return None;
     }
-    let expired_before_ms =
-        (settings.retention_ms >= 0).then(|| now_ms.saturating_sub(settings.retention_ms));
+    let kept_ms = settings.retention_ms >> u32::from(mutation::is_on(Mutation::EarlyRetention));
+    let expired_before_ms = (kept_ms >= 0).then(|| now_ms.saturating_sub(kept_ms));
     let kept_bytes = u64::try_from(settings.retention_bytes).ok();
     let limits = Limits { expired_before_ms, kept_bytes };
     (expired_before_ms.is_some() || kept_bytes.is_some()).then_some(limits)

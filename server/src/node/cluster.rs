@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - A node says that it belongs to a cluster only once that is stored durably.
-//! - A node with an empty data directory never votes as its former replicas, and neither does a salvaged one.
+//! - A node with an empty data directory never votes as its former replicas, and neither does a salvaged one. An
+//!   outdated one does only under the floors of `cluster/resume.rs`.
 //!
 //! Not here: the wire (`peer.rs`), Raft's messages (`consensus`), commands (`controller`).
 
@@ -14,9 +15,11 @@ mod heal;
 mod identity;
 mod join;
 mod lead;
+mod progress;
 mod rebuild;
 mod rejoin;
 mod repair;
+mod resume;
 #[cfg(feature = "simulation")]
 pub mod scale;
 mod survey;
@@ -29,6 +32,7 @@ use jangbu_engine::PartitionId;
 use jangbu_panics::contained;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub(crate) use addresses::keep as keep_addresses;
@@ -98,6 +102,10 @@ pub(crate) struct Cluster {
     formed: watch::Sender<Option<Standing>>,
     /// Held while the directory becomes part of a cluster.
     forming: Mutex<()>,
+    /// Held while the history is stored.
+    recording: Mutex<()>,
+    /// Cancelled when the node must stop and start again.
+    pub(crate) restart: CancellationToken,
     /// Once the metadata group runs here.
     controller: OnceLock<Arc<Controller>>,
     supervisor: OnceLock<Arc<Supervisor>>,
@@ -144,8 +152,10 @@ impl Cluster {
         let peers = Peers::with_auth(identity, status.security().peers.clone());
         peers.set_generation(directory.generation()?);
         peers.advertise(own.peer.clone());
+        progress::begin(&directory, &peers)?;
         let nodes = role.nodes();
         let network = Network::new(peers.clone());
+        network.floors.load(&directory.engine)?;
         network.disks.watch(directory.engine.clone(), peers.clone());
         let cluster = Self {
             network,
@@ -157,6 +167,8 @@ impl Cluster {
             nodes: Mutex::new(nodes),
             formed: watch::Sender::new(None),
             forming: Mutex::new(()),
+            recording: Mutex::new(()),
+            restart: CancellationToken::new(),
             controller: OnceLock::new(),
             supervisor: OnceLock::new(),
             broker: OnceLock::new(),
@@ -195,6 +207,9 @@ impl Cluster {
 
     /// This node has this standing from now on, and talks to the others.
     pub(crate) fn take_part(&self, standing: &Standing) {
+        if self.peers.outdated().is_cancelled() {
+            return;
+        }
         let identity = self.peers.identity();
         if (identity.node, &identity.cluster_id) != (standing.node, &standing.cluster_id) {
             self.peers.identify(standing.node, standing.cluster_id.clone());
@@ -215,7 +230,7 @@ impl Cluster {
         let _ = self.broker.set(Arc::downgrade(broker));
     }
 
-    fn broker(&self) -> Result<Arc<Broker>, &'static str> {
+    pub(crate) fn broker(&self) -> Result<Arc<Broker>, &'static str> {
         self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")
     }
 
@@ -432,6 +447,8 @@ impl Service for Answers {
             }),
             Request::ReadEntries(request) => cluster.read_entries(incoming, request),
             Request::ReadCompacted(request) => cluster.read_compacted(incoming, request),
+            Request::ReadLogEnds(request) => cluster.read_log_ends_for(incoming, request),
+            Request::IdentifyEntry(request) => cluster.identify_entry(incoming, request),
             Request::Share(request) => cluster.share(incoming, request),
             Request::Backup(request) => cluster.backup(incoming, request),
             Request::Detour(detour) => cluster.detour(incoming, detour),
@@ -458,6 +475,10 @@ impl Service for Answers {
 
     fn known_generation(&self, node: i32) -> u32 {
         self.0.controller.get().map_or(0, |controller| controller.image().generation(node))
+    }
+
+    fn is_starting(&self) -> bool {
+        self.0.broker().is_err()
     }
 
     fn steps_back(&self) -> bool {

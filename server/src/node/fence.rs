@@ -1,21 +1,22 @@
 //! Keeps a node from serving after the cluster was recovered without it, while its own recovery is incomplete, or if another
-//! data directory or process has its id.
+//! data directory or process has its id. A node whose directory is an older copy restarts, and then rejoins.
 //!
 //! Invariants:
-//! - A node contacts every peer it knows before it serves clients, so a reachable survivor stops even an old majority.
+//! - A node contacts every peer it knows before it votes, so a reachable survivor stops even an old majority.
 //! - A node that has learned of a recovery remembers it across restarts.
 //!
 //! Not here: refusing connections (`server/replication/src/peer/lineage.rs`).
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use jangbu_engine::Engine;
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::Directory;
+use super::cluster::{Cluster, Directory};
 use super::error::Error;
 use super::opened::Opened;
 use jangbu_base::platform::spawn_blocking;
@@ -56,7 +57,7 @@ pub(super) fn is_superseded(successor: Option<Vec<u8>>, cluster_id: &str) -> boo
     successor.is_some_and(|id| lineage::supersedes(&String::from_utf8_lossy(&id), cluster_id))
 }
 
-/// Runs `start`, and contacts the known peers meanwhile.
+/// Contacts the known peers, and then runs `start`.
 ///
 /// # Errors
 /// Those of `start`, or [`Error::Start`] if a peer belongs to a recovered cluster.
@@ -81,7 +82,13 @@ pub(super) async fn guard<T>(
     if !addresses.is_empty() {
         addresses.extend(cluster.nodes());
     }
-    let (started, _) = tokio::join!(start, running(peers, addresses, STARTUP_TIMEOUT));
+    running(peers, addresses, STARTUP_TIMEOUT).await;
+    if peers.outdated().is_cancelled() {
+        // `watch` ends this start.
+        std::future::pending::<()>().await;
+    }
+    error(peers).map_or(Ok(()), Err)?;
+    let started = start.await;
     error(peers).map_or(started, Err)
 }
 
@@ -116,13 +123,14 @@ pub(super) fn error(peers: &Peers) -> Option<Error> {
     superseded.then(|| Error::Start(SUPERSEDED.to_owned()))
 }
 
-/// Fails the node as soon as a peer shows that it has been superseded.
+/// Fails the node as soon as a peer shows that it has been superseded, or that its directory is outdated.
 pub(super) async fn watch(
     engine: Engine,
-    peers: Peers,
+    cluster: Arc<Cluster>,
     draining: CancellationToken,
     failed: CancellationToken,
 ) {
+    let peers = &cluster.peers;
     let mut successor = peers.successor();
     let seen = async { successor.wait_for(Option::is_some).await.ok().and_then(|id| id.clone()) };
     let id = tokio::select! {
@@ -130,6 +138,10 @@ pub(super) async fn watch(
         Some(id) = seen => id,
         () = peers.replaced().cancelled() => {
             jangbu_log::error!("{}; exiting", Error::OtherDirectory { node: peers.identity().node });
+            return failed.cancel();
+        }
+        () = peers.outdated().cancelled() => {
+            rejoin(&cluster).await;
             return failed.cancel();
         }
         () = draining.cancelled() => return,
@@ -140,4 +152,19 @@ pub(super) async fn watch(
         jangbu_log::warn!(%error, "failed to record the recovery in the data directory");
     }
     failed.cancel();
+}
+
+/// Stops all replication, and makes the next start a rejoin.
+async fn rejoin(cluster: &Cluster) {
+    cluster.peers.withdraw();
+    jangbu_log::warn!(
+        "another node has seen this node in a later state, so the data directory is a restored \
+         snapshot or has a clone; restarting to rejoin the cluster"
+    );
+    let directory = cluster.directory.clone();
+    match spawn_blocking(move || directory.mark_outdated()).await {
+        Ok(Ok(())) => cluster.restart.cancel(),
+        Ok(Err(error)) => jangbu_log::error!(%error, "failed to mark the data directory; exiting"),
+        Err(_) => {}
+    }
 }

@@ -167,13 +167,10 @@ impl Opened {
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
         tasks.spawn(platform::task(Arc::clone(status.security()).watch(draining.clone())));
-        let peers = cluster.peers.clone();
-        tasks.spawn(platform::task(fence::watch(
-            engine.clone(),
-            peers,
-            draining.clone(),
-            failed.clone(),
-        )));
+        let fence =
+            fence::watch(engine.clone(), Arc::clone(&cluster), draining.clone(), failed.clone());
+        tasks.spawn(platform::task(fence));
+        tasks.spawn(platform::task(Arc::clone(&cluster).record_progress(draining.clone())));
         let has_peers = listener.is_some();
         if let Some(listener) = listener {
             let answers = Arc::new(Answers(Arc::clone(&cluster)));
@@ -381,9 +378,13 @@ impl Opened {
         if tokio::time::timeout(super::DRAIN_TIMEOUT, self.tasks.wait()).await.is_err() {
             jangbu_log::warn!("connections were still busy after {:?}", super::DRAIN_TIMEOUT);
         }
+        if let Ok(broker) = self.cluster.broker() {
+            broker.replicas.shutdown().await;
+        }
         if let Some(controller) = self.cluster.controller() {
             controller.shutdown().await;
         }
+        self.cluster.peers.withdraw();
         close(self.engine.clone()).await;
     }
 }

@@ -38,6 +38,7 @@ ELSEWHERE = {
     10001: "`jangbu cluster health`",
     10002: "`jangbu cluster discard-lost`",
     10003: "`jangbu backup`",
+    10004: "`jangbu cluster conflicts`",
 }
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 

@@ -21,6 +21,7 @@ use super::replication::until;
 const OPEN: [i16; 6] = [17, 18, 36, 60, 71, 72];
 const DESCRIBE_HEALTH: i16 = 10_001;
 const DISCARD_LOST: i16 = 10_002;
+const MANAGE_CONFLICT: i16 = 10_004;
 const MANAGE_BACKUP: i16 = 10_003;
 const ALL: RangeInclusive<i16> = 0..=i16::MAX;
 
@@ -216,7 +217,8 @@ async fn a_user_without_acls_is_denied_every_api_that_is_not_open() {
     assert_eq!(ask_raw(&mut node.alice, DESCRIBE_HEALTH, 0, &[]).await, [9 << 3, 31]);
     assert_eq!(ask_raw(&mut node.alice, DISCARD_LOST, 0, &[]).await, [1 << 3, 31]);
     assert_eq!(ask_raw(&mut node.alice, MANAGE_BACKUP, 0, &[]).await, [1 << 3, 31]);
-    covered.extend([GET_KEYS, DESCRIBE_HEALTH, DISCARD_LOST, MANAGE_BACKUP]);
+    assert_eq!(ask_raw(&mut node.alice, MANAGE_CONFLICT, 0, &[]).await, [1 << 3, 31]);
+    covered.extend([GET_KEYS, DESCRIBE_HEALTH, DISCARD_LOST, MANAGE_BACKUP, MANAGE_CONFLICT]);
     assert_eq!(covered, advertised.into_keys().chain(OPEN).collect::<BTreeSet<_>>());
     assert_eq!(node.topic_id("t").await, Some(id));
     node.stop().await;

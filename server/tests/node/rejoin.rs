@@ -140,6 +140,46 @@ async fn a_second_disk_is_lost_during_the_refill_and_a_reassignment() {
     stop_all(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewed_replica_votes_while_a_reassignment_waits() {
+    let (mut plan, mut nodes) = three().await;
+    place(&nodes, "t", &[1, 2]).await;
+    let ([peer, http], fourth) = (free_addresses(), tempdir().unwrap());
+    let join = plan.config(1).cluster.unwrap()[2..].split(',').next().map(str::to_owned);
+    let joiner = Config { join, peer_listen: Some(peer), http, ..config(fourth.path()) };
+    let joiner = started(start(joiner)).await;
+    tells(&nodes[0], &[1, 2, 3, 4]).await;
+    joiner.shutdown().await;
+    assert_eq!(reassign(&nodes[0], "t", Some(&[1, 4])).await, 0);
+    lose_disk(&mut plan, &mut nodes, 2).await;
+    until("it is renewed", async || {
+        (samples(&nodes[0]).await["jangbu_partition_heals_total"] > 0.0).then_some(())
+    })
+    .await;
+    lose_disk(&mut plan, &mut nodes, 1).await;
+    assert_eq!(produce(&nodes, "t", "after").await, 1);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_replica_that_is_lost_during_a_reassignment_continues_from_its_copy() {
+    let (mut plan, mut nodes) = three().await;
+    place(&nodes, "t", &[1]).await;
+    nodes.remove(2).shutdown().await;
+    assert_eq!(reassign(&nodes[0], "t", Some(&[2, 3])).await, 0);
+    assert_eq!(produce(&nodes, "t", &noise(0, 10_000)).await, 1);
+    until("it is copied", async || (sent(&nodes).await > 5000.0).then_some(())).await;
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    nodes.remove(0).shutdown().await;
+    plan.replace_disk(1);
+    nodes.push(started(plan.start(3)).await);
+    nodes.insert(0, started(plan.start(1)).await);
+    assert_eq!(produce(&nodes, "t", "after").await, 2);
+    until("it has moved", async || (moving(&nodes[1]).await == 0).then_some(())).await;
+    assert_eq!(values(&nodes, "t").await[0], "t");
+    stop_all(nodes).await;
+}
+
 async fn sent(nodes: &[Node]) -> f64 {
     let mut bytes = 0.0;
     for node in nodes {

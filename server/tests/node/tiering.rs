@@ -357,6 +357,24 @@ async fn a_salvaged_sole_replica_keeps_its_remote_tier() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fully_tiered_sole_replica_without_any_row_continues_at_its_end() {
+    let (dir, memory) = (tempdir().unwrap(), Memory::new());
+    let url = memory.register();
+    let nodes = start([config(dir.path())], Some(&url)).await;
+    create_both(&nodes).await;
+    reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(1, "a"), (2, "b")]).await).await;
+    stop_all(nodes).await;
+    // As after the last bucket with its entries was dropped.
+    offline(dir.path(), 1, |engine, log| engine.delete(log.id()).unwrap());
+    remove(dir.path(), "namemeta");
+    jangbu_engine::inspect::repair(dir.path()).unwrap();
+    let nodes = start([config(dir.path())], Some(&url)).await;
+    assert_eq!(produce(&nodes, &[(3, "after")]).await, 3);
+    assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retention_and_turning_tiering_off_delete_remote_records() {
     let (dir, memory) = (tempdir().unwrap(), Memory::new());
     let nodes = start([config(dir.path())], Some(&memory.register())).await;

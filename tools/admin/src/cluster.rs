@@ -1,5 +1,6 @@
 //! `jangbu cluster`: who is there, what lives where, and moving it.
 
+mod conflicts;
 mod discard;
 pub mod factor;
 mod full;
@@ -43,6 +44,7 @@ async fn execute(command: &ClusterCommand, json: bool) -> anyhow::Result<()> {
         ClusterCommand::Rebalance(brokers) => rebalance(brokers, json).await,
         ClusterCommand::Finalize(brokers) => finalize(brokers, json).await,
         ClusterCommand::DiscardLost(args) => discard::run(args, json).await,
+        ClusterCommand::Conflicts(args) => conflicts::run(args, json).await,
         ClusterCommand::Import(args) => jangbu_connection::clusters::import::run(args, json),
         ClusterCommand::Export(_) | ClusterCommand::Recover(_) => {
             unreachable!("the binary runs these")

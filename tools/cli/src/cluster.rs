@@ -55,6 +55,16 @@ Examples:
   jangbu cluster discard-lost --dry-run
   jangbu cluster discard-lost --topic orders --partition 3 --yes")]
     DiscardLost(DiscardArgs),
+    /// List, print, append or discard the records that were set aside after a broker was restored from an older copy.
+    #[command(after_help = "\
+Appended records keep their keys, values, headers and timestamps, and get new offsets.
+
+Examples:
+  jangbu cluster conflicts
+  jangbu cluster conflicts --print 5c1f09e2a77d30b4 > records.jsonl
+  jangbu cluster conflicts --append 5c1f09e2a77d30b4
+  jangbu cluster conflicts --discard 5c1f09e2a77d30b4 --yes")]
+    Conflicts(ConflictsArgs),
     /// Write the topics, configs, ACLs, quotas, users and schemas of jangbu or Kafka as a file for `jangbu apply`.
     Export(super::apply::ExportArgs),
     /// Add a named cluster with the brokers and the TLS and SASL settings of a Kafka client.properties file.
@@ -117,6 +127,24 @@ pub struct DiscardArgs {
     pub dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+#[derive(Debug, Args)]
+pub struct ConflictsArgs {
+    /// Print the records of this conflict as JSON lines
+    #[arg(long, value_name = "ID", group = "action")]
+    pub print: Option<String>,
+    /// Append its records to their partition, and then delete the copy
+    #[arg(long, value_name = "ID", group = "action")]
+    pub append: Option<String>,
+    /// Delete its records
+    #[arg(long, value_name = "ID", group = "action")]
+    pub discard: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(long, requires = "discard")]
     pub yes: bool,
     #[command(flatten)]
     pub brokers: Brokers,

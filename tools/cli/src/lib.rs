@@ -37,7 +37,9 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub use bench::{BenchCommand, EngineArgs, LoadArgs, PayloadKind, Preset};
-pub use cluster::{BrokerArgs, ClusterCommand, ClusterImportArgs, DiscardArgs, DrainArgs};
+pub use cluster::{
+    BrokerArgs, ClusterCommand, ClusterImportArgs, ConflictsArgs, DiscardArgs, DrainArgs,
+};
 pub use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputFormat};
 pub use get::GetArgs;
 pub use init::InitArgs;

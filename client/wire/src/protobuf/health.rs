@@ -146,6 +146,30 @@ pub struct Vitals {
     /// Up to eight length-delimited BlockedLetters. A repeated field would break the bound on decoding a Report.
     #[prost(bytes = "vec", tag = "19")]
     pub blocked_letters: ::prost::alloc::vec::Vec<u8>,
+    /// How many conflicts the node keeps records of, and up to 1,000 of them, each a length-delimited Conflict.
+    #[prost(uint64, tag = "20")]
+    pub conflict_count: u64,
+    #[prost(bytes = "vec", tag = "21")]
+    pub conflicts: ::prost::alloc::vec::Vec<u8>,
+}
+/// Records that one replica had in place of the partition's current ones, and has set aside.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Conflict {
+    /// Derived from the contents. Empty while the records are still in the log, because they could not be set aside.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    /// The offsets that they had; the end is exclusive.
+    #[prost(int64, tag = "4")]
+    pub start: i64,
+    #[prost(int64, tag = "5")]
+    pub end: i64,
+    /// The size of their file.
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
 }
 /// The dead letters of one share group that wait for the same reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -367,4 +391,25 @@ pub struct DiscardResponse {
     pub error_code: i32,
     #[prost(string, optional, tag = "2")]
     pub error_message: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// The bodies of API key 10004, ManageConflict. The request names a Conflict of the node's Vitals.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConflictRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Deletes the records. Otherwise they are read, from this byte of their file.
+    #[prost(bool, tag = "2")]
+    pub discard: bool,
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConflictResponse {
+    #[prost(int32, tag = "1")]
+    pub error_code: i32,
+    #[prost(string, optional, tag = "2")]
+    pub error_message: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whole record batches, about 1 MiB; empty at the end.
+    #[prost(bytes = "vec", tag = "3")]
+    pub batches: ::prost::alloc::vec::Vec<u8>,
 }

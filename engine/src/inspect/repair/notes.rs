@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 
 use rocksdb::WriteBatch;
 
-use crate::encoding::entry::{Entry, EntryKind, LogId, PayloadPart};
+use crate::encoding::entry::LogId;
 use crate::encoding::keys;
 use crate::encoding::rows::{self, PurgedRow};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId};
-use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::options::RetentionClass;
 use crate::store::db::{Db, failed};
@@ -19,7 +18,6 @@ use crate::store::format::unusable;
 use crate::store::lost;
 
 const REPAIRED: &str = "repaired";
-const READ_BYTES: usize = 4 << 20;
 
 /// A log that has lost entries, or whose metadata a repair has derived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -95,7 +93,7 @@ impl Engine {
     /// Whether a repair has ever derived this store's metadata. Node values and logs without entries may have been lost then.
     ///
     /// # Errors
-    /// [`Error::Storage`], [`Error::Closed`].
+    /// [`crate::Error::Storage`], [`crate::Error::Closed`].
     pub fn was_repaired(&self) -> Result<bool> {
         Ok(self.node_value(REPAIRED)?.is_some())
     }
@@ -103,7 +101,7 @@ impl Engine {
     /// What a repair has noted about a log, until [`Engine::forget_rebuilt`].
     ///
     /// # Errors
-    /// [`Error::Storage`], [`Error::Closed`].
+    /// [`crate::Error::Storage`], [`crate::Error::Closed`].
     pub fn rebuilt(&self, id: PartitionId) -> Result<Option<Rebuilt>> {
         read(&*self.handle.core.read()?, id)
     }
@@ -111,7 +109,7 @@ impl Engine {
     /// Clears the note of a log. This and all earlier writes are durable on return.
     ///
     /// # Errors
-    /// [`Error::Storage`], [`Error::Closed`].
+    /// [`crate::Error::Storage`], [`crate::Error::Closed`].
     pub fn forget_rebuilt(&self, id: PartitionId) -> Result<()> {
         self.set_node_value(&name(id), &[])
     }
@@ -119,42 +117,20 @@ impl Engine {
     /// Copies the readable batches of a log to a file in `store/lost`, in Kafka's segment format; durable on return.
     ///
     /// # Errors
-    /// [`Error::Directory`] if the file cannot be written, and as [`Engine::log`].
+    /// [`crate::Error::Directory`] if the file cannot be written, and as [`Engine::log`].
     pub fn quarantine(&self, id: PartitionId) -> Result<PathBuf> {
         let log = self.log(id, RetentionClass::from_retention_ms(-1))?;
         let dir = &self.handle.core.read()?.payloads.data_dir().to_owned();
         let name = format!("partition-{id}.batches");
         let path = lost::vacate(dir, Path::new(&name)).map_err(unusable(dir, dir))?;
         let mut file = File::create(&path).map_err(unusable(dir, &path))?;
-        let copied =
-            batches(&log, |batch| file.write_all(&batch.payload).map_err(unusable(dir, &path)));
+        let copied = log.each_batch(Index(0), |batch| {
+            file.write_all(&batch.payload).map_err(unusable(dir, &path))
+        });
         // The log stays, and a partial copy must not fill the disk.
         copied.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
         let synced = file.sync_all().and_then(|()| File::open(lost::directory(dir))?.sync_all());
         synced.map_err(unusable(dir, &path))?;
         Ok(path)
     }
-}
-
-fn batches(log: &PartitionLog, mut each: impl FnMut(&Entry) -> Result<()>) -> Result<()> {
-    let state = log.state();
-    let mut from = state.log_start_offset;
-    let compacted = log.settled().map_or(from, |settled| settled.next_offset);
-    while from < compacted {
-        let found = log.settled_batches(from, compacted, READ_BYTES)?;
-        found.iter().try_for_each(&mut each)?;
-        from = found.last().map_or(compacted, Entry::next_offset);
-    }
-    let after = |id: Option<LogId>| id.map_or(0, |id| id.index.0.saturating_add(1));
-    let (mut at, end) = (after(state.purged), after(state.last));
-    while at < end {
-        let mut found = match log.entries(Index(at), Index(end), READ_BYTES, PayloadPart::Full) {
-            Err(Error::Corrupt { .. }) => Vec::new(),
-            found => found?,
-        };
-        at = found.last().map_or(at, |last| last.index.0) + 1;
-        found.retain(|entry| entry.kind == EntryKind::Batch && entry.next_offset() > from);
-        found.iter().try_for_each(&mut each)?;
-    }
-    Ok(())
 }

@@ -12,6 +12,8 @@ const DESCRIBE_HEALTH: i16 = 10_001;
 const DISCARD_LOST: i16 = 10_002;
 /// The number of [`Key::ManageBackup`].
 const MANAGE_BACKUP: i16 = 10_003;
+/// The number of [`Key::ManageConflict`].
+const MANAGE_CONFLICT: i16 = 10_004;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub enum Key {
     DiscardLost,
     /// Writes, lists and verifies restore points, and restores topics; every version is flexible.
     ManageBackup,
+    /// Reads or discards records that were set aside; every version is flexible.
+    ManageConflict,
 }
 
 impl Key {
@@ -36,6 +40,7 @@ impl Key {
             DESCRIBE_HEALTH => Some(Self::DescribeHealth),
             DISCARD_LOST => Some(Self::DiscardLost),
             MANAGE_BACKUP => Some(Self::ManageBackup),
+            MANAGE_CONFLICT => Some(Self::ManageConflict),
             number => ApiKey::try_from(number).ok().map(Self::Kafka),
         }
     }
@@ -48,6 +53,7 @@ impl Key {
             Self::DescribeHealth => DESCRIBE_HEALTH,
             Self::DiscardLost => DISCARD_LOST,
             Self::ManageBackup => MANAGE_BACKUP,
+            Self::ManageConflict => MANAGE_CONFLICT,
         }
     }
 
@@ -55,7 +61,7 @@ impl Key {
     pub fn request_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.request_header_version(version),
-            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost | Self::ManageBackup => 2,
+            _ => 2,
         }
     }
 
@@ -63,7 +69,7 @@ impl Key {
     pub fn response_header_version(self, version: i16) -> i16 {
         match self {
             Self::Kafka(key) => key.response_header_version(version),
-            Self::GetKeys | Self::DescribeHealth | Self::DiscardLost | Self::ManageBackup => 1,
+            _ => 1,
         }
     }
 }
@@ -82,6 +88,7 @@ impl fmt::Debug for Key {
             Self::DescribeHealth => f.write_str("DescribeHealth"),
             Self::DiscardLost => f.write_str("DiscardLost"),
             Self::ManageBackup => f.write_str("ManageBackup"),
+            Self::ManageConflict => f.write_str("ManageConflict"),
         }
     }
 }

@@ -27,7 +27,11 @@ pub use responses::throttle_time_at;
 pub fn check(key: impl Into<Key>, version: i16, body: &[u8]) -> Result<(), Malformed> {
     let found = match key.into() {
         Key::Kafka(key) => requests::find(key, version),
-        Key::GetKeys | Key::DescribeHealth | Key::DiscardLost | Key::ManageBackup => None,
+        Key::GetKeys
+        | Key::DescribeHealth
+        | Key::DiscardLost
+        | Key::ManageBackup
+        | Key::ManageConflict => None,
     };
     let request = found.ok_or(Malformed {
         message: Message::Request,

@@ -219,6 +219,7 @@ impl Metrics {
 pub fn index(key: Key) -> usize {
     match key {
         Key::Kafka(key) => usize::try_from(key as i16).unwrap_or(0),
+        Key::ManageConflict => 251,
         Key::ManageBackup => 252,
         Key::DiscardLost => 253,
         Key::DescribeHealth => 254,

@@ -6,16 +6,23 @@ use jangbu_engine::Index;
 use tokio::time::Instant;
 
 use super::decide::{Action, Decision, NO_QUORUM, Situation, UNFIT, decide};
-use jangbu_replication::consensus::Phase;
+use jangbu_replication::consensus::{Phase, TICK};
 use jangbu_replication::peer::{Claim, Role};
 
 /// The pause after a pre-vote or heartbeat. It doubles with every second one, up to 2.6 s.
 const RETRY: Duration = Duration::from_millis(20);
 /// How long a leader that was replaced because it could not commit declines to lead again.
 const PENALTY: Duration = Duration::from_secs(300);
+/// For how long after a write a group counts as active.
+const ACTIVE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct History {
+    /// The end of the log at the last decision.
+    last: Option<Index>,
+    written: Option<Instant>,
+    /// Until when its election has waited for those of active groups.
+    pub(super) deferred: Option<Instant>,
     term: u64,
     pub(super) phase: Phase,
     phase_since: Option<Instant>,
@@ -43,6 +50,14 @@ impl History {
     ) -> (Decision, Instant) {
         let raft = &situation.raft;
         let had_quorum = self.decided.is_some_and(|(last, _)| last.claim.handicap & NO_QUORUM == 0);
+        // An election adds one entry.
+        let own_entries = u64::from(
+            self.term != raft.term || self.phase_since.is_none_or(|since| now - since < 2 * TICK),
+        );
+        if self.last.zip(raft.last).is_some_and(|(before, last)| last.0 > before.0 + own_entries) {
+            self.written = Some(now);
+        }
+        self.last = raft.last;
         if (self.term, self.phase) != (raft.term, raft.phase) {
             if self.role() == Some(Role::Yields) && had_quorum {
                 self.penalty_until = Some(now + PENALTY);
@@ -80,6 +95,11 @@ impl History {
         let since = same.map_or(now, |(_, since)| since);
         self.decided = Some((decision, since));
         (decision, since + decision.delay)
+    }
+
+    /// Whether clients have written to it lately, and so are likely to wait for its leader.
+    pub(super) fn is_active(&self) -> bool {
+        self.written.is_some_and(|at| at.elapsed() < ACTIVE)
     }
 
     pub(super) fn summary(&self) -> Option<(Claim, Action)> {

@@ -112,7 +112,7 @@ impl Tracker {
     }
 }
 
-fn wanted(image: &Data, broker: i32, id: PartitionId) -> Option<Wanted> {
+pub(super) fn wanted(image: &Data, broker: i32, id: PartitionId) -> Option<Wanted> {
     let (topic, number) = image.partition(id)?;
     let partition = topic.partitions.get(number)?;
     Some(Wanted {

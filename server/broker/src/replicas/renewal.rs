@@ -7,14 +7,16 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use jangbu_engine::{Offset, PartitionId, PartitionLog};
+use jangbu_engine::{Offset, PartitionId, PartitionLog, Term};
 
 use super::Replicas;
-use super::delta::Wanted;
+use super::delta::{self, Wanted};
 use super::seeding::SEEDING;
+use crate::tasks::repair::log_of;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_controller::{TopicPartition, replica_id};
-use jangbu_replication::consensus::{ReplicaId, force};
+use jangbu_replication::consensus::{self, ReplicaId, force, repaired};
+use jangbu_replication::partition::Partition;
 
 /// At most one entry per local log in each field.
 #[derive(Debug, Default)]
@@ -22,12 +24,15 @@ pub(super) struct Renewals {
     /// The last epoch that uses the log.
     discarded: BTreeMap<PartitionId, u32>,
     restarted: BTreeMap<PartitionId, Offset>,
+    /// The local start of a sole replica when its checkpoint was last copied.
+    copied: BTreeMap<PartitionId, Offset>,
 }
 
 impl Renewals {
     pub(super) fn forget(&mut self, id: PartitionId) {
         self.discarded.remove(&id);
         self.restarted.remove(&id);
+        self.copied.remove(&id);
     }
 }
 
@@ -83,6 +88,94 @@ impl Replicas {
         }
     }
 
+    /// Lets a sole replica whose records are tiered or all deleted outlive the loss of `meta` ([`repaired::copy_checkpoint`]).
+    pub(crate) async fn copy_checkpoint(&self, partition: &Partition) {
+        let (id, start, engine) = (partition.id(), partition.local_start(), self.engine.clone());
+        let is_needed =
+            start > Offset(0) && (partition.has_remote_records() || start == partition.end());
+        let is_sole =
+            || self.controller.image().placement(id).is_some_and(|it| it.brokers.len() == 1);
+        if !is_needed || self.renewals.lock().copied.get(&id) == Some(&start) || !is_sole() {
+            return;
+        }
+        partition.save_checkpoint();
+        let copying = spawn_blocking(move || {
+            let checkpoint =
+                log_of(&engine, id)?.map(|log| log.checkpoint()).transpose()?.flatten();
+            repaired::copy_checkpoint(&engine, id, checkpoint.as_deref())
+        });
+        if let Ok(Ok(())) = copying.await {
+            self.renewals.lock().copied.insert(id, start);
+        }
+    }
+
+    /// Stops a running replica, changes its log with the blocking `work`, and starts it again.
+    pub(crate) async fn restart(
+        &self,
+        id: PartitionId,
+        work: impl FnOnce() -> io::Result<()> + Send + 'static,
+    ) -> Result<(), String> {
+        let _reconciling = self.tracker.lock().await;
+        let wanted = delta::wanted(&self.controller.image(), self.broker, id);
+        let is_running =
+            |wanted: &Wanted| self.get(id).is_some_and(|it| it.replica() == wanted.replica);
+        let Some(wanted) = wanted.filter(is_running) else { return Ok(()) };
+        self.stop(id).await;
+        let done = spawn_blocking(work).await.map_err(io::Error::other).flatten();
+        self.classify(id, wanted.keyed);
+        self.start_or_fence(wanted).await?;
+        self.version.send_modify(|version| *version += 1);
+        done.map_err(|error| error.to_string())
+    }
+
+    /// Prepares a log that may have lost entries under its Raft id (`server/replication/src/consensus/floors.rs`).
+    pub(super) async fn resume_outdated(
+        &self,
+        log: &PartitionLog,
+        wanted: &Wanted,
+    ) -> io::Result<()> {
+        let (floors, placed) = (&self.network().floors, &wanted.partition);
+        let announced = self.controller.image().leader(placed.group).map(|(_, term)| term);
+        if let Some(term) =
+            announced.filter(|_| floors.has_resumed() && !placed.is_renewing(self.broker))
+        {
+            if placed.brokers == [self.broker] && !placed.is_moving() {
+                self.restart_alone(log, wanted.replica).await?;
+            } else if floors.permit(placed.group, None) {
+                // The partition is younger than the copies of all its replicas.
+                consensus::begin(log, wanted.replica, &placed.replicas(), term).await?;
+            }
+        }
+        floors.raise_term(log, wanted.replica, announced.unwrap_or_default())
+    }
+
+    /// Makes a running replica the only voter, because the one before it was lost during a reassignment.
+    pub(crate) async fn take_over(
+        &self,
+        log: PartitionLog,
+        replica: ReplicaId,
+    ) -> Result<(), String> {
+        let (id, end, term) = (log.id(), log.state().end_offset, self.last_term(log.id()));
+        self.restart(id, move || force::restart(&log, replica, term)).await?;
+        self.note_restart(id, end);
+        Ok(())
+    }
+
+    fn last_term(&self, id: PartitionId) -> Term {
+        let image = self.controller.image();
+        image.leader(id).map_or(image.last_term, |(_, term)| term)
+    }
+
+    fn note_restart(&self, id: PartitionId, end: Offset) {
+        let name =
+            self.controller.image().partition(id).map(|(topic, at)| format!("{}-{at}", topic.name));
+        jangbu_log::error!(
+            partition = name,
+            "the only replica was on a lost, salvaged or restored disk; any records from offset {end} on are lost"
+        );
+        self.renewals.lock().restarted.insert(id, end);
+    }
+
     /// Lets the only replica of a partition continue from what its log still has.
     pub(super) async fn restart_alone(
         &self,
@@ -90,18 +183,9 @@ impl Replicas {
         replica: ReplicaId,
     ) -> io::Result<()> {
         let (id, end, log) = (log.id(), log.state().end_offset, log.clone());
-        let (name, term) = {
-            let image = self.controller.image();
-            let name =
-                image.partition(id).map(|(topic, number)| format!("{}-{number}", topic.name));
-            (name, image.leader(id).map_or(image.last_term, |(_, term)| term))
-        };
+        let term = self.last_term(id);
         spawn_blocking(move || force::restart(&log, replica, term)).await??;
-        jangbu_log::error!(
-            partition = name,
-            "the only replica was on a lost or salvaged disk; any records from offset {end} on are lost"
-        );
-        self.renewals.lock().restarted.insert(id, end);
+        self.note_restart(id, end);
         Ok(())
     }
 }

@@ -196,5 +196,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         backup: Some(super::backup(broker)),
         blocked_letter_count: broker.surveys.blocked_letters.count(),
         blocked_letters: broker.surveys.blocked_letters.encode(),
+        conflict_count: broker.conflicts.count(),
+        conflicts: broker.conflicts.encode(),
     }
 }

@@ -201,7 +201,9 @@ async fn purge(broker: &Broker, logs: Vec<(PartitionId, Index)>, is_urgent: bool
         if tasks.len() >= PARALLEL_MAX {
             tasks.join_next().await;
         }
+        let replicas = Arc::clone(&broker.replicas);
         tasks.spawn(platform::task(async move {
+            replicas.copy_checkpoint(&partition).await;
             if let Err(error) = partition.forget(upto, is_urgent).await {
                 jangbu_log::debug!(partition = %id, %error, "log purge failed; will retry");
             }

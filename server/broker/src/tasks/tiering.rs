@@ -41,6 +41,7 @@ async fn move_records(broker: &Arc<Broker>) {
             tasks.spawn(platform::task(async move {
                 let led = timeout(TIMEOUT, lead(&broker, &topic, &partition)).await;
                 let trimmed = partition.trim_local().await;
+                broker.replicas.copy_checkpoint(&partition).await;
                 if let Err(error) = led.unwrap_or(Err(Error::Timeout)).and(trimmed) {
                     jangbu_log::debug!(partition = %partition.id(), %error, "tiering failed; will retry");
                 }

@@ -14,7 +14,7 @@ const LEASE_MS: u64 = 100 * 365 * 86_400_000;
 const PROPOSALS_MAX: u64 = 4096;
 /// How long another node may take to begin anew behind a snapshot.
 const INSTALL_TIMEOUT_MS: u64 = 10_000;
-/// Pauses before a replica that could not be reached is asked again.
+/// Pauses before a snapshot is sent again.
 const BACKOFF: &str = "20ms 40ms 80ms ...1000ms";
 
 /// `same_leader` goes on in the term in which this replica led. Else it stands for election, since a leader
@@ -41,9 +41,9 @@ pub(super) fn config(group: PartitionId, same_leader: bool) -> openraft::Config 
         // Six queues of timestamps for statistics that are not used.
         log_stage_capacity: Some(1),
         backoff: BACKOFF.to_owned(),
-        // A follower of a relaxed topic may lose entries it has confirmed, also just after the topic became strict. This only
-        // lets the leader resend them; it never lowers the commit index (docs/design.md, "Log reversion").
-        allow_log_reversion: Some(group != METADATA),
+        // A follower may lose entries that it has confirmed: of a relaxed topic, or with a snapshot too recent to be noticed.
+        // This only lets the leader resend them; it never lowers the commit index (docs/design.md, "Log reversion").
+        allow_log_reversion: Some(true),
         ..openraft::Config::default()
     }
 }

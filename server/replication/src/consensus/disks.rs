@@ -29,6 +29,11 @@ impl Disks {
         self.0.get().is_some_and(|(_, peers)| peers.room(node).full_since.is_some())
     }
 
+    /// The latency of another node's disk alone.
+    pub(super) fn sync_of(&self, node: i32) -> Duration {
+        self.0.get().map_or(Duration::ZERO, |(_, peers)| peers.sync_latency(node).min(LATENCY_MAX))
+    }
+
     /// The latency of another node.
     pub(super) fn of(&self, node: i32) -> Duration {
         self.0.get().map_or(Duration::ZERO, |(_, peers)| {

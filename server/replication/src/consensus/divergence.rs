@@ -1,34 +1,93 @@
-//! Detects and undoes applied entries that a new leader does not have.
+//! Detects applied entries that a new leader does not have.
 //!
-//! A relaxed topic commits batches before they are synced. If a majority loses them in a power cut, it can elect a leader
-//! without them, while one replica has kept and applied them. Raft assumes that committed entries match and would append behind
-//! them. So a follower compares each new leader's entries with what it had committed when that term began. On a difference it
-//! rolls its state back, which turns the entries into an uncommitted tail that Raft truncates.
+//! Raft assumes that committed entries match, and would append behind them. So a follower compares each new leader's entries with
+//! what it had committed when that term began. They differ for two reasons:
 //!
-//! Only non-transactional batches can be lost: every other entry is synced on a majority before it commits, with everything before it.
+//! - A relaxed topic commits batches before they are synced, and a majority has lost them in a power cut. The replica rolls its
+//!   state back, which turns the entries into an uncommitted tail that Raft truncates. Only non-transactional batches can be lost:
+//!   every other entry is synced on a majority before it commits, with everything before it.
+//! - A disk went back in time unnoticed, and a majority has begun a second history. Even entries with equal ids can differ then.
+//!   The replica reports a [`Conflict`] and refuses the leader, until its own entries are set aside.
+//!
+//! Not here: setting them aside (`server/broker/src/tasks/conflicts.rs`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt, stream};
 use jangbu_base::platform;
-use jangbu_engine::Index;
+use jangbu_engine::batch::Header;
+use jangbu_engine::{EntryKind, Index, PartitionId, PayloadPart, Term};
+use jangbu_panics::sync::Mutex;
 use openraft::RaftState;
 use openraft::base::BoxStream;
 use openraft::raft::AppendEntriesRequest;
 
-use super::codec;
 use super::instance::Instance;
 use super::log::{self, Log};
 use super::replica::Replica;
 use super::steady::is_plain;
 use super::types::{LogId, Types, Vote};
+use super::{ReplicaId, codec};
+use crate::mutation::{self, Mutation};
 
 type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 
 /// A leader, and what this replica had committed when it accepted that leader. `None` if it has not accepted it.
 type Inherited = Option<(Vote, Option<LogId>)>;
 
-/// Passes `requests` on, up to the first that contradicts a committed entry; that one starts the rollback.
+/// Entries without contents that a fingerprint passes over.
+const LOOK_BACK: usize = 8;
+
+/// The leader whose log contradicts that of a local replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Conflict {
+    pub leader: i32,
+    pub term: Term,
+}
+
+/// The conflicts that wait to be handled, at most one for each group. Each refused request reports its conflict again.
+#[derive(Debug, Default)]
+pub struct Conflicts {
+    groups: Mutex<BTreeMap<PartitionId, Conflict>>,
+    is_forked: AtomicBool,
+}
+
+impl Conflicts {
+    /// Removes and returns the conflicts of the `wanted` groups.
+    pub fn take(&self, wanted: impl Fn(PartitionId) -> bool) -> Vec<(PartitionId, Conflict)> {
+        self.groups.lock().extract_if(.., |group, _| wanted(*group)).collect()
+    }
+
+    /// Notes that this node comes from another history. A log that cannot be compared with the leader's is then a conflict too.
+    pub fn set_forked(&self) {
+        self.is_forked.store(true, Ordering::Release);
+    }
+}
+
+/// Identifies the contents of a log at `index`, by the header of the last batch or by the last command up to there. `None` if that
+/// cannot be read, or if a repair may have rewritten it.
+pub async fn fingerprint<L: Log>(log: L, index: Index) -> Option<u32> {
+    let first = log.state().purged.map_or(0, |purged| purged.index.0 + 1);
+    for index in (first..=index.0).rev().take(LOOK_BACK).map(Index) {
+        let (is_cached, log) = (L::IN_MEMORY || log.is_index_cached(index), log.clone());
+        let read = move || log.entries(index, Index(index.0 + 1), 1, PayloadPart::Header);
+        let entries = if is_cached { read() } else { platform::spawn_blocking(read).await.ok()? };
+        let entry = entries.ok()?.into_iter().find(|entry| entry.index == index)?;
+        match entry.kind {
+            EntryKind::Batch => {
+                let header = Header::parse_prefix(&entry.payload).ok()?;
+                return (header.record_count > 0 && !header.is_control()).then_some(header.crc);
+            }
+            EntryKind::Command => return Some(crc32c::crc32c(&entry.payload)),
+            EntryKind::Blank | EntryKind::Membership => {}
+        }
+    }
+    None
+}
+
+/// Passes `requests` on, up to the first that contradicts a committed entry.
 pub(super) fn guard<L: Log>(
     replica: Arc<Replica<L>>,
     raft: Instance<L>,
@@ -45,7 +104,7 @@ pub(super) fn guard<L: Log>(
             inherited = accept(&raft, request.vote).await;
         }
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|e| e.log_id));
-        if replica.rolls_back_for(ids, inherited) {
+        if replica.rolls_back_for(ids, inherited) || replica.differs(&request, inherited).await {
             return None;
         }
         Some((request, (replica, raft, requests, inherited)))
@@ -70,20 +129,58 @@ pub(super) async fn accept<L: Log>(raft: &Instance<L>, vote: Vote) -> Inherited 
 }
 
 impl<L: Log> Replica<L> {
-    /// Starts a rollback if one of the leader's `ids`, in ascending order, contradicts a committed entry.
+    /// Starts a rollback or reports a conflict if one of the leader's `ids`, in ascending order, contradicts a committed entry.
     pub(super) fn rolls_back_for(
         &self,
         ids: impl Iterator<Item = LogId>,
         inherited: Inherited,
     ) -> bool {
-        let Some((_, Some(committed))) = inherited else { return false };
+        let Some((leader, Some(committed))) = inherited else { return false };
         let Some(index) = first_difference(self.applier.log(), ids, committed) else {
             return false;
         };
-        if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
+        if mutation::is_on(Mutation::NoDivergenceGuard) {
+            return false;
+        }
+        if !self.flags.is_relaxed() {
+            self.report_conflict(leader);
+        } else if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
             platform::spawn(switch.roll_back(index));
         }
         true
+    }
+
+    /// Reports a conflict if the request is a probe for an entry that has other contents here.
+    async fn differs(&self, request: &AppendEntriesRequest<Types>, inherited: Inherited) -> bool {
+        let probed = self.flags.probed.lock().take_if(|(id, _)| Some(*id) == request.prev_log_id);
+        let (Some((id, expected)), Some(_), log) = (probed, inherited, self.applier.log()) else {
+            return false;
+        };
+        let differs = log::holds(log, codec::engine_log_id(&id))
+            && fingerprint(log.clone(), Index(id.index)).await.is_some_and(|own| own != expected);
+        if differs {
+            self.report_conflict(request.vote);
+        }
+        differs
+    }
+
+    /// Reports a conflict if a snapshot that the log does not reach could replace entries of another history.
+    pub(super) fn distrusts(&self, leader: Vote, snapshot: Option<&[u8]>) -> bool {
+        let last = self.applier.log().state().last;
+        let is_unchecked = self.conflicts.is_forked.load(Ordering::Acquire)
+            && last.is_some_and(|last| last.index > Index(0))
+            && last == *self.uncompared.lock();
+        let distrusts = is_unchecked || snapshot.is_some_and(|data| self.applier.contradicts(data));
+        if distrusts {
+            self.report_conflict(leader);
+        }
+        distrusts
+    }
+
+    fn report_conflict(&self, vote: Vote) {
+        let (leader, term) = (ReplicaId(vote.leader_id().voted_for), Term(vote.leader_id().term));
+        let conflict = Conflict { leader: leader.broker(), term };
+        self.conflicts.groups.lock().insert(self.applier.log().id(), conflict);
     }
 }
 

@@ -3,7 +3,7 @@
 //! | openraft needs the entry to | Meanwhile |
 //! |---|---|
 //! | apply it, or truncate after it | It waits ([`Patience`]) |
-//! | replicate it | It gets a [`stand_in`], and the follower is only asked whether it has the entry |
+//! | replicate it | It gets a [`stand_in`], and a follower that lacks the entry waits |
 //! | start | The replica is held, because an unapplied entry may have changed the members |
 //!
 //! Once no replica has a copy, a batch outside any transaction is applied by its offsets alone, if its row is intact.

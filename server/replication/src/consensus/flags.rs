@@ -1,7 +1,7 @@
 //! Settings of a running replica that its broker changes and that its requests to other replicas depend on.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
@@ -10,6 +10,7 @@ use super::ReplicaId;
 use super::log::Log;
 use super::retired::Retired;
 use super::types::{LogId, Vote};
+use crate::mutation::{self, Mutation};
 
 /// Shared by a replica and its connections.
 #[derive(Debug, Default)]
@@ -19,6 +20,10 @@ pub(super) struct Flags {
     heard: Mutex<Option<(Vote, Instant)>>,
     durability: Mutex<Durability>,
     inherited: Mutex<BTreeMap<ReplicaId, (Vote, LogId)>>,
+    /// See [`super::Group::set_topic`].
+    topic: AtomicU32,
+    /// The entry that the leader's latest probe names, and its fingerprint there.
+    pub(super) probed: Mutex<Option<(LogId, u32)>>,
     pub(super) retired: Retired,
 }
 
@@ -31,6 +36,14 @@ struct Durability {
 }
 
 impl Flags {
+    pub(super) fn topic(&self) -> u32 {
+        self.topic.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_topic(&self, topic: u32) {
+        self.topic.store(topic, Ordering::Relaxed);
+    }
+
     /// Whether the replica neither acts as leader nor stands for election.
     pub(super) fn has_abdicated(&self) -> bool {
         self.abdicated.load(Ordering::Acquire)
@@ -60,11 +73,10 @@ impl Flags {
         *self.heard.lock()
     }
 
-    /// Keeps what the followers of a quiesced leader have confirmed. Its new instance would find that by a binary search, with a disk
-    /// read and a round trip for each step, so the response to its first probe reports it instead. Debug builds of openraft reject that.
+    /// Keeps what the followers of a quiesced leader have confirmed. Its new instance starts its search there.
     pub(super) fn set_inherited(&self, vote: Vote, progress: BTreeMap<ReplicaId, Option<LogId>>) {
         let known = progress.into_iter().filter_map(|(id, matched)| Some((id, (vote, matched?))));
-        *self.inherited.lock() = known.filter(|_| !cfg!(debug_assertions)).collect();
+        *self.inherited.lock() = known.collect();
     }
 
     pub(super) fn take_inherited(&self, vote: Vote, follower: ReplicaId) -> Option<LogId> {
@@ -87,6 +99,7 @@ impl Flags {
 
     /// Applies the leader's view, before its entries are appended.
     pub(super) fn follow_leader(&self, log: &impl Log, strict: bool) {
+        let strict = strict && !mutation::is_on(Mutation::IgnoreLeaderDurability);
         let mut durability = self.durability.lock();
         if std::mem::replace(&mut durability.strict_on_leader, strict) != strict {
             log.set_relaxed(durability.relaxed_here && !strict);

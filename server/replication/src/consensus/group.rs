@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_boxed::boxed;
-use jangbu_engine::{EntryKind, PartitionLog};
+use jangbu_engine::{EntryKind, Index, LogId, PartitionLog};
 use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -104,7 +104,7 @@ impl<L: Log> Group<L> {
     ) -> Result<Self, String> {
         let applier = Applier::recover(machine, log).map_err(|e| e.to_string())?;
         let (group, first_vote) = (applier.log().id().0, stored_vote(applier.log()));
-        let turns = Arc::<Turns>::default();
+        let (turns, first_last) = (Arc::<Turns>::default(), applier.log().state().last);
         let flags = Arc::<Flags>::default();
         let raft = loop {
             match switch::instance(replica, &applier, (&turns, &flags), network, false).await {
@@ -123,6 +123,9 @@ impl<L: Log> Group<L> {
             staging: Staging::default(),
             flags,
             first_vote,
+            uncompared: first_last.into(),
+            floors: Arc::clone(&network.floors),
+            conflicts: Arc::clone(&network.conflicts),
             waiting: Arc::new(Semaphore::new(WAITING_MAX)),
             disks: Arc::clone(&network.disks),
             switch: Default::default(),
@@ -156,7 +159,7 @@ impl<L: Log> Group<L> {
         let is_sole =
             move |state: &RaftState<Types>| has_sole_voter(state.membership_state.effective(), id);
         let sole = raft.call(move |core| async move { core.with_raft_state(is_sole).await });
-        if sole.await.map_err(|e| e.to_string())? {
+        if sole.await.map_err(|e| e.to_string())? && self.replica.may_lead() {
             let elected = raft.call(|core| async move { core.trigger().elect(false).await });
             elected.await.map_err(|e| e.to_string())?;
         }
@@ -185,6 +188,20 @@ impl<L: Log> Group<L> {
     /// Sets whether batches may be acknowledged before their sync.
     pub(crate) fn set_relaxed(&self, relaxed: bool) {
         self.replica.flags.set_relaxed(self.log(), relaxed);
+    }
+
+    /// Sets a hash of the topic id, so that the replica refuses those of another topic with its group id.
+    pub(crate) fn set_topic(&self, topic: u32) {
+        self.replica.flags.set_topic(topic);
+    }
+
+    /// Drops the entries from `first` on, committed or not, if the log still ends at `last`. Returns whether it did.
+    ///
+    /// # Errors
+    /// Why the state that was built from them cannot be undone. The replica runs on unchanged.
+    #[boxed]
+    pub(crate) async fn cut(&self, first: Index, last: Option<LogId>) -> Result<bool, String> {
+        to_the_end(Arc::clone(&self.switch).cut(first, last)).await
     }
 
     pub(crate) fn is_relaxed(&self) -> bool {

@@ -28,7 +28,7 @@ use super::ReplicaId;
 use super::faults::Patience;
 use super::log::Log;
 use super::router::Answers;
-use super::state_machine::Applier;
+use super::state_machine::{Applier, Tenure};
 use super::types::{LogId, Types};
 
 /// What openraft calls an instance.
@@ -36,17 +36,17 @@ pub(super) type Core<L> = Raft<Types, Applier<L>>;
 
 /// A Raft instance. Clones share it, and are counted along with the calls in progress.
 #[derive(Debug)]
-pub(super) struct Instance<L: Log>(Core<L>, Arc<Patience>, Arc<()>);
+pub(super) struct Instance<L: Log>(Core<L>, Arc<Patience>, Arc<()>, Tenure);
 
 impl<L: Log> Clone for Instance<L> {
     fn clone(&self) -> Self {
-        Self(self.0.clone(), Arc::clone(&self.1), Arc::clone(&self.2))
+        Self(self.0.clone(), Arc::clone(&self.1), Arc::clone(&self.2), self.3.clone())
     }
 }
 
 impl<L: Log> Instance<L> {
-    pub(super) fn new(core: Core<L>, patience: Arc<Patience>) -> Self {
-        Self(core, patience, Arc::default())
+    pub(super) fn new(core: Core<L>, patience: Arc<Patience>, tenure: Tenure) -> Self {
+        Self(core, patience, Arc::default(), tenure)
     }
 
     /// Whether there is another clone, or a call in progress.
@@ -85,10 +85,16 @@ impl<L: Log> Instance<L> {
         Box::pin(DrainedToTheEnd(Some(Box::pin(self.0.stream_append(requests)))))
     }
 
-    /// Stops the core and waits until it has ended; whether it had not panicked.
+    /// Stops the core, and waits until it has ended and applies nothing more; whether it had not panicked.
     pub(super) async fn shutdown(&self) -> bool {
         self.1.stopping.cancel();
-        self.call(|core| async move { core.shutdown().await.is_ok() }).await
+        let tenure = self.3.clone();
+        let stopping = self.call(|core| async move {
+            let is_intact = core.shutdown().await.is_ok();
+            tenure.end().await;
+            is_intact
+        });
+        stopping.await
     }
 
     pub(super) fn id(&self) -> u64 {

@@ -24,13 +24,12 @@ use super::boundary::Boundary;
 use super::codec;
 use super::faults::{Patience, corrupt_index, stand_in};
 use super::log::{Done, Log, holds};
+use super::network::reading;
 use super::turns::Turns;
 use super::types::{Entry, LogId, Payload, Types, Vote, log_id};
 use super::write_gate::WriteGate;
 use jangbu_base::platform::spawn_blocking;
 
-/// Payload bytes handed to one follower at a time.
-const REPLICATION_BYTES_MAX: usize = 1 << 20;
 /// Payload bytes read at a time for applying.
 pub(super) const APPLY_BYTES_MAX: usize = 4 << 20;
 
@@ -41,13 +40,11 @@ pub(crate) struct LogStore<L> {
     turns: Arc<Turns>,
     gate: Arc<WriteGate>,
     patience: Arc<Patience>,
-    /// Whether it has read for a follower. The first read is a probe, for which one entry is enough.
-    has_probed: bool,
 }
 
 impl<L: Log> LogStore<L> {
     pub(super) fn new(log: L, turns: Arc<Turns>, gate: Arc<WriteGate>) -> Self {
-        Self { log, turns, gate, patience: Arc::default(), has_probed: false }
+        Self { log, turns, gate, patience: Arc::default() }
     }
 
     pub(super) fn with_patience(self, patience: Arc<Patience>) -> Self {
@@ -271,17 +268,18 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         self.log.vote().map(|bytes| codec::decode_vote(&bytes)).transpose()
     }
 
-    /// An error would stop the replica, and the group may need its vote. So a corrupt entry gets a stand-in.
+    /// An error would stop the replica, and the group may need its vote. So a corrupt entry gets a stand-in, as one does that
+    /// the follower may not need.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         mut end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        if !std::mem::replace(&mut self.has_probed, true) {
-            end = end.min(start + 1);
-        }
+        let Some(bytes_max) = reading::admit(start, end).await else {
+            return Ok(Vec::from_iter(stand_in(&self.log, Index(start))));
+        };
         loop {
-            match self.read_some(start, end, REPLICATION_BYTES_MAX, PayloadPart::Full).await {
+            match self.read_some(start, end, bytes_max, PayloadPart::Full).await {
                 Err(error) => match corrupt_index(&error) {
                     Some(index) if (start + 1..end).contains(&index.0) => end = index.0,
                     Some(_) => return Ok(Vec::from_iter(stand_in(&self.log, Index(start)))),

@@ -1,16 +1,20 @@
 //! The way to the other replicas of a group: openraft's requests as messages to other nodes.
 //!
 //! Invariants:
-//! - Appends to one replica are sent in the order in which openraft yields them, a bounded number at a time, and
-//!   their answers are given to openraft in that order.
+//! - Appends to one replica are sent in the order in which openraft yields them, and their answers are given to openraft in that
+//!   order (`network/stream.rs`).
+//! - An append has no timeout: it fails with its connection, or when the follower refuses it.
 //! - Heartbeats to one node go together in few frames, whatever groups they are of (`beats.rs`).
 //! - A replica that cannot be asked grants nothing.
 //! - Replicas that are being added are sent entries no faster than allowed (`throttle.rs`), which keeps their order.
 //!
 //! Not here: what comes before a snapshot (`network/settled.rs`), what the messages are (`wire.rs`), the other end (`router.rs`), connections (`peer`).
 
+mod locate;
 mod proxy;
+pub(super) mod reading;
 mod settled;
+mod stream;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,11 +23,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
+use jangbu_panics::sync::Mutex;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, v2::RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
     StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
@@ -35,28 +40,27 @@ use super::ReplicaId;
 use super::beats::Beats;
 use super::config::METADATA;
 use super::disks::Disks;
-use super::faults::is_stand_in;
+use super::divergence::Conflicts;
 use super::flags::Flags;
+use super::floors::Floors;
 use super::outbox::Outboxes;
 use super::router::Router;
-use super::space::{PAUSE_STEP, Refusals};
+use super::space::Refusals;
 use super::throttle::Throttle;
 use super::transfer::Source;
 use super::transport::Transport;
 use super::types::{Entry, LogId, Types, Vote};
+use super::window::{Window, Windows};
 use super::wire::{self, To};
 use super::write_gate::WriteGate;
 use crate::peer::{self, Lane, Peers, Request, Response};
 use crate::repair::Repairs;
+use jangbu_base::protocol::proto::peer as proto;
 
-/// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
-const APPENDS_MAX: usize = 32;
-/// How long an append may take, plus [`APPEND_SYNCS`] on the follower. A node that is gone is known to be gone before that.
+/// How long a follower may take for an append that has arrived, plus [`APPEND_SYNCS`].
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first append of a term syncs the vote and then the entries, and each may queue behind another sync.
 const APPEND_SYNCS: u32 = 4;
-/// See [`Way::connected`].
-const CONNECT_WAIT: Duration = Duration::from_secs(1);
 
 type Refused = RPCError<Types>;
 
@@ -67,6 +71,7 @@ pub struct Network {
     router: Arc<Router>,
     pub(super) beats: Arc<Beats>,
     pub(super) outboxes: Arc<Outboxes>,
+    windows: Arc<Windows>,
     throttle: Arc<Throttle>,
     /// Counts the streams of settled batches that are sent from here.
     streams: Arc<AtomicU64>,
@@ -75,6 +80,8 @@ pub struct Network {
     pub(super) write_gate: Arc<WriteGate>,
     pub disks: Arc<Disks>,
     pub repairs: Arc<Repairs>,
+    pub floors: Arc<Floors>,
+    pub conflicts: Arc<Conflicts>,
 }
 
 impl Network {
@@ -88,18 +95,22 @@ impl Network {
         let beats = Arc::new(Beats::new(transport.clone()));
         let (router, throttle, streams, settled_bytes, write_gate, disks, repairs) =
             Default::default();
-        let outboxes = Arc::new(Outboxes::new(transport.clone(), Arc::clone(&disks)));
+        let (windows, floors, conflicts) = Default::default();
+        let outboxes = Outboxes::new(transport.clone(), Arc::clone(&disks), Arc::clone(&windows));
         Self {
             transport,
             router,
             beats,
-            outboxes,
+            outboxes: Arc::new(outboxes),
+            windows,
             throttle,
             streams,
             settled_bytes,
             write_gate,
             disks,
             repairs,
+            floors,
+            conflicts,
         }
     }
 
@@ -144,8 +155,10 @@ impl Ways {
     fn way(&self, target: u64, beats: bool) -> Way {
         let to = To { group: self.group, replica: ReplicaId(target) };
         let (network, source) = (self.network.clone(), Arc::clone(&self.source));
-        let (flags, refusals) = (Arc::clone(&self.flags), Arc::default());
-        Way { network, to, from: self.replica, beats, source, flags, refusals }
+        let (flags, (refusals, cursor)) = (Arc::clone(&self.flags), Default::default());
+        let window = network.windows.of(to.replica.broker(), self.group == METADATA.0);
+        let (from, is_for_snapshots) = (self.replica, false);
+        Way { network, to, from, beats, is_for_snapshots, source, flags, refusals, window, cursor }
     }
 }
 
@@ -159,6 +172,10 @@ impl RaftNetworkFactory<Types> for Ways {
     async fn new_heartbeat_client(&mut self, target: u64, (): &()) -> Way {
         self.way(target, true)
     }
+
+    async fn new_snapshot_client(&mut self, target: u64, (): &()) -> Way {
+        Way { is_for_snapshots: true, ..self.way(target, false) }
+    }
 }
 
 /// The way to one replica.
@@ -169,9 +186,12 @@ pub(super) struct Way {
     from: ReplicaId,
     /// Whether appends without entries may wait for others.
     beats: bool,
+    is_for_snapshots: bool,
     source: Arc<dyn Source>,
     flags: Arc<Flags>,
     refusals: Arc<Refusals>,
+    window: Arc<Window>,
+    cursor: Arc<Mutex<stream::Cursor>>,
 }
 
 impl Way {
@@ -179,6 +199,14 @@ impl Way {
     fn detour(&self) -> Option<&Peers> {
         (self.to.group == METADATA.0)
             .then(|| self.network.transport.detour(self.to.replica.broker()))?
+    }
+
+    /// The lane of entries and snapshots.
+    fn lane(&self) -> Lane {
+        match self.to.group == METADATA.0 && self.detour().is_none() {
+            true => self.network.transport.metadata_lane(self.to.replica.broker()),
+            false => Lane::Append,
+        }
     }
 
     async fn call(
@@ -219,86 +247,6 @@ impl Way {
         }
     }
 
-    /// Takes the place of an append to a follower whose disk is full, without reading the log.
-    async fn pause(self) -> Result<StreamAppendResult<Types>, Refused> {
-        tokio::time::sleep(PAUSE_STEP).await;
-        let (node, reason) = (self.to.replica.broker(), "its disk is nearly full".to_owned());
-        Err(RPCError::Unreachable(Unreachable::new(&peer::Error::Refused { node, reason })))
-    }
-
-    /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
-    /// openraft does not purge the log meanwhile.
-    async fn connected(&self) -> Result<(), Refused> {
-        if self.detour().is_some() || self.proxy().is_some() {
-            return Ok(());
-        }
-        if self.flags.retired.contains(self.to.replica) {
-            // openraft does not back off after this error.
-            tokio::time::sleep(PAUSE_STEP).await;
-            let error = std::io::Error::other("the replica is retired");
-            return Err(RPCError::Unreachable(Unreachable::new(&error)));
-        }
-        let node = self.to.replica.broker();
-        let open = tokio::time::timeout(CONNECT_WAIT, self.network.transport.until_open(node));
-        open.await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
-    }
-
-    /// A request, once it may be sent.
-    async fn in_turn(self, request: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
-        self.network.throttle.room(self.to.group, self.to.replica, payload_bytes(&request)).await;
-        request
-    }
-
-    /// One of several appends on their way.
-    async fn append_of_many(
-        self,
-        request: AppendEntriesRequest<Types>,
-    ) -> Result<StreamAppendResult<Types>, Refused> {
-        let (to, network, bytes) = (self.to, self.network.clone(), payload_bytes(&request));
-        let timeout = append_timeout(network.disks.of(to.replica.broker()));
-        if has_stand_in(&request) {
-            return Box::pin(self.pass_fault(request, timeout)).await;
-        }
-        let (vote, flags) = (request.vote, (!self.beats).then(|| Arc::clone(&self.flags)));
-        let mut answer = self.append(request, timeout).await;
-        if let Ok(result) = &mut answer
-            && let Some(known) = flags.and_then(|flags| flags.take_inherited(vote, to.replica))
-            && let Ok(matching) = result
-        {
-            *matching = Some(known).max(*matching);
-        }
-        if matches!(answer, Err(RPCError::Unreachable(_))) {
-            network.throttle.give_back(to.group, to.replica, bytes);
-        }
-        answer
-    }
-
-    /// Takes the place of an append whose entry the leader cannot read. It succeeds if the follower has that entry, which is
-    /// usual: a new leader resends old entries to find out where the logs match.
-    async fn pass_fault(
-        self,
-        request: AppendEntriesRequest<Types>,
-        timeout: Duration,
-    ) -> Result<StreamAppendResult<Types>, Refused> {
-        let AppendEntriesRequest { vote, prev_log_id, leader_commit, entries } = request;
-        let probe = |prev_log_id| {
-            let empty =
-                AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: Vec::new() };
-            self.clone().append(empty, timeout)
-        };
-        match probe(entries.last().map(|entry| entry.log_id)).await? {
-            Err(StreamAppendError::Conflict(_)) => {}
-            held => return Ok(held),
-        }
-        // The follower may lack earlier entries too, and those can be sent.
-        if let Err(conflict) = probe(prev_log_id).await? {
-            return Ok(Err(conflict));
-        }
-        self.network.repairs.progress().await;
-        let error = std::io::Error::other("the follower needs an entry that is corrupt here");
-        Err(RPCError::Unreachable(Unreachable::new(&error)))
-    }
-
     async fn ask_for_vote(
         &self,
         request: &VoteRequest<Types>,
@@ -306,34 +254,35 @@ impl Way {
         timeout: Duration,
     ) -> Result<VoteResponse<Types>, Refused> {
         let kind = if is_pre_vote { Request::PreVote } else { Request::Vote };
-        match self
-            .control(RPCTypes::Vote, kind(wire::to_vote_request(self.to, request)), timeout)
-            .await?
-        {
+        let vote =
+            proto::Vote { topic: self.flags.topic(), ..wire::to_vote_request(self.to, request) };
+        match self.control(RPCTypes::Vote, kind(vote), timeout).await? {
             Response::Voted(voted) => read(Some(voted), wire::voted),
             _ => read(None, wire::voted),
         }
     }
 
-    /// One append, or with `beats` one heartbeat.
+    /// One append, or with `beats` one heartbeat. The `fingerprint` is that of its previous entry.
     async fn append(
-        self,
+        &self,
         request: AppendEntriesRequest<Types>,
-        timeout: Duration,
+        fingerprint: Option<u32>,
     ) -> Result<StreamAppendResult<Types>, Refused> {
-        let Some(proxy) = self.proxy() else { return self.send_append(request, timeout).await };
+        let Some(proxy) = self.proxy() else { return self.send_append(request, fingerprint).await };
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         Box::pin(proxy.confirm(request.vote, last)).await.map(|()| Ok(last))
     }
 
     async fn send_append(
-        self,
+        &self,
         request: AppendEntriesRequest<Types>,
-        timeout: Duration,
+        fingerprint: Option<u32>,
     ) -> Result<StreamAppendResult<Types>, Refused> {
+        let (node, lane) = (self.to.replica.broker(), self.lane());
+        let timeout = self.network.transport.append_timeout(node, lane, &self.network.disks);
         if self.flags.has_abdicated() {
             let reason = "the local disk hangs, so this replica has stopped leading".to_owned();
-            let error = peer::Error::Unreachable { node: self.to.replica.broker(), reason };
+            let error = peer::Error::Unreachable { node, reason };
             return Err(self.refused(&error, RPCTypes::AppendEntries, timeout));
         }
         let previous = request.prev_log_id;
@@ -341,11 +290,12 @@ impl Way {
         let is_empty = request.entries.is_empty();
         let lone = self.beats && is_empty && self.detour().is_none();
         let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
+        let append = proto::Append { fingerprint, topic: self.flags.topic(), ..append };
         let answer = if lone {
-            self.network.beats.send(self.to.replica.broker(), append).await
+            self.network.beats.send(node, append).await
         } else {
             let request = Request::Append(append);
-            self.call(Lane::Append, request, payloads, timeout).await.map(|answer| match answer {
+            self.call(lane, request, payloads, timeout).await.map(|answer| match answer {
                 Response::Appended(appended) => Some(appended),
                 _ => None,
             })
@@ -359,13 +309,9 @@ impl Way {
     }
 }
 
-/// How long an append to a node with this latency may take.
+/// How long a follower with this latency may take for an append.
 pub(super) fn append_timeout(latency: Duration) -> Duration {
     APPEND_TIMEOUT + APPEND_SYNCS * latency
-}
-
-fn has_stand_in(request: &AppendEntriesRequest<Types>) -> bool {
-    request.entries.first().is_some_and(is_stand_in)
 }
 
 /// The bytes of the records in a request.
@@ -400,10 +346,10 @@ impl RaftNetworkV2<Types> for Way {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, Refused> {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let result = self.clone().append(request, option.soft_ttl()).await?;
+        let result = self.append(request, None).await?;
         Ok(unary(result, last))
     }
 
@@ -416,34 +362,20 @@ impl RaftNetworkV2<Types> for Way {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let (throttled, way) = (self.clone(), self.clone());
-        let retry_at = self.refusals.retry_at();
-        if retry_at.is_some_and(|at| tokio::time::Instant::now() < at)
-            && self.network.disks.is_full(self.to.replica.broker())
-        {
-            let paused: BoxStream<'s, _> = Box::pin(futures_util::stream::once(way.pause()));
-            return Box::pin(async move { Ok(paused) });
+        let way = self.clone();
+        if !self.beats {
+            return Box::pin(async move { Ok(way.stream(input).await? as BoxStream<'s, _>) });
         }
-        // Nothing is read beyond a corrupt entry until the follower is known to have it.
-        let input = futures_util::stream::unfold(Some(input), |input| async move {
-            let mut input = input?;
-            let request = input.next().await?;
-            let rest = (!has_stand_in(&request)).then_some(input);
-            Some((request, rest))
-        });
-        // After a refusal, one request finds out whether there is room.
-        let answers = input
-            .take(if retry_at.is_some() { 1 } else { usize::MAX })
-            .then(move |request| throttled.clone().in_turn(request))
-            .map(move |request| way.clone().append_of_many(request))
-            .buffered(APPENDS_MAX);
-        let answers: BoxStream<'s, _> = Box::pin(answers);
-        Box::pin(async move {
-            if !self.beats {
-                self.connected().await?;
-            }
-            Ok(answers)
-        })
+        let beat = move |request| {
+            let way = way.clone();
+            async move { way.append(request, None).await }
+        };
+        Box::pin(async move { Ok(Box::pin(input.then(beat)) as BoxStream<'s, _>) })
+    }
+
+    /// openraft would back off after it has read the log. A stream does so before, and only a snapshot is left to openraft.
+    fn backoff(&self) -> Option<Backoff> {
+        (!self.is_for_snapshots).then(|| Backoff::new(std::iter::repeat(Duration::ZERO)))
     }
 
     async fn vote(

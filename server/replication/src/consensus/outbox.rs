@@ -3,7 +3,8 @@
 //! An outbox holds no entries, only the groups that have some. They are pulled when a frame can leave, so frames grow with the load.
 //! Commit indexes ride along, and get a frame of their own only on a quiet link.
 //!
-//! Bounds: a group is queued at most once for each [`Urgency`], and about [`FRAMES_MAX`] frames are in flight.
+//! Bounds: a group is queued at most once for each [`Urgency`], about [`FRAMES_MAX`] frames are in flight, and their bytes count
+//! in the node's window (`window.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -21,8 +22,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::disks::Disks;
-use super::network::append_timeout;
 use super::transport::Transport;
+use super::window::{Credit, Path, Window, Windows};
 use crate::peer::{self, Lane, Request, Response};
 use jangbu_base::protocol::proto::peer as proto;
 use jangbu_base::protocol::version;
@@ -115,14 +116,14 @@ impl Outbox {
     }
 
     /// Pulls a frame's worth of appends. Relaxed topics get a frame of their own, whose response waits for no sync.
-    fn pull(&self, node: i32) -> [Frame; 2] {
+    fn pull(&self, node: i32, bytes_max: usize) -> [Frame; 2] {
         let (mut frames, mut bytes, mut elements) = (<[Frame; 2]>::default(), 0, 0);
         for urgency in [Urgency::Now, Urgency::Soon] {
-            while elements < ENTRIES_MAX && (bytes < FRAME_BYTES || urgency == Urgency::Soon) {
+            while elements < ENTRIES_MAX && (bytes < bytes_max || urgency == Urgency::Soon) {
                 let Some(feed) = self.queues.lock().feeds[urgency as usize].pop_front() else {
                     break;
                 };
-                let room = FRAME_BYTES.saturating_sub(bytes);
+                let room = bytes_max.saturating_sub(bytes);
                 let Some(part) = feed.upgrade().and_then(|feed| feed.pull(node, urgency, room))
                 else {
                     continue;
@@ -153,18 +154,20 @@ type Running = (Arc<Outbox>, AbortOnDropHandle<()>);
 pub(super) struct Outboxes {
     transport: Transport,
     disks: Arc<Disks>,
+    windows: Arc<Windows>,
     nodes: Mutex<BTreeMap<i32, Running>>,
 }
 
 impl Outboxes {
-    pub(super) fn new(transport: Transport, disks: Arc<Disks>) -> Self {
-        Self { transport, disks, nodes: Mutex::default() }
+    pub(super) fn new(transport: Transport, disks: Arc<Disks>, windows: Arc<Windows>) -> Self {
+        Self { transport, disks, windows, nodes: Mutex::default() }
     }
 
     pub(super) fn of(&self, node: i32) -> Arc<Outbox> {
         let start = || {
             let (transport, disks) = (self.transport.clone(), Arc::clone(&self.disks));
-            let sender = Sender { node, outbox: Arc::default(), transport, disks };
+            let window = self.windows.of(node, false);
+            let sender = Sender { node, outbox: Arc::default(), transport, disks, window };
             let outbox = Arc::clone(&sender.outbox);
             let task = platform::spawn(async move { plug::around(pin!(sender.run())).await });
             (outbox, AbortOnDropHandle::new(task))
@@ -179,11 +182,12 @@ struct Sender {
     outbox: Arc<Outbox>,
     transport: Transport,
     disks: Arc<Disks>,
+    window: Arc<Window>,
 }
 
 impl Sender {
     async fn run(self) {
-        if !self.transport.is_open(self.node) {
+        if !self.transport.takes_appends(self.node) {
             self.reconnected().await;
         }
         // Futures are first polled in the order of their insertion, which is the order of the frames on the connection.
@@ -191,9 +195,17 @@ impl Sender {
         let mut timer = pin!(sleep(LINGER));
         let (mut lingers, mut has_sent, mut is_due) = (false, false, false);
         loop {
-            while flights.len() < FRAMES_MAX && (is_due || self.outbox.has(Urgency::Now)) {
-                let frames = self.outbox.pull(self.node).into_iter();
-                flights.extend(frames.filter(|it| !it.appends.is_empty()).map(|it| self.send(it)));
+            // Without credit, frames are in flight, and their responses end the wait below.
+            while flights.len() < FRAMES_MAX
+                && (is_due || self.outbox.has(Urgency::Now))
+                && self.transport.takes_appends(self.node)
+                && let Some(credit) = self.window.try_take(Path::Quiesced)
+            {
+                let frames = self.outbox.pull(self.node, credit.bytes().min(FRAME_BYTES));
+                for frame in frames.into_iter().filter(|frame| !frame.appends.is_empty()) {
+                    let share = credit.split(frame.payloads.iter().map(Bytes::len).sum());
+                    flights.push(self.send(frame, share));
+                }
                 (has_sent, is_due) = (true, false);
             }
             if !lingers && !is_due && self.outbox.linger() {
@@ -203,6 +215,7 @@ impl Sender {
             let mut is_lost = false;
             tokio::select! {
                 biased;
+                () = std::future::ready(()), if !self.transport.takes_appends(self.node) => {}
                 Some(outcome) = flights.next() => is_lost = outcome,
                 () = self.outbox.filled.notified() => {}
                 () = &mut timer, if lingers => (lingers, is_due) = (false, !has_sent),
@@ -210,7 +223,7 @@ impl Sender {
             while let Some(Some(outcome)) = flights.next().now_or_never() {
                 is_lost |= outcome;
             }
-            if is_lost || !self.transport.is_open(self.node) {
+            if is_lost || !self.transport.takes_appends(self.node) {
                 let responses = async {
                     while flights.next().await.is_some() {}
                     std::future::pending().await
@@ -224,10 +237,17 @@ impl Sender {
         }
     }
 
-    /// Nothing is pulled for a node that is down, so its leaders stay quiesced.
+    /// Nothing is pulled for a node that is down or starting, so its leaders stay quiesced.
     async fn reconnected(&self) {
         sleep(RETRY).await;
-        while timeout(RECONNECT, self.transport.until_open(self.node)).await.is_err() {
+        self.window.restart();
+        let ready = async || {
+            while !self.transport.takes_appends(self.node) {
+                self.transport.until_open(self.node).await;
+                sleep(RETRY).await;
+            }
+        };
+        while timeout(RECONNECT, ready()).await.is_err() {
             for feeds in &mut self.outbox.queues.lock().feeds {
                 feeds.retain(|feed| feed.strong_count() > 0);
             }
@@ -235,10 +255,10 @@ impl Sender {
     }
 
     /// Sends a frame and hands each leader its outcome. Returns whether the frame was lost.
-    async fn send(&self, Frame { appends, payloads, senders }: Frame) -> bool {
+    async fn send(&self, Frame { appends, payloads, senders }: Frame, credit: Credit) -> bool {
         let (node, request) = (self.node, Request::Appends(proto::Appends { appends }));
         let response = if self.transport.version(node) >= version::SHARED_FRAMES {
-            let timeout = append_timeout(self.disks.of(node));
+            let timeout = self.transport.append_timeout(node, Lane::Append, &self.disks);
             self.transport.call(node, Lane::Append, request, payloads, timeout).await
         } else {
             Err(peer::Error::Refused {
@@ -248,6 +268,7 @@ impl Sender {
         };
         let outcome = match response {
             Ok(Response::Heartbeats(all)) if all.results.len() == senders.len() => {
+                credit.confirm(self.disks.sync_of(node));
                 for ((feed, sent), result) in senders.into_iter().zip(all.results) {
                     feed.complete(
                         sent,

@@ -12,7 +12,7 @@ use std::io;
 
 use jangbu_base::protocol::proto::partition;
 use jangbu_engine::inspect::Rebuilt;
-use jangbu_engine::{Engine, Index, Offset, PartitionLog, Term};
+use jangbu_engine::{Engine, Index, Offset, PartitionId, PartitionLog, Term};
 use prost::Message;
 
 use super::boundary::Boundary;
@@ -32,9 +32,16 @@ pub fn resume_partition(
     voters: &[ReplicaId],
     last_term: Term,
 ) -> io::Result<PartitionLog> {
-    let rebuilt = engine.rebuilt(log.id()).map_err(to_io)?;
+    let mut rebuilt = engine.rebuilt(log.id()).map_err(to_io)?;
+    let is_sole =
+        voters.len() <= 1 && voters.iter().all(|voter| voter.broker() == replica.broker());
+    if let Some(copy) = checkpoint_copy(engine, log.id()).filter(|_| is_sole)
+        && (rebuilt.is_some() || log.state().last.is_none())
+    {
+        rebuilt.get_or_insert_default().checkpoint_copy = Some(copy);
+    }
     if let Some(rebuilt) = &rebuilt {
-        if voters.len() > 1 || voters.iter().any(|voter| voter.broker() != replica.broker()) {
+        if !is_sole {
             let log = proven::partition(engine, log, rebuilt, newest_checkpoint(log, rebuilt)?);
             return finish(engine, &log.map_err(to_io)?, replica, Term(0));
         }
@@ -48,6 +55,30 @@ pub fn resume_partition(
         return Ok(log.clone());
     }
     finish(engine, log, replica, last_term)
+}
+
+fn copy_name(id: PartitionId) -> String {
+    format!("checkpoint.{id}")
+}
+
+fn checkpoint_copy(engine: &Engine, id: PartitionId) -> Option<Vec<u8>> {
+    engine.node_value(&copy_name(id)).ok().flatten().filter(|copy| !copy.is_empty())
+}
+
+/// Copies a log's checkpoint to another column family, or with `None` removes the copy. Once records have left the disk, nothing else
+/// could tell a repair where the log ends and what its remote tier holds.
+///
+/// # Errors
+/// If the engine has failed.
+pub fn copy_checkpoint(
+    engine: &Engine,
+    id: PartitionId,
+    checkpoint: Option<&[u8]>,
+) -> jangbu_engine::Result<()> {
+    if checkpoint_copy(engine, id).as_deref() == checkpoint {
+        return Ok(());
+    }
+    engine.set_node_value(&copy_name(id), checkpoint.unwrap_or_default())
 }
 
 fn log_losses(engine: &Engine, log: &PartitionLog) {
@@ -83,11 +114,12 @@ fn mend_checkpoint(
     {
         let state = log.state();
         if log::holds(log, applied) {
-            return Ok(());
+            return log.save_checkpoint(stored.encode(), None).map_err(to_io);
         }
         if state.log_start_offset == state.end_offset {
             // No record is left, so the offsets can continue where they were.
             let end = Offset(stored.next_offset);
+            log.save_checkpoint(stored.encode(), None).map_err(to_io)?;
             return log.reset(applied, end, Box::new(|_| {})).map_err(to_io);
         }
     }

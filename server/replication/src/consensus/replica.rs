@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jangbu_engine::Term;
+use jangbu_base::platform;
+use jangbu_engine::{LogId as EngineLogId, Term};
 use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -19,7 +20,9 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::appends::Append;
 use super::disks::Disks;
+use super::divergence::Conflicts;
 use super::flags::Flags;
+use super::floors::Floors;
 use super::group::{Pace, Switch};
 use super::instance::{Instance, to_the_end};
 use super::log::{self, Log};
@@ -34,6 +37,7 @@ use super::{codec, divergence};
 
 /// See [`Replica::waiting`].
 pub(super) const WAITING_MAX: usize = 64;
+const CONFLICT: &str = "the replica has entries that the leader lacks, and is removing them; retry";
 
 /// The vote that was last handed to the log. openraft's metrics show it only after its sync.
 pub(super) fn stored_vote(log: &impl Log) -> Option<Vote> {
@@ -68,6 +72,10 @@ pub(super) struct Replica<L: Log> {
     pub(super) flags: Arc<Flags>,
     /// The vote with which it started.
     pub(super) first_vote: Option<Vote>,
+    /// The end of the log with which it started, until that was compared with a leader's.
+    pub(super) uncompared: jangbu_panics::sync::Mutex<Option<EngineLogId>>,
+    pub(super) floors: Arc<Floors>,
+    pub(super) conflicts: Arc<Conflicts>,
     /// Bounds the heartbeats and triggers that wait for a Raft instance whose disk hangs.
     pub(super) waiting: Arc<Semaphore>,
     pub(super) disks: Arc<Disks>,
@@ -131,6 +139,21 @@ impl<L: Log> Replica<L> {
             Seat::Stopped => return Duration::ZERO,
         };
         self.disks.of_majority(self.id, &voters)
+    }
+
+    /// Whether its log reaches its floor, so that it may stand.
+    pub(super) fn may_lead(&self) -> bool {
+        let log = self.applier.log();
+        self.floors.permit(log.id(), log.state().last)
+    }
+
+    /// Begins a new term if `leader` was elected in the same one as the leader that this replica knows. Neither would ever yield.
+    fn break_tie(self: Arc<Self>, leader: Vote) {
+        let is_tie = stored_vote(self.applier.log())
+            .is_some_and(|own| own.is_committed() && own.partial_cmp(&leader).is_none());
+        if is_tie && let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() {
+            platform::spawn(async move { (self.campaign(false).await, permit) });
+        }
     }
 
     /// Whether the group sleeps.
@@ -230,10 +253,21 @@ impl<L: Log> Remote for Replica<L> {
         self.sync_latency()
     }
 
-    fn arrived(&self, leader: Vote, strict: bool) {
+    fn arrived(self: Arc<Self>, leader: Vote, strict: bool, probed: Option<(LogId, u32)>) {
+        let is_new = self.flags.heard().is_none_or(|(known, _)| known != leader);
         if self.flags.hear(leader) {
             self.flags.follow_leader(self.applier.log(), strict);
         }
+        if probed.is_some() {
+            *self.flags.probed.lock() = probed;
+        }
+        if is_new || probed.is_some() {
+            self.break_tie(leader);
+        }
+    }
+
+    fn topic(&self) -> u32 {
+        self.flags.topic()
     }
 
     fn holds(&self, id: &LogId) -> bool {
@@ -275,6 +309,10 @@ impl<L: Log> Remote for Replica<L> {
         pre: bool,
     ) -> BoxFuture<'static, Result<VoteResponse<Types>, String>> {
         Box::pin(async move {
+            let last = request.last_log_id.as_ref().map(codec::engine_log_id);
+            if !self.floors.permit(self.applier.log().id(), last) {
+                return Err("the candidate lacks entries that this replica has lost".to_owned());
+            }
             self.asked().await?;
             // An openraft leader grants no vote, but a candidate may need that of a leader that has lost its majority.
             if !self.flags.has_quorum()
@@ -300,6 +338,9 @@ impl<L: Log> Remote for Replica<L> {
             let vote = if known > piece.vote { known } else { piece.vote };
             let held = log::holds(self.applier.log(), codec::engine_log_id(&piece.last));
             if vote == piece.vote && !held {
+                if self.distrusts(vote, None) {
+                    return Err(CONFLICT.to_owned());
+                }
                 staging::take(staging, self.applier.log(), piece).await?;
             }
             Ok(StageAnswer { vote, held })
@@ -318,11 +359,14 @@ impl<L: Log> Remote for Replica<L> {
             let staging = Arc::clone(&self.staging).lock_owned().await;
             let inherited = divergence::accept(&self.asked().await?, vote).await;
             if self.rolls_back_for(meta.last_log_id.into_iter(), inherited) {
-                return Err("the replica is rolling back lost entries; retry".to_owned());
+                return Err(CONFLICT.to_owned());
             }
             let log = self.applier.log();
             let held =
                 meta.last_log_id.is_some_and(|id| log::holds(log, codec::engine_log_id(&id)));
+            if inherited.is_some() && !held && self.distrusts(vote, Some(&data)) {
+                return Err(CONFLICT.to_owned());
+            }
             if staged && !held && log.staged() != Some(next_offset) {
                 return Err(format!(
                     "compacted data is not fully staged up to offset {next_offset}"

@@ -51,7 +51,6 @@ impl Drop for SharedResponse {
 
 #[derive(Debug)]
 pub(super) enum Destination {
-    Own(Reply),
     /// A position in a shared response.
     Shared(Arc<SharedResponse>, usize),
     Caller(oneshot::Sender<Outcome>),
@@ -76,9 +75,19 @@ impl Responder {
 }
 
 impl Destination {
+    /// A response of its own. It is a refusal after `limit`, because the leader sets none, and holds credit until then.
+    pub(super) fn own(reply: Reply, limit: Duration) -> Self {
+        let (caller, outcome) = oneshot::channel::<Outcome>();
+        platform::spawn(async move {
+            let outcome = tokio::time::timeout(limit, outcome).await.ok().and_then(Result::ok);
+            let outcome = outcome.unwrap_or_else(|| Err("the replica is busy; retry".to_owned()));
+            reply.send(outcome.map(wire::to_appended).map(Response::Appended));
+        });
+        Self::Caller(caller)
+    }
+
     pub(super) fn send(self, outcome: Outcome) {
         match self {
-            Self::Own(reply) => reply.send(outcome.map(wire::to_appended).map(Response::Appended)),
             Self::Shared(response, at) => {
                 if let Some((_, all)) = &mut *response.0.lock() {
                     all.results[at] = to_result(outcome);

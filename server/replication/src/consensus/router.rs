@@ -33,6 +33,7 @@ use super::ReplicaId;
 use super::appends::{Append, Appends};
 use super::chunks::Assembly;
 use super::control::Control;
+use super::network::append_timeout;
 use super::responder::{self, Destination, Responder, SharedResponse};
 use super::space::{self, ReplicaBudget};
 use super::staging::{Piece, StageAnswer};
@@ -69,8 +70,12 @@ pub(super) trait Remote: Control + fmt::Debug {
     /// See [`super::Group::sync_latency`].
     fn latency(&self) -> Duration;
 
-    /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability.
-    fn arrived(&self, leader: Vote, strict: bool);
+    /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability, and `probed` the
+    /// fingerprint of its previous entry.
+    fn arrived(self: Arc<Self>, leader: Vote, strict: bool, probed: Option<(LogId, u32)>);
+
+    /// See [`super::Group::set_topic`].
+    fn topic(&self) -> u32;
 
     /// Whether its log has this entry already.
     fn holds(&self, id: &LogId) -> bool;
@@ -225,12 +230,26 @@ impl Router {
         }
     }
 
+    /// The same for a request that names its topic.
+    fn find_of(&self, group: u32, replica: u64, topic: u32) -> Result<Arc<Running>, String> {
+        let running = self.find(group, replica)?;
+        if topic != 0 && ![0, topic].contains(&running.remote.topic()) {
+            return Err(format!("Raft group {group} belongs to another topic on this node"));
+        }
+        Ok(running)
+    }
+
     /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot, Transfer and Behind. Never waits.
     pub fn serve(&self, incoming: Incoming) {
         let Incoming { request, payloads, reply, .. } = incoming;
         self.check_disk();
         match request {
-            Request::Append(append) => drop(self.append(append, payloads, Destination::Own(reply))),
+            Request::Append(append) => {
+                let running = self.find(append.group, append.replica);
+                let limit =
+                    append_timeout(running.map_or(Duration::ZERO, |it| it.remote.latency()));
+                self.append(append, payloads, Destination::own(reply, limit));
+            }
             Request::Appends(all) => plug::hold(|| self.appends(all.appends, payloads, reply)),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
             Request::Vote(vote) => self.vote(vote, false, reply),
@@ -264,13 +283,14 @@ impl Router {
         payloads: Vec<Bytes>,
         reply: Destination,
     ) -> Option<Arc<Running>> {
-        let (group, strict) = (append.group, append.strict);
-        let found = self.find(group, append.replica);
+        let proto::Append { group, strict, fingerprint, .. } = append;
+        let found = self.find_of(group, append.replica, append.topic);
         let understood = found
             .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
         match understood {
             Ok((running, request)) => {
-                running.remote.arrived(request.vote, strict);
+                let probed = request.prev_log_id.zip(fingerprint);
+                Arc::clone(&running.remote).arrived(request.vote, strict, probed);
                 self.queue(group, &running, request, reply).then_some(running)
             }
             Err(why) => {
@@ -293,7 +313,7 @@ impl Router {
         &self,
         beat: proto::Append,
     ) -> impl Future<Output = proto::heartbeat_results::Result> + use<> {
-        let found = self.find(beat.group, beat.replica);
+        let found = self.find_of(beat.group, beat.replica, beat.topic);
         let understood = found.and_then(|running| {
             if !beat.entries.is_empty() {
                 return Err("a heartbeat must not contain entries".to_owned());
@@ -310,7 +330,7 @@ impl Router {
     }
 
     fn vote(&self, vote: proto::Vote, pre: bool, reply: Reply) {
-        let asked = self.find(vote.group, vote.replica).and_then(|running| {
+        let asked = self.find_of(vote.group, vote.replica, vote.topic).and_then(|running| {
             Ok(Arc::clone(&running.remote).vote(wire::vote_request(vote)?, pre))
         });
         answer(asked, reply, |response| Response::Voted(wire::to_voted(&response)));

@@ -4,11 +4,13 @@
 //! - A checkpoint is queued behind the entries it stands for, so it is never durable without them.
 //! - A snapshot that was installed is stored before the log begins anew behind it, or on top of what was staged for it
 //!   (`staging.rs`). A log that holds the snapshot's entry is left as it is, and applied (`state_machine/held.rs`).
+//! - Within one process an entry is applied once, and never by an instance that was shut down.
 //! - What is applied again after a restart is bounded by [`CHECKPOINT_ENTRIES_MAX`] and
 //!   [`CHECKPOINT_BYTES_MAX`], or by the size of a larger checkpoint, never by the length of the log.
 
 mod held;
 mod proposals;
+mod tenure;
 
 use std::io;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 
 use self::proposals::Proposals;
+pub(super) use self::tenure::Tenure;
 use super::boundary::{Boundary, Memberships};
 use super::codec::{self, Checkpoint};
 use super::log::{self, Log};
@@ -46,6 +49,7 @@ pub(crate) struct Applier<L: Log> {
     /// Held while a checkpoint is made and stored, so that none is stored behind a newer one.
     saving: Arc<Mutex<()>>,
     transfers: Transfers,
+    tenure: Tenure,
     log: L,
 }
 
@@ -55,6 +59,7 @@ impl<L: Log> Clone for Applier<L> {
             shared: Arc::clone(&self.shared),
             saving: Arc::clone(&self.saving),
             transfers: self.transfers.clone(),
+            tenure: self.tenure.clone(),
             log: self.log.clone(),
         }
     }
@@ -287,8 +292,24 @@ impl<L: Log> Applier<L> {
                 state.stand_at(&log, purged, bytes)?;
             }
         }
-        let (saving, transfers) = Default::default();
-        Ok(Self { shared: Arc::new(Mutex::new(state)), saving, transfers, log })
+        let (saving, transfers, tenure) = Default::default();
+        Ok(Self { shared: Arc::new(Mutex::new(state)), saving, transfers, tenure, log })
+    }
+
+    /// A handle with a tenure of its own.
+    pub(super) fn for_instance(&self) -> Self {
+        Self { tenure: Tenure::default(), ..self.clone() }
+    }
+
+    pub(super) fn tenure(&self) -> Tenure {
+        self.tenure.clone()
+    }
+
+    /// See [`StateMachine::contradicts`].
+    pub(super) fn contradicts(&self, snapshot: &[u8]) -> bool {
+        let Ok(snapshot) = Checkpoint::decode(snapshot) else { return false };
+        let state = self.shared.lock();
+        snapshot.applied > state.applied && state.machine.contradicts(&snapshot.machine)
     }
 
     /// Stores a checkpoint at the applied position if anything was applied since the last.
@@ -324,9 +345,12 @@ impl<L: Log> Applier<L> {
         self.save_checkpoint().is_ok() && !self.shared.lock().installing
     }
 
-    /// Applies the next entry, which is committed.
+    /// Applies the next entry, which is committed. One that is applied already is skipped.
     pub(super) fn apply_committed(&self, entry: Entry) -> Applied {
         let (id, mut state) = (entry.log_id, self.shared.lock());
+        if state.applied.is_some_and(|applied| applied.index >= id.index) {
+            return Applied::nothing();
+        }
         let applied = state.apply(entry);
         state.proposals.complete(id, &applied);
         applied
@@ -441,6 +465,7 @@ impl<L: Log> RaftStateMachine<Types> for Applier<L> {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
+        let Some(_tenure) = self.tenure.enter().await else { return Ok(()) };
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let applied = self.apply_committed(entry);
@@ -460,6 +485,7 @@ impl<L: Log> RaftStateMachine<Types> for Applier<L> {
         meta: &SnapshotMeta,
         snapshot: Bytes,
     ) -> Result<(), io::Error> {
+        let Some(_tenure) = self.tenure.enter().await else { return Ok(()) };
         let checkpoint = Checkpoint::decode(&snapshot)?;
         if let Some(last) = meta.last_log_id
             && self.is_idempotent()

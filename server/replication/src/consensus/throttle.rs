@@ -105,11 +105,16 @@ impl Throttle {
         self.waited_nanos.load(Ordering::Relaxed)
     }
 
+    /// Whether a replica is being added, so that [`Throttle::room`] may wait.
+    pub(super) fn holds(&self, group: u32, replica: ReplicaId) -> bool {
+        self.bounds.borrow().added.contains_key(&(PartitionId(group), replica))
+    }
+
     /// Waits until so many bytes may be sent to a replica.
     pub(super) async fn room(&self, group: u32, replica: ReplicaId, bytes: usize) {
         let bytes = bytes as u64;
         let id = (PartitionId(group), replica);
-        if bytes == 0 || !self.bounds.borrow().added.contains_key(&id) {
+        if bytes == 0 || !self.holds(group, replica) {
             return;
         }
         let begun = Instant::now();

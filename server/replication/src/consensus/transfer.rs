@@ -17,11 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use jangbu_engine::{Entry, Offset};
+use jangbu_engine::{Entry, Index, Offset};
 use openraft::base::BoxFuture;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
+use super::divergence;
+use super::faults::id_at;
 use super::log::Log;
+use super::types::{LogId, log_id};
 use jangbu_base::platform::spawn_blocking;
 
 /// Bytes of batches in a piece, about; a batch is never cut.
@@ -48,8 +51,24 @@ impl Transfers {
     }
 }
 
-/// Where a leader takes what was settled.
+/// The indexes of a leader's log that a follower can be asked for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Span {
+    /// The last purged entry, or else the first.
+    pub(super) first: u64,
+    /// The last entry before the leader's term.
+    pub(super) inherited: Option<u64>,
+    pub(super) last: u64,
+}
+
+/// A leader's log, as far as its requests need more of it than openraft reads.
 pub(super) trait Source: fmt::Debug + Send + Sync {
+    /// `None` if the log is empty or has entries after `term`.
+    fn span(&self, term: u64) -> Option<Span>;
+    /// `None` below [`Span::first`].
+    fn id_at(&self, index: Index) -> Option<LogId>;
+    /// See [`divergence::fingerprint`].
+    fn fingerprint(&self, index: Index) -> BoxFuture<'static, Option<u32>>;
     /// The log start.
     fn start(&self) -> Offset;
     /// Lets nobody change what is settled.
@@ -76,6 +95,25 @@ impl<L: Log> Settled<L> {
 }
 
 impl<L: Log> Source for Settled<L> {
+    fn span(&self, term: u64) -> Option<Span> {
+        let state = self.log.state();
+        let last = state.last.filter(|last| last.term.0 <= term)?.index.0;
+        let own = self.log.epochs().into_iter().rfind(|epoch| epoch.term.0 == term);
+        let inherited = own.and_then(|epoch| epoch.first_index.0.checked_sub(1));
+        Some(Span { first: state.purged.map_or(0, |purged| purged.index.0), inherited, last })
+    }
+
+    fn id_at(&self, index: Index) -> Option<LogId> {
+        match self.log.state().purged.filter(|purged| purged.index >= index) {
+            Some(purged) => (purged.index == index).then(|| log_id(purged)),
+            None => id_at(&self.log, index).map(log_id),
+        }
+    }
+
+    fn fingerprint(&self, index: Index) -> BoxFuture<'static, Option<u32>> {
+        Box::pin(divergence::fingerprint(self.log.clone(), index))
+    }
+
     fn start(&self) -> Offset {
         self.log.state().log_start_offset
     }

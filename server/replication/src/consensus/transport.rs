@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::disks::Disks;
+use super::network::append_timeout;
 #[cfg(test)]
 use super::simulation::Link;
 use crate::peer::{self, Lane, Peers, Request, Response};
@@ -36,6 +38,34 @@ impl Transport {
             Self::Peers(peers) => peers.is_open(to, Lane::Append),
             #[cfg(test)]
             Self::Simulated(_) => true,
+        }
+    }
+
+    /// Whether it also runs its partitions, so that it does not refuse them all.
+    pub(super) fn takes_appends(&self, to: i32) -> bool {
+        match self {
+            Self::Peers(peers) => peers.takes_appends(to),
+            #[cfg(test)]
+            Self::Simulated(_) => true,
+        }
+    }
+
+    /// See [`Peers::metadata_lane`].
+    pub(super) fn metadata_lane(&self, to: i32) -> Lane {
+        match self {
+            Self::Peers(peers) => peers.metadata_lane(to),
+            #[cfg(test)]
+            Self::Simulated(_) => Lane::Append,
+        }
+    }
+
+    /// Unlimited, except on a detour and to a release that does not report slow transfers.
+    pub(super) fn append_timeout(&self, to: i32, lane: Lane, disks: &Disks) -> Duration {
+        match self {
+            Self::Peers(peers) if peers.is_watched(to, lane) && peers.is_direct(to) => {
+                Duration::MAX
+            }
+            _ => append_timeout(disks.of(to)),
         }
     }
 

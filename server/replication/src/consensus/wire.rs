@@ -167,6 +167,7 @@ pub(super) fn to_append(
         previous: optional(request.prev_log_id.as_ref()),
         committed: optional(request.leader_commit.as_ref()),
         entries,
+        ..proto::Append::default()
     };
     (append, payloads)
 }
@@ -243,6 +244,7 @@ pub(super) fn to_vote_request(to: To, request: &VoteRequest<Types>) -> proto::Vo
         vote: Some(to_vote(&request.vote)),
         last: optional(request.last_log_id.as_ref()),
         leadership_transfer: request.leadership_transfer,
+        topic: 0,
     }
 }
 

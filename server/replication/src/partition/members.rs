@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
-use jangbu_engine::Index;
+use jangbu_engine::{Index, LogId};
 
 use super::{Error, Partition};
 use crate::consensus::{Leadership, Log, Members, ReplicaId};
@@ -101,6 +101,19 @@ impl<L: Log> Partition<L> {
     /// Sets the replicas that the metadata places. Their predecessors are retired.
     pub fn set_placed(&self, placed: impl Iterator<Item = ReplicaId>) {
         self.group.set_placed(placed);
+    }
+
+    /// Makes the replica refuse those of another topic.
+    pub fn set_topic(&self, topic_id: &[u8]) {
+        self.group.set_topic(crc32c::crc32c(topic_id));
+    }
+
+    /// Drops the entries from `first` on, committed or not, if the log still ends at `last`. Returns whether it did.
+    ///
+    /// # Errors
+    /// Why the state that was built from them cannot be undone. The replica runs on unchanged.
+    pub async fn cut(&self, first: Index, last: Option<LogId>) -> Result<bool, String> {
+        self.group.cut(first, last).await
     }
 
     /// Whether a later replica has replaced this one.

@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_panics::sync::Mutex;
@@ -14,7 +15,7 @@ use tokio::sync::Notify;
 
 use super::frame::{self, Frame};
 use super::writer::Source;
-use jangbu_base::protocol::proto::peer::{Response, response};
+use jangbu_base::protocol::proto::peer::{Receiving, Response, response};
 
 /// How much of one connection may be taken in and not yet answered.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +37,8 @@ pub(super) struct Answers {
 struct Inner {
     /// Answers with the bytes of their requests.
     queue: VecDeque<(Frame, usize)>,
+    /// The latest notice that is not written yet.
+    notice: Option<Frame>,
     held: Count,
     /// Those of `held` whose answers are being written.
     writing: Count,
@@ -90,6 +93,14 @@ impl Answers {
         inner.queue.clear();
     }
 
+    /// Tells the other node that its request is arriving (`transfer.rs`).
+    pub(super) fn notify_receiving(&self, delay: Duration) {
+        let delay_ms = u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
+        self.inner.lock().notice =
+            encode(0, Ok(response::Body::Receiving(Receiving { delay_ms }))).ok();
+        self.changed.notify_one();
+    }
+
     fn push(&self, frame: Frame, request_bytes: usize) {
         let mut inner = self.inner.lock();
         if !inner.closed {
@@ -104,6 +115,7 @@ impl Source for Answers {
     fn take(&self, chunks: &mut VecDeque<Bytes>) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
+        chunks.extend(inner.notice.take().into_iter().flat_map(Frame::into_chunks));
         for (frame, request_bytes) in inner.queue.drain(..) {
             inner.writing.requests += 1;
             inner.writing.bytes += request_bytes;

@@ -26,6 +26,7 @@ pub(super) struct Core {
     pub(super) fallbacks: super::causes::Causes,
     pub(super) successor: super::lineage::Successor,
     pub(super) generation: super::generation::Generation,
+    pub(super) past: super::past::Past,
     /// How many nodes of this cluster were connected to this one when it last accepted a connection.
     pub(super) callers: std::sync::atomic::AtomicUsize,
     identity: RwLock<Identity>,
@@ -140,6 +141,7 @@ impl Book {
             fallbacks: super::causes::Causes::default(),
             successor: Default::default(),
             generation: Default::default(),
+            past: Default::default(),
             callers: Default::default(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),

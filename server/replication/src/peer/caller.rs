@@ -26,6 +26,7 @@ use super::handshake::{self, Other};
 use super::link::Link;
 use super::room::Room;
 use super::status::Received;
+use super::transfer::{DELAY_MAX, Meter};
 use super::{Error, Lane, NO_NODE, Request, Response, pings, writer};
 use jangbu_base::security::stream::ReadHalf;
 
@@ -35,6 +36,8 @@ const STABLE: Duration = Duration::from_secs(1);
 const CAUSES_MAX: usize = 8;
 /// Key lookups in flight to one node. The others wait here, so they never fill the lane that votes use.
 const LOOKUPS_MAX: usize = 32;
+/// All but the heartbeat lane.
+const OTHER_LANES: [Lane; 4] = [Lane::Append, Lane::Control, Lane::Relay, Lane::Metadata];
 
 /// Another node: its lanes.
 #[derive(Debug)]
@@ -44,9 +47,15 @@ pub(super) struct Peer {
     pub(super) address: Mutex<String>,
     /// Makes the attempts in progress start over.
     redial: Notify,
-    pub(super) links: [Link; 4],
+    pub(super) links: [Link; 5],
     /// Cancelled to have the relay lane connected.
     pub(super) relay_wanted: CancellationToken,
+    /// The same for the metadata lane.
+    pub(super) metadata_wanted: CancellationToken,
+    /// Its process that has said that it runs its partitions.
+    pub(super) started: Mutex<Option<u64>>,
+    /// Until when responses may be queued behind a slow transfer.
+    congested_until: Mutex<Instant>,
     /// Bounds the key lookups in flight. Those that wait are bounded by the HTTP connections.
     pub(super) lookups: Semaphore,
     /// From its last ping response.
@@ -70,8 +79,11 @@ impl Peer {
             node,
             address: Mutex::new(address),
             redial: Notify::new(),
-            links: [(); 4].map(|()| Link::new(node, bounds)),
+            links: [(); 5].map(|()| Link::new(node, bounds)),
             relay_wanted: CancellationToken::new(),
+            metadata_wanted: CancellationToken::new(),
+            started: Mutex::default(),
+            congested_until: Mutex::new(Instant::now()),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
             room: Mutex::default(),
@@ -81,7 +93,7 @@ impl Peer {
             heard: Mutex::new(Instant::now()),
             causes: Mutex::default(),
         });
-        for lane in [Lane::Append, Lane::Heartbeat, Lane::Control, Lane::Relay] {
+        for lane in [Lane::Append, Lane::Heartbeat, Lane::Control, Lane::Relay, Lane::Metadata] {
             let keeper = Keeper { core: Arc::clone(core), peer: Arc::clone(&peer), lane };
             platform::spawn(keeper.run());
         }
@@ -99,6 +111,17 @@ impl Peer {
     /// When it was last heard of, or began to be looked for.
     pub(super) fn heard_at(&self) -> Instant {
         *self.heard.lock()
+    }
+
+    /// A slow transfer to or from it moves, and may hold other traffic up for `delay`.
+    pub(super) fn note_congestion(&self, delay: Duration) {
+        let mut until = self.congested_until.lock();
+        *until = (*until).max(Instant::now() + delay.min(DELAY_MAX));
+    }
+
+    /// For how much longer its silence is explained by a slow transfer.
+    pub(super) fn congestion(&self) -> Duration {
+        self.congested_until.lock().saturating_duration_since(Instant::now())
     }
 
     /// Closes all lanes for good.
@@ -157,10 +180,17 @@ impl Keeper {
         if self.lane == Lane::Relay {
             self.peer.relay_wanted.cancelled().await;
         }
+        if self.lane == Lane::Metadata {
+            self.peer.metadata_wanted.cancelled().await;
+        }
         let settings = &self.core.settings;
         let mut backoff = settings.backoff_min;
         let (mut patient, mut brief) = (true, false);
         loop {
+            // Releases up to 0.3.0 refuse this lane.
+            while self.lane == Lane::Metadata && !self.peer.link(Lane::Append).reports_transfers() {
+                sleep(settings.backoff_max).await;
+            }
             // From here on, so that none is missed during the attempt.
             let retry = self.link().retry.notified();
             let mut wait = backoff;
@@ -218,7 +248,11 @@ impl Keeper {
     async fn connect(&self) -> Result<Connection, String> {
         let Self { core, peer, lane } = self;
         let addresses = || core.routes.candidates(peer.node, peer.registered());
-        let lane = if *lane == Lane::Relay { handshake::RELAY } else { *lane as u32 };
+        let lane = match lane {
+            Lane::Relay => handshake::RELAY,
+            Lane::Metadata => handshake::METADATA,
+            lane => *lane as u32,
+        };
         let connected = connect(core, addresses, &peer.redial, peer.node, lane);
         connected.await.map_err(Failure::into_reason)
     }
@@ -235,7 +269,12 @@ impl Keeper {
     async fn use_up(&self, connection: Connection) {
         let Connection { mut input, mut output, other, round_trip } = connection;
         let abort = self.link().abort.notified();
-        self.link().open(other.version);
+        let (peer, lane) = (Arc::clone(&self.peer), self.lane);
+        input.measure(Meter::new(move |delay| {
+            peer.link(lane).note_transfer();
+            peer.note_congestion(delay);
+        }));
+        self.link().open(&other);
         if self.is_heartbeat() {
             *self.peer.round_trip.lock() = round_trip;
             self.found(&other);
@@ -243,7 +282,7 @@ impl Keeper {
         let reason = tokio::select! {
             reason = self.read(&mut input) => reason,
             error = writer::run(&mut output, self.link()) => format!("write failed: {error}"),
-            () = self.listen() => "the connection is silent".to_owned(),
+            () = self.listen(&other) => "the connection is silent".to_owned(),
             () = abort => "the peer is not responding".to_owned(),
         };
         self.link().close(&reason);
@@ -254,6 +293,10 @@ impl Keeper {
     async fn read(&self, input: &mut Reader<ReadHalf>) -> String {
         loop {
             match input.response().await {
+                Ok(Some((0, Ok(Response::Receiving(notice))))) => {
+                    self.link().note_transfer();
+                    self.peer.note_congestion(Duration::from_millis(notice.delay_ms.into()));
+                }
                 Ok(Some((sequence, answer))) => {
                     if !self.link().answered(sequence, answer) {
                         let reason = format!("received a response to unknown request {sequence}");
@@ -276,7 +319,7 @@ impl Keeper {
     fn found(&self, other: &Other) {
         *self.peer.heard.lock() = Instant::now();
         self.core.found(&self.peer, other.incarnation, other.version, other.holds_version);
-        for lane in [Lane::Append, Lane::Control, Lane::Relay] {
+        for lane in OTHER_LANES {
             self.peer.link(lane).retry.notify_waiters();
         }
         self.peer.causes.lock().clear();
@@ -285,15 +328,15 @@ impl Keeper {
     /// The node does not answer: its connections may be those of a machine that is gone.
     fn silent(&self) {
         self.core.lost(&self.peer);
-        for lane in [Lane::Append, Lane::Control, Lane::Relay] {
+        for lane in OTHER_LANES {
             self.peer.link(lane).abort.notify_waiters();
         }
     }
 
     /// Returns when the connection is silent.
-    async fn listen(&self) {
+    async fn listen(&self, other: &Other) {
         if self.is_heartbeat() {
-            pings::exchange_status(&self.core, &self.peer).await;
+            pings::exchange_status(&self.core, &self.peer, other.incarnation).await;
             self.silent();
         } else {
             pings::keep_alive(&self.core, &self.peer, self.link()).await;
@@ -319,7 +362,11 @@ pub(super) async fn ask(core: &Core, address: &str, request: Request) -> Result<
         .map_err(|reason| Error::Refused { node, reason })?;
     let sent = writer::write_frame(&mut output, frame).await;
     sent.map_err(|error| unreachable(error.to_string()))?;
-    match input.response().await {
+    let mut response = input.response().await;
+    while matches!(response, Ok(Some((0, Ok(Response::Receiving(_)))))) {
+        response = input.response().await;
+    }
+    match response {
         Ok(Some((_, answer))) => answer.map_err(|reason| Error::Refused { node, reason }),
         Ok(None) => {
             Err(unreachable("the peer closed the connection without a response".to_owned()))

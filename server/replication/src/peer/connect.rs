@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::book::Core;
 use super::dial::Dial;
 use super::frame::{self, Reader};
-use super::handshake::{self, Other};
+use super::handshake::{self, Other, Terms};
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::proto::peer::{Hello, Welcome};
 use jangbu_base::security::peer::PeerAuth;
@@ -157,6 +157,7 @@ impl Attempt<'_> {
         let hello = Hello {
             address,
             generation: self.core.generation.get(),
+            history: self.core.history(),
             ..handshake::hello(&self.core.identity(), self.to, self.lane)
         };
         let exchange = async {
@@ -182,10 +183,18 @@ impl Attempt<'_> {
         if welcome.replaced && welcome.cluster_id == identity.cluster_id {
             self.core.generation.replaced.cancel();
         }
+        let is_member =
+            handshake::terms(&welcome.cluster_id, &identity.cluster_id) == Terms::Everything;
+        if welcome.outdated && is_member {
+            self.core.past.outdated.cancel();
+        }
         let known =
             welcome.node.and_then(|node| self.core.known_directory(node, welcome.generation));
         let other = handshake::judge_welcome(&welcome, &identity, self.to, known);
         let other = other.map_err(Failure::Refused)?;
+        if is_member && other.node != identity.node {
+            self.core.past.admit(other.node, welcome.history.as_ref()).map_err(Failure::Refused)?;
+        }
         Ok(Connection {
             input: input.with_bytes_max(frame::FRAME_BYTES_MAX),
             output,

@@ -204,7 +204,8 @@ impl Peers {
         let peer = self.book.peer(next).filter(|_| self.is_direct(next));
         let (peer, version) = (peer.ok_or(ForwardError::NoRoute)?, self.version(next));
         let (lane, is_last) = (envelope.lane, next == envelope.to);
-        let timeout = envelope.timeout + if is_last { Duration::ZERO } else { HOP_TIME };
+        let timeout =
+            envelope.timeout.saturating_add(if is_last { Duration::ZERO } else { HOP_TIME });
         if lane == Lane::Relay
             && (version < version::RELAY || !self.open_relay(next, timeout).await)
         {

@@ -23,8 +23,10 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::Instant;
 
 use super::elements::{self, ELEMENTS_MAX};
+use super::transfer::Meter;
 use jangbu_base::protocol::proto::peer::{
     Append, Entry, Request, Response, Stage, request, response,
 };
@@ -199,12 +201,18 @@ pub(super) struct Reader<R> {
     stream: R,
     buffer: BytesMut,
     bytes_max: usize,
+    meter: Option<Meter>,
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
     /// `bytes_max` is that of a whole frame.
     pub(super) fn new(stream: R, bytes_max: usize) -> Self {
-        Self { stream, buffer: BytesMut::new(), bytes_max }
+        Self { stream, buffer: BytesMut::new(), bytes_max, meter: None }
+    }
+
+    /// Measures how the frames that follow arrive.
+    pub(super) fn measure(&mut self, meter: Meter) {
+        self.meter = Some(meter);
     }
 
     /// Another bound for the frames that follow.
@@ -247,8 +255,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 let missing = length - self.buffer.len();
                 self.buffer.reserve(missing.min(self.buffer.len().max(GROW_BYTES)));
             }
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Err(ended());
+            let begun = Instant::now();
+            match self.stream.read_buf(&mut self.buffer).await? {
+                0 => return Err(ended()),
+                bytes => self.meter.iter_mut().for_each(|meter| meter.read(bytes, begun)),
             }
         }
         let body = self.buffer.split_to(length).freeze();

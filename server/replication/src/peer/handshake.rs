@@ -21,6 +21,8 @@ use jangbu_base::security::stream::WriteHalf;
 pub(super) const ONCE: u32 = 3;
 /// The number of the relay lane in a hello.
 pub(super) const RELAY: u32 = 4;
+/// That of the metadata lane.
+pub(super) const METADATA: u32 = 5;
 
 /// Why a handshake has no second frame.
 pub(super) const CLOSED: &str = "the connection was closed during the handshake";
@@ -42,6 +44,8 @@ pub(super) struct Other {
     pub(super) version: u32,
     /// Only a welcome says so.
     pub(super) holds_version: bool,
+    /// See `transfer.rs`.
+    pub(super) reports_transfers: bool,
 }
 
 /// What two nodes may say to each other.
@@ -72,7 +76,13 @@ impl Terms {
         match self {
             Self::Everything => true,
             Self::JoinOrForm => {
-                matches!(request, Request::Join(_) | Request::Form(_) | Request::Ping(_))
+                matches!(
+                    request,
+                    Request::Join(_)
+                        | Request::Form(_)
+                        | Request::Ping(_)
+                        | Request::ReadLogEnds(_)
+                )
             }
             Self::Nothing => false,
         }
@@ -92,6 +102,8 @@ pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
         incarnation: identity.incarnation,
         lane,
         generation: 0,
+        history: None,
+        reports_transfers: true,
     }
 }
 
@@ -105,6 +117,7 @@ pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
         holds_version: identity.holds_version,
+        reports_transfers: true,
         ..Welcome::default()
     }
 }
@@ -125,7 +138,7 @@ pub(super) fn judge(
     let node = hello.node.unwrap_or(NO_NODE);
     super::lineage::check(node, &hello.cluster_id, &identity.cluster_id)?;
     let version = negotiate(node, hello.version..=hello.version_max.max(hello.version), identity)?;
-    if hello.lane > RELAY {
+    if hello.lane > METADATA {
         return Err(format!("unknown connection lane {}", hello.lane));
     }
     if let Some(to) = hello.to.filter(|to| *to != identity.node) {
@@ -141,7 +154,7 @@ pub(super) fn judge(
     }
     let other = other(node, &hello.cluster_id, &hello.directory, hello.incarnation, version)?;
     check(&other, identity, known)?;
-    Ok(other)
+    Ok(Other { reports_transfers: hello.reports_transfers, ..other })
 }
 
 /// Whether this node uses a connection that it has opened to node `to`, or to whoever listens ([`NO_NODE`]).
@@ -170,7 +183,8 @@ pub(super) fn judge_welcome(
         negotiate(node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
-    Ok(Other { holds_version: welcome.holds_version, ..other })
+    let Welcome { holds_version, reports_transfers, .. } = *welcome;
+    Ok(Other { holds_version, reports_transfers, ..other })
 }
 
 /// The highest version in both the range of `node` and this node's.
@@ -223,6 +237,7 @@ fn other(
         incarnation,
         version,
         holds_version: false,
+        reports_transfers: false,
     })
 }
 

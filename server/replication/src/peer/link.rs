@@ -13,14 +13,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
 use super::frame::{self, Answer, Frame};
+use super::handshake::Other;
 use super::writer::Source;
 use super::{Error, Request, Response};
 use jangbu_base::protocol::version;
 
-/// The slowest transfer that timeouts allow for. With a fixed timeout, a batch that needs longer on the wire
-/// would be resent for ever. A dead node is detected by pings, not by these timeouts.
+/// The slowest transfer that timeouts allow for without a report from the receiver (`transfer.rs`).
 const BYTES_PER_SECOND_MIN: usize = 2 << 20;
 
 /// How much of one lane may be under way.
@@ -53,10 +54,15 @@ struct Inner {
     state: State,
     /// Of the connection while it is open. A request that is encoded before then must suit any peer.
     version: u32,
+    /// The other node's process, and whether it reports slow transfers, while the connection is open.
+    other: Option<(u64, bool)>,
+    /// When a slow transfer was last seen to move.
+    moved: Option<Instant>,
     sequence: u64,
     /// In the order of their sequences.
     waiting: VecDeque<Waiting>,
     flights: HashMap<u64, Flight>,
+    /// Counts the responses, and the signs of a slow transfer.
     responses: u64,
     bytes: usize,
 }
@@ -103,6 +109,8 @@ impl Link {
         let inner = Inner {
             state: State::Connecting,
             version: version::OLDEST,
+            other: None,
+            moved: None,
             sequence: 0,
             waiting: VecDeque::new(),
             flights: HashMap::new(),
@@ -121,7 +129,8 @@ impl Link {
         }
     }
 
-    /// Sends a request and waits for its answer: `timeout`, plus the time to transfer it and those in flight.
+    /// Sends a request and waits for its answer: `timeout`, plus the time to transfer it and those in flight. The
+    /// timeout starts over while a slow transfer moves.
     ///
     /// # Errors
     /// [`Error`]
@@ -136,14 +145,35 @@ impl Link {
         let frame = frame::encode_request_in(version, sequence, request, payloads)
             .map_err(|reason| Error::Refused { node: self.node, reason })?;
         let bytes = frame.bytes() + self.inner.lock().bytes;
-        let timeout = timeout + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
-        let answer = self.queue(sequence, frame)?;
+        let transfer = Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
+        let (mut answer, mut limit) =
+            (self.queue(sequence, frame)?, timeout.saturating_add(transfer));
         let _forget = Forget { link: self, sequence };
-        match tokio::time::timeout(timeout, answer).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.unreachable("the connection was abandoned".to_owned())),
-            Err(_) => Err(Error::Timeout { node: self.node }),
+        loop {
+            if let Ok(answer) = tokio::time::timeout(limit, &mut answer).await {
+                let abandoned = || self.unreachable("the connection was abandoned".to_owned());
+                return answer.unwrap_or_else(|_| Err(abandoned()));
+            }
+            let left = self.inner.lock().moved.and_then(|at| timeout.checked_sub(at.elapsed()));
+            limit =
+                left.filter(|left| !left.is_zero()).ok_or(Error::Timeout { node: self.node })?;
         }
+    }
+
+    /// A slow request or response is on the wire, and moves.
+    pub(super) fn note_transfer(&self) {
+        let mut inner = self.inner.lock();
+        inner.moved = Some(Instant::now());
+        inner.responses += 1;
+    }
+
+    pub(super) fn reports_transfers(&self) -> bool {
+        self.inner.lock().other.is_some_and(|(_, reports)| reports)
+    }
+
+    /// The process at the other end, while there is a connection.
+    pub(super) fn incarnation(&self) -> Option<u64> {
+        self.inner.lock().other.map(|(incarnation, _)| incarnation)
     }
 
     fn unreachable(&self, reason: String) -> Error {
@@ -190,9 +220,10 @@ impl Link {
     }
 
     /// There is a connection.
-    pub(super) fn open(&self, version: u32) {
+    pub(super) fn open(&self, other: &Other) {
         let mut inner = self.inner.lock();
-        (inner.state, inner.version) = (State::Open, version);
+        (inner.state, inner.version) = (State::Open, other.version);
+        inner.other = Some((other.incarnation, other.reports_transfers));
         self.changed.notify_one();
         self.opened.notify_waiters();
     }
@@ -209,10 +240,11 @@ impl Link {
         matches!(self.inner.lock().state, State::Open)
     }
 
-    /// How many responses have arrived, and the time that the requests in flight may need on the wire.
+    /// How many responses have arrived, and for how long the requests in flight may be on the wire without a sign.
     pub(super) fn progress(&self) -> (u64, Duration) {
-        let inner = self.inner.lock();
-        (inner.responses, Duration::from_secs((inner.bytes / BYTES_PER_SECOND_MIN) as u64))
+        let (is_reported, inner) = (self.reports_transfers(), self.inner.lock());
+        let unseen_bytes = if is_reported { 0 } else { inner.bytes };
+        (inner.responses, Duration::from_secs((unseen_bytes / BYTES_PER_SECOND_MIN) as u64))
     }
 
     /// The bytes of the requests that wait or are in flight.
@@ -225,7 +257,7 @@ impl Link {
     pub(super) fn close(&self, reason: &str) {
         let mut inner = self.inner.lock();
         (inner.state, inner.version) = (State::Closed(reason.to_owned()), version::OLDEST);
-        inner.bytes = 0;
+        (inner.bytes, inner.other, inner.moved) = (0, None, None);
         let flights = std::mem::take(&mut inner.flights);
         let waiting = std::mem::take(&mut inner.waiting);
         drop(inner);

@@ -26,6 +26,7 @@ use super::book::Core;
 use super::causes::Causes;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
+use super::transfer::Meter;
 use super::{Incoming, Peers, Request, Response, Service, writer};
 use jangbu_base::platform::net::{TcpListener, TcpStream};
 use jangbu_base::protocol::proto::peer::{Hello, Located, Pong, Welcome};
@@ -56,6 +57,7 @@ struct Tokens {
     id: u64,
     /// The node, if it belongs to this cluster.
     member: Option<i32>,
+    incarnation: u64,
     /// Ends the connection.
     stop: CancellationToken,
     /// It is not read any more.
@@ -211,17 +213,22 @@ impl Host {
         // A node without a cluster can only ask to join, and the controller decides on its directory.
         let member = hello.node.filter(|_| !hello.cluster_id.is_empty());
         let known = member.and_then(|node| self.core.known_directory(node, hello.generation));
-        let judged = handshake::judge(&hello, &identity, known);
+        let (mut judged, mut outdated) = (handshake::judge(&hello, &identity, known), false);
         if let Ok(other) = &judged
             && handshake::terms(&identity.cluster_id, &other.cluster_id) == Terms::Everything
+            && other.node != identity.node
         {
-            self.peers.book.greeted(other, &hello.address);
+            match self.core.past.admit(other.node, hello.history.as_ref()) {
+                Ok(()) => self.succeed(other, &hello.address),
+                Err(reason) => (judged, outdated) = (Err(reason), true),
+            }
         }
         let place = match &judged {
             Ok(other) if hello.lane != handshake::ONCE => {
                 let terms = handshake::terms(&identity.cluster_id, &other.cluster_id);
                 let member = (terms == Terms::Everything).then_some(other.node);
-                Some(self.take_place((other.directory, hello.lane), member).await)
+                let key = (other.directory, hello.lane);
+                Some(self.take_place(key, member, other.incarnation).await)
             }
             _ => None,
         };
@@ -229,15 +236,25 @@ impl Host {
         let welcome = Welcome {
             generation: self.core.generation.get(),
             replaced: known.is_some_and(|known| hello.directory != known[..]),
+            history: self.core.history().filter(|_| judged.is_ok()),
+            outdated,
             ..handshake::welcome(&identity, refused)
         };
         handshake::send(output, &welcome).await?;
         Ok((judged?, place))
     }
 
+    /// Ends the connections of any other process with the node's id, such as the original of a clone.
+    fn succeed(&self, other: &Other, address: &str) {
+        let is_former =
+            |it: &&Tokens| it.member == Some(other.node) && it.incarnation != other.incarnation;
+        self.places.lock().values().filter(is_former).for_each(|tokens| tokens.stop.cancel());
+        self.peers.book.greeted(other, address);
+    }
+
     /// Takes the place of the lane's former connection, which is not read any more afterwards.
-    async fn take_place(&self, key: PlaceKey, member: Option<i32>) -> Place<'_> {
-        let (tokens, former) = self.swap(key, member);
+    async fn take_place(&self, key: PlaceKey, member: Option<i32>, incarnation: u64) -> Place<'_> {
+        let (tokens, former) = self.swap(key, member, incarnation);
         let place = Place { host: self, key, tokens };
         if let Some(former) = former {
             former.stop.cancel();
@@ -246,11 +263,16 @@ impl Host {
         place
     }
 
-    fn swap(&self, key: PlaceKey, member: Option<i32>) -> (Tokens, Option<Tokens>) {
+    fn swap(
+        &self,
+        key: PlaceKey,
+        member: Option<i32>,
+        incarnation: u64,
+    ) -> (Tokens, Option<Tokens>) {
         let mut places = self.places.lock();
         let id = places.get(&key).map_or(0, |former| former.id + 1);
-        let tokens =
-            Tokens { id, member, stop: CancellationToken::new(), done: CancellationToken::new() };
+        let (stop, done) = (CancellationToken::new(), CancellationToken::new());
+        let tokens = Tokens { id, member, incarnation, stop, done };
         (tokens.clone(), places.insert(key, tokens))
     }
 
@@ -264,6 +286,14 @@ impl Host {
     ) -> Result<(), Closed> {
         let settings = &self.core.settings;
         let answers = Answers::new(settings.held);
+        let (notices, peers) = (Arc::clone(&answers), self.peers.clone());
+        let (node, accepts_notices) = (other.node, other.reports_transfers);
+        input.measure(Meter::new(move |delay| {
+            peers.book.peer(node).inspect(|peer| peer.note_congestion(delay));
+            if accepts_notices {
+                notices.notify_receiving(delay);
+            }
+        }));
         let over = async {
             match &place {
                 Some(place) => place.tokens.stop.cancelled().await,
@@ -331,7 +361,10 @@ impl Host {
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
                 let room_bytes = self.service.room_bytes();
-                reply.send(Ok(Response::Pong(Pong { steps_back, sync_ms, room_bytes, status })));
+                self.core.past.observe(other.node, ping.run);
+                let (run, is_starting) = (self.core.past.run(), self.service.is_starting());
+                let pong = Pong { steps_back, sync_ms, room_bytes, status, run, is_starting };
+                reply.send(Ok(Response::Pong(pong)));
             }
             Request::Locate(_) if terms == Terms::Everything => {
                 reply.send(Ok(Response::Located(Located { addresses: self.peers.addresses() })));

@@ -21,6 +21,8 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 const IDLE: Duration = Duration::from_secs(1);
 /// How long it may then stay silent, plus the time that the network and the peer's disk need.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How long slow transfers can excuse a connection's silence.
+const CONGESTION_MAX: Duration = Duration::from_secs(60);
 /// The timeouts here expire before that of the request.
 const UNLIMITED: Duration = Duration::from_secs(3600);
 
@@ -30,15 +32,19 @@ fn slowdown(core: &Core, peer: &Peer) -> u32 {
 }
 
 /// Returns when the peer no longer responds.
-pub(super) async fn exchange_status(core: &Core, peer: &Peer) {
+pub(super) async fn exchange_status(core: &Core, peer: &Peer, incarnation: u64) {
     let (interval, link) = (core.settings.ping_interval, peer.link(Lane::Heartbeat));
     loop {
         let claims_seen = Some(peer.status.lock().as_ref().map_or(0, |it| it.table.version));
         let limit =
             core.settings.silence_max.saturating_sub(interval) + 2 * *peer.round_trip.lock();
         let sent = Instant::now();
-        let mut ping = pin!(link.call(Request::Ping(Ping { claims_seen }), Vec::new(), UNLIMITED));
+        let request = Request::Ping(Ping { claims_seen, run: core.past.run() });
+        let mut ping = pin!(link.call(request, Vec::new(), UNLIMITED));
         let mut response = timeout(limit, &mut ping).await;
+        while response.is_err() && !peer.congestion().is_zero() && sent.elapsed() < CONGESTION_MAX {
+            response = timeout(peer.congestion(), &mut ping).await;
+        }
         if response.is_err() {
             // If it was this process that stood still, the response has arrived and only has to be read.
             response = timeout(interval / 4, &mut ping).await;
@@ -50,6 +56,8 @@ pub(super) async fn exchange_status(core: &Core, peer: &Peer) {
                 if let Some(status) = pong.status {
                     peer.status.lock().get_or_insert_default().update(status, &core.changed_claims);
                 }
+                core.past.observe(peer.node, pong.run);
+                *peer.started.lock() = (!pong.is_starting).then_some(incarnation);
                 core.told(peer, pong.steps_back);
             }
             Ok(Ok(_) | Err(Error::Refused { .. })) => {}
@@ -77,7 +85,8 @@ pub(super) async fn keep_alive(core: &Core, peer: &Peer, link: &Link) {
             silent += IDLE;
             // A peer stops reading while its disk is behind.
             let latency = *peer.sync_latency.lock() + *peer.round_trip.lock();
-            if silent + IDLE / 2 > SILENCE_MAX + transfer + 2 * latency {
+            let is_excused = !peer.congestion().is_zero() && silent < CONGESTION_MAX;
+            if silent + IDLE / 2 > SILENCE_MAX + transfer + 2 * latency && !is_excused {
                 return jangbu_log::warn!(
                     node = peer.node,
                     ?silent,

@@ -316,8 +316,8 @@ async fn serve(
     SERVING.with_borrow_mut(|serving| serving.insert(id, Rc::downgrade(&node)));
     tracing::info!("serving");
     tokio::select! {
-        // As in `jangbu serve`, a salvage is a shutdown and a new start.
-        () = node.failed() => if !node.needs_salvage() {
+        // As in `jangbu serve`, a salvage or a rejoin is a shutdown and a new start.
+        () = node.failed() => if !node.needs_restart() {
             return Err(Failure::new("node/exit", format!("node {id} has failed")));
         },
         _ = stop => {}

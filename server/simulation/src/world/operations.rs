@@ -62,7 +62,10 @@ impl World {
                 clone.destroy();
             }
             Operation::Join => self.add_machine(1),
-            Operation::Dismiss => self.machine(EXTRA_HOST).exit = Exit::Allowed,
+            Operation::Dismiss => {
+                self.machine(EXTRA_HOST).exit = Exit::Taken;
+                self.machine(EXTRA_HOST).kill();
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - An id passes to another process only while its broker is marked dead.
 //! - A salvaged directory rejoins only if it is the registered one.
+//! - An outdated directory is renewed only if every partition can continue without its vote. Otherwise it resumes (`resume.rs`).
 //!
 //! Not here: the request (`join.rs`), the renewal (`server/controller/src/renewal.rs`).
 
@@ -94,13 +95,20 @@ impl Cluster {
         }
         let peer = self.peers.states().borrow().get(&node).copied().filter(|peer| peer.alive);
         if node == controller.broker() || peer.is_some_and(|peer| peer.incarnation != incarnation) {
-            return Ok(Some(format!("two nodes have the ID {node}, and the other one is running")));
+            return Ok(Some(twin(node)));
         }
         if peer.is_none() && known.is_some_and(|known| !known.dead) {
             return Err(format!("the previous process of node {node} is not marked dead yet"));
         }
+        if let Some(group) = controller.image().indispensable(node).filter(|_| join.outdated) {
+            return Err(format!("partition {group} would lose its majority without node {node}"));
+        }
         Ok(None)
     }
+}
+
+pub(super) fn twin(node: i32) -> String {
+    format!("two nodes have the ID {node}, and the other one is running")
 }
 
 /// The id that the node asks for, or else that of the broker with its directory or its peer address.

@@ -57,7 +57,7 @@ impl Round {
 impl Cluster {
     /// Forms the cluster as its first voter.
     pub(super) async fn form(
-        &self,
+        self: &Arc<Self>,
         nodes: &BTreeMap<i32, String>,
         voters: Vec<i32>,
     ) -> Result<Standing, Error> {
@@ -94,7 +94,7 @@ impl Cluster {
 
     /// Waits until the first voter has formed the cluster.
     pub(super) async fn wait_to_be_formed(
-        &self,
+        self: &Arc<Self>,
         nodes: &BTreeMap<i32, String>,
     ) -> Result<Standing, Error> {
         let mut formed = self.formed.subscribe();

@@ -5,6 +5,8 @@
 //! ```text
 //! directory.id     16 random bytes, drawn at the first start
 //! directory.generation  how often the node has rejoined; absent for never
+//! directory.runs   its history (`progress.rs`)
+//! directory.outdated    1 while it is known to be an older copy
 //! node.id          the node, for ever
 //! cluster.nodes    1@host:port,...: the other nodes as known last; absent in a cluster of one
 //! cluster.voters   1,2,3: on the node that initializes the metadata group, its voters
@@ -28,6 +30,7 @@ use jangbu_replication::peer::NO_NODE;
 
 const DIRECTORY: &str = "directory.id";
 const GENERATION: &str = "directory.generation";
+const OUTDATED: &str = "directory.outdated";
 const NODE: &str = "node.id";
 const NODES: &str = "cluster.nodes";
 const VOTERS: &str = "cluster.voters";
@@ -99,9 +102,30 @@ impl Directory {
         self.set(GENERATION, &generation.to_string())
     }
 
-    /// Whether a salvage may have lost votes or entries, so that no replica may start as before.
+    /// Whether votes or entries may be lost, so that no replica may start as before.
     pub(super) fn must_rejoin(&self) -> Result<bool, Error> {
+        Ok(self.is_salvaged()? || self.is_outdated()?)
+    }
+
+    pub(super) fn is_salvaged(&self) -> Result<bool, Error> {
         Ok(self.engine.forgotten()?.is_some())
+    }
+
+    /// Whether a peer has seen this directory in a later state.
+    pub(super) fn is_outdated(&self) -> Result<bool, Error> {
+        Ok(self.text(OUTDATED)?.is_some_and(|mark| !mark.is_empty()))
+    }
+
+    pub(crate) fn mark_outdated(&self) -> Result<(), Error> {
+        self.set(OUTDATED, "1")
+    }
+
+    /// Ends [`Directory::must_rejoin`].
+    pub(crate) fn clear_marks(&self) -> Result<(), Error> {
+        if self.is_outdated()? {
+            self.set(OUTDATED, "")?;
+        }
+        Ok(self.engine.clear_forgotten()?)
     }
 
     /// The node that the directory belongs to.
@@ -143,7 +167,7 @@ impl Directory {
         self.set(NODES, &write_nodes(nodes))
     }
 
-    fn voters(&self) -> Result<Vec<i32>, Error> {
+    pub(super) fn voters(&self) -> Result<Vec<i32>, Error> {
         let stored = self.text(VOTERS)?.unwrap_or_default();
         let ids = stored.split(',').filter(|id| !id.is_empty());
         ids.map(|id| id.parse().map_err(|_| undecodable(VOTERS))).collect()

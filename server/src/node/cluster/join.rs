@@ -6,10 +6,12 @@
 //! Not here: the response (`admit.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::resume::{Attempt, Resumption};
 use super::{Cluster, Standing};
 use crate::node::error::Error;
 use jangbu_base::config::parse_host_port;
@@ -33,10 +35,21 @@ const OLDER_RELEASE: &str = "that node runs an older release, which cannot take 
 
 impl Cluster {
     /// Asks the nodes at these addresses, and those they name, until the one that leads has given this node a place.
-    pub(super) async fn join(&self, mut addresses: Vec<String>) -> Result<Standing, Error> {
+    pub(super) async fn join(
+        self: &Arc<Self>,
+        mut addresses: Vec<String>,
+    ) -> Result<Standing, Error> {
         let (request, mut conflict_since) = (self.join_request()?, None);
+        let mut resumption = Resumption::default();
         loop {
             let mut round = Round::default();
+            if request.outdated {
+                match self.try_to_resume(&mut resumption).await? {
+                    Attempt::Resumed(standing) => return Ok(standing),
+                    Attempt::Twin(problem) => round.note(Rank::Conflict, "", problem),
+                    Attempt::Waiting => {}
+                }
+            }
             let mut next = 0;
             while let Some(address) = addresses.get(next).cloned() {
                 next += 1;
@@ -79,9 +92,13 @@ impl Cluster {
             if rank == Rank::Redirected
                 && !round.has_member
                 && request.salvaged
+                && !request.outdated
                 && 2 * round.unsettled.len() > round.nodes.len().max(2)
             {
                 problem = lost_majority(&Vec::from_iter(round.unsettled));
+            }
+            if request.outdated {
+                problem = format!("{problem}; {}", resumption.advice());
             }
             self.status.wait_for(format!(
                 "the cluster to accept the join request sent to {address}: {problem}"
@@ -100,6 +117,7 @@ impl Cluster {
             has_id: self.own.node != NO_NODE,
             incarnation: Some(self.peers.identity().incarnation),
             salvaged: self.directory.must_rejoin()?,
+            outdated: !self.directory.is_salvaged()? && self.directory.is_outdated()?,
             cluster_id: self.directory.cluster_id()?.unwrap_or_default(),
         })
     }

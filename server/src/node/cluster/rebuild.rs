@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::{Engine, Index, PartitionLog, RetentionClass, is_resource_shortage};
+use jangbu_engine::{Engine, Index, PartitionLog, RetentionClass, Term, is_resource_shortage};
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
@@ -19,9 +19,10 @@ use crate::node::error::Error;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
 use jangbu_base::protocol::version;
+use jangbu_broker::tasks::conflicts::fork;
 use jangbu_controller::{Controller, Holder, METADATA};
-use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::consensus::repaired;
+use jangbu_replication::consensus::{LogEnd, ReplicaId};
 use jangbu_replication::peer::{Lane, Request, Response};
 
 /// The node value with the epoch that the metadata replica has or is about to get.
@@ -82,6 +83,9 @@ impl Rebuilder {
             let resumed = async { spawn_blocking(resume).await? };
             log = resumed.await.map_err(|error| Error::Start(error.to_string()))?;
         }
+        let floors = &self.cluster.network.floors;
+        let raised = floors.raise_term(&log, self.replica(epoch), Term::default());
+        raised.map_err(|error| Error::Start(error.to_string()))?;
         let started =
             Controller::start(self.replica(epoch), log, holder, &self.cluster.network, peers);
         started.await.map_err(Error::Start)
@@ -94,6 +98,7 @@ impl Rebuilder {
     pub(crate) async fn start(&self) -> Result<Controller, Error> {
         let stored = self.stored_epoch()?;
         let epoch = self.engine().replica(METADATA).unwrap_or(stored);
+        self.blocking(|engine| fork::drop_metadata(&engine)).await?;
         let error = match self.open(epoch).await {
             Err(error) if is_damage(&error) && self.cluster.nodes().len() > 1 => error,
             other => return other,
@@ -121,18 +126,52 @@ impl Rebuilder {
     ) {
         tokio::select! {
             () = draining.cancelled() => {}
-            Err(error) = self.keep_intact(&controller) => {
-                jangbu_log::error!(%error, "failed to rebuild the metadata log; exiting");
+            ended = self.keep_intact(&controller) => {
+                match ended {
+                    Ok(()) => self.cluster.restart.cancel(),
+                    Err(error) => jangbu_log::error!(%error, "failed to rebuild the metadata log; exiting"),
+                }
                 failed.cancel();
             }
         }
     }
 
+    /// Returns whether the log conflicts with the leader's, and is replaced at the next start.
+    async fn has_forked(&self, controller: &Controller) -> Result<bool, Error> {
+        let network = &self.cluster.network;
+        let (log, floors) = (self.log(controller.replica().epoch())?, Arc::clone(&network.floors));
+        let Some((_, conflict)) = network.conflicts.take(|group| group == METADATA).pop() else {
+            let voters = controller.voters();
+            if floors
+                .lift(METADATA, log.state().last, |id| voters.is_empty() || voters.contains(&id))
+            {
+                self.blocking(move |engine| floors.store(&engine)).await?;
+            }
+            return Ok(false);
+        };
+        jangbu_log::error!(
+            controller = conflict.leader,
+            "the metadata conflicts with the controller's, because another node was restored from \
+             an older copy; restarting to adopt the controller's"
+        );
+        floors.add([LogEnd::before_reset(&log, conflict.term)]);
+        let topics = fork::topics(&controller.image(), self.engine());
+        self.blocking(move |engine| {
+            floors.store(&engine).and_then(|()| fork::begin(&engine, topics))
+        })
+        .await?;
+        Ok(true)
+    }
+
+    /// Returns when the node must restart.
     async fn keep_intact(&self, controller: &Controller) -> Result<(), Error> {
         let (mut wanted, mut rebuilds) = (self.stored_epoch()?, 0);
         for look in 0_u64.. {
             tokio::time::sleep(LOOK_EVERY).await;
             let epoch = controller.replica().epoch();
+            if wanted <= epoch && self.has_forked(controller).await? {
+                return Ok(());
+            }
             let is_damaged =
                 controller.is_broken() || self.engine().damaged_beyond_faults().contains(&METADATA);
             if is_damaged && wanted <= epoch {

@@ -1,4 +1,4 @@
-//! What an empty or salvaged node does to become a member again under its id.
+//! What an empty, salvaged or outdated node does to become a member again under its id.
 //!
 //! ```text
 //! the controller renews its replicas → store the generation → catch up with the metadata → start the partitions
@@ -8,8 +8,9 @@
 //! - No replica that may have forgotten something starts under its old epoch. After a crash the renewal is repeated.
 //! - No partition is started or deleted before the local metadata includes the renewal.
 //!
-//! Not here: the request (`join.rs`), the controller's decision (`admit.rs`).
+//! Not here: the request (`join.rs`), the controller's decision (`admit.rs`), a majority of outdated nodes (`resume.rs`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Cluster, METADATA_EPOCH, Standing};
@@ -24,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Joins through every node that the arguments or the data directory name.
-    pub(super) async fn rejoin(&self) -> Result<Standing, Error> {
+    pub(super) async fn rejoin(self: &Arc<Self>) -> Result<Standing, Error> {
         let stored = self.directory.nodes()?.unwrap_or_default();
         let mut addresses: Vec<_> =
             self.role.nodes().into_values().chain(stored.into_values()).collect();
@@ -58,7 +59,7 @@ impl Cluster {
             self.peers.set_generation(generation);
         }
         self.directory.settle(standing)?;
-        Ok(engine.clear_forgotten()?)
+        self.directory.clear_marks()
     }
 
     /// Waits until the metadata replica has replaced its predecessor.
@@ -68,7 +69,7 @@ impl Cluster {
     pub(crate) async fn renew(&self, controller: &Controller) -> Result<(), Error> {
         // Only a node without peers gets here with the mark, and it has no votes to forget.
         if self.directory.must_rejoin()? {
-            self.directory.engine.clear_forgotten()?;
+            self.directory.clear_marks()?;
         }
         while controller.replica().epoch() > 0 && !controller.is_renewed() && !controller.leads() {
             self.status.wait_for("the metadata replica to become a voter".to_owned());

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use super::Cluster;
-use jangbu_base::protocol::proto::peer::{ReadCompacted, ReadEntries};
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::proto::peer::{IdentifyEntry, ReadCompacted, ReadEntries, ReadLogEnds};
 use jangbu_base::resources::disk::Disk;
 use jangbu_broker::Broker;
+use jangbu_broker::tasks::conflicts;
 use jangbu_broker::tasks::repair::{self, Context, Host};
 use jangbu_controller::Controller;
 use jangbu_replication::peer::{Incoming, Response};
@@ -31,7 +33,24 @@ impl Cluster {
         });
     }
 
-    /// The same for compacted batches.
+    pub(super) fn read_log_ends_for(self: &Arc<Self>, incoming: Incoming, request: ReadLogEnds) {
+        let from = incoming.from;
+        self.spawn(incoming, async move |cluster| {
+            let (_turn, serving) = (cluster.donations.acquire().await, Arc::clone(&cluster));
+            let read = spawn_blocking(move || serving.serve_log_ends(from, &request)).await;
+            let read = read.map_err(|error| error.to_string())?;
+            read.map(Response::LogEndsRead).map_err(|error| error.to_string())
+        });
+    }
+
+    pub(super) fn identify_entry(self: &Arc<Self>, incoming: Incoming, request: IdentifyEntry) {
+        self.spawn(incoming, async move |cluster| {
+            let _turn = cluster.donations.acquire().await;
+            conflicts::identify(&*cluster.broker()?, request).await.map(Response::EntryIdentified)
+        });
+    }
+
+    /// Serves compacted batches to a node that repairs its log.
     pub(super) fn read_compacted(self: &Arc<Self>, incoming: Incoming, request: ReadCompacted) {
         self.spawn(incoming, async move |cluster| {
             let _turn = cluster.donations.acquire().await;

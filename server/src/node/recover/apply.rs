@@ -16,7 +16,7 @@ use jangbu_base::config::memory::Sizes;
 use jangbu_base::protocol::proto::recovery::Surveys;
 use jangbu_controller::recovery::{PartitionPlan, Plan};
 use jangbu_controller::{METADATA, replica_id};
-use jangbu_replication::consensus::{force, repaired};
+use jangbu_replication::consensus::{Floors, force, repaired};
 
 /// A plan, and the survivor that it is applied to.
 #[derive(Debug)]
@@ -49,7 +49,8 @@ impl Change<'_> {
         if !peers.is_empty() {
             directory.set_nodes(&peers)?;
         }
-        engine.clear_forgotten()?;
+        Floors::default().store(engine)?;
+        directory.clear_marks()?;
         Ok(engine.set_node_value(fence::PENDING, &[])?)
     }
 

@@ -84,6 +84,35 @@ impl Site {
         self.path(&machine.to_string())
     }
 
+    /// Copies the data directory of a stopped machine, like a snapshot of its volume.
+    pub(super) fn copy(&self, machine: usize, to: &Path) {
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .arg(self.data(machine))
+                .arg(to)
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    pub(super) fn restore(&self, machine: usize, copy: &Path) {
+        fs::remove_dir_all(self.data(machine)).unwrap();
+        fs::rename(copy, self.data(machine)).unwrap();
+    }
+
+    /// Starts brokers without waiting for them.
+    pub(super) fn launch(&mut self, machines: &[usize]) {
+        let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
+        self.running.extend(children);
+    }
+
+    pub(super) fn await_log(&self, machine: usize, text: &str) {
+        let log = || fs::read_to_string(self.path(&format!("{machine}.log"))).unwrap();
+        until(&format!("machine {machine} logs {text:?}"), || log().contains(text).then_some(()));
+    }
+
     fn spawn(&self, machine: usize) -> Child {
         let [client, peer] = &self.addresses[&machine];
         let mut command = jangbu();
@@ -103,8 +132,7 @@ impl Site {
 
     /// Starts brokers together, and returns their ids once they serve.
     pub(super) fn serve(&mut self, machines: &[usize]) -> Vec<u64> {
-        let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
-        self.running.extend(children);
+        self.launch(machines);
         let ready = |machine: &usize| {
             let banner = first_line(self.running.get_mut(machine).unwrap());
             serde_json::from_str::<Value>(&banner).unwrap()["node"].as_u64().unwrap()
@@ -114,8 +142,7 @@ impl Site {
 
     /// Starts brokers together, which must all fail with `reason` and never serve.
     pub(super) fn assert_refuse_to_serve(&mut self, machines: &[usize], reason: &str) {
-        let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
-        self.running.extend(children);
+        self.launch(machines);
         for machine in machines {
             let banner = first_line(self.running.get_mut(machine).unwrap());
             assert_eq!(banner, "", "machine {machine} serves clients");

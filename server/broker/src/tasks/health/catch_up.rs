@@ -20,7 +20,10 @@ use jangbu_replication::partition::Partition;
 /// The replicas that a move or a renewal adds to a partition and that do not vote yet.
 pub(super) fn added_to(partition: &Partition, placed: &TopicPartition) -> Vec<ReplicaId> {
     let voters = partition.members().voters;
-    let wanted = if placed.is_moving() { placed.target_replicas() } else { placed.replicas() };
+    let mut wanted = if placed.is_moving() { placed.target_replicas() } else { placed.replicas() };
+    wanted.extend(super::moves::successors(partition, placed));
+    wanted.sort_unstable();
+    wanted.dedup();
     wanted.into_iter().filter(|replica| !voters.contains(replica)).collect()
 }
 

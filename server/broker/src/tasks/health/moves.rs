@@ -9,10 +9,12 @@
 //! A move that is turned back has the old replicas as its target. The metadata keeps whatever may be a member, so that
 //! nobody deletes what is still needed, until the group is seen to have exactly the target's members.
 //!
-//! Not here: holding back what is sent to learners (`catch_up.rs`), renewals (`moves/renewal.rs`).
+//! Not here: holding back what is sent to learners (`catch_up.rs`), renewals (`moves/renewal.rs`), the loss of the only voter
+//! (`moves/takeover.rs`).
 
 mod headway;
 mod renewal;
+mod takeover;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -33,6 +35,7 @@ use jangbu_controller::TopicPartition;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::partition::Partition;
 use jangbu_replication::peer::{Lane, Request};
+pub(super) use renewal::successors;
 
 /// How often is looked while something moves. A replica has caught up when it has what was there at the last look.
 const LOOK: Duration = Duration::from_millis(500);
@@ -55,6 +58,8 @@ struct Moves {
     seen: HashMap<PartitionId, Index>,
     headway: Headway,
     busy: HashSet<PartitionId>,
+    /// The moving partitions whose last step was one of their renewal.
+    renewed: HashSet<PartitionId>,
     tasks: JoinSet<PartitionId>,
 }
 
@@ -120,6 +125,7 @@ impl Moves {
         broker.catch_up.set(catch_up::bounds(broker, &moving));
         let (mut ends, now) = (HashMap::new(), Instant::now());
         let (mut led, mut room) = (HashSet::new(), Room::default());
+        self.take_over(broker, &moving);
         self.renew(broker, &moving);
         for placed in moving.iter().filter(|placed| placed.is_moving()) {
             let Some(partition) = broker.replicas.get(placed.group) else { continue };
@@ -159,6 +165,7 @@ fn lacks(partition: &Partition, placed: &TopicPartition) -> u64 {
     let replication = partition.replication();
     let end = partition.last_index().unwrap_or_default();
     let added = catch_up::added_to(partition, placed).into_iter();
+    let added = added.filter(|replica| placed.target.contains(&replica.broker()));
     let matching = |replica| replication.get(&replica).copied().flatten().unwrap_or_default();
     added.map(|replica| end.0.saturating_sub(matching(replica).0)).max().unwrap_or(0)
 }

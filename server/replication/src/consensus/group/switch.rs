@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
-use jangbu_engine::Index;
+use jangbu_engine::{Index, LogId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, ServerState};
 
@@ -21,7 +21,7 @@ use super::super::faults::{self, Patience};
 use super::super::flags::Flags;
 use super::super::instance::Instance;
 use super::super::log::Log;
-use super::super::log_store::{LogStore, durably};
+use super::super::log_store::{LogStore, durably, to_io};
 use super::super::network::Network;
 use super::super::replica::{Replica, Seat};
 use super::super::state_machine::Applier;
@@ -148,6 +148,37 @@ impl<L: Log> Switch<L> {
         self.break_down();
     }
 
+    /// See [`super::Group::cut`].
+    pub(super) async fn cut(
+        self: Arc<Self>,
+        first: Index,
+        last: Option<LogId>,
+    ) -> Result<bool, String> {
+        let _changing = self.changing.lock().await;
+        let Some(before) = self.replica.running() else { return Ok(false) };
+        before.shutdown().await;
+        let applier = self.replica.applier.clone();
+        let cutting = spawn_blocking(move || {
+            if applier.log().state().last != last {
+                return Ok(false);
+            }
+            let committed = crate::consensus::committed(applier.log()).map(|id| id.index);
+            if applier.applied_index().max(committed) >= Some(first) {
+                applier.roll_back(first)?;
+            }
+            // Raft would keep entries whose ids the leader has too.
+            applier.log().truncate_after(first.0.checked_sub(1).map(Index)).map_err(to_io)?;
+            Ok(true)
+        });
+        let cut = cutting.await.map_err(std::io::Error::other).flatten();
+        if matches!(cut, Ok(true)) {
+            *self.replica.uncompared.lock() = None;
+        }
+        // A failure is logged, and leaves the replica broken.
+        let _ = self.restart().await;
+        cut.map_err(|error| error.to_string())
+    }
+
     /// Stops the replica after storing a checkpoint, so that a restart has nothing to apply again.
     #[boxed]
     pub(super) async fn shutdown(self: Arc<Self>) {
@@ -200,7 +231,9 @@ pub(super) async fn instance<L: Log>(
             Arc::new(Patience { repairs: Arc::clone(repairs), applied, ..Patience::default() });
         let store = LogStore::new(log.clone(), Arc::clone(turns), Arc::clone(&network.write_gate));
         let store = store.with_patience(Arc::clone(&patience));
-        let raft = Raft::new(replica.0, Arc::clone(&config), ways, store, applier.clone());
+        let machine = applier.for_instance();
+        let tenure = machine.tenure();
+        let raft = Raft::new(replica.0, Arc::clone(&config), ways, store, machine);
         match untouched(raft).await.map_err(|error| error.to_string()) {
             Err(error)
                 if patience.met_damage.load(Ordering::Acquire) && tries < START_TRIES_MAX =>
@@ -210,7 +243,7 @@ pub(super) async fn instance<L: Log>(
                 }
                 tries += 1;
             }
-            started => break started.map(|raft| Instance::new(raft, patience)),
+            started => break started.map(|raft| Instance::new(raft, patience, tenure)),
         }
     };
     repairs.release(log.id());

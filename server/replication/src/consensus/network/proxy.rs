@@ -5,7 +5,8 @@ use std::time::Duration;
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
-use super::{APPEND_TIMEOUT, LogId, Refused, To, Types, Vote, Way};
+use super::{LogId, Refused, To, Types, Vote, Way};
+use crate::mutation::{self, Mutation};
 
 /// The ways to the other survivors.
 #[derive(Debug)]
@@ -29,7 +30,7 @@ impl Proxy {
     ) -> Result<VoteResponse<Types>, Refused> {
         for way in self.0 {
             let response = way.ask_for_vote(request, is_pre_vote, timeout).await?;
-            if !response.vote_granted {
+            if !response.vote_granted && !mutation::is_on(Mutation::IgnoreSurvivor) {
                 return Ok(response);
             }
         }
@@ -45,7 +46,9 @@ impl Proxy {
                 entries: Vec::new(),
                 leader_commit: None,
             };
-            if way.send_append(probe, APPEND_TIMEOUT).await?.is_err() {
+            if way.send_append(probe, None).await?.is_err()
+                && !mutation::is_on(Mutation::IgnoreSurvivor)
+            {
                 let error =
                     std::io::Error::other("a surviving replica has not confirmed the entry");
                 return Err(RPCError::Unreachable(Unreachable::new(&error)));

@@ -58,7 +58,7 @@ impl Way {
         let (lane, messages) =
             if self.network.transport.version(self.to.replica.broker()) >= chunks::VERSION {
                 let stream = self.network.streams.fetch_add(1, Ordering::Relaxed);
-                (Lane::Append, chunks::split(message, stream))
+                (self.lane(), chunks::split(message, stream))
             } else {
                 (Lane::Control, vec![message])
             };
@@ -126,7 +126,11 @@ impl Way {
         let mut attempts = 0;
         loop {
             self.network.throttle.room(group, replica, bytes).await;
-            let error = match self.call_with(piece).await {
+            let mut credit = self.window.take().await;
+            credit.send(bytes);
+            let response = self.call_with(piece).await;
+            drop(credit);
+            let error = match response {
                 Ok(Response::Staged(staged)) => return read(Some(staged), wire::staged),
                 Ok(_) => return read(None::<proto::Staged>, wire::staged),
                 Err(error) => error,

@@ -66,7 +66,7 @@ async fn a_hello_that_does_not_fit_is_refused_in_words() {
             "a different data directory",
         ),
         (Hello { directory: Bytes::from(vec![1; 15]), ..good.clone() }, "15 bytes, expected 16"),
-        (Hello { lane: ONCE + 2, ..good.clone() }, "unknown connection lane 5"),
+        (Hello { lane: ONCE + 3, ..good.clone() }, "unknown connection lane 6"),
     ];
     for (hello, reason) in wrong {
         let mut raw = connect(&two, &hello).await;

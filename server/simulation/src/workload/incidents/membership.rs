@@ -42,6 +42,7 @@ async fn join_and_leave(run: Rc<Run>, partition: Partition) -> Checked {
     let votes = || matches!(&voters()[..], [only] if only.contains(&id));
     wait_until("liveness/membership", &format!("node {id} votes in {partition}"), votes).await?;
     topics::configure_broker(&run, id, &[("jangbu.draining", "true")]).await;
+    while drain(&mut actor, id).await {}
     run.context.operate(Operation::Dismiss);
     let removal = UnregisterBrokerRequest::default().with_broker_id(id.into());
     while actor.client.call(&Route::Any, &removal).await.is_err() {
@@ -53,17 +54,22 @@ async fn join_and_leave(run: Rc<Run>, partition: Partition) -> Checked {
     wait_until("liveness/membership", &format!("node {id} has no metadata vote"), has_left).await
 }
 
-/// Moves the replicas of the node to others, as `jangbu cluster drain` does.
-async fn drain(actor: &mut Actor, id: i32) {
-    for hosted in world::replicas(EXTRA_HOST) {
+/// Moves the replicas of the node to others, as `jangbu cluster drain` does. Returns whether there were any.
+async fn drain(actor: &mut Actor, id: i32) -> bool {
+    let hosts = (1..id).chain([EXTRA_HOST]);
+    let mut all: Vec<_> = hosts.flat_map(world::replicas).collect();
+    all.retain(|it| it.partition.is_some() && it.voters.iter().any(|set| set.contains(&id)));
+    let has_any = !all.is_empty();
+    for hosted in all {
         let (Some((topic, index)), [voters]) = (hosted.partition, &hosted.voters[..]) else {
             continue;
         };
         let mut target: Vec<_> = voters.iter().copied().filter(|voter| *voter != id).collect();
         let free = (1..id).find(|node| !voters.contains(node));
-        target.extend(free.filter(|_| voters.contains(&id)));
+        target.extend(free);
         let request = reassign::request(&Partition::new(&topic, index), Some(target));
         drop(actor.client.call(&Route::Any, &request).await);
     }
     actor.run.pause(2000..3000).await;
+    has_any
 }

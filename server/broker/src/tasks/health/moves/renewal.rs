@@ -3,8 +3,9 @@
 //! Retired voters are removed at once, however long the refill takes. The remaining voters then have every committed entry
 //! between them as before, and the group survives the loss of another disk (`consensus/retired.rs`).
 //!
-//! Not here: the successors in a partition that is being reassigned, which join with its target (`moves.rs`).
+//! A successor does not wait for a reassignment of its partition: the steps of the two alternate.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use crate::Broker;
 use jangbu_base::platform;
 use jangbu_controller::TopicPartition;
 use jangbu_replication::consensus::ReplicaId;
+use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::partition::Partition;
 
 /// Partitions that one leader refills at a time. Each may hold a mebibyte while it waits for the throttle.
@@ -29,12 +31,15 @@ impl Moves {
     /// Starts the next step of the renewals among `changing`.
     pub(super) fn renew(&mut self, broker: &Arc<Broker>, changing: &[TopicPartition]) {
         let (mut refills, mut removals) = (0, 0);
-        for placed in changing.iter().filter(|placed| !placed.renewing.is_empty()) {
+        let had_turn =
+            self.renewed.extract_if(|id| !self.busy.contains(id)).collect::<HashSet<_>>();
+        let changing = changing.iter().filter(|placed| !had_turn.contains(&placed.group));
+        for placed in changing.filter(|placed| !placed.renewing.is_empty()) {
             let partition =
                 broker.replicas.get(placed.group).filter(|one| one.leads() && one.has_quorum());
             let Some(partition) = partition else { continue };
             partition.set_placed(placed.members().map(|(_, replica)| replica));
-            let mut successors = running_successors(broker, placed);
+            let mut successors = running_successors(broker, &partition, placed);
             if !successors.is_empty() && refills < REFILLS_MAX {
                 refills += 1;
             } else if removals < REMOVALS_MAX
@@ -46,6 +51,7 @@ impl Moves {
                 continue;
             }
             if !partition.is_retired(partition.replica()) && self.busy.insert(placed.group) {
+                self.renewed.extend(placed.is_moving().then_some(placed.group));
                 let (broker, placed) = (Arc::clone(broker), placed.clone());
                 self.tasks.spawn(platform::task(async move {
                     if let Err(error) = step(&broker, &partition, &placed, &successors).await {
@@ -58,14 +64,36 @@ impl Moves {
     }
 }
 
-/// The renewed replicas that can be sent the log now.
-fn running_successors(broker: &Broker, placed: &TopicPartition) -> Vec<ReplicaId> {
+/// The renewed replicas that are to get their predecessors' votes. One that is leaving does not once the whole target votes, because
+/// the reassignment may be complete by then.
+pub(in crate::tasks::health) fn successors(
+    partition: &Partition,
+    placed: &TopicPartition,
+) -> Vec<ReplicaId> {
+    let voters = partition.members().voters;
+    let is_ending =
+        placed.is_moving() && placed.target_replicas().iter().all(|id| voters.contains(id));
+    let is_wanted =
+        |id: &&i32| placed.brokers.contains(id) && (!is_ending || placed.target.contains(id));
+    placed.renewing.iter().filter(is_wanted).filter_map(|id| placed.replica_of(*id)).collect()
+}
+
+/// Those that can be sent the log now.
+fn running_successors(
+    broker: &Broker,
+    partition: &Partition,
+    placed: &TopicPartition,
+) -> Vec<ReplicaId> {
+    if mutation::is_on(Mutation::RenewalNeedsAllNodes)
+        && broker.controller.image().brokers.values().any(|it| it.dead)
+    {
+        return Vec::new();
+    }
     let runs = |id: i32| {
         id == broker.id()
             || broker.peers.is_direct(id) && broker.peers.claim(id, placed.group.0).is_some()
     };
-    let running = placed.renewing.iter().filter(|id| !placed.is_moving() && runs(**id));
-    running.filter_map(|id| placed.replica_of(*id)).collect()
+    successors(partition, placed).into_iter().filter(|replica| runs(replica.broker())).collect()
 }
 
 async fn step(

@@ -223,7 +223,7 @@ async fn watch<L: Log>(switch: Weak<Switch<L>>, wake: u64) {
         }
         let level = std::mem::replace(&mut previous, switch.log().state().last.map(|id| id.index));
         if needed.is_none_or(|at| at.elapsed() >= stay + 4 * switch.replica.sync_latency()) {
-            if Box::pin(switch.sleep(level)).await {
+            if switch.sleep(level).await {
                 return;
             }
             pause = (2 * pause).min(PAUSE_MAX);
