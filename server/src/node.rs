@@ -310,6 +310,7 @@ impl Node {
         router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(broker));
         broker.supervisor.set_broker(broker);
         conflicts::fork::finish(broker).await.map_err(Error::Start)?;
+        broker.replicas.defer_sole();
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(broker));
         opened.cluster.set_broker(broker);
@@ -495,6 +496,9 @@ async fn keep_level(broker: Arc<Broker>, failed: CancellationToken) {
                 return;
             }
         };
+        if broker.replicas.has_deferred() && !broker.draining.is_cancelled() {
+            continue;
+        }
         tokio::select! {
             () = broker.draining.cancelled() => return,
             changed = changes.changed() => if changed.is_err() { return },

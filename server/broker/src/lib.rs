@@ -352,7 +352,10 @@ impl Broker {
                 Some(running) => Lookup::Here(running),
                 None if self.replicas.is_fenced(partition.group) => Lookup::Fenced,
                 None if self.repairs().is_held_by_loss(partition.group) => Lookup::Fenced,
-                None => Lookup::Elsewhere,
+                None => {
+                    self.replicas.ask_for(partition.group);
+                    Lookup::Elsewhere
+                }
             },
         }
     }

@@ -10,6 +10,7 @@
 //! Not here: elections, and moving replicas (`health.rs`).
 
 pub mod delta;
+mod queue;
 mod renewal;
 mod seeding;
 
@@ -55,6 +56,7 @@ pub struct Replicas {
     keyed: RwLock<BTreeSet<PartitionId>>,
     tracker: tokio::sync::Mutex<Tracker>,
     renewals: jangbu_panics::sync::Mutex<renewal::Renewals>,
+    queue: jangbu_panics::sync::Mutex<queue::Queue>,
     shared: Shared,
     version: watch::Sender<u64>,
 }
@@ -89,6 +91,7 @@ impl Replicas {
             keyed: RwLock::default(),
             tracker: tokio::sync::Mutex::default(),
             renewals: jangbu_panics::sync::Mutex::default(),
+            queue: jangbu_panics::sync::Mutex::default(),
             shared: Shared { disk, metrics, network, terms: Arc::default() },
             version: watch::Sender::new(0),
         })
@@ -169,6 +172,7 @@ impl Replicas {
     pub async fn reconcile(self: &Arc<Self>) -> Result<bool, String> {
         self.configure_engine();
         let mut tracker = self.tracker.lock().await;
+        tracker.unsettle(self.queue.lock().release());
         let Delta { mut wanted, leftovers, mut deferred } =
             tracker.delta(&self.controller, &self.engine).await;
         if self.controller.is_replaced() {
@@ -190,7 +194,7 @@ impl Replicas {
         let is_settled = |id: &PartitionId| {
             self.get(*id).is_some() || self.is_fenced(*id) || leftovers.unknown.contains(id)
         };
-        wanted.retain(|id, _| !is_settled(id));
+        wanted.retain(|id, _| !is_settled(id) && !self.queue.lock().contains(*id));
         let missing: Vec<_> = wanted.keys().copied().collect();
         self.start_missing(wanted).await?;
         let (started, failed): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_settled);
@@ -358,9 +362,15 @@ impl Replicas {
         deleted.map_err(|e| format!("failed to delete partition {id}: {e}"))
     }
 
-    /// Waits until every partition that runs here has a leader. False after `timeout`.
+    /// Waits until every partition has started, and then at most `timeout` until each has a leader.
     #[boxed]
     pub async fn wait_for_leaders(&self, timeout: Duration) -> bool {
+        let mut changes = self.changes();
+        while self.has_deferred() {
+            // A round that starts nothing is not announced.
+            let _ = tokio::time::timeout(SOLE_ELECTION_TIMEOUT, changes.changed()).await;
+        }
+        drop(self.tracker.lock().await);
         let partitions: Vec<_> = self.running.read().values().cloned().collect();
         let deadline = tokio::time::Instant::now() + timeout;
         for partition in partitions {

@@ -89,6 +89,11 @@ impl Tracker {
         self.unsettled = except.into_iter().collect();
     }
 
+    /// Adds partitions to the next delta.
+    pub(super) fn unsettle(&mut self, ids: Vec<PartitionId>) {
+        self.unsettled.extend(ids);
+    }
+
     fn read(&mut self, controller: &Controller, stored: &impl Stored) -> Delta {
         let broker = controller.broker();
         let changed = controller.image().replica_changes.since(&mut self.cursor);
