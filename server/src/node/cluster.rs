@@ -407,7 +407,7 @@ impl Service for Answers {
                 controller.serve_forward(forward).await.map(Response::Forwarded)
             }),
             Request::Join(join) => cluster.spawn(incoming, async move |cluster| {
-                cluster.answer_join(join).await.map(Response::Joined)
+                cluster.answer_join(from, join).await.map(Response::Joined)
             }),
             Request::Form(form) => cluster.spawn(incoming, async move |cluster| {
                 cluster.answer_form(from, form).await.map(Response::Formed)

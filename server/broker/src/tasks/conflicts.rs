@@ -25,7 +25,7 @@ use crate::Broker;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::peer::{EntryIdentified, IdentifyEntry};
 use jangbu_controller::METADATA;
-use jangbu_replication::consensus::{Conflict, LogEnd, fingerprint};
+use jangbu_replication::consensus::{Conflict, Leadership, LogEnd, fingerprint};
 use jangbu_replication::peer::{Lane, Request, Response};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -61,8 +61,11 @@ pub async fn run(broker: Arc<Broker>) {
 pub async fn identify(broker: &Broker, request: IdentifyEntry) -> Result<EntryIdentified, String> {
     let (id, index) = (PartitionId(request.group), Index(request.index));
     // It may need the replica that asks before it can commit anything.
-    let leadership = broker.replicas.get(id).map(|partition| partition.leadership());
-    let leader_term = leadership.filter(|it| it.local).ok_or("not the leader")?.term.0;
+    let partition = broker.replicas.get(id).ok_or("the replica does not run")?;
+    let Leadership { term: Term(leader_term), leader, .. } = partition.leadership();
+    if leader != Some(partition.replica()) {
+        return Err("not the leader".to_owned());
+    }
     let log = running_log(broker, id)?;
     let term = term_at(&log, index).map(|term| term.0);
     let is_forgotten = term.is_none() && log.state().purged.is_some_and(|last| last.index >= index);

@@ -192,17 +192,13 @@ impl<L: Log> Replica<L> {
     }
 
     pub(super) async fn elect(&self) {
-        if self.may_lead() {
-            self.campaign(true).await;
+        if !self.may_lead() {
+            return;
         }
-    }
-
-    pub(super) async fn campaign(&self, with_pre_vote: bool) {
         let Ok(raft) = self.awake().await else { return };
         self.release_lease(&raft).await;
         // It fails only if the replica has stopped.
-        let _ =
-            raft.call(move |core| async move { core.trigger().elect(with_pre_vote).await }).await;
+        let _ = raft.call(|core| async move { core.trigger().elect(true).await }).await;
     }
 
     /// Lets a follower stand and vote. Its lease never expires, and openraft ends it only on notice of a leadership transfer.

@@ -147,15 +147,6 @@ impl<L: Log> Replica<L> {
         self.floors.permit(log.id(), log.state().last)
     }
 
-    /// Begins a new term if `leader` was elected in the same one as the leader that this replica knows. Neither would ever yield.
-    fn break_tie(self: Arc<Self>, leader: Vote) {
-        let is_tie = stored_vote(self.applier.log())
-            .is_some_and(|own| own.is_committed() && own.partial_cmp(&leader).is_none());
-        if is_tie && let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() {
-            platform::spawn(async move { (self.campaign(false).await, permit) });
-        }
-    }
-
     /// Whether the group sleeps.
     pub(super) fn is_asleep(&self) -> bool {
         matches!(&*self.seat.read(), Seat::Asleep(_))
@@ -253,16 +244,26 @@ impl<L: Log> Remote for Replica<L> {
         self.sync_latency()
     }
 
-    fn arrived(self: Arc<Self>, leader: Vote, strict: bool, probed: Option<(LogId, u32)>) {
-        let is_new = self.flags.heard().is_none_or(|(known, _)| known != leader);
+    fn is_tied(&self, leader: Vote) -> bool {
+        let is_tie = |own: Vote| own.is_committed() && own.partial_cmp(&leader).is_none();
+        let is_tied = self.flags.heard().is_none_or(|(known, _)| known != leader)
+            && stored_vote(self.applier.log()).is_some_and(is_tie);
+        if is_tied
+            && let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade)
+            && let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned()
+        {
+            let term = Term(leader.leader_id().term.saturating_add(1));
+            platform::spawn(async move { (switch.raise_term(term).await, permit) });
+        }
+        is_tied
+    }
+
+    fn arrived(&self, leader: Vote, strict: bool, probed: Option<(LogId, u32)>) {
         if self.flags.hear(leader) {
             self.flags.follow_leader(self.applier.log(), strict);
         }
         if probed.is_some() {
             *self.flags.probed.lock() = probed;
-        }
-        if is_new || probed.is_some() {
-            self.break_tie(leader);
         }
     }
 

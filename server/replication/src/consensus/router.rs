@@ -72,7 +72,11 @@ pub(super) trait Remote: Control + fmt::Debug {
 
     /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability, and `probed` the
     /// fingerprint of its previous entry.
-    fn arrived(self: Arc<Self>, leader: Vote, strict: bool, probed: Option<(LogId, u32)>);
+    fn arrived(&self, leader: Vote, strict: bool, probed: Option<(LogId, u32)>);
+
+    /// Whether `leader` was elected in the same term as the leader that the replica knows, which takes a disk that went back in
+    /// time. Neither would ever yield, so the replica then moves on to the next term.
+    fn is_tied(&self, leader: Vote) -> bool;
 
     /// See [`super::Group::set_topic`].
     fn topic(&self) -> u32;
@@ -111,6 +115,8 @@ pub(super) trait Remote: Control + fmt::Debug {
         request: TransferLeaderRequest<Types>,
     ) -> BoxFuture<'static, Outcome<TransferLeaderResponse<Types>>>;
 }
+
+const TIED: &str = "the replica knows another leader of this term; retry";
 
 /// A replica that takes requests.
 #[derive(Debug)]
@@ -288,9 +294,13 @@ impl Router {
         let understood = found
             .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
         match understood {
+            Ok((running, request)) if running.remote.is_tied(request.vote) => {
+                reply.send(Err(TIED.to_owned()));
+                None
+            }
             Ok((running, request)) => {
                 let probed = request.prev_log_id.zip(fingerprint);
-                Arc::clone(&running.remote).arrived(request.vote, strict, probed);
+                running.remote.arrived(request.vote, strict, probed);
                 self.queue(group, &running, request, reply).then_some(running)
             }
             Err(why) => {
@@ -322,6 +332,7 @@ impl Router {
         });
         async move {
             let result = match understood {
+                Ok((remote, request)) if remote.is_tied(request.vote) => Err(TIED.to_owned()),
                 Ok((remote, request)) => remote.heartbeat(request).await,
                 Err(why) => Err(why),
             };

@@ -8,21 +8,28 @@
 //! Not here: the request (`join.rs`), the renewal (`server/controller/src/renewal.rs`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Cluster;
 use super::join::ASSIGN;
 use crate::node::error::Error;
 use jangbu_base::config::parse_host_port;
 use jangbu_base::protocol::proto::peer::{Join, Joined};
+use jangbu_base::protocol::version;
 use jangbu_controller::{Broker, Controller, Data};
-use jangbu_replication::peer::NO_NODE;
+use jangbu_replication::peer::{self, Lane, NO_NODE, Request, Response};
 
 /// Longest address of a node that joins.
 const ADDRESS_BYTES_MAX: usize = 300;
+const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Answers a node that wants to join: with its place if this node leads the metadata group, else with who may.
-    pub(super) async fn answer_join(self: Arc<Self>, join: Join) -> Result<Joined, String> {
+    pub(super) async fn answer_join(
+        self: Arc<Self>,
+        from: i32,
+        join: Join,
+    ) -> Result<Joined, String> {
         let cluster_id = self.peers.identity().cluster_id;
         let not_leader = Joined {
             not_leader: true,
@@ -51,7 +58,8 @@ impl Cluster {
             return Err(advice);
         }
         if !controller.leads() || controller.image().cluster_id.is_empty() {
-            return Ok(not_leader);
+            let leader = controller.leader().filter(|_| join.has_id && from == join.node);
+            return self.relay_join(leader, join).await.unwrap_or(Ok(not_leader));
         }
         let mut generation = 0;
         if has_been_member(controller, &broker, &join) {
@@ -76,6 +84,20 @@ impl Cluster {
         let mut peers = self.nodes();
         peers.insert(broker.id, broker.peer);
         Ok(Joined { node: broker.id, cluster_id, peers, generation, ..Joined::default() })
+    }
+
+    /// Asks the controller on behalf of a former member, whose own link to it may be broken.
+    async fn relay_join(&self, leader: Option<i32>, join: Join) -> Option<Result<Joined, String>> {
+        let is_able =
+            |id: &i32| self.peers.is_direct(*id) && self.peers.version(*id) >= version::RENEWAL;
+        let (leader, request) = (leader.filter(is_able)?, Request::Join(join));
+        match self.peers.call(leader, Lane::Control, request, Vec::new(), RELAY_TIMEOUT).await {
+            Ok(Response::Joined(joined)) if !joined.not_leader || !joined.conflict.is_empty() => {
+                Some(Ok(joined))
+            }
+            Err(peer::Error::Refused { reason, .. }) => Some(Err(reason)),
+            _ => None,
+        }
     }
 
     /// Why the node must not have this id. An error is a reason to wait.

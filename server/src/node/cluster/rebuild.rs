@@ -222,13 +222,15 @@ impl Rebuilder {
     async fn ask(&self, epoch: u32, leader: Option<i32>) -> Option<Index> {
         let peers = &self.cluster.peers;
         let states = peers.states().borrow().clone();
-        let able =
-            states.iter().filter(|(_, peer)| peer.alive && peer.version >= version::OPERATIONS);
-        let mut nodes: Vec<i32> = able.map(|(id, _)| *id).collect();
-        nodes.sort_by_key(|id| Some(*id) != leader);
+        let is_able = |id: &i32| match states.get(id).filter(|peer| peer.alive) {
+            Some(peer) => peer.version >= version::OPERATIONS,
+            None => *id != self.holder.broker && peers.is_within_two_hops(*id),
+        };
+        let mut nodes: Vec<i32> = self.cluster.nodes().into_keys().filter(is_able).collect();
+        nodes.sort_by_key(|id| (Some(*id) != leader, !peers.is_direct(*id)));
         for node in nodes {
             let request = Request::ReplaceReplica(ReplaceReplica { epoch, as_learner: true });
-            match peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
+            match peers.route(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
                 Ok(Response::ReplicaReplaced(replaced)) => return Some(Index(replaced.index)),
                 Ok(_) => {}
                 Err(error) => jangbu_log::debug!(%error, "the metadata replica was not replaced"),

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
-use jangbu_engine::{Index, LogId};
+use jangbu_engine::{Index, LogId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Raft, ServerState};
 
@@ -23,12 +23,13 @@ use super::super::instance::Instance;
 use super::super::log::Log;
 use super::super::log_store::{LogStore, durably, to_io};
 use super::super::network::Network;
-use super::super::replica::{Replica, Seat};
+use super::super::replica::{Replica, Seat, stored_vote};
 use super::super::state_machine::Applier;
 use super::super::transfer::Settled;
 use super::super::turns::Turns;
+use super::super::types::Vote;
 use super::super::{Error, ReplicaId};
-use super::super::{config, control};
+use super::super::{codec, config, control};
 use super::memory::untouched;
 use jangbu_base::platform::spawn_blocking;
 
@@ -146,6 +147,22 @@ impl<L: Log> Switch<L> {
             ),
         }
         self.break_down();
+    }
+
+    /// Moves the replica on to `term` without a candidate, unless it is there already.
+    pub(in crate::consensus) async fn raise_term(self: Arc<Self>, term: Term) {
+        drop(self.replica.awake().await);
+        let (_changing, log) = (self.changing.lock().await, self.replica.applier.log());
+        let is_behind = || stored_vote(log).is_some_and(|vote| vote.leader_id().term < term.0);
+        let Some(before) = self.replica.running().filter(|_| is_behind()) else { return };
+        before.shutdown().await;
+        if is_behind() {
+            let vote = codec::encode_vote(&Vote::new(term.0, self.replica.id.0));
+            // A failed write ends the process.
+            let _ = durably(|done| log.save_vote(vote, done)).await;
+        }
+        // A failure is logged, and leaves the replica broken.
+        let _ = self.restart().await;
     }
 
     /// See [`super::Group::cut`].

@@ -22,6 +22,8 @@ fn append(payloads: &[Bytes]) -> Append {
         committed: None,
         strict: true,
         entries: entries.collect(),
+        fingerprint: Some(9),
+        topic: 4,
     }
 }
 
@@ -242,6 +244,8 @@ fn a_response_says_what_came_out_or_why_nothing_did() {
     };
     let pong = Some(response::Body::Pong(Pong {
         status: None,
+        run: None,
+        is_starting: true,
         steps_back: true,
         sync_ms: 7,
         room_bytes: None,
