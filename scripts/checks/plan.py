@@ -21,9 +21,9 @@ JANGBU = rust.JANGBU
 # The first tier runs the Rust tests in these folders, and the second tier the others, ...
 CORE_FOLDERS = ("engine", "server")
 # ... except those whose name contains one of these.
-SOAK_TESTS = ["ageing::", "backup_seeds", "queue_seeds"]
-# One of each kind: links, elections, racks, metadata, damage, backups and share groups.
-QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "3001"]
+SOAK_TESTS = ["ageing::", "backup_seeds", "incident_seeds", "queue_seeds"]
+# One of each kind: links, elections, racks, metadata, damage, backups, share groups and a second history.
+QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "3001", "4011"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
 SYSTEM_CLIENTS = ["java", "franz-go", "frames"]
 
@@ -94,7 +94,7 @@ def test() -> list[Step]:
         script("kill -9", "crash.sh", "--kills", "3"),
         script("failover in a cluster", "coordinator.sh", "1"),
         *rust_tests("the engine and the server", is_core=True),
-        simulation("cluster simulation, ten seeds", *QUICK_SEEDS),
+        simulation("cluster simulation, eleven seeds", *QUICK_SEEDS),
     ]
 
 

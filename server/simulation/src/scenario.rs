@@ -34,6 +34,7 @@ pub(crate) enum Incident {
     Snapshots,
     Membership,
     PausedLeader,
+    JointLoss,
 }
 
 impl Incident {
@@ -49,6 +50,7 @@ impl Incident {
             13 => Self::Snapshots,
             14 => Self::Membership,
             17 => Self::PausedLeader,
+            19 => Self::JointLoss,
             _ => return None,
         })
     }

@@ -1,4 +1,4 @@
-//! A seed gives the same run in every process, the runner reports what did not pass, and the checks of backups and queues can fail.
+//! A seed gives the same run in every process, the runner reports what did not pass, and the checks find injected bugs.
 
 use std::process::Command;
 
@@ -77,6 +77,34 @@ fn queue_seeds_fail_if_an_acknowledgement_is_confirmed_before_it_is_stored() {
         runs[0]["failure"].as_str().is_some_and(|text| text.starts_with("safety/redelivered"))
     });
     assert!(is_caught);
+}
+
+/// Each bug, the remainders modulo 32 of the seeds that can find it, and the checks that may.
+const MUTATIONS: [(&str, &[u64], &[&str]); 10] = [
+    ("ignore-survivor", &[19], &["safety/lost"]),
+    ("renewal-needs-all-nodes", &[3, 21], &["liveness/renewal"]),
+    ("unbounded-window", &[5], &["memory/"]),
+    ("no-transfer-notices", &[5], &["bandwidth/"]),
+    ("ignore-leader-durability", &[6, 25], &["safety/unsynced"]),
+    ("no-divergence-guard", &[6, 25, 11], &["safety/diverged", "safety/lost"]),
+    ("ignore-outdated", &[9], &["safety/clone"]),
+    ("ignore-joiner", &[14], &["liveness/membership"]),
+    ("early-retention", &[1, 14, 22], &["safety/log-start"]),
+    ("unconfirmed-share-fetch", &[17], &["safety/redelivered"]),
+];
+
+#[test]
+fn incident_seeds_find_every_injected_bug() {
+    let is_missed = |(mutation, remainders, checks): &&(&str, &[u64], &[&str])| {
+        let seeds = (4000..).filter(|seed| remainders.contains(&(seed % 32)));
+        !seeds.take(100).any(|seed: u64| {
+            let (_, runs) = simulate_mutant(mutation, &[&seed.to_string()]);
+            let failure = runs[0]["failure"].as_str().unwrap_or_default();
+            checks.iter().any(|check| failure.starts_with(check))
+        })
+    };
+    let missed: Vec<_> = MUTATIONS.iter().filter(is_missed).map(|(name, ..)| name).collect();
+    assert!(missed.is_empty(), "no seed finds {missed:?}");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod clone;
 mod fork;
+mod joint_loss;
 mod lost_disks;
 mod membership;
 mod old_copy;
@@ -37,6 +38,7 @@ pub(super) async fn before_setup(run: &Rc<Run>, incident: Incident) -> Checked {
     match incident {
         Incident::ThinLink => in_time(run, thin_link::run(run)).await,
         Incident::Fork => in_time(run, fork::run(run)).await,
+        Incident::JointLoss => in_time(run, joint_loss::run(run)).await,
         Incident::Snapshots => in_time(run, snapshots::run(run)).await,
         _ => Ok(()),
     }
@@ -159,8 +161,8 @@ async fn write(actor: &mut Actor, partition: &Partition) -> (i64, Value) {
     }
 }
 
-/// Each acknowledged record must be served, or else be set aside on a node while health says so.
-async fn check_kept(run: &Rc<Run>, partition: &Partition, acknowledged: &[Value]) -> Checked {
+/// The acknowledged records that are not served.
+async fn missing(run: &Rc<Run>, partition: &Partition, acknowledged: &[Value]) -> Vec<Value> {
     let (mut actor, mut served) = (writer(run, partition), BTreeMap::new());
     let (end, _) = write(&mut actor, partition).await;
     while served.last_key_value().is_none_or(|(last, _)| *last < end) {
@@ -170,6 +172,12 @@ async fn check_kept(run: &Rc<Run>, partition: &Partition, acknowledged: &[Value]
     }
     let mut missing = acknowledged.to_vec();
     missing.retain(|value| !served.values().any(|entry| *entry == Entry::Record(*value)));
+    missing
+}
+
+/// Each acknowledged record must be served, or else be set aside on a node while health says so.
+async fn check_kept(run: &Rc<Run>, partition: &Partition, acknowledged: &[Value]) -> Checked {
+    let missing = missing(run, partition, acknowledged).await;
     if missing.is_empty() { Ok(()) } else { check_set_aside(run, partition, &missing).await }
 }
 

@@ -111,6 +111,7 @@ impl Plan {
             Some(Incident::LostDisks) => pick(random, &[(5, 2), (5, 2), (5, 1), (4, 1)]),
             Some(Incident::OldCopy) => (pick(random, &[3, 3, 4, 5]), 1),
             Some(Incident::Membership | Incident::Snapshots) => (pick(random, &[3, 3, 4, 5]), 0),
+            Some(Incident::JointLoss) => (5, 0),
             _ => (3, 0),
         };
         self.nodes = nodes;
