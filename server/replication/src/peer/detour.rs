@@ -1,4 +1,5 @@
-//! The route of requests that one node forwards to another: direct, or through a third node while the direct link is broken.
+//! The route of requests that one node forwards to another: direct, or through a third node while the direct link is broken
+//! or saturated.
 //!
 //! Invariants:
 //! - A request is sent once, through at most one intermediary. Only the caller knows whether it is safe to retry.
@@ -24,6 +25,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(120);
 const HOP_TIME: Duration = Duration::from_secs(1);
 /// Round trips are compared in steps of this size.
 const DISTANCE_STEP_MS: u128 = 200;
+/// A link that may hold a request up for longer than this is avoided.
+const QUEUE_TIME_MAX: Duration = Duration::from_secs(2);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// By `Detour::lane`.
 const LANES: [Lane; 4] = [Lane::Control, Lane::Append, Lane::Heartbeat, Lane::Relay];
@@ -135,8 +138,8 @@ impl Peers {
         self.route(to, lane, request, Vec::new(), timeout).await
     }
 
-    /// Like [`Self::call`], but through another node if `to` does not respond to pings. Dropping the future of a relay cancels
-    /// it at the destination.
+    /// Like [`Self::call`], but through another node if `to` does not respond to pings, or its link is saturated. Dropping the
+    /// future of a relay cancels it at the destination.
     ///
     /// # Errors
     /// [`ForwardError`].
@@ -149,8 +152,7 @@ impl Peers {
         payloads: Vec<Bytes>,
         timeout: Duration,
     ) -> Result<Response, ForwardError> {
-        let next = if self.is_direct(to) { Some(to) } else { self.intermediary(to, &request) };
-        let next = next.ok_or(ForwardError::NoRoute)?;
+        let next = self.next_hop(to, &request).ok_or(ForwardError::NoRoute)?;
         let relay = if let Request::Relay(relay) = &request { Some(relay.id) } else { None };
         let mut awaited = Awaited { peers: self, next, to, relay };
         let response = self
@@ -158,6 +160,19 @@ impl Peers {
             .await;
         awaited.relay = None;
         response
+    }
+
+    fn next_hop(&self, to: i32, request: &Request) -> Option<i32> {
+        if !self.is_direct(to) {
+            return self.intermediary(to, request);
+        }
+        let is_saturated =
+            |node| self.book.peer(node).is_some_and(|peer| peer.congestion() > QUEUE_TIME_MAX);
+        if !is_saturated(to) || matches!(request, Request::Append(_)) {
+            return Some(to);
+        }
+        let is_better = |via: &i32| !is_saturated(*via) && self.reaches(*via, to) == Some(true);
+        self.intermediary(to, request).filter(is_better).or(Some(to))
     }
 
     /// Whether this node reaches `node` without a detour.
