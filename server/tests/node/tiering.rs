@@ -368,7 +368,7 @@ async fn a_fully_tiered_sole_replica_without_any_row_continues_at_its_end() {
     offline(dir.path(), 1, |engine, log| engine.delete(log.id()).unwrap());
     remove(dir.path(), "namemeta");
     jangbu_engine::inspect::repair(dir.path()).unwrap();
-    let nodes = start([config(dir.path())], Some(&url)).await;
+    let nodes = start([Config { accept_loss: true, ..config(dir.path()) }], Some(&url)).await;
     assert_eq!(produce(&nodes, &[(3, "after")]).await, 3);
     assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
     stop_all(nodes).await;

@@ -31,6 +31,14 @@ fn settle() {
     std::thread::sleep(Duration::from_secs(2));
 }
 
+/// Creates a topic on the two brokers beside the stopped one, which gets replicas until it is marked dead.
+fn create_without(site: &Site, topic: &str, stopped: i32) {
+    until("only the stopped broker is marked dead", || {
+        (site.json("cluster status")?["dead"] == Value::from([stopped])).then_some(())
+    });
+    site.ok(&format!("topic create {topic} --partitions 1 --replication-factor 2"));
+}
+
 fn conflicts(site: &Site) -> Vec<Value> {
     let listed = until("a broker responds", || site.json("cluster conflicts"));
     listed["conflicts"].as_array().unwrap().clone()
@@ -94,7 +102,7 @@ fn records_of_a_second_history_are_kept_until_the_operator_appends_or_discards_t
     let mut site = site();
     site.kill(&[3]);
     let copy = snapshot(&mut site, 2);
-    site.ok("topic create forgotten --partitions 1 --replication-factor 2");
+    create_without(&site, "forgotten", 3);
     site.produce("forgotten", 0..3);
     site.produce("t", 15..35);
     settle();
@@ -105,7 +113,7 @@ fn records_of_a_second_history_are_kept_until_the_operator_appends_or_discards_t
     for name in ["new", "newer", "newest"] {
         site.kill(&[2, 3]);
         site.serve(&[2, 3]);
-        site.ok(&format!("topic create {name} --partitions 1 --replication-factor 2"));
+        create_without(&site, name, 1);
     }
     site.produce("t", 10..15);
     site.serve(&[1]);

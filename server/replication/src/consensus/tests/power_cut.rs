@@ -57,6 +57,7 @@ async fn a_replica_takes_back_committed_entries_that_the_new_leader_lacks() {
         if restarts {
             cluster.restart(1).await;
         }
+        cluster.node(1).group().set_relaxed(true);
         cluster.heal(1, cut).await;
         cluster.level(2, &[1, 3]).await;
         cluster.restart(1).await;
@@ -66,12 +67,24 @@ async fn a_replica_takes_back_committed_entries_that_the_new_leader_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_of_a_strict_topic_keeps_them_and_reports_a_conflict() {
+    let (mut cluster, synced) = with_unsynced_tail().await;
+    let before = cluster.node(1).entries();
+    let cut = continue_without_tail(&mut cluster, synced, 20).await;
+    cluster.heal(1, cut).await;
+    let conflicts = || cluster.node(1).network.conflicts.take(|_| true);
+    eventually("node 1 reports node 2", || conflicts().iter().any(|(_, it)| it.leader == 2)).await;
+    assert_eq!(cluster.node(1).entries(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_cannot_take_them_back_stops_to_be_rebuilt() {
     let (mut cluster, synced) = with_unsynced_tail().await;
     let upto = Index(synced[0].last.0 + 5);
     cluster.node(1).forget(upto).await;
     eventually("node 1 purges", || cluster.node(1).state().purged.is_some()).await;
     let cut = continue_without_tail(&mut cluster, synced, 20).await;
+    cluster.node(1).group().set_relaxed(true);
     cluster.heal(1, cut).await;
     eventually("node 1 stops", || cluster.node(1).group().broken()).await;
     cluster.write(2, 1).await;
