@@ -3,6 +3,7 @@
 import socket
 import struct
 import threading
+import time
 from contextlib import ExitStack, suppress
 
 from confluent_kafka import KafkaError, Producer
@@ -11,6 +12,8 @@ from security.harness import TIMEOUT_S, World, until
 from security.mechanisms import VALUE, confluent_kafka, librdkafka_settings
 
 CONNECTIONS_MAX, THREADS, FAILURES = 200, 40, 1000
+# The audit log's limit on the refusals of one source: so many in each window.
+AUDITED_MAX, AUDIT_WINDOW_S = 50, 10
 SASL_HANDSHAKE, SASL_AUTHENTICATE = 17, 36
 
 
@@ -44,7 +47,11 @@ def flood(world: World) -> None:
             fail_login((host, int(port)), b"wrong-%d" % len(attempts))
             attempts.append(1)
 
+    def await_failures(count: int) -> None:
+        until(f"{count} logins have failed", lambda: send() or len(attempts) >= count)
+
     send()
+    started = time.monotonic()
     with ExitStack() as running:
         for _ in range(2 * CONNECTIONS_MAX):
             last = running.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S))
@@ -57,10 +64,13 @@ def flood(world: World) -> None:
             thread.start()
             running.callback(thread.join)
         running.callback(stop.set)
-        until("the flood has lasted", lambda: send() or len(attempts) >= FAILURES)
+        # Each failure costs a password hash, so the deadline is for progress and not for all of them.
+        for count in range(THREADS, FAILURES + 1, THREADS):
+            await_failures(count)
         assert node.is_ready()
     logged = sum("audit" in line and "alice" in line for line in node.log().splitlines())
-    assert 0 < logged < len(attempts) / 2, f"{logged} audit events for {len(attempts)} failed logins"
+    windows = (time.monotonic() - started) // AUDIT_WINDOW_S + 2
+    assert 0 < logged <= AUDITED_MAX * windows, f"{logged} audit events for {len(attempts)} failed logins"
     node.stop()
 
 
