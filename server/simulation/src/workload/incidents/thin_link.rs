@@ -15,8 +15,9 @@ use crate::world::{self, Fault};
 
 /// About the size of a large record.
 const RECORD_BYTES: u64 = 33_100;
-/// What a leader may hold for a follower on such a link: its initial window, and the largest append.
-const QUEUED_BYTES_MAX: usize = 3 << 20;
+/// A leader's window grows while responses take up to three seconds, and whole appends may exceed it by this much.
+const WINDOW_SECONDS: u64 = 3;
+const EXCESS_BYTES: u64 = 3 << 20;
 /// For the start of the node, and for a metadata change to reach it.
 const DELAY: Duration = Duration::from_secs(15);
 
@@ -50,7 +51,8 @@ pub(super) async fn run(run: &Rc<Run>) -> Checked {
             ensure!(10 * sent <= 12 * backlog, "bandwidth/resent", "{state}");
             ensure!(elapsed < deadline, "liveness/catch-up", "{state}");
             let queued = nodes.iter().map(|leader| world::queued_bytes(*leader, node)).max();
-            ensure!(queued <= Some(QUEUED_BYTES_MAX), "memory/appends", "{queued:?} bytes wait");
+            let (queued, limit) = (queued.unwrap_or(0) as u64, WINDOW_SECONDS * bytes_per_second);
+            ensure!(queued <= limit + EXCESS_BYTES, "memory/appends", "{queued} bytes wait");
         }
         Ok(())
     };
