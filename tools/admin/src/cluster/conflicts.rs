@@ -8,6 +8,8 @@ use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::{confirm, output};
 use serde_json::{Value, json};
 
+use super::factor::INTERNAL_TOPICS;
+
 pub(super) async fn run(args: &ConflictsArgs, json: bool) -> anyhow::Result<()> {
     let cluster = clusters::meant(&args.brokers)?;
     let config = Config::for_brokers(&cluster.brokers).with_client_id("jangbu");
@@ -52,7 +54,7 @@ pub(super) async fn run(args: &ConflictsArgs, json: bool) -> anyhow::Result<()> 
 }
 
 fn is_internal(topic: &str) -> bool {
-    ["__consumer_offsets", "__transaction_state", "__jangbu_schemas"].contains(&topic)
+    INTERNAL_TOPICS.iter().any(|(name, _)| *name == topic)
 }
 
 fn list(conflicts: &[Conflict], json: bool) -> anyhow::Result<()> {

@@ -20,7 +20,7 @@ use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
 use crate::topic::warning;
 
 /// The internal topics, each with the broker config whose replication factor the controller maintains for it.
-const INTERNAL_TOPICS: [(&str, &str); 3] = [
+pub(super) const INTERNAL_TOPICS: [(&str, &str); 3] = [
     ("__consumer_offsets", "offsets.topic.replication.factor"),
     ("__jangbu_schemas", "offsets.topic.replication.factor"),
     ("__transaction_state", "transaction.state.log.replication.factor"),
