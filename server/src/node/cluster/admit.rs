@@ -122,8 +122,13 @@ impl Cluster {
         if peer.is_none() && known.is_some_and(|known| !known.dead) {
             return Err(format!("the previous process of node {node} is not marked dead yet"));
         }
-        if let Some(group) = controller.image().indispensable(node).filter(|_| join.outdated) {
-            return Err(format!("partition {group} would lose its majority without node {node}"));
+        let image = controller.image();
+        let needed = join.outdated.then(|| image.indispensable(node)).flatten();
+        if let Some((topic, number)) = needed.and_then(|group| image.partition(group)) {
+            let name = &topic.name;
+            return Err(format!(
+                "partition {name}-{number} would lose its majority without node {node}"
+            ));
         }
         Ok(None)
     }
