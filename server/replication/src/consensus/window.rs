@@ -1,7 +1,7 @@
 //! Bounds the bytes of appends that are on their way to one node, over all groups and both replication paths.
 //!
 //! Credit is taken before the log is read, and returned when the response arrives or the connection ends. The limit follows the
-//! link: it grows while responses are prompt, and shrinks while they queue, so that a thin link holds about a second of data.
+//! link: it grows while responses are prompt, and shrinks while they queue, so that a thin link holds 1 to 3 s of data.
 //!
 //! Invariant: each [`Path`] can always use half of the limit. So at most 1.5 times the limit and two appends are outstanding.
 
