@@ -24,6 +24,8 @@ pub use encoding::entry::{
     Aborted, Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart,
 };
 pub use encoding::faults::{Fault, Faults};
+#[doc(hidden)]
+pub use encoding::table::unpacked::trim_batch;
 pub use encoding::table::{
     CleanRules, CleanStep, Cleanliness, KeyIndex, KeyPage, KeyRecord, Settled,
 };

@@ -1,13 +1,16 @@
-//! `jangbu backup`: writes, lists and verifies restore points, through a cluster or directly in its object store.
+//! `jangbu backup`: writes, lists, verifies and configures restore points, through a cluster or directly in its object store.
 
 mod status;
 
+use std::time::Duration;
+
 use anyhow::{Context, ensure};
-use jangbu_backup::admin::verify_all;
+use jangbu_backup::admin::{self, verify_all};
 use jangbu_cli::Brokers;
-use jangbu_cli::backup::{BackupCommand, BackupSource};
+use jangbu_cli::backup::{BackupCommand, BackupSource, ConfigureArgs};
+use jangbu_client::{BackupChange, BackupProgress, RestorePoint};
 use jangbu_connection::connect;
-use jangbu_remote::{Store, points};
+use jangbu_remote::{PATIENCE, Store};
 use jangbu_server::restore::choose_cluster;
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::meter::Meter;
@@ -17,47 +20,127 @@ use jangbu_terminal::timestamp::Timestamp;
 use jangbu_wire::protobuf::admin::Verification;
 use serde_json::{Value, json};
 
+use crate::restore::metered;
+
 pub(crate) async fn run(command: &BackupCommand, json: bool) -> anyhow::Result<()> {
     match command {
         BackupCommand::Now(brokers) => now(brokers, json).await,
-        BackupCommand::List { last, source } => {
-            list(source, last.map_or(usize::MAX, usize::from), json).await
+        BackupCommand::List { last, long, source } => {
+            list(source, last.map_or(usize::MAX, usize::from), *long, json).await
         }
         BackupCommand::Status(brokers) => status::run(brokers, json).await,
         BackupCommand::Verify(source) => verify(source, json).await,
+        BackupCommand::Configure(args) => configure(args, json).await,
+        BackupCommand::TakeOver(brokers) => take_over(brokers, json).await,
+        BackupCommand::AcceptLoss(brokers) => accept_loss(brokers, json).await,
     }
 }
 
-fn point_json(time_ms: i64) -> Value {
-    json!({ "time": Timestamp(time_ms).to_string(), "time_ms": time_ms })
+/// A restore point, from a cluster or from its store.
+struct Point {
+    id: u64,
+    time: Timestamp,
+    is_restorable: bool,
+}
+
+impl From<RestorePoint> for Point {
+    fn from(point: RestorePoint) -> Self {
+        Self { id: point.id, time: Timestamp(point.time_ms), is_restorable: point.is_restorable }
+    }
+}
+
+impl Point {
+    fn json(&self) -> Value {
+        let Self { id, time, is_restorable } = self;
+        json!({ "time": time.to_string(), "time_ms": time.0, "id": id, "restorable": is_restorable })
+    }
+}
+
+fn uploads() -> impl FnMut(BackupProgress) {
+    let mut meter = Meter::new("writing a restore point", Unit::Items("records uploaded"));
+    move |at| meter.show(at.done, at.total)
 }
 
 async fn now(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
-    let client = connect(brokers).await?;
-    let mut meter = Meter::new("writing a restore point", Unit::Items("records uploaded"));
-    let time_ms = client.back_up(move |at| meter.show(at.done, at.total)).await?.time_ms;
-    say(json, &format!("wrote restore point {}", Timestamp(time_ms)), point_json(time_ms))
+    let point = Point::from(connect(brokers).await?.back_up(uploads()).await?);
+    say(json, &format!("wrote restore point {}", point.time), point.json())
 }
 
-/// The store that `--from` if it is given.
+async fn configure(args: &ConfigureArgs, json: bool) -> anyhow::Result<()> {
+    let mut change = BackupChange::default();
+    change.retention = args.retention.map(Duration::from_millis);
+    change.keep_hourly = args.keep_hourly.map(Duration::from_millis);
+    change.object_store.clone_from(&args.object_store);
+    (change.turns_off, change.skips_delay) = (args.off, args.skip_delay);
+    connect(&args.brokers).await?.configure_backup(&change, uploads()).await?;
+    let text = match args.off {
+        true => "backups are off; the objects stay in the store",
+        false => "changed the backup policy; `jangbu backup status` shows when it takes effect",
+    };
+    say(json, text, json!({ "configured": true, "off": args.off }))
+}
+
+async fn take_over(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
+    let point = Point::from(connect(brokers).await?.take_over_backup(uploads()).await?);
+    say(
+        json,
+        &format!("this cluster writes the backup; wrote restore point {}", point.time),
+        point.json(),
+    )
+}
+
+async fn accept_loss(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
+    let (point, lost) = connect(brokers).await?.accept_backup_loss(uploads()).await?;
+    let (point, what) = (Point::from(point), lost.as_deref().unwrap_or("no records"));
+    let text = format!("gave up {}; wrote restore point {}", output::visible(what), point.time);
+    say(json, &text, json!({ "point": point.json(), "given_up": lost }))
+}
+
+/// The store that `--from` names, if it is given.
 async fn open(source: &BackupSource) -> anyhow::Result<Option<Store>> {
     let Some(url) = &source.from else { return Ok(None) };
     let root = Store::open(&source.store.config(url)?)?.context("--from is empty")?;
-    Ok(Some(choose_cluster(&root, None).await.map_err(crate::restore::explain)?))
+    let store = waiting(choose_cluster(&root.patient(PATIENCE), None)).await;
+    Ok(Some(store.map_err(crate::restore::explain)?))
 }
 
-async fn list(source: &BackupSource, last: usize, json: bool) -> anyhow::Result<()> {
-    let times: Vec<i64> = if let Some(store) = open(source).await? {
-        points::list(&store).await?.iter().map(|point| point.time_ms).collect()
-    } else {
-        let points = connect(&source.brokers).await?.restore_points().await?;
-        points.iter().map(|point| point.time_ms).collect()
+async fn waiting<T>(request: impl Future<Output = T>) -> T {
+    metered(Meter::new("reading the object store", Unit::Stored), || (0, 0), request).await
+}
+
+async fn points(source: &BackupSource) -> anyhow::Result<Vec<Point>> {
+    let Some(store) = open(source).await? else {
+        let points = waiting(connect(&source.brokers).await?.restore_points()).await?;
+        return Ok(points.into_iter().map(Point::from).collect());
     };
-    if times.is_empty() && !json {
+    let found = waiting(admin::list(&store)).await?;
+    let point = |(&id, &ms)| Point {
+        id,
+        time: Timestamp(ms),
+        is_restorable: found.unrestorable.binary_search(&id).is_err(),
+    };
+    Ok(found.ids.iter().zip(&found.times_ms).map(point).collect())
+}
+
+async fn list(source: &BackupSource, last: usize, is_long: bool, json: bool) -> anyhow::Result<()> {
+    let all = points(source).await?;
+    let shown = &all[all.len().saturating_sub(last)..];
+    if all.is_empty() && !json {
         output::note("no restore points found; write one with `jangbu backup now`");
+    } else if is_long && !json {
+        let state = |point: &Point| if point.is_restorable { "ok" } else { "damaged" };
+        let row = |point: &Point| {
+            vec![point.id.to_string(), point.time.to_string(), state(point).to_owned()]
+        };
+        return Ok(output::table(
+            &["ID", "TIME", "STATE"],
+            &shown.iter().map(row).collect::<Vec<_>>(),
+        )?);
     }
-    for time_ms in &times[times.len().saturating_sub(last)..] {
-        say(json, &Timestamp(*time_ms).to_string(), point_json(*time_ms))?;
+    shown.iter().try_for_each(|point| say(json, &point.time.to_string(), point.json()))?;
+    let damaged = shown.iter().filter(|point| !point.is_restorable).count();
+    if damaged > 0 && !json {
+        output::note(&format!("damaged restore points: {damaged}; --long shows which"));
     }
     Ok(())
 }

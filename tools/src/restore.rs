@@ -2,10 +2,13 @@
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use jangbu_admin::init::quoted;
+use jangbu_backup::seed::gaps;
 use jangbu_cli::restore::RestoreArgs;
 use jangbu_server::Config;
 use jangbu_server::restore::{Error, Request, Restore, Summary};
@@ -19,11 +22,18 @@ use serde_json::{Value, json};
 const TICK: Duration = Duration::from_millis(100);
 
 pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
-    let restore = Restore::prepare(request(args)?).await.map_err(explain)?;
+    let restore = prepare(args).await?;
+    if let Err(error) = restore.check_gaps() {
+        return Err(explain_loss(&restore, error).await);
+    }
     let summary = &restore.summary;
     let others: Vec<_> = summary.others.iter().map(|id| restore_command(*id, summary)).collect();
     if !json {
         output::line(&describe(summary, args.dry_run))?;
+        restore
+            .gaps()
+            .iter()
+            .try_for_each(|gap| output::line(&format!("lost: {}", output::visible(gap))))?;
         if !others.is_empty() && args.plan.is_none() && !args.dry_run {
             let commands = others.join("\n  ");
             output::line(&format!(
@@ -32,11 +42,13 @@ pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
         }
     }
     if args.dry_run {
-        return say(json, "nothing was written", report(args, summary, &[]));
+        return say(json, "nothing was written", report(args, &restore, &[]));
     }
-    tokio::select! {
-        done = restore.run() => done.map_err(explain)?,
-        () = show_progress(&restore) => {}
+    let progress = || (restore.done_bytes() / 1_000_000, summary.bytes.div_ceil(1_000_000));
+    let done =
+        metered(Meter::new("restoring", Unit::Items("MB restored")), progress, restore.run()).await;
+    if let Err(error) = done {
+        return Err(explain_loss(&restore, error).await);
     }
     let text = format!(
         "restored as cluster {}; time-based retention resumes at {}\nstart the node with:\n  {}",
@@ -44,7 +56,24 @@ pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
         Timestamp(summary.retention_paused_until_ms),
         serve_command(args)
     );
-    say(json, &text, report(args, summary, &others))
+    say(json, &text, report(args, &restore, &others))
+}
+
+async fn prepare(args: &RestoreArgs) -> anyhow::Result<Restore> {
+    let (request, read) = (request(args)?, [AtomicU64::new(0), AtomicU64::new(0)]);
+    let progress = |done, total| {
+        read.iter().zip([done, total]).for_each(|(to, bytes)| to.store(bytes, Relaxed))
+    };
+    let preparing = async {
+        match args.allow_gaps {
+            true => Restore::prepare_with_gaps(request, &progress).await,
+            false => Restore::prepare(request).await,
+        }
+    };
+    let meter = Meter::new("reading the object store", Unit::Stored);
+    metered(meter, || (read[0].load(Relaxed), read[1].load(Relaxed)), preparing)
+        .await
+        .map_err(explain)
 }
 
 fn request(args: &RestoreArgs) -> anyhow::Result<Request> {
@@ -58,6 +87,7 @@ fn request(args: &RestoreArgs) -> anyhow::Result<Request> {
     let target = args.object_store.as_ref().map(|url| args.store.config(url)).transpose()?;
     Ok(Request {
         to_ms: args.to.map(|time| time.0),
+        manifest: args.point,
         object_store: target.unwrap_or_default(),
         racks: args.racks.iter().cloned().collect(),
         pause_retention_ms: args.pause_retention,
@@ -71,18 +101,36 @@ pub(crate) fn explain(error: Error) -> anyhow::Error {
         Error::NotFound(text) => NotFound(text).into(),
         Error::Store(error) if error.is_damage() => {
             anyhow!(
-                "{error}; put the object back, or restore another point (--to) into a new directory"
+                "{error}; put the object back, restore another point (--to) into a new directory, \
+                 or use --allow-gaps for the newest point that can be read"
             )
         }
         other => other.into(),
     }
 }
 
-async fn show_progress(restore: &Restore) {
-    let mut meter = Meter::new("restoring", Unit::Items("MB restored"));
+async fn explain_loss(restore: &Restore, error: Error) -> anyhow::Error {
+    match (restore.lost_offsets(&error).await, &error) {
+        (lost @ Some(_), Error::Store(error)) => {
+            anyhow!(output::visible(&gaps::advice(error, lost)))
+        }
+        _ => explain(error),
+    }
+}
+
+/// Shows what is done, and the total, while `work` runs.
+pub(crate) async fn metered<T>(
+    mut meter: Meter,
+    progress: impl Fn() -> (u64, u64),
+    work: impl Future<Output = T>,
+) -> T {
+    let mut work = Box::pin(work);
     loop {
-        tokio::time::sleep(TICK).await;
-        meter.show(restore.done_bytes() / 1_000_000, restore.summary.bytes.div_ceil(1_000_000));
+        if let Ok(result) = tokio::time::timeout(TICK, &mut work).await {
+            return result;
+        }
+        let (done, total) = progress();
+        meter.show(done, total);
     }
 }
 
@@ -106,12 +154,15 @@ fn describe(summary: &Summary, is_dry_run: bool) -> String {
     )
 }
 
-fn report(args: &RestoreArgs, summary: &Summary, others: &[String]) -> Value {
+fn report(args: &RestoreArgs, restore: &Restore, others: &[String]) -> Value {
+    let summary = &restore.summary;
     json!({
         "source_cluster_id": summary.source,
         "cluster_id": summary.cluster_id,
         "time": Timestamp(summary.time_ms).to_string(),
         "time_ms": summary.time_ms,
+        "point_id": restore.point_id(),
+        "gaps": restore.gaps(),
         "topics": summary.topics,
         "replicas": summary.replicas,
         "bytes": summary.bytes,

@@ -21,7 +21,7 @@ mod text;
 mod view;
 mod wire;
 
-pub use self::backup::BackupStatus;
+pub use self::backup::{BackupCheck, BackupStatus};
 pub use self::conflicts::{Conflict, ConflictReader};
 pub use self::damage::DamagedRange;
 pub use self::space::{BrokerDisk, BrokerSpace};

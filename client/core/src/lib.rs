@@ -73,7 +73,9 @@ mod transaction;
 #[cfg(feature = "admin")]
 pub use admin::acls::model::{Acl, AclFilter, AclResource};
 #[cfg(feature = "admin")]
-pub use admin::backup::{BackupProgress, BackupVerification, RestorePoint, RestoredTopic};
+pub use admin::backup::{
+    BackupChange, BackupProgress, BackupVerification, RestorePoint, RestoredTopic,
+};
 #[cfg(feature = "admin")]
 pub use admin::batch::Execution;
 #[cfg(feature = "admin")]
@@ -105,8 +107,8 @@ pub use consumer::{
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 #[cfg(feature = "health")]
 pub use health::{
-    BackupStatus, BrokerDisk, BrokerSpace, ClusterHealth, Conflict, ConflictReader, DamagedRange,
-    HealthCheck, HealthFinding, HealthStatus,
+    BackupCheck, BackupStatus, BrokerDisk, BrokerSpace, ClusterHealth, Conflict, ConflictReader,
+    DamagedRange, HealthCheck, HealthFinding, HealthStatus,
 };
 #[doc(inline)]
 pub use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType};

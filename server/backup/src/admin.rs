@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use kafka_protocol::ResponseError;
 use tokio::time::timeout;
 
@@ -17,17 +18,20 @@ pub(crate) use self::jobs::Jobs;
 use crate::{Backups, topic_restore};
 use jangbu_base::protocol::proto::admin::backup_request::Action;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome, Verification};
-use jangbu_base::protocol::proto::backup::Damage;
+use jangbu_base::protocol::proto::backup::now::Verified;
+use jangbu_base::protocol::proto::backup::{Damage, Finished, Now};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{Refusal, creation};
 use jangbu_remote::proto::ObjectId;
-use jangbu_remote::{Error, Store, names, points, verify};
+use jangbu_remote::{Error, PATIENCE, Store, findings, names, points, verify};
 
 /// Damaged objects that a response describes.
 const DAMAGED_MAX: usize = 1000;
+/// A round replaces a partition's losses up to the next one of another kind.
+const ACCEPT_ROUNDS_MAX: usize = 4;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Backups {
@@ -39,51 +43,75 @@ impl Backups {
         mut request: BackupRequest,
     ) -> Result<BackupResponse, Refusal> {
         let action = authorize(access, &request)?;
-        let Some(store) = self.broker.store.clone() else {
-            let message = "backups are off; start every broker with --object-store URL";
-            return Err(Refusal::new(ResponseError::InvalidConfig, message));
-        };
+        if action != Action::Configure {
+            self.store()?;
+        }
         if request.job == 0 {
             let (backups, access) = (Arc::clone(self), access.clone());
             request = self.jobs.start(request, &self.broker.draining, |job| async move {
-                backups.run_job(action, &store, &access, &job).await
+                backups.run_job(action, &access, &job).await
             })?;
         }
         self.jobs.poll(&request).await
     }
 
+    fn store(&self) -> Result<Store, Refusal> {
+        let message = "backups are off; start every broker with --object-store URL";
+        let store = self.broker.store.as_ref().map(|store| store.patient(PATIENCE));
+        store.ok_or_else(|| Refusal::new(ResponseError::InvalidConfig, message))
+    }
+
     async fn run_job(
         self: &Arc<Self>,
         action: Action,
-        store: &Store,
         access: &Access,
         job: &Job,
     ) -> Result<Outcome, Refusal> {
-        let audit = |action| access.changed(action, "cluster", &store.url());
+        let url = self.broker.store.as_ref().map(Store::url).unwrap_or_default();
+        let audit = |action| access.changed(action, "cluster", &url);
         match action {
             Action::List => {
                 audit("list_restore_points");
-                let points = points::list(store).await.map_err(store_failed)?;
-                let times_ms = points.iter().map(|point| point.time_ms).collect();
-                Ok(Outcome { times_ms, ..Outcome::default() })
+                list(&self.store()?).await.map_err(store_failed)
             }
             Action::Now => {
                 audit("write_restore_point");
-                let mut total = 0;
-                let writing = sampling(self.now(), || {
-                    let left = self.broker.backup.status().map_or(0, |it| it.backlog_records);
-                    total = left.max(total);
-                    job.report(total - left, total);
-                });
-                let point = writing.await.map_err(store_failed)?;
-                Ok(Outcome { times_ms: vec![point.time_ms], ..Outcome::default() })
+                let point = self.uploading(job, self.now()).await?;
+                Ok(Outcome {
+                    times_ms: vec![point.time_ms],
+                    ids: vec![point.manifest],
+                    ..Outcome::default()
+                })
             }
             Action::Verify => {
                 audit("verify_backup");
-                let report = verify_all(store, |done, total| job.report(done, total)).await;
-                let report = report.map_err(store_failed)?;
-                self.report_damage(damage(&report.problems)).await;
-                Ok(Outcome { verification: Some(summary(&report)), ..Outcome::default() })
+                Box::pin(self.verify(job)).await
+            }
+            Action::Configure => {
+                let change = job.request.change.clone().unwrap_or_default();
+                self.configure(&change).await?;
+                let detail = format!(
+                    "retention_ms={:?} hourly_ms={:?} store={url} off={} skip_delay={}",
+                    change.retention_ms, change.hourly_ms, change.turns_off, change.skips_delay
+                );
+                access.changed("configure_backup", "cluster", &detail);
+                if change.turns_off {
+                    return Ok(Outcome::default());
+                }
+                let orders = Now { skips_delay: change.skips_delay, ..Now::default() };
+                let failed =
+                    |error| format!("the policy is stored, but no point was written: {error}");
+                self.uploading(job, self.order(orders).map_err(failed)).await.map(outcome)
+            }
+            Action::TakeOver => {
+                audit("take_over_backup");
+                self.uploading(job, self.order(Now { takes_over: true, ..Now::default() }))
+                    .await
+                    .map(outcome)
+            }
+            Action::AcceptLoss => {
+                audit("accept_backup_loss");
+                self.uploading(job, self.accept_loss()).await.map(outcome)
             }
             Action::RestoreTopic => restore(&self.broker, access, job).await,
             Action::CancelRestore => {
@@ -94,6 +122,70 @@ impl Backups {
             }
         }
     }
+
+    /// Reports the uploaded records while `rounds` run.
+    async fn uploading<T>(
+        &self,
+        job: &Job,
+        rounds: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, Refusal> {
+        let mut total = 0;
+        let sample = || {
+            let left = self.broker.backup.status().map_or(0, |it| it.backlog_records);
+            total = left.max(total);
+            job.report(total - left, total);
+        };
+        sampling(Box::pin(rounds), sample).await.map_err(store_failed)
+    }
+
+    /// Returns the last point, with what was given up.
+    async fn accept_loss(&self) -> Result<Finished, String> {
+        // First, the brokers upload what they have.
+        let mut left = self.order(Now::default()).await?.gap;
+        let gap = left.clone();
+        for _ in 0..ACCEPT_ROUNDS_MAX {
+            let point = self.order(Now { accepts_loss: true, ..Now::default() }).await?;
+            if point.gap.is_none() {
+                return Ok(Finished { gap, ..point });
+            }
+            left = point.gap;
+        }
+        Err(format!(
+            "the backup still lacks {}; a lost page is not given up, because the records that it lists are intact",
+            left.unwrap_or_default()
+        ))
+    }
+
+    async fn verify(&self, job: &Job) -> Result<Outcome, Refusal> {
+        let store = self.store()?;
+        let report = verify_all(&store, |done, total| job.report(done, total)).await;
+        let report = report.map_err(store_failed)?;
+        self.report_damage(damage(&report.problems)).await;
+        let known = self.known_status().checks.unwrap_or_default();
+        if report.problems.len() as u64 + known.damaged_objects + known.unrestorable_points > 0 {
+            let damaged =
+                report.problems.iter().filter_map(|error| findings::object(&store, error, 0));
+            let verified =
+                Some(Verified { damaged: damaged.take(findings::OBJECTS_MAX).collect() });
+            if let Err(error) = self.ask_controller(Now { verified, ..Now::default() }).await {
+                jangbu_log::warn!(error, "failed to store the result of the verification");
+            }
+        }
+        Ok(Outcome { verification: Some(summary(&report)), ..Outcome::default() })
+    }
+}
+
+fn outcome(Finished { time_ms, manifest, gap, .. }: Finished) -> Outcome {
+    let gaps = gap.unwrap_or_default();
+    Outcome { times_ms: vec![time_ms], ids: vec![manifest], gaps, ..Outcome::default() }
+}
+
+/// The restore points of one cluster, and which of them are known to be damaged.
+pub async fn list(store: &Store) -> Result<Outcome, Error> {
+    let points = points::list(store).await?;
+    let unrestorable = findings::unrestorable(store, &points).await?;
+    let (times_ms, ids) = points.iter().map(|point| (point.time_ms, point.manifest)).unzip();
+    Ok(Outcome { times_ms, ids, unrestorable, ..Outcome::default() })
 }
 
 /// A copy under another name has other ACLs, so its creator must be able to read the original.
@@ -112,19 +204,23 @@ fn authorize(access: &Access, request: &BackupRequest) -> Result<Action, Refusal
 }
 
 async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome, Refusal> {
-    let BackupRequest { topic, new_name, time_ms, pause_retention_ms, .. } = &job.request;
+    let BackupRequest { topic, new_name, time_ms, pause_retention_ms, allows_gaps, .. } =
+        &job.request;
     let request = topic_restore::Request {
         name: topic.clone(),
         new_name: Some(new_name.clone()),
         to_ms: *time_ms,
         pause_retention_ms: *pause_retention_ms,
+        allows_gaps: *allows_gaps,
     };
-    let started = topic_restore::start(broker, request).await?;
+    let started =
+        topic_restore::start(broker, request, &|done, total| job.report(done, total)).await?;
     let detail = format!("source={topic} time_ms={}", started.time_ms);
     access.changed("restore_topic", new_name, &detail);
     topic_restore::wait(broker, started.id, |done, total| job.report(done, total)).await?;
     let partitions = u32::try_from(started.partitions).unwrap_or(u32::MAX);
-    Ok(Outcome { times_ms: vec![started.time_ms], partitions, verification: None })
+    let (times_ms, ids) = (vec![started.time_ms], vec![started.point_id]);
+    Ok(Outcome { times_ms, ids, partitions, gaps: started.gaps.join("\n"), ..Outcome::default() })
 }
 
 /// Verifies every restore point of one cluster. `progress` gets the checked and the total bytes.
@@ -166,6 +262,7 @@ fn damage(problems: &[Error]) -> Damage {
         objects: problems.iter().filter_map(data_object).collect(),
         count: problems.len() as u64,
         example: problems.first().map(Error::to_string).unwrap_or_default(),
+        gives_up: false,
     }
 }
 

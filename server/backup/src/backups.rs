@@ -1,22 +1,23 @@
 //! A node's backup service. Without an object store it only tells other nodes so.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use jangbu_base::platform;
 use jangbu_base::protocol::proto::backup::request::Kind;
-use jangbu_base::protocol::proto::backup::{Damage, Finished, Status};
+use jangbu_base::protocol::proto::backup::{Damage, Status};
 use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_coordinator::{Coordinators, transactions};
 use jangbu_panics::sync::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
 use crate::admin::Jobs;
 use crate::rounds::member::Member;
-use crate::rounds::{STEP_TIMEOUT, leader};
+use crate::rounds::{Failure, STEP_TIMEOUT, fence, leader};
 use crate::status;
 use crate::upload::Uploader;
 
@@ -30,7 +31,9 @@ pub struct Backups {
     pub(crate) jobs: Jobs,
     pub(crate) member: Mutex<Member>,
     pub(crate) status: Mutex<Status>,
-    pub(crate) requests: mpsc::Sender<oneshot::Sender<Finished>>,
+    pub(crate) requests: mpsc::Sender<leader::Request>,
+    /// The last manifest that this node has written, since its start or before a clean stop.
+    pub(crate) written: AtomicU64,
 }
 
 impl Backups {
@@ -50,11 +53,15 @@ impl Backups {
             member: Mutex::default(),
             status: Mutex::new(store.as_ref().map(|_| status::load(broker)).unwrap_or_default()),
             requests,
+            written: fence::take_released(broker).into(),
         });
         if let Some(store) = store {
             let backups = Arc::clone(&backups);
-            let rounds = async move { leader::run(&backups, &store, requested).await };
-            tasks.spawn(platform::task(broker.draining.clone().run_until_cancelled_owned(rounds)));
+            tasks.spawn(platform::task(async move {
+                let rounds = leader::run(&backups, &store, requested);
+                backups.broker.draining.run_until_cancelled(rounds).await;
+                fence::release(&backups).await;
+            }));
         }
         backups
     }
@@ -63,6 +70,11 @@ impl Backups {
     #[boxed]
     pub async fn report_damage(&self, damage: Damage) {
         self.call_all(0, &self.nodes(), Kind::Damage(damage), STEP_TIMEOUT).await;
+    }
+
+    pub(crate) async fn linearize(&self) -> Result<(), Failure> {
+        let read = self.broker.controller.linearize().await;
+        read.map_err(|error| Failure::Transient(format!("cannot read the metadata: {error}")))
     }
 
     pub(crate) fn uploader(&self) -> Result<&Arc<Uploader>, String> {

@@ -11,6 +11,7 @@ pub mod admin;
 mod backups;
 mod now;
 mod peer;
+mod policy;
 mod rounds;
 pub mod seed;
 mod status;

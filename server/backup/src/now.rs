@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
-use jangbu_base::protocol::proto::backup::{Empty, Finished};
+use jangbu_base::protocol::proto::backup::{Finished, Now};
 use jangbu_boxed::boxed;
+use jangbu_remote::points::PointId;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -32,29 +33,41 @@ impl Backups {
     /// Returns a point that was cut after the call. Waits for as long as uploads make progress.
     ///
     /// # Errors
-    /// Why the last round wrote no point.
+    /// Why the last round wrote no point, or what the point lacks.
     #[boxed]
     pub async fn now(&self) -> Result<Completed, String> {
+        let Finished { time_ms, manifest, gap, .. } = self.order(Now::default()).await?;
+        let time = PointId { manifest, time_ms }.time();
+        gap.map_or(Ok(Completed { time_ms, manifest }), |gap| {
+            Err(format!(
+                "wrote restore point {time}, but it lacks {gap}, which no broker has; \
+                 put the lost objects back, or run `jangbu backup accept-loss`"
+            ))
+        })
+    }
+
+    /// Has the controller carry out `orders` and write a point.
+    pub(crate) async fn order(&self, orders: Now) -> Result<Finished, String> {
         self.uploader()?;
-        let taken = self.broker.draining.run_until_cancelled(self.take_point()).await;
+        let taken = self.broker.draining.run_until_cancelled(self.take_point(orders)).await;
         taken.ok_or("the node is stopping")?
     }
 
-    async fn take_point(&self) -> Result<Completed, String> {
+    async fn take_point(&self, orders: Now) -> Result<Finished, String> {
         let (mut failing_since, mut lasting, mut pause) = (None, 0, BACKOFF.0);
         loop {
             let failed = |error| Finished { error: Some(error), ..Finished::default() };
-            let round = self.ask_controller().await.unwrap_or_else(failed);
-            let Some(error) = round.error else {
-                return Ok(Completed { time_ms: round.time_ms, manifest: round.manifest });
-            };
+            let round = self.ask_controller(orders.clone()).await.unwrap_or_else(failed);
+            let Some(error) = round.error else { return Ok(round) };
             if round.is_catching_up {
                 (failing_since, lasting) = (None, 0);
                 continue;
             }
-            lasting += u32::from(round.is_lasting);
+            let is_throttled = error.contains(jangbu_remote::THROTTLED);
+            lasting += u32::from(round.is_lasting && !is_throttled);
+            let patience = if is_throttled { jangbu_remote::PATIENCE } else { PATIENCE };
             let since = failing_since.get_or_insert_with(Instant::now);
-            if lasting >= LASTING_FAILURES_MAX || since.elapsed() >= PATIENCE {
+            if lasting >= LASTING_FAILURES_MAX || since.elapsed() >= patience {
                 return Err(error);
             }
             sleep(pause).await;
@@ -62,7 +75,7 @@ impl Backups {
         }
     }
 
-    async fn ask_controller(&self) -> Result<Finished, String> {
+    pub(crate) async fn ask_controller(&self, orders: Now) -> Result<Finished, String> {
         self.check_version()?;
         let controller = &self.broker.controller;
         let leader = controller.leader().ok_or("the cluster has no controller")?;
@@ -73,7 +86,7 @@ impl Backups {
         };
         tokio::select! {
             biased;
-            reply = self.call(leader, Kind::Now(Empty {}), ROUNDS_TIMEOUT) => match reply? {
+            reply = self.call(leader, Kind::Now(orders), ROUNDS_TIMEOUT) => match reply? {
                 Reply::Finished(finished) => Ok(finished),
                 _ => Err(unexpected(leader)),
             },
@@ -82,14 +95,14 @@ impl Backups {
     }
 
     /// Starts a round on this node, after the one in progress. Concurrent callers share it.
-    pub(crate) async fn next_round(&self) -> Result<Finished, String> {
+    pub(crate) async fn next_round(&self, orders: Now) -> Result<Finished, String> {
         if self.uploader.is_none() {
             // Only a node with a store asks.
             self.hand_over_if_cut_off().await;
         }
         self.uploader()?;
         let (sender, finished) = oneshot::channel();
-        self.requests.try_send(sender).map_err(|_| "too many backups are requested")?;
+        self.requests.try_send((orders, sender)).map_err(|_| "too many backups are requested")?;
         finished.await.map_err(|_| "it is not the controller".to_owned())
     }
 }

@@ -33,12 +33,12 @@ impl Backups {
         Box::pin(async move {
             Ok(match kind {
                 Kind::Describe(_) => Reply::Description(self.describe()),
-                Kind::Now(_) => Reply::Finished(self.next_round().await?),
+                Kind::Now(orders) => Reply::Finished(self.next_round(orders).await?),
                 Kind::Damage(damage) => {
-                    self.uploader()?.damaged(&damage.objects);
-                    // The collector's findings are not counted, and leave a verification's in place.
-                    if damage.count > 0 || damage.objects.is_empty() {
-                        *self.broker.backup.damage.lock() = (damage.count, damage.example);
+                    self.uploader()?.damaged(&damage.objects, damage.gives_up);
+                    // An operator has dealt with it, or a verification has found none.
+                    if damage.gives_up || damage.objects.is_empty() {
+                        self.broker.replicas.remote().forget_damage();
                     }
                     DONE
                 }

@@ -1,15 +1,15 @@
 //! Backup rounds, which the controller runs and every node takes part in.
 //!
 //! ```text
-//!  begin: compare stores, pin ─> cut ─> upload ─> commit a manifest ─> write a point ─> publish
+//!  begin: compare stores, pin ─> cut ─> upload ─> commit a manifest ─> check ─> write a point ─> publish
 //! ```
 //! A round commits whatever was uploaded. It writes a point only if every partition reached a valid cut.
 //!
-//! On the controller: `leader` schedules, `round` has the steps, with `session`, `cut`, `transfer`, `collector` and `handover`.
+//! On the controller: `leader` schedules, `round` has the steps, with `session`, `fence`, `cut`, `transfer`, `upkeep` and `handover`.
 //! On every node: `member` and `positions`.
 
-mod collector;
 mod cut;
+pub(crate) mod fence;
 mod handover;
 pub(crate) mod leader;
 pub(crate) mod member;
@@ -17,6 +17,7 @@ pub(crate) mod positions;
 mod round;
 mod session;
 mod transfer;
+mod upkeep;
 
 use std::time::Duration;
 
@@ -43,7 +44,10 @@ fn chunk_len(items: &[impl Message]) -> usize {
 
 /// Why a round wrote no point, the most serious first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-enum Failure {
+pub(crate) enum Failure {
+    /// Another cluster writes to the store.
+    #[error("{0}")]
+    Fenced(String),
     /// The store or the configuration is at fault.
     #[error("{0}")]
     Lasting(String),
@@ -57,7 +61,8 @@ enum Failure {
 
 impl Failure {
     fn of(mut self, subject: &str) -> Self {
-        let (Self::Lasting(text) | Self::Transient(text) | Self::Behind(text)) = &mut self;
+        let (Self::Fenced(text) | Self::Lasting(text) | Self::Transient(text) | Self::Behind(text)) =
+            &mut self;
         *text = format!("{subject}: {text}");
         self
     }

@@ -6,9 +6,11 @@
 //!
 //! Not here: the entries of the log (`server/replication/src/partition/seed.rs`).
 
+pub mod gaps;
 mod packs;
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,25 +21,29 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::resources::disk::{Disk, Grant, Priority, RETRY};
 use jangbu_controller::{Topic, replica_id};
 use jangbu_coordinator::restore::epilogue;
+use jangbu_engine::batch::HEADER_BYTES;
 use jangbu_engine::{Engine, PartitionId, PartitionLog, Term};
 use jangbu_remote::Store;
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::index::{self, CopyTarget, Index};
-use jangbu_remote::proto::{Chain, Extent, Point};
+use jangbu_remote::proto::extent::Kind;
+use jangbu_remote::proto::{Chain, Extent, Gap, Point};
 use jangbu_remote::scan::scan;
-use jangbu_remote::section::Batch;
+use jangbu_remote::section::{Batch, SectionIndex};
 use jangbu_replication::partition::{Seed, SeedPlan};
 use jangbu_replication::retention;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::packs::Sections;
-use crate::upload::chain::stored_bytes;
+use crate::upload::chain::{final_end, stored_bytes};
 
 const PARALLEL_MAX: usize = 64;
 /// So many large partitions share the memory.
 const SCANS: u32 = 4;
+/// So much of the end of a remote tier is read for the producers that may retry.
+const RECALLED_BYTES: u64 = 16 << 20;
 /// How long a write waits for disk space before the restore fails.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,10 +57,13 @@ pub enum Error {
 }
 
 /// One log to build.
+#[derive(Clone)]
 pub struct Replica {
     topic: Arc<Topic>,
     number: usize,
     chain: Arc<Chain>,
+    /// The offsets that it lacks, in order.
+    pub gaps: Vec<Gap>,
     /// A running broker opens it beforehand, so that a late seeder cannot reach a running replica.
     pub log: Option<PartitionLog>,
 }
@@ -71,6 +80,7 @@ impl Replica {
                 topic: Arc::clone(topic),
                 number,
                 chain: chain.cloned().unwrap_or_default(),
+                gaps: Vec::new(),
                 log: None,
             }
         })
@@ -79,6 +89,10 @@ impl Replica {
 
     pub fn group(&self) -> PartitionId {
         self.topic.partitions[self.number].group
+    }
+
+    pub fn key(&self) -> Key {
+        Key { topic_id: self.topic.id, partition: i32::try_from(self.number).unwrap_or(i32::MAX) }
     }
 
     /// What it adds to [`Seeder::done`].
@@ -92,12 +106,7 @@ impl Replica {
     }
 
     fn tiered(&self) -> &[Extent] {
-        let is_raw = self.chain.compacted_end <= self.chain.start;
-        if self.topic.extra.tiering.enabled && is_raw {
-            index::sealed(&self.chain.extents)
-        } else {
-            &[]
-        }
+        if self.topic.extra.tiering.enabled { index::sealed(&self.chain.extents) } else { &[] }
     }
 
     fn failed(&self, reason: impl ToString) -> Error {
@@ -111,6 +120,22 @@ impl Replica {
     ) -> Result<T, Error> {
         spawn_blocking(work).await.map_err(|e| self.failed(e))?.map_err(|e| self.failed(e))
     }
+}
+
+/// Describes the offsets of `replicas` in the object that `error` is about.
+pub async fn locate(
+    replicas: &[Replica],
+    source: &Index,
+    error: &jangbu_remote::Error,
+) -> Option<String> {
+    let (name, mut found) = (source.store().damaged_name(error)?, Vec::new());
+    for replica in replicas {
+        if let Some(Extent { start, end, .. }) = source.locate(&replica.chain.extents, name).await {
+            let gap = Gap { partition: replica.key().partition, start, end, epoch: 0 };
+            found.push(gaps::describe(&replica.topic.name, &gap));
+        }
+    }
+    gaps::summary(found.into_iter())
 }
 
 /// Where the segments of tiered topics are copied to; see [`CopyTarget`].
@@ -130,6 +155,8 @@ pub struct Seeder {
     pub now_ms: i64,
     /// Without it, tiered records become local.
     pub tier: Option<Tier>,
+    /// See [`SeedPlan::keeps_producers`].
+    pub keeps_producers: bool,
     pub broker: i32,
     pub engine: Engine,
     pub disk: Arc<Disk>,
@@ -165,21 +192,27 @@ struct Job<'a> {
 impl Job<'_> {
     async fn run(self, sections: Sections, memory: Arc<Semaphore>) -> Result<(), Error> {
         let (seeder, chain) = (self.seeder, &self.replica.chain);
-        let mut seed = self.open().await?;
+        let remote = self.copy_tiered().await?;
+        let mut seed = self.open(remote.clone()).await?;
+        if seeder.keeps_producers && !remote.is_empty() {
+            seed = Box::pin(self.recall(seed, &remote, &memory)).await?;
+        }
         let offsets = seed.wanted()..chain.end;
-        let mut leaves = seeder.source.leaves(&chain.extents, offsets.clone()).await?;
+        let (mut leaves, mut start) = (Vec::new(), offsets.start);
+        for gap in self.replica.gaps.iter().filter(|gap| gap.end > offsets.start) {
+            leaves.extend(seeder.source.leaves(&chain.extents, start..gap.start).await?);
+            leaves.push(blank(gap));
+            start = gap.end;
+        }
+        leaves.extend(seeder.source.leaves(&chain.extents, start..chain.end).await?);
         self.count(self.left.load(Ordering::Relaxed).saturating_sub(stored_bytes(&leaves)));
         let loaded = leaves.split_off(leaves.len().saturating_sub(sections.len()));
-
-        let bytes = u32::try_from(leaves.iter().map(packs::memory_bytes).sum::<u64>());
-        let bytes = bytes.unwrap_or(u32::MAX).min(seeder.memory_bytes / SCANS);
-        let reserved = memory.acquire_many(bytes).await;
-        let mut chunks = scan(seeder.source.store(), leaves, offsets.clone(), bytes as usize);
-        while let Some(chunk) = chunks.try_next().await? {
-            seed = self.push(seed, chunk.batches).await?;
-            self.count(chunk.stored_bytes);
+        for run in leaves.chunk_by(|left, right| !is_blank(left) && !is_blank(right)) {
+            seed = match run {
+                [lost] if is_blank(lost) => Box::pin(self.skip(seed, lost)).await?,
+                _ => self.download(seed, run, offsets.clone(), &memory).await?,
+            };
         }
-        drop(reserved);
         if !loaded.is_empty() {
             let store = seeder.source.store().clone();
             let decode = move || Ok(packs::decode(&store, sections, &offsets));
@@ -190,16 +223,85 @@ impl Job<'_> {
         Ok(())
     }
 
-    async fn open(&self) -> Result<Seed, Error> {
-        let Replica { topic, number, chain, log } = &self.replica;
+    /// Waits for the memory to read `leaves`, and returns its size.
+    async fn reserve<'a>(
+        &self,
+        leaves: &[Extent],
+        memory: &'a Semaphore,
+    ) -> (Option<SemaphorePermit<'a>>, usize) {
+        let bytes = u32::try_from(leaves.iter().map(packs::memory_bytes).sum::<u64>());
+        let bytes = bytes.unwrap_or(u32::MAX).min(self.seeder.memory_bytes / SCANS);
+        (memory.acquire_many(bytes).await.ok(), bytes as usize)
+    }
+
+    async fn download(
+        &self,
+        mut seed: Seed,
+        leaves: &[Extent],
+        offsets: Range<i64>,
+        memory: &Semaphore,
+    ) -> Result<Seed, Error> {
+        let (_reserved, bytes) = self.reserve(leaves, memory).await;
+        let mut chunks = scan(self.seeder.source.store(), leaves.to_vec(), offsets, bytes);
+        while let Some(chunk) = chunks.try_next().await? {
+            seed = self.push(seed, chunk.batches).await?;
+            self.count(chunk.stored_bytes);
+        }
+        Ok(seed)
+    }
+
+    /// Reads the last of the records that stay in the store, for their producers.
+    async fn recall(
+        &self,
+        mut seed: Seed,
+        remote: &[Extent],
+        memory: &Semaphore,
+    ) -> Result<Seed, Error> {
+        let Some(Tier { store, .. }) = &self.seeder.tier else { return Ok(seed) };
+        let (index, mut leaves) = (Index::new(store.clone()), Vec::new());
+        let mut end = remote.last().map_or(0, |last| last.end);
+        while stored_bytes(&leaves) < RECALLED_BYTES && leaves.len() < index::FANOUT {
+            let Some(leaf) = index.leaves(remote, end - 1..end).await?.pop() else { break };
+            end = leaf.start;
+            leaves.insert(0, leaf);
+        }
+        let (_reserved, bytes) = self.reserve(&leaves, memory).await;
+        let mut chunks = scan(store, leaves, index::ALL, bytes);
+        while let Some(chunk) = chunks.try_next().await? {
+            seed.recall(&chunk.batches);
+        }
+        Ok(seed)
+    }
+
+    /// Fills lost offsets. The segment before them knows how the transactions that are open there have ended.
+    async fn skip(&self, mut seed: Seed, lost: &Extent) -> Result<Seed, Error> {
+        let (source, chain) = (&self.seeder.source, &self.replica.chain);
+        let is_after_gap = self.replica.gaps.iter().any(|gap| gap.end == lost.start);
+        let mut aborted = None;
+        if lost.start <= final_end(chain)
+            && !is_after_gap
+            && let Some(before) =
+                source.leaves(&chain.extents, lost.start - 1..lost.start).await?.pop()
+        {
+            aborted = Some(SectionIndex::load(source.store(), &before).await?.aborted.clone());
+        }
+        let (offsets, epoch) = (lost.start..lost.end, lost.last_epoch);
+        self.replica
+            .blocking(move || seed.skip(offsets, epoch, aborted.as_deref()).map(|()| seed))
+            .await
+    }
+
+    async fn open(&self, remote: Vec<Extent>) -> Result<Seed, Error> {
+        let Replica { topic, number, chain, log, .. } = &self.replica;
         let log = log.clone();
         let placed = &topic.partitions[*number];
         let plan = SeedPlan {
             chain: Arc::clone(chain),
-            remote: self.copy_tiered().await?,
+            remote,
             replica: replica_id(self.seeder.broker),
             voters: placed.replicas(),
             term: self.seeder.term,
+            keeps_producers: self.seeder.keeps_producers,
         };
         let class = retention::class(&retention::local(&topic.settings, &topic.extra));
         let (engine, group, keyed) =
@@ -220,11 +322,23 @@ impl Job<'_> {
         let (source, chain) = (&self.seeder.source, &self.replica.chain);
         let provisional = chain.upload.as_ref().and_then(|upload| upload.provisional_start);
         let end = chain.stable.min(provisional.unwrap_or(chain.end));
+        let (key, gaps) = (self.replica.key().into(), &self.replica.gaps[..]);
+        let across = gaps.iter().find(|gap| gap.start < end && end < gap.end);
+        let end = across.map_or(end, |gap| gap.start);
         let mut extents = source.truncate(self.replica.tiered(), end).await?;
         index::trim_extents(&mut extents, chain.start);
         let progress = &|bytes| self.count(bytes);
         Ok(source
-            .copy(&extents, CopyTarget { store, birth: *birth, salt: *salt, progress })
+            .copy(
+                &extents,
+                CopyTarget {
+                    store,
+                    birth: *birth,
+                    salt: *salt,
+                    progress,
+                    gaps: Some((&key, gaps)),
+                },
+            )
             .await?)
     }
 
@@ -266,4 +380,15 @@ impl Job<'_> {
         self.left.fetch_sub(bytes, Ordering::Relaxed);
         self.seeder.done.fetch_add(bytes, Ordering::Relaxed);
     }
+}
+
+/// An extent that stands for a gap.
+fn blank(gap: &Gap) -> Extent {
+    let (start, end, last_epoch, bytes) = (gap.start, gap.end, gap.epoch, HEADER_BYTES as u64);
+    Extent { kind: Kind::Segment.into(), start, end, last_epoch, bytes, ..Extent::default() }
+}
+
+/// Whether it holds only a placeholder, as after `jangbu backup accept-loss`.
+fn is_blank(leaf: &Extent) -> bool {
+    leaf.kind() == Kind::Segment && leaf.bytes == HEADER_BYTES as u64
 }

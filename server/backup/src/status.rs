@@ -3,14 +3,20 @@
 //! It is kept in the data directory, so the age is right after a restart during an outage, and a
 //! store that has lost manifests is noticed.
 
+use std::sync::atomic::Ordering;
+
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::protocol::proto::backup::{Description, Status};
+use jangbu_base::protocol::proto::backup::request::Kind;
+use jangbu_base::protocol::proto::backup::response::Kind as Reply;
+use jangbu_base::protocol::proto::backup::{Describe, Description, Status};
 use jangbu_broker::{Broker, backup, now_ms};
 use jangbu_engine::clock::is_future;
 use jangbu_remote::names;
 use prost::Message;
 
 use crate::Backups;
+use crate::policy::Survey;
+use crate::rounds::STEP_TIMEOUT;
 
 const KEY: &str = "backup.status";
 
@@ -26,20 +32,29 @@ pub(crate) fn load(broker: &Broker) -> Status {
 fn show(broker: &Broker, status: Status) {
     broker.backup.set(backup::Status {
         newest_point_ms: status.newest_point_ms,
+        newest_point_id: status.newest_point_id,
         since_ms: status.since_ms,
         error: status.error,
         error_ms: status.error_ms,
         backlog_records: status.backlog_records,
         collector_error: status.collector_error,
+        checks: status.checks,
+        is_fenced: status.is_fenced,
         ..backup::Status::default()
     });
 }
 
-/// `status`, with the progress that only `other` knows of. A point in the future must not hide the later ones.
+/// `status`, with the progress that only `other` knows of. Without ids, a point in the future must not hide the later ones.
 pub(crate) fn merge(status: Status, other: &Status) -> Status {
-    let points = status.newest_point_ms.into_iter().chain(other.newest_point_ms);
+    let has_ids = status.newest_point_id > 0 && other.newest_point_id > 0;
+    let rank = |of: &Status| {
+        let time = of.newest_point_ms.map(|ms| (!is_future(ms, now_ms()), ms));
+        (has_ids.then_some(of.newest_point_id), time)
+    };
+    let newest = if rank(other) > rank(&status) { other } else { &status };
     Status {
-        newest_point_ms: points.max_by_key(|ms| (!is_future(*ms, now_ms()), *ms)),
+        newest_point_ms: newest.newest_point_ms,
+        newest_point_id: newest.newest_point_id,
         since_ms: status.since_ms.min(other.since_ms),
         manifest: status.manifest.max(other.manifest),
         ..status
@@ -72,10 +87,28 @@ impl Backups {
         let replicas = self.broker.replicas.all();
         let tiered = replicas.iter().filter_map(|replica| replica.remote_extents().pop());
         let newest = tiered.max_by_key(|extent| extent.object.map(|id| (id.birth, id.nonce)));
+        let seen = self.broker.backup.witnessed.load(Ordering::Relaxed);
         Description {
             status: self.broker.store.is_some().then(|| self.known_status()),
             tiered_object: newest.as_ref().map(names::of),
+            flags: backup::policy::flags(&self.broker),
+            witnessed: seen.max(self.written.load(Ordering::Relaxed)),
         }
+    }
+
+    /// Asks all nodes, and learns the status from them.
+    pub(crate) async fn survey(&self) -> Survey {
+        let (all, mut nodes) = (self.nodes(), Vec::new());
+        for reply in
+            self.call_all(0, &all, Kind::Describe(Describe {}), STEP_TIMEOUT).await.into_values()
+        {
+            let Ok(Reply::Description(node)) = reply else { continue };
+            if let Some(other) = &node.status {
+                self.update_status(|own| merge(own, other)).await;
+            }
+            nodes.push(node);
+        }
+        Survey { is_complete: nodes.len() == all.len(), nodes }
     }
 }
 
@@ -90,5 +123,7 @@ mod tests {
         assert_eq!(newest(Some(5), Some(7)), Some(7));
         assert_eq!(newest(Some(i64::MAX), Some(7)), Some(7));
         assert_eq!(newest(None, Some(i64::MAX)), Some(i64::MAX));
+        let point = |newest_point_id, ms| Status { newest_point_id, ..status(Some(ms)) };
+        assert_eq!(merge(point(1, 7), &point(2, 5)), point(2, 5));
     }
 }

@@ -12,22 +12,32 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 pub use self::worker::run;
+use crate::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::proto::metadata as proto;
+use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::restores::{self, PENDING_MAX, Step, TopicRestore};
+use jangbu_remote::catalog::Catalog;
+use jangbu_remote::points::PointId;
+use jangbu_remote::proto::Gap;
+use jangbu_remote::{PATIENCE, Store};
 
 /// Leader epochs that a restore skips, because the metadata may lack the latest ones.
 const TERM_GAP: u64 = 10_000;
+/// The gaps that the metadata holds for one restore.
+const GAPS_MAX: usize = 4096;
 
 #[derive(Clone, Debug)]
 pub struct Request {
     pub name: String,
     pub new_name: Option<String>,
-    /// Without it, the newest point that has the topic.
+    /// Without it, the newest point that has the topic, if only one had its name.
     pub to_ms: Option<i64>,
     pub pause_retention_ms: u64,
+    /// Restores it without the records whose objects are lost.
+    pub allows_gaps: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -36,14 +46,34 @@ pub struct Started {
     pub id: Uuid,
     /// Of the point.
     pub time_ms: i64,
+    pub point_id: u64,
     pub partitions: usize,
+    /// The offsets that it lacks.
+    pub gaps: Vec<String>,
 }
 
-/// Begins a restore, or finds the pending one that the same request began.
+impl Started {
+    fn of(restore: &TopicRestore) -> Self {
+        let topic = restore.topic.clone().unwrap_or_default();
+        Self {
+            id: restores::id_of(restore),
+            time_ms: restore.time_ms,
+            point_id: restore.manifest,
+            partitions: topic.partitions.len(),
+            gaps: restore.gaps.iter().map(|gap| gaps::describe(&topic.name, gap)).collect(),
+        }
+    }
+}
+
+/// Begins a restore, or finds the pending one that the same request began. `progress` gets the bytes of the search for gaps.
 #[boxed]
-pub async fn start(broker: &Broker, request: Request) -> Result<Started, Refusal> {
+pub async fn start(
+    broker: &Broker,
+    request: Request,
+    progress: &(dyn Fn(u64, u64) + Sync),
+) -> Result<Started, Refusal> {
     let name = request.new_name.as_ref().unwrap_or(&request.name);
-    let store = broker.store.as_ref().ok_or_else(|| {
+    let store = &broker.store.as_ref().map(|store| store.patient(PATIENCE)).ok_or_else(|| {
         Refusal::new(ResponseError::InvalidConfig, "the broker has no object store")
     })?;
     if topics::is_internal(&request.name) || topics::is_internal(&name.replace('.', "_")) {
@@ -55,14 +85,20 @@ pub async fn start(broker: &Broker, request: Request) -> Result<Started, Refusal
     if pending.is_none() {
         check_name(broker, name)?;
     }
-    let (point, source) = source::find(store, &request.name, request.to_ms).await?;
-    let partitions = source.partitions.len();
-    if let Some(same) = pending.filter(|pending| pending.source_id == source.id)
-        && (request.to_ms.is_none() || same.manifest == point.manifest)
+    let found = source::find(store, &request.name, request.to_ms).await?;
+    let is_its_source = |pending: &TopicRestore, one: &source::Incarnation| {
+        pending.source_id == one.topic.id
+            && (request.to_ms.is_none() || pending.manifest == one.last.manifest)
+    };
+    if let Some(same) =
+        pending.filter(|pending| found.iter().any(|one| is_its_source(pending, one)))
     {
-        return Ok(Started { id: restores::id_of(&same), time_ms: same.time_ms, partitions });
+        return Ok(Started::of(&same));
     }
     check_name(broker, name)?;
+    let source::Incarnation { last: point, topic: source, .. } = source::only(found)?;
+    let gaps = find_gaps(broker, store, &request, (point, &source), progress).await?;
+    let has_policy = broker.controller.image().metadata_version >= version::BACKUP_POLICY;
     let id = Uuid::new_v4();
     let term = source.partitions.iter().map(|partition| partition.leader_term).max().unwrap_or(0);
     let restore = TopicRestore {
@@ -77,10 +113,54 @@ pub async fn start(broker: &Broker, request: Request) -> Result<Started, Refusal
         source_id: source.id,
         retention_paused_until_ms: now_ms().saturating_add_unsigned(request.pause_retention_ms),
         term: term.saturating_add(TERM_GAP),
+        gaps,
+        keeps_producers: has_policy && *name == request.name,
         ..TopicRestore::default()
     };
+    let started = Started::of(&restore);
+    let is_tiered = broker.controller.image().restored_topic(&restore).extra.tiering.enabled;
+    if is_tiered && broker.backup.status().is_some_and(|status| status.is_fenced) {
+        return Err(store_failed(
+            "a tiered topic is restored into the object store, which another cluster writes to; see `jangbu backup status`",
+        ));
+    }
     broker.controller.restore_topic(id, Step::Begin(restore)).await?;
-    Ok(Started { id, time_ms: point.time_ms, partitions })
+    Ok(started)
+}
+
+async fn find_gaps(
+    broker: &Broker,
+    store: &Store,
+    request: &Request,
+    (point, source): (PointId, &proto::Topic),
+    progress: &(dyn Fn(u64, u64) + Sync),
+) -> Result<Vec<Gap>, Refusal> {
+    let catalog = Catalog::load_at(store, point.manifest).await.map_err(store_failed)?;
+    let chains = catalog.chains().iter().filter(|(key, _)| source.id == key.topic_id.as_bytes());
+    let chains = chains.map(|(key, chain)| (*key, &**chain)).collect();
+    let found = match request.allows_gaps {
+        true => Gaps::read(store, chains, progress).await,
+        false => Gaps::look_for(store, chains).await,
+    };
+    let Gaps { ranges, error } = found.map_err(store_failed)?;
+    let ranges: Vec<_> = ranges.into_values().flatten().collect();
+    let described = gaps::summary(ranges.iter().map(|gap| gaps::describe(&request.name, gap)));
+    match error.zip(described) {
+        None => Ok(ranges),
+        Some((error, lost)) if !request.allows_gaps => {
+            Err(store_failed(gaps::advice(&error, Some(lost))))
+        }
+        Some(_) if ranges.len() > GAPS_MAX => Err(store_failed(format!(
+            "the topic has more than {GAPS_MAX} gaps; use `jangbu restore`"
+        ))),
+        Some(_) => {
+            Ok(broker.controller.wait_for_version(version::BACKUP_POLICY).await.map(|()| ranges)?)
+        }
+    }
+}
+
+fn store_failed(error: impl ToString) -> Refusal {
+    Refusal::new(ResponseError::KafkaStorageError, error.to_string())
 }
 
 fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {

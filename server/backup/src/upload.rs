@@ -9,6 +9,8 @@
 
 pub(crate) mod chain;
 mod damage;
+mod ends;
+mod erasure;
 mod jobs;
 mod led;
 mod objects;
@@ -180,8 +182,9 @@ impl Uploader {
     }
 
     /// Has the next round replace these damaged or missing objects, as far as the local logs have their records.
-    pub fn damaged(&self, objects: &[ObjectId]) {
-        self.objects.damage.add(objects);
+    /// With `gives_up`, placeholders replace the other records.
+    pub fn damaged(&self, objects: &[ObjectId], gives_up: bool) {
+        self.objects.damage.add(objects, gives_up);
     }
 
     /// Forgets the partitions whose leadership has changed, and cancels their jobs.

@@ -3,6 +3,8 @@
 //! A directory counts its *runs*, one for each start, and within a run its *ticks*, the intervals in which a log changed. Others
 //! remember the last [position](History::position) that they saw. The directory is *outdated* if its history does not lead through it.
 //!
+//! A cluster has a history too, in its metadata, as the writer of its backup: a run for each controller, and a tick for each manifest.
+//!
 //! Invariant: a position is shown to others only once it is durable.
 
 pub use crate::protocol::proto::peer::{History, Run};
@@ -27,6 +29,23 @@ impl History {
     pub fn continue_after(&mut self, seen: u64) {
         *self = self.position();
         self.runs.iter_mut().for_each(|run| run.number = run.number.max(seen).saturating_add(1));
+    }
+
+    /// Adds a position of a cluster. The run `kept` is not evicted.
+    pub fn record(&mut self, run: Run, kept: Option<u64>) {
+        if let Some(known) = self.runs.iter_mut().find(|known| known.id == run.id) {
+            known.ticks = known.ticks.max(run.ticks);
+            return;
+        }
+        if self.runs.len() >= RUNS_MAX {
+            self.runs.remove(usize::from(Some(self.runs[0].id) == kept));
+        }
+        self.runs.push(run);
+    }
+
+    /// Whether it is known to lead through this position.
+    pub fn includes(&self, run: Run) -> bool {
+        self.runs.iter().any(|own| own.id == run.id && own.ticks >= run.ticks)
     }
 
     /// The current run.
@@ -54,9 +73,7 @@ impl History {
         if run.id == current.id {
             return false;
         }
-        let includes = |own: &Run| own.id == run.id && own.ticks >= run.ticks;
-        self.generation < seen.generation
-            || run.number >= first.number && !self.runs.iter().any(includes)
+        self.generation < seen.generation || run.number >= first.number && !self.includes(run)
     }
 }
 

@@ -101,7 +101,7 @@ pub struct Topic {
     pub settings: TopicSettings,
     /// Further settings, resolved together with `settings`.
     pub extra: ExtraSettings,
-    /// After a restore, no record expires before this time. A change of `retention.ms` ends that.
+    /// After a restore, no record expires or is compacted before this time. A change of the configs for either ends that.
     pub retention_paused_until_ms: i64,
     /// This node's counters. They are not metadata, but live here so that counting needs no lookup and they end with the topic.
     pub traffic: Arc<Traffic>,
@@ -110,8 +110,13 @@ pub struct Topic {
 impl Topic {
     /// The settings that retention follows at `now_ms`.
     pub fn retention_at(&self, now_ms: i64) -> TopicSettings {
-        let is_paused = now_ms < self.retention_paused_until_ms;
+        let is_paused = self.is_paused_at(now_ms);
         if is_paused { TopicSettings { retention_ms: -1, ..self.settings } } else { self.settings }
+    }
+
+    /// Whether a restore has paused time-based retention and compaction.
+    pub fn is_paused_at(&self, now_ms: i64) -> bool {
+        now_ms < self.retention_paused_until_ms
     }
 
     pub(super) fn resolve(&mut self, broker: &BrokerConfigs) {
@@ -171,6 +176,8 @@ pub struct Data {
     pub users: Arc<Users>,
     /// The topics that are being restored from a backup.
     pub restores: super::restores::Restores,
+    /// The policy and the writer of the backup.
+    pub backup: proto::Backup,
     /// The console sessions.
     pub sessions: super::SessionTable,
     /// Changes with topics, placements, configs, ACLs and users; not with leaders and liveness.

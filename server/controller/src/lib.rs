@@ -13,6 +13,7 @@
 )]
 
 mod acls;
+mod backup;
 mod endpoint;
 mod healing;
 mod image;

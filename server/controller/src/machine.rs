@@ -26,6 +26,7 @@ use super::image::{Data, Holder, SharedImage, Topic, TopicPartition};
 use super::{acls, outcomes, sessions, users};
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 use jangbu_base::protocol::proto::metadata::{self as proto, command::Command, outcome};
+use jangbu_base::protocol::version;
 use jangbu_replication::consensus::{Committed, StateMachine};
 
 /// Builds the image that it shares with the rest of the node.
@@ -93,6 +94,8 @@ fn changes_layout(command: &Command) -> bool {
             | Command::AllocateProducerIds(_)
             | Command::AlterQuotas(_)
             | Command::RestoreTopic(_)
+            | Command::ClaimManifest(_)
+            | Command::SetBackupPolicy(_)
             | Command::MergeSessions(_)
             | Command::SetSubscription(_)
             | Command::SetMetadataVersion(_)
@@ -112,6 +115,8 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         }
         Command::CreateTopic(c) => create_topic(data, c),
         Command::RestoreTopic(c) => super::restores::apply(data, c),
+        Command::ClaimManifest(c) => super::backup::claim(data, c),
+        Command::SetBackupPolicy(c) => super::backup::set_policy(data, c),
         Command::DeleteTopic(c) => delete_topic(data, &c),
         Command::CreatePartitions(c) => create_partitions(data, c),
         Command::SetTopicConfigs(c) => set_topic_configs(data, c),
@@ -217,7 +222,10 @@ fn set_topic_configs(
     if topic.configs != command.seen {
         return Err(outcome::Error::Stale);
     }
-    let keeps_pause = topic.configs.get("retention.ms") == command.configs.get("retention.ms");
+    let is_kept = |key: &str| topic.configs.get(key) == command.configs.get(key);
+    let keeps_pause = is_kept("retention.ms")
+        && (data.metadata_version < version::BACKUP_POLICY
+            || ["min.compaction.lag.ms", "max.compaction.lag.ms"].into_iter().all(is_kept));
     let retention_paused_until_ms = if keeps_pause { topic.retention_paused_until_ms } else { 0 };
     let topic =
         Topic { configs: command.configs, retention_paused_until_ms, ..Topic::clone(topic) };

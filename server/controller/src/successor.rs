@@ -80,6 +80,7 @@ pub fn plan(
         outcomes: None,
         restores: Default::default(),
         failed_restores: Vec::new(),
+        backup: None,
         ..state
     };
     Data::decode(&state.encode_to_vec())

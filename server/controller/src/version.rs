@@ -23,7 +23,7 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::MetadataVersion`].
-    pub(super) async fn wait_for_version(&self, needed: u32) -> Result<(), Error> {
+    pub async fn wait_for_version(&self, needed: u32) -> Result<(), Error> {
         let mut changes = self.changes();
         let raised = async {
             while self.image().metadata_version < needed {

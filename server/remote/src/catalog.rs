@@ -5,6 +5,7 @@
 //! - A version is a full manifest and at most [`DELTAS_MAX`] deltas.
 //! - An object enters only a version above its birth, and only while the floor is not above that.
 //!   The collector (`gc.rs`) relies on both.
+//! - A sequence number is not used again, even if the store has lost its manifest.
 
 mod admission;
 mod delta;
@@ -14,12 +15,13 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use jangbu_base::history::Run;
 use jangbu_boxed::boxed;
 use uuid::Uuid;
 
 use self::admission::Verdict;
 pub use self::delta::{apply, diff};
-use crate::proto::{Chain, ChainChange, Manifest, PartitionKey};
+use crate::proto::{Chain, ChainChange, Expiry, Findings, Manifest, PartitionKey};
 use crate::{Error, Result, Store, names, points, record};
 
 pub const DELTAS_MAX: u64 = 63;
@@ -55,6 +57,10 @@ pub struct Update {
     pub floor: Option<u64>,
     /// Writes a manifest that depends on no earlier one.
     pub full: bool,
+    /// What the manifest carries besides its chains.
+    pub writer: Option<Run>,
+    pub expiry: Option<Expiry>,
+    pub findings: Option<Findings>,
 }
 
 /// A chain that a commit left out.
@@ -75,6 +81,9 @@ pub struct Catalog {
     deltas: usize,
     damage: Option<Error>,
     copied: BTreeSet<Key>,
+    has_admitted_damage: bool,
+    /// Of the newest manifest that was read or written.
+    writer: Option<Run>,
 }
 
 impl Catalog {
@@ -87,7 +96,41 @@ impl Catalog {
             deltas: 0,
             damage: None,
             copied: BTreeSet::new(),
+            has_admitted_damage: false,
+            writer: None,
         }
+    }
+
+    /// As [`Self::load`], for a writer that has committed version `known`. While the store has that or a later one, the time
+    /// does not depend on the number of points.
+    #[boxed]
+    pub async fn resume(store: &Store, known: u64) -> Result<Self> {
+        if let Some(before) = known.checked_sub(1)
+            && let Some(newest) = newest_after(store, before).await?
+        {
+            match Self::load_at(store, newest).await {
+                Err(error) if error.is_damage() => {}
+                loaded => return loaded,
+            }
+        }
+        let mut catalog = Self::load(store).await?;
+        if catalog.sequence() < known {
+            catalog.abandon_until(known);
+        }
+        Ok(catalog)
+    }
+
+    /// Continues after `last`, without the versions in between.
+    fn abandon_until(&mut self, last: u64) {
+        let head = std::mem::take(&mut self.head);
+        let is_adjacent = head.abandoned_end == head.sequence.saturating_add(1);
+        self.head = Manifest {
+            sequence: last,
+            id: 0,
+            abandoned_start: if is_adjacent { head.abandoned_start } else { head.sequence + 1 },
+            abandoned_end: last.saturating_add(1),
+            ..head
+        };
     }
 
     /// Loads the newest version, to continue it. If that is damaged or missing, the chains are
@@ -119,13 +162,7 @@ impl Catalog {
                 Err((_, error)) => return Err(error),
             }
         }
-        catalog.head = Manifest {
-            sequence: newest,
-            floor: catalog.floor(),
-            abandoned_start: catalog.sequence() + 1,
-            abandoned_end: newest.saturating_add(1),
-            ..Manifest::default()
-        };
+        catalog.abandon_until(newest);
         Ok(Self { damage: Some(damage), ..catalog })
     }
 
@@ -180,7 +217,8 @@ impl Catalog {
                     .insert(key, Arc::new(apply(old.as_deref(), change).ok_or_else(misfit)?));
             }
         }
-        self.head = manifest;
+        let unnamed = Run { ticks: manifest.sequence, ..Run::default() };
+        (self.writer, self.head) = (manifest.writer.or(Some(unnamed)), manifest);
         Ok(())
     }
 
@@ -197,8 +235,24 @@ impl Catalog {
         self.head.floor
     }
 
-    pub(crate) fn head(&self) -> &Manifest {
+    /// The newest manifest, without its changes.
+    pub fn head(&self) -> &Manifest {
         &self.head
+    }
+
+    /// Whether the store had the version that it continues. If not, the store is new, or has lost manifests.
+    pub fn is_stored(&self) -> bool {
+        self.head.id != 0
+    }
+
+    /// Who wrote the newest readable manifest. One that names no writer has run 0, and its sequence number as the tick.
+    pub fn writer(&self) -> Option<Run> {
+        self.writer
+    }
+
+    /// Whether the last commit has met a damaged or missing object.
+    pub fn has_admitted_damage(&self) -> bool {
+        self.has_admitted_damage
     }
 
     /// Why [`Self::load`] fell back to an older version; `None` after the next commit.
@@ -220,7 +274,7 @@ impl Catalog {
     }
 
     /// Commits the next version. Returns the chains that it left out, because they have a gap or
-    /// refer to an object that may have been collected and cannot be copied.
+    /// refer to a pack that may have been collected.
     ///
     /// # Errors
     /// After an error or a cancellation `self` is unchanged, and the manifest may or may not exist.
@@ -229,10 +283,11 @@ impl Catalog {
     pub async fn commit(&mut self, update: Update) -> Result<Vec<Refused>> {
         let sequence = self.sequence().saturating_add(1);
         let (mut chains, mut changes, mut refused) = (self.chains.clone(), Vec::new(), Vec::new());
-        let mut copied = BTreeSet::new();
+        let (mut copied, mut has_admitted_damage) = (BTreeSet::new(), false);
         for (key, verdict) in admission::admit_all(self, update.chains).await? {
             match verdict {
-                Verdict::Admitted { chain, has_copies } => {
+                Verdict::Admitted { chain, has_copies, has_damage } => {
+                    has_admitted_damage |= has_damage;
                     copied.extend(has_copies.then_some(key));
                     changes.push(diff(key, chains.get(&key).map(Arc::as_ref), &chain));
                     chains.insert(key, Arc::new(chain));
@@ -251,6 +306,9 @@ impl Catalog {
             id: names::new_id(0).nonce | 1,
             parent: self.head.id,
             floor: floor.min(self.sequence()).max(self.floor()),
+            writer: update.writer,
+            expiry: update.expiry,
+            findings: update.findings,
             ..self.head.clone()
         };
         let mut deltas = self.deltas + delta_weight(&changes);
@@ -266,7 +324,8 @@ impl Catalog {
             return Err(Error::Exists { object: self.store.url_of(&name) });
         }
         (self.head, self.chains, self.deltas, self.damage) = (head, chains, deltas, None);
-        self.copied = copied;
+        (self.copied, self.has_admitted_damage) = (copied, has_admitted_damage);
+        self.writer = update.writer.or(Some(Run { ticks: sequence, ..Run::default() }));
         Ok(refused)
     }
 }
@@ -282,13 +341,24 @@ fn delta_weight(changes: &[ChainChange]) -> usize {
 /// The sequence numbers of the stored manifests, ascending.
 #[boxed]
 pub async fn sequences(store: &Store) -> Result<Vec<u64>> {
-    let listed = store.list(names::MANIFESTS).await?;
-    Ok(listed.iter().filter_map(|object| names::parse_manifest(&object.name)).collect())
+    sequences_after(store, 0).await
+}
+
+async fn sequences_after(store: &Store, sequence: u64) -> Result<Vec<u64>> {
+    let later = store.names_after(names::MANIFESTS, &names::manifest(sequence)).await?;
+    let mut later: Vec<_> = later.iter().filter_map(|name| names::parse_manifest(name)).collect();
+    later.sort_unstable();
+    Ok(later)
+}
+
+/// The newest stored manifest, if it is later than `sequence`.
+#[boxed]
+pub async fn newest_after(store: &Store, sequence: u64) -> Result<Option<u64>> {
+    Ok(sequences_after(store, sequence).await?.pop())
 }
 
 pub(crate) async fn is_superseded(store: &Store, sequence: u64) -> Result<bool> {
-    let later = store.list_after(names::MANIFESTS, &names::manifest(sequence)).await?;
-    Ok(later.iter().any(|object| names::parse_manifest(&object.name) > Some(sequence)))
+    Ok(newest_after(store, sequence).await?.is_some())
 }
 
 pub(crate) async fn read_manifest(store: &Store, sequence: u64) -> Result<Manifest> {

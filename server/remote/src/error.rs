@@ -2,6 +2,10 @@
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+/// Part of the text of an outage that waiting ends, also after it has passed through other nodes.
+pub const THROTTLED: &str = "the server throttles requests";
+pub(crate) const LOCKED: &str = "the bucket's lock or retention policy forbids its deletion";
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Try again later. A write may have taken effect, or may still do so.
@@ -26,6 +30,11 @@ impl Error {
     /// Whether the store works, but has lost the object's contents.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing { .. } | Self::Damaged { .. })
+    }
+
+    /// Whether a deletion has to wait until the bucket's lock on the object ends.
+    pub fn is_locked(&self) -> bool {
+        matches!(self, Self::Refused { reason, .. } if reason == LOCKED)
     }
 
     /// Whether requests for other objects are likely to fail too.

@@ -1,24 +1,28 @@
 //! The collector: deletes expired points, then their manifests, then objects that nothing reaches.
 //!
-//! Every version of the catalog from the *horizon* on is kept: the point in force at the start of
+//! The points from the *horizon* on are kept: the point in force at the start of
 //! the backup window, or an older pinned one. An object that neither the horizon nor the current
 //! version reaches is garbage if it was born
 //! - below the horizon's floor, because it cannot have entered since; or
 //! - below the current floor, and none of the manifests since its birth lists it (an orphan).
 //!
-//! So a pass reads two versions and the newest manifests, however many points there are. Garbage
+//! Thinning deletes the points between two kept ones. What was born between these, and the later one does not reach, goes with them.
+//!
+//! So a pass reads a few versions and the newest manifests, however many points there are. Garbage
 //! stays garbage, which makes a delayed or concurrent pass harmless.
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::HashSet;
+use std::ops::Range;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jangbu_boxed::boxed;
 
 use crate::catalog::{self, Catalog};
+use crate::expiry::Policy;
 use crate::index::{self, Index};
 use crate::points::{self, PointId};
 use crate::proto::extent::Kind;
@@ -31,17 +35,10 @@ const RECENT_MAX: u64 = 512;
 const OVERLAP: u64 = 16;
 /// The objects that one listing yields for deletion.
 const GARBAGE_MAX: usize = 1 << 18;
+/// The runs of points that a pass thins out.
+const THINNED_MAX: usize = 128;
 const DAMAGE_MAX: usize = 100;
 const PARALLEL_READS: usize = 16;
-
-/// What a pass must keep.
-#[derive(Clone, Copy, Debug)]
-pub struct Policy {
-    pub now_ms: i64,
-    pub retention_ms: u64,
-    /// The oldest manifest that a topic restore reads.
-    pub pinned: Option<u64>,
-}
 
 /// What a pass deleted, and what it left.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +53,31 @@ pub struct Report {
     pub stored_bytes: u64,
     /// Unreadable manifests and pages. Whatever they might reach was kept.
     pub damage: Vec<Error>,
+    /// A deletion that the bucket's lock has refused.
+    pub locked: Option<Error>,
+}
+
+impl Report {
+    /// Whether all were deleted.
+    async fn delete(&mut self, store: &Store, names: &[String]) -> Result<bool> {
+        match store.delete_all(names).await {
+            Err(error) if error.is_locked() => self.locked = Some(error),
+            deleted => return deleted.map(|()| true),
+        }
+        Ok(false)
+    }
+
+    /// Deletes the points with these ids. Returns whether all are gone.
+    async fn delete_points(&mut self, store: &Store, ids: Range<u64>) -> Result<bool> {
+        let doomed = self.retained.iter().filter(|point| ids.contains(&point.manifest));
+        let names: Vec<_> = doomed.map(|point| point.name()).collect();
+        let is_done = self.delete(store, &names).await?;
+        if is_done {
+            self.retained.retain(|point| !ids.contains(&point.manifest));
+            self.points += names.len() as u64;
+        }
+        Ok(is_done)
+    }
 }
 
 /// Remembers between passes up to which birth orphans are swept.
@@ -67,26 +89,34 @@ pub struct Collector {
 impl Collector {
     /// Runs one pass. `catalog` is any committed version; the newer, the more is found.
     #[boxed]
-    pub async fn collect(&mut self, catalog: &Catalog, policy: Policy) -> Result<Report> {
+    pub async fn collect(&mut self, catalog: &Catalog, policy: &Policy) -> Result<Report> {
         let store = catalog.store();
         let mut report = Report { retained: points::list(store).await?, ..Report::default() };
         if let Some(damage) = catalog.damage() {
             report.damage.push(damage.clone());
             return Ok(report);
         }
-        let horizon = horizon(&report.retained, policy, catalog.sequence());
-        let mut marks = Marks::new(catalog);
+        let selection = policy.select(&report.retained, catalog.sequence());
+        let id = |at: usize| report.retained[at].manifest;
+        let runs = selection.thinned.iter().take(THINNED_MAX);
+        let between: Vec<_> = runs.map(|run| id(run.start - 1)..id(run.end)).collect();
+        let (horizon, mut marks) = (selection.horizon.map(id), Marks::new(catalog));
         marks.mark_catalog(catalog).await?;
-        if let Some(horizon) = horizon
-            && let Some(oldest) = marks.readable(Catalog::load_at(store, horizon).await)?
-        {
-            marks.mark_catalog(&oldest).await?;
-            let abandoned = catalog.head().abandoned_start..catalog.head().abandoned_end;
-            marks.expired_end = if abandoned.contains(&horizon) { 0 } else { oldest.floor() };
-            expire(&oldest, &mut report).await?;
+        if let Some(horizon) = horizon {
+            expire(catalog, horizon, &mut marks, &mut report).await?;
         }
-        let first = catalog::sequences(store).await?.first().copied().unwrap_or(0);
-        let since = self.swept.saturating_sub(OVERLAP).max(first.saturating_sub(1));
+        for kept in between {
+            if report.locked.is_none() {
+                thin(catalog, kept, &mut marks, &mut report).await?;
+            }
+        }
+        let stored = catalog::sequences(store).await?;
+        let unneeded = stored.iter().filter(|sequence| contains(&marks.unneeded, **sequence));
+        let unneeded: Vec<_> = unneeded.copied().map(names::manifest).collect();
+        report.delete(store, &unneeded).await?;
+        report.manifests = unneeded.len() as u64;
+        let since = self.swept.saturating_sub(OVERLAP).max(last_hole(&stored));
+        let since = since.max(marks.unneeded.last().map_or(0, |ids| ids.end));
         let since = since.max(horizon.unwrap_or(0));
         marks
             .mark_recent(catalog, since.max(catalog.sequence().saturating_sub(RECENT_MAX)))
@@ -98,27 +128,64 @@ impl Collector {
     }
 }
 
-/// The manifest of the oldest point to keep; `None` while no point is older than the window.
-fn horizon(points: &[PointId], policy: Policy, current: u64) -> Option<u64> {
-    let start_ms = policy.now_ms.saturating_sub_unsigned(policy.retention_ms);
-    let last = policy.pinned.unwrap_or(current).min(current);
-    // A point from a wrong clock neither expires its predecessors nor retains its successors.
-    let past = points.iter().filter(|point| point.time_ms <= policy.now_ms);
-    let old = past.take_while(|point| point.time_ms <= start_ms && point.manifest <= last);
-    old.last().map(|point| point.manifest)
+/// The number before the last run of consecutive ones.
+fn last_hole(sequences: &[u64]) -> u64 {
+    let run = sequences.chunk_by(|a, b| a + 1 == *b).next_back();
+    run.map_or(0, |run| run[0].saturating_sub(1))
 }
 
-/// Deletes the points before `oldest`, and then the manifests that only they need.
-async fn expire(oldest: &Catalog, report: &mut Report) -> Result<()> {
-    let store = oldest.store();
-    let count = report.retained.partition_point(|point| point.manifest < oldest.sequence());
-    let points: Vec<_> = report.retained.drain(..count).map(PointId::name).collect();
-    store.delete_all(&points).await?;
-    let mut sequences = catalog::sequences(store).await?;
-    sequences.retain(|sequence| *sequence < oldest.head().base);
-    let manifests: Vec<_> = sequences.into_iter().map(names::manifest).collect();
-    store.delete_all(&manifests).await?;
-    (report.points, report.manifests) = (points.len() as u64, manifests.len() as u64);
+/// The ranges are in order.
+fn contains(ranges: &[Range<u64>], number: u64) -> bool {
+    let at = ranges.partition_point(|range| range.end <= number);
+    ranges.get(at).is_some_and(|range| range.start <= number)
+}
+
+/// No later version reaches an object that was born below this and that `version` does not reach.
+fn floor(current: &Catalog, version: &Catalog) -> u64 {
+    let abandoned = current.head().abandoned_start..current.head().abandoned_end;
+    if abandoned.contains(&version.sequence()) { 0 } else { version.floor() }
+}
+
+/// Deletes the points before `horizon`, or as many of them as the bucket's lock allows.
+async fn expire(
+    current: &Catalog,
+    horizon: u64,
+    marks: &mut Marks,
+    report: &mut Report,
+) -> Result<()> {
+    let store = current.store();
+    let Some(mut oldest) = marks.readable(Catalog::load_at(store, horizon).await)? else {
+        return Ok(());
+    };
+    if !report.delete_points(store, 0..horizon).await? {
+        report.retained = points::list(store).await?;
+        let first = report.retained.first().map_or(horizon, |point| point.manifest.min(horizon));
+        let Some(first) = marks.readable(Catalog::load_at(store, first).await)? else {
+            return Ok(());
+        };
+        oldest = first;
+    }
+    marks.mark_catalog(&oldest).await?;
+    marks.expired_end = floor(current, &oldest);
+    marks.unneeded.push(0..oldest.head().base);
+    Ok(())
+}
+
+/// Deletes the points between the two `kept` ones.
+async fn thin(
+    current: &Catalog,
+    kept: Range<u64>,
+    marks: &mut Marks,
+    report: &mut Report,
+) -> Result<()> {
+    let store = current.store();
+    if let Some(next) = marks.readable(Catalog::load_at(store, kept.end).await)?
+        && report.delete_points(store, kept.start + 1..kept.end).await?
+    {
+        marks.mark_catalog(&next).await?;
+        marks.thinned.push(kept.start..floor(current, &next).max(kept.start));
+        marks.unneeded.push(kept.start + 1..next.head().base.max(kept.start + 1));
+    }
     Ok(())
 }
 
@@ -134,9 +201,11 @@ async fn sweep(store: &Store, marks: &Marks, report: &mut Report) -> Result<bool
         _ => report.stored_bytes += object.bytes,
     });
     listing.await?;
-    store.delete_all(&garbage).await?;
+    // The oldest go first, since a lock retains the others longer.
+    garbage.sort_unstable();
+    let is_done = report.delete(store, &garbage).await?;
     report.objects += garbage.len() as u64;
-    Ok(garbage.len() == GARBAGE_MAX)
+    Ok(is_done && garbage.len() == GARBAGE_MAX)
 }
 
 /// What is known to be needed: about 20 MB for 100 TB of segments.
@@ -145,13 +214,16 @@ struct Marks {
     /// Nonces. A collision only keeps garbage.
     reached: HashSet<u64>,
     visited: HashSet<(ObjectId, i64, i64)>,
-    /// The marks are complete for births below `expired_end` and from `recent_start` on.
+    /// The marks are complete for births below `expired_end`, within `thinned`, and from `recent_start` on.
     expired_end: u64,
+    thinned: Vec<Range<u64>>,
     recent_start: u64,
     floor: u64,
     /// The birth of the newest unreadable page, which may list any older segment or page.
     doubtful: Option<u64>,
     damage: Vec<Error>,
+    /// The manifests that no point needs.
+    unneeded: Vec<Range<u64>>,
 }
 
 impl Marks {
@@ -161,6 +233,8 @@ impl Marks {
             reached: HashSet::new(),
             visited: HashSet::new(),
             expired_end: 0,
+            thinned: Vec::new(),
+            unneeded: Vec::new(),
             recent_start: 0,
             floor: catalog.floor(),
             doubtful: None,
@@ -170,7 +244,9 @@ impl Marks {
 
     fn is_garbage(&self, kind: Kind, id: ObjectId) -> bool {
         id.birth < self.floor
-            && (id.birth < self.expired_end || id.birth >= self.recent_start)
+            && (id.birth < self.expired_end
+                || id.birth >= self.recent_start
+                || contains(&self.thinned, id.birth))
             && (kind == Kind::Pack || Some(id.birth) > self.doubtful)
             && !self.reached.contains(&id.nonce)
     }

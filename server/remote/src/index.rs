@@ -20,8 +20,8 @@ use prost::Message;
 use tokio::sync::Semaphore;
 
 use crate::proto::extent::Kind;
-use crate::proto::{Chain, Extent, ObjectId, Page};
-use crate::{Error, Result, Store, footer, names, verify};
+use crate::proto::{Chain, Extent, Gap, ObjectId, Page, PartitionKey};
+use crate::{Error, Result, Store, footer, names, section, verify};
 
 /// The extents of a full page.
 pub const FANOUT: usize = 32;
@@ -49,6 +49,8 @@ pub struct CopyTarget<'a> {
     pub salt: u64,
     /// Called with the stored bytes of each finished leaf.
     pub progress: &'a (dyn Fn(u64) + Sync),
+    /// The extents within these offsets are lost, and become placeholders of this partition.
+    pub gaps: Option<(&'a PartitionKey, &'a [Gap])>,
 }
 
 impl Index {
@@ -162,6 +164,36 @@ impl Index {
         Ok(false)
     }
 
+    /// What `extents` still have of `earlier`, which may have been trimmed or cut since. Skips what is below other unreadable pages.
+    #[boxed]
+    pub async fn remainder(&self, extents: &[Extent], earlier: &Extent) -> Result<Option<Extent>> {
+        let first =
+            |extents: &[Extent]| extents.iter().copied().find(|one| one.end > earlier.start);
+        let mut found = first(extents);
+        while let Some(page) = found.filter(|one| one.object != earlier.object && is_page(one)) {
+            found = match self.children(&page).await {
+                Err(error) if error.is_damage() => None,
+                children => first(&children?),
+            };
+        }
+        Ok(found.filter(|one| one.object == earlier.object))
+    }
+
+    /// The first extent that lies in the object `name`. Skips what is below other unreadable pages.
+    #[boxed]
+    pub async fn locate(&self, extents: &[Extent], name: &str) -> Option<Extent> {
+        let (kind, object) = names::parse_data(name)?;
+        let mut stack: Vec<_> = extents.iter().rev().copied().collect();
+        while let Some(extent) = stack.pop() {
+            if id(&extent) == object {
+                return Some(extent);
+            } else if is_page(&extent) && kind != Kind::Pack && id(&extent).birth >= object.birth {
+                stack.extend(self.children(&extent).await.unwrap_or_default().into_iter().rev());
+            }
+        }
+        None
+    }
+
     /// Copies all that `extents` reach within the store, and returns the extents of the copy.
     /// Each leaf is verified first, unless an earlier attempt has copied it.
     pub fn copy<'a>(
@@ -173,7 +205,8 @@ impl Index {
             let mut copies = Vec::with_capacity(extents.len());
             let mut rest = extents;
             while let Some(first) = rest.first() {
-                let leaves = rest.iter().position(is_page).unwrap_or(rest.len());
+                let leaves = rest.iter().position(|one| is_page(one) && to.lost(one).is_none());
+                let leaves = leaves.unwrap_or(rest.len());
                 if leaves == 0 {
                     let children = self.copy(&self.children(first).await?, to).await?;
                     copies.push(write_page(to.store, to.id_of(first), children).await?);
@@ -188,13 +221,17 @@ impl Index {
     }
 
     async fn copy_leaf(&self, leaf: Extent, to: CopyTarget<'_>) -> Result<Extent> {
+        if let Some(partition) = to.lost(&leaf) {
+            let (extent, object) = section::write_lost(partition.clone(), &leaf, to.id_of(&leaf));
+            return to.store.create(&object.name, object.payload).await.map(|()| extent);
+        }
         let copy = Extent { object: Some(to.id_of(&leaf)), ..leaf };
         let name = names::of(&copy);
         match to.store.size(&name).await {
             Ok(_) => {}
             Err(Error::Missing { .. }) => {
                 let _turn = self.copies.acquire().await;
-                verify::check_leaf(&self.store, leaf, true).await?;
+                verify::check_leaf(&self.store, leaf, false).await?;
                 to.store.copy(&self.store, &names::of(&leaf), &name).await?;
             }
             Err(error) => return Err(error),
@@ -205,6 +242,13 @@ impl Index {
 }
 
 impl CopyTarget<'_> {
+    fn lost(&self, extent: &Extent) -> Option<&PartitionKey> {
+        let (partition, gaps) = self.gaps?;
+        gaps.iter()
+            .any(|gap| gap.start <= extent.start && extent.end <= gap.end)
+            .then_some(partition)
+    }
+
     fn id_of(&self, original: &Extent) -> ObjectId {
         // A chain may refer to several ranges of one page, and each becomes a page of its own.
         let part = if is_page(original) { original.start.unsigned_abs() } else { 0 };

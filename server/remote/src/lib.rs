@@ -7,8 +7,11 @@
     reason = "internal to the server"
 )]
 
+pub mod audit;
 pub mod catalog;
 mod error;
+pub mod expiry;
+pub mod findings;
 pub mod footer;
 pub mod gc;
 pub mod index;
@@ -21,6 +24,6 @@ pub mod store;
 pub mod testing;
 pub mod verify;
 
-pub use error::{Error, Result};
+pub use error::{Error, Result, THROTTLED};
 pub use jangbu_base::protocol::proto::remote as proto;
-pub use store::{Listed, Payload, Stats, Store};
+pub use store::{Listed, PATIENCE, Payload, Stats, Store};

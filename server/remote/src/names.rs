@@ -58,3 +58,8 @@ pub fn parse_point(name: &str) -> Option<(i64, u64)> {
     let (time_ms, sequence) = (time_ms.parse().ok()?, sequence.parse().ok()?);
     (point(time_ms, sequence) == name).then_some((time_ms, sequence))
 }
+
+/// Exists while a controller waits to see whether the writer of this manifest still runs.
+pub fn challenge(sequence: u64) -> String {
+    format!("challenges/{sequence:020}")
+}

@@ -1,6 +1,6 @@
 //! Restore points: a manifest whose chains all end at one cut, and the metadata of that moment.
 //!
-//! Points are ordered by their manifests, because the clocks of successive leaders may differ.
+//! A point's id is the sequence number of its manifest. Points are ordered by it, because clocks can be wrong.
 
 use chrono::{DateTime, SecondsFormat};
 use jangbu_boxed::boxed;
@@ -60,9 +60,10 @@ pub async fn list(store: &Store) -> Result<Vec<PointId>> {
     Ok(points)
 }
 
-/// The newest of the listed points that was taken at or before `to_ms`, if that is given.
+/// The newest of the listed points, or the one with the latest time at or before `to_ms`. So a point's own time selects it.
 pub fn find(points: &[PointId], to_ms: Option<i64>) -> Option<PointId> {
-    points.iter().copied().rfind(|point| to_ms.is_none_or(|to_ms| point.time_ms <= to_ms))
+    let Some(to_ms) = to_ms else { return points.last().copied() };
+    points.iter().copied().filter(|point| point.time_ms <= to_ms).max_by_key(|point| point.time_ms)
 }
 
 #[boxed]

@@ -12,12 +12,14 @@ mod read;
 mod tests;
 mod write;
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use jangbu_engine::at_rest;
-use jangbu_engine::batch::{Header, Invalid};
+use jangbu_engine::batch::{self, Header, Invalid};
+use jangbu_engine::{Offset, at_rest};
 
 pub use read::{Block, SMALL_BYTES, SectionIndex, check_footer};
-pub use write::{BLOCK_BYTES, BadBatch, Object, ObjectWriter, Section, SectionWriter};
+pub use write::{BLOCK_BYTES, BadBatch, Object, ObjectWriter, Section, SectionWriter, write_lost};
 
 /// A larger block is never compressed, which bounds what decoding allocates.
 const COMPRESSED_BYTES_MAX: usize = 2 * BLOCK_BYTES;
@@ -48,4 +50,14 @@ impl Batch {
     pub fn end(&self) -> i64 {
         self.header.last_offset().0.saturating_add(1)
     }
+}
+
+/// Batches without records that take `offsets`, which consumers skip.
+pub fn placeholders(offsets: Range<i64>, epoch: i32) -> impl Iterator<Item = Bytes> {
+    let end = offsets.end;
+    offsets.step_by(i32::MAX as usize).map(move |start| {
+        let mut stored = batch::placeholder(i32::try_from(end - start).unwrap_or(i32::MAX));
+        batch::stamp(&mut stored, Offset(start), epoch);
+        Bytes::copy_from_slice(&stored)
+    })
 }

@@ -5,39 +5,47 @@
 //! - An object is durable when `create` returns, and its contents never change.
 //! - An outage is never reported as a missing object or an empty listing.
 //!
-//! Not here: deadlines and concurrency (`store/client.rs`), the back ends (`store/directory.rs`, `store/s3.rs`).
+//! Not here: deadlines and concurrency (`store/client.rs`), the back ends (`store/directory.rs`, `store/server.rs`).
 
 pub(crate) mod client;
 mod directory;
+mod keys;
+mod listing;
+mod observer;
 mod pieces;
 mod probes;
-mod s3;
+mod providers;
+mod server;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use jangbu_base::config::ObjectStoreConfig;
 use jangbu_boxed::boxed;
 pub use object_store::PutPayload as Payload;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
-use tokio::sync::mpsc;
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutMode};
 use url::Url;
 
 use crate::{Error, Result, names, testing};
 use client::{Backend, Client};
 pub use client::{Op, Stats};
+pub use listing::Listed;
+use providers::Provider;
+use server::Server;
 
+/// How long work that cannot simply start over waits for a server.
+pub const PATIENCE: Duration = Duration::from_secs(600);
 /// Objects that one request deletes.
 const DELETE_BATCH: usize = 500;
 /// Progress in a listing or a deletion extends a deadline like this many bytes.
 const PROGRESS_BYTES: u64 = 8 << 20;
-const LISTED_AHEAD: usize = 1024;
 /// A copy within the store has the deadline of a transfer of this size.
 const COPY_BYTES: u64 = 32 << 20;
 /// No request reads more.
@@ -49,15 +57,8 @@ pub struct Store {
     client: Arc<Client>,
     prefix: Arc<Path>,
     is_read_only: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
-    /// Includes the listed directory.
-    pub name: String,
-    pub bytes: u64,
-    /// By the store's clock.
-    pub modified_ms: i64,
+    /// How long a request is repeated while a server is unavailable.
+    patience: Duration,
 }
 
 impl fmt::Debug for Store {
@@ -76,17 +77,24 @@ impl Store {
         let parts: Vec<_> = url.path().split('/').filter(|part| !part.is_empty()).collect();
         let prefix =
             Path::from_url_path(parts.join("/")).map_err(|error| invalid(error.to_string()))?;
+        let server = |provider| {
+            let backend = Backend::Server(Arc::new(Server::new(provider, &url, config)?));
+            Client::new(format!("{}://{}", url.scheme(), url.authority()), backend).with_threads()
+        };
         let client = match url.scheme() {
             "file" => directory::client()?,
-            "s3" => s3::client(&url, config)?,
+            "s3" => server(Provider::S3)?,
+            "gs" => server(Provider::Google)?,
+            "az" => server(Provider::Azure)?,
             _ => testing::registered(url.authority())
-                .ok_or_else(|| invalid("use file:///DIRECTORY or s3://BUCKET".to_owned()))?,
+                .ok_or_else(|| invalid("use file://, s3://, gs:// or az://".to_owned()))?,
         };
         Ok(Some(Self::new(client, prefix)))
     }
 
     pub(crate) fn new(client: Client, prefix: Path) -> Self {
-        Self { client: Arc::new(client), prefix: Arc::new(prefix), is_read_only: false }
+        let (client, prefix) = (Arc::new(client), Arc::new(prefix));
+        Self { client, prefix, is_read_only: false, patience: Duration::ZERO }
     }
 
     /// The part of this root that belongs to a cluster.
@@ -98,6 +106,12 @@ impl Store {
     #[must_use]
     pub fn read_only(&self) -> Self {
         Self { is_read_only: true, ..self.clone() }
+    }
+
+    /// A handle that waits this long for a server that throttles, stalls or fails.
+    #[must_use]
+    pub fn patient(&self, patience: Duration) -> Self {
+        Self { patience, ..self.clone() }
     }
 
     pub fn url(&self) -> String {
@@ -113,11 +127,37 @@ impl Store {
         format!("{} {}", self.url(), self.client.endpoint())
     }
 
+    /// The URL and the server, as all nodes that share the store have them.
+    pub fn address(&self) -> (String, String) {
+        match &self.client.backend {
+            Backend::Memory(memory) => {
+                (format!("{}/{}", memory.origin(), self.prefix), String::new())
+            }
+            _ => (self.url(), self.client.endpoint().to_owned()),
+        }
+    }
+
+    /// Why deleted objects may still exist, as far as the server's responses tell.
+    pub fn keeps_deleted(&self) -> Option<String> {
+        match &self.client.backend {
+            Backend::Server(server) => server.keeps_deleted(),
+            Backend::Directory(_) | Backend::Memory(_) => None,
+        }
+    }
+
+    /// The name of the object that `error` finds damaged or missing.
+    pub fn damaged_name<'a>(&self, error: &'a Error) -> Option<&'a str> {
+        let (Error::Missing { object } | Error::Damaged { object, .. }) = error else {
+            return None;
+        };
+        Some(object.strip_prefix(&self.url())?.trim_start_matches('/'))
+    }
+
     /// Changes with the keys and the region.
     pub fn fingerprint(&self) -> u32 {
         match &self.client.backend {
-            Backend::S3(server) => server.fingerprint,
-            Backend::Directory | Backend::Memory(_) => 0,
+            Backend::Server(server) => server.fingerprint,
+            Backend::Directory(_) | Backend::Memory(_) => 0,
         }
     }
 
@@ -169,21 +209,18 @@ impl Store {
         let name = format!("probe-{:016x}", names::new_id(0).nonce);
         self.create(&name, "first").await?;
         let second = self.create(&name, "second").await;
-        let deleted = self.delete(&name).await;
+        let deleted = self.discard(&name).await;
         match second {
             Err(Error::Exists { .. }) => deleted,
             Err(error) => Err(error),
-            Ok(()) => Err(self.refused("", s3::NO_CONDITIONAL_PUT)),
+            Ok(()) => Err(self.refused("", server::NO_CONDITIONAL_PUT)),
         }
     }
 
     /// The sorted names of the directories under this root that can be cluster ids.
     #[boxed]
     pub async fn clusters(&self) -> Result<Vec<String>> {
-        let listing = self.request(Op::List, "", 0, |call| async move {
-            call.objects.list_with_delimiter(Some(&call.path)).await
-        });
-        let found = listing.await?.common_prefixes;
+        let (_, found) = self.list_top().await?;
         let is_id = |id: &&str| id.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
         let mut ids: Vec<_> =
             found.iter().filter_map(Path::filename).filter(is_id).map(str::to_owned).collect();
@@ -197,9 +234,10 @@ impl Store {
     /// [`Error::Exists`] if it has other contents.
     pub async fn create(&self, name: &str, payload: impl Into<Payload>) -> Result<()> {
         let payload: Payload = payload.into();
-        let (sent, bytes) = (payload.clone(), payload.content_length() as u64);
-        let put = self.request(Op::Put, name, bytes, |call| async move {
-            call.objects.put_opts(&call.path, sent, PutMode::Create.into()).await
+        let bytes = payload.content_length() as u64;
+        let put = self.request(Op::Put, name, bytes, |call| {
+            let sent = payload.clone();
+            async move { call.objects.put_opts(&call.path, sent, PutMode::Create.into()).await }
         });
         let Err(error) = put.await else {
             self.client.state.lock().stats.put_bytes += bytes;
@@ -241,15 +279,17 @@ impl Store {
     }
 
     async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
-        let read = self.request(Op::Get, name, 0, |call| async move {
-            let options = GetOptions::new().with_range(range);
-            let found = call.objects.get_opts(&call.path, options).await?;
-            let bytes = found.range.end.saturating_sub(found.range.start);
-            if bytes > READ_BYTES_MAX {
-                return Ok(None);
+        let read = self.request(Op::Get, name, 0, |call| {
+            let options = GetOptions::new().with_range(range.clone());
+            async move {
+                let found = call.objects.get_opts(&call.path, options).await?;
+                let bytes = found.range.end.saturating_sub(found.range.start);
+                if bytes > READ_BYTES_MAX {
+                    return Ok(None);
+                }
+                call.extend_deadline(bytes);
+                found.bytes().await.map(Some)
             }
-            call.extend_deadline(bytes);
-            found.bytes().await.map(Some)
         });
         let bytes = read.await?.ok_or_else(|| self.damaged(name, "it is too large"))?;
         self.client.state.lock().stats.get_bytes += bytes.len() as u64;
@@ -258,68 +298,18 @@ impl Store {
 
     #[boxed]
     pub async fn size(&self, name: &str) -> Result<u64> {
-        let head = self
-            .request(Op::Get, name, 0, |call| async move { call.objects.head(&call.path).await });
-        Ok(head.await?.size)
-    }
-
-    /// The objects in and below `dir`, sorted by name.
-    #[boxed]
-    pub async fn list(&self, dir: &str) -> Result<Vec<Listed>> {
-        self.list_from(dir, None).await
-    }
-
-    /// As [`Store::list`], but only those after `name`, which includes `dir`.
-    #[boxed]
-    pub async fn list_after(&self, dir: &str, name: &str) -> Result<Vec<Listed>> {
-        self.list_from(dir, Some(self.path(name))).await
-    }
-
-    /// As [`Store::list`], but in no particular order and in constant memory.
-    pub async fn list_each(&self, dir: &str, mut each: impl FnMut(Listed) + Send) -> Result<()> {
-        self.visit(dir, None, &mut each).await
-    }
-
-    async fn list_from(&self, dir: &str, after: Option<Path>) -> Result<Vec<Listed>> {
-        let mut listed: Vec<Listed> = Vec::new();
-        self.visit(dir, after, &mut |object| listed.push(object)).await?;
-        listed.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Ok(listed)
-    }
-
-    async fn visit(
-        &self,
-        dir: &str,
-        after: Option<Path>,
-        each: &mut (dyn FnMut(Listed) + Send),
-    ) -> Result<()> {
-        let (sender, mut receiver) = mpsc::channel::<ObjectMeta>(LISTED_AHEAD);
-        let listing = self.request(Op::List, dir, 0, |call| async move {
-            let mut found = match &after {
-                Some(after) => call.objects.list_with_offset(Some(&call.path), after),
-                None => call.objects.list(Some(&call.path)),
-            };
-            while let Some(object) = found.try_next().await?
-                && sender.send(object).await.is_ok()
-            {
-                call.extend_deadline(PROGRESS_BYTES);
+        let is_server = matches!(self.client.backend, Backend::Server(_));
+        let size = self.request(Op::Get, name, 0, |call| async move {
+            if !is_server {
+                return Ok(call.objects.head(&call.path).await?.size);
             }
-            Ok(())
+            // The response to a HEAD has no error code.
+            let first = GetOptions::new().with_range(Some(0..1));
+            let found = call.objects.get_opts(&call.path, first).await?;
+            let size = found.meta.size;
+            found.bytes().await.map(|_| size)
         });
-        let prefix = self.prefix.to_string();
-        let visiting = async {
-            while let Some(object) = receiver.recv().await {
-                let path: &str = object.location.as_ref();
-                let Some(name) = path.strip_prefix(&prefix) else { continue };
-                each(Listed {
-                    name: name.trim_start_matches('/').to_owned(),
-                    bytes: object.size,
-                    modified_ms: object.last_modified.timestamp_millis(),
-                });
-            }
-            Ok(())
-        };
-        futures_util::future::try_join(listing, visiting).await.map(drop)
+        size.await
     }
 
     /// Succeeds if the object is missing.
@@ -328,24 +318,37 @@ impl Store {
         self.delete_all(&[name.to_owned()]).await
     }
 
-    /// Deletes in no particular order. After an error, any of the objects may be left.
+    /// Deletes a temporary object, unless the bucket's lock retains it.
+    #[boxed]
+    pub async fn discard(&self, name: &str) -> Result<()> {
+        match self.delete(name).await {
+            Err(error) if error.is_locked() => Ok(()),
+            deleted => deleted,
+        }
+    }
+
+    /// Deletes in batches, each in no particular order. After an error, any object of that batch may be left, and all later ones are.
     #[boxed]
     pub async fn delete_all(&self, names: &[String]) -> Result<()> {
         // The fault hook sees every name.
         let is_memory = matches!(self.client.backend, Backend::Memory(_));
-        let is_directory = self.is_directory();
+        // S3 reports only a missing bucket.
+        let reports_missing = self.provider() != Some(Provider::S3);
         for batch in names.chunks(if is_memory { 1 } else { DELETE_BATCH }) {
-            let paths: Vec<_> = batch.iter().map(|name| Ok(self.path(name))).collect();
-            let deletion = self.request(Op::Delete, &batch[0], 0, move |call| async move {
-                let mut results = call.objects.delete_stream(stream::iter(paths).boxed());
-                while let Some(result) = results.next().await {
-                    match result {
-                        Err(object_store::Error::NotFound { .. }) if is_directory => {}
-                        Err(error) => return Err(error),
-                        Ok(_) => call.extend_deadline(PROGRESS_BYTES),
+            let deletion = self.request(Op::Delete, &batch[0], 0, |call| {
+                let paths: Vec<_> = batch.iter().map(|name| Ok(self.path(name))).collect();
+                async move {
+                    let mut results = call.objects.delete_stream(stream::iter(paths).boxed());
+                    let mut outcome = Ok(());
+                    while let Some(result) = results.next().await {
+                        match result {
+                            Err(object_store::Error::NotFound { .. }) if reports_missing => {}
+                            Err(error) => outcome = outcome.and(Err(error)),
+                            Ok(_) => call.extend_deadline(PROGRESS_BYTES),
+                        }
                     }
+                    outcome
                 }
-                Ok(())
             });
             deletion.await?;
         }
@@ -356,19 +359,32 @@ impl Store {
     #[boxed]
     pub async fn copy(&self, from: &Self, name: &str, new_name: &str) -> Result<()> {
         let (own, other) = (&self.client, &from.client);
-        if (&own.origin, own.endpoint()) == (&other.origin, other.endpoint()) {
-            let (source, is_directory) = (from.path(name), self.is_directory());
-            let copy = self.request(Op::Put, new_name, COPY_BYTES, move |call| async move {
-                if is_directory {
-                    return call.objects.copy_if_not_exists(&source, &call.path).await;
+        // Azure may respond before a copy is complete.
+        if (&own.origin, own.endpoint()) == (&other.origin, other.endpoint())
+            && self.provider() != Some(Provider::Azure)
+        {
+            let is_directory = self.is_directory();
+            let copy = self.request(Op::Put, new_name, COPY_BYTES, |call| {
+                let source = from.path(name);
+                async move {
+                    if is_directory {
+                        return call.objects.copy_if_not_exists(&source, &call.path).await;
+                    }
+                    call.objects.copy(&source, &call.path).await
                 }
-                call.objects.copy(&source, &call.path).await
             });
             if copy.await.is_ok() {
                 return Ok(());
             }
         }
         self.create(new_name, from.get(name).await?).await
+    }
+
+    fn provider(&self) -> Option<Provider> {
+        match &self.client.backend {
+            Backend::Server(server) => Some(server.target.provider),
+            Backend::Directory(_) | Backend::Memory(_) => None,
+        }
     }
 }
 

@@ -39,6 +39,8 @@ type Hook = Arc<dyn Fn(Op, &str) -> Fault + Send + Sync>;
 
 struct Shared {
     id: u64,
+    /// The id of the first handle of these objects.
+    origin: u64,
     objects: Arc<InMemory>,
     hook: Mutex<Option<Hook>>,
 }
@@ -61,25 +63,25 @@ impl std::fmt::Debug for Memory {
 
 impl Memory {
     pub fn new() -> Self {
-        Self::over(Arc::default())
+        Self::over(Arc::default(), None)
     }
 
-    fn over(objects: Arc<InMemory>) -> Self {
+    fn over(objects: Arc<InMemory>, origin: Option<u64>) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::new(Shared { id, objects, hook: Mutex::default() }))
+        Self(Arc::new(Shared { id, origin: origin.unwrap_or(id), objects, hook: Mutex::default() }))
     }
 
     /// The same objects, with a hook of its own.
     #[must_use]
     pub fn view(&self) -> Self {
-        Self::over(Arc::clone(&self.0.objects))
+        Self::over(Arc::clone(&self.0.objects), Some(self.0.origin))
     }
 
     /// A copy of the objects, without a hook.
     #[must_use]
     pub fn fork(&self) -> Self {
-        Self::over(Arc::new(self.0.objects.fork()))
+        Self::over(Arc::new(self.0.objects.fork()), None)
     }
 
     /// The root.
@@ -88,8 +90,16 @@ impl Memory {
     }
 
     fn client(&self) -> Client {
-        let objects: Arc<InMemory> = Arc::clone(&self.0.objects);
-        Client::new(objects, format!("memory://{}", self.0.id), Backend::Memory(self.clone()))
+        Client::new(format!("memory://{}", self.0.id), Backend::Memory(self.clone()))
+    }
+
+    pub(crate) fn objects(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.0.objects) as _
+    }
+
+    /// The same for all views.
+    pub(crate) fn origin(&self) -> String {
+        format!("memory://{}", self.0.origin)
     }
 
     /// A URL that [`Store::open`] resolves in this process while the store is in use.

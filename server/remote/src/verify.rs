@@ -182,7 +182,8 @@ impl Check<'_> {
 }
 
 /// Reads the batches of a section, and optionally the footer of its object.
-pub(crate) async fn check_leaf(store: &Store, leaf: Extent, with_footer: bool) -> Result<()> {
+#[boxed]
+pub async fn check_leaf(store: &Store, leaf: Extent, with_footer: bool) -> Result<()> {
     let mut chunks = scan::scan(store, vec![leaf], leaf.start..leaf.end, READ_AHEAD_BYTES);
     while chunks.try_next().await?.is_some() {}
     if with_footer {

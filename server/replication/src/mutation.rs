@@ -44,6 +44,10 @@ pub enum Mutation {
     IgnoreJoiner,
     /// Retention keeps records for half of their time.
     EarlyRetention,
+    /// A cluster continues the backup of any other with its id.
+    NoWriterFence,
+    /// The controller ignores what the checks of its backup find.
+    IgnoreFindings,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -64,6 +68,8 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "renewal-needs-all-nodes" => Mutation::RenewalNeedsAllNodes,
         "ignore-joiner" => Mutation::IgnoreJoiner,
         "early-retention" => Mutation::EarlyRetention,
+        "no-writer-fence" => Mutation::NoWriterFence,
+        "ignore-findings" => Mutation::IgnoreFindings,
         _ => {
             jangbu_log::error!(name, "ignoring an unknown JANGBU_TEST_MUTATION");
             return None;

@@ -109,6 +109,8 @@ pub struct Producer {
     coordinator_epoch: Option<i32>,
     /// Of its newest marker from a coordinator, if that is of the current epoch.
     marker_timestamp: Option<i64>,
+    /// Its batches are from a backup. It may have moved on since, so they only tell duplicates.
+    is_restored: bool,
 }
 
 /// Whether a producer's batch has a sequence. Markers and the offsets that a group coordinator writes for it have none.
@@ -132,7 +134,12 @@ impl Producer {
             unsequenced: None,
             coordinator_epoch: None,
             marker_timestamp: None,
+            is_restored: false,
         }
+    }
+
+    pub(crate) fn is_restored(&self) -> bool {
+        self.is_restored
     }
 
     pub fn epoch(&self) -> i16 {
@@ -160,10 +167,15 @@ impl Producer {
             return if sequence == 0 { Ok(Verdict::Append) } else { Err(out_of_order) };
         }
         let last_sequence = sequence_after(sequence, batch.last_offset_delta);
+        // A client can start its sequences again for a topic that was gone.
+        let has_its_time = |b: &&Batch| {
+            !self.is_restored || batch.is_log_append_time() || b.timestamp == batch.max_timestamp
+        };
         let seen = self
             .batches
             .iter()
-            .find(|b| b.first_sequence == sequence && b.last_sequence == last_sequence);
+            .find(|b| b.first_sequence == sequence && b.last_sequence == last_sequence)
+            .filter(has_its_time);
         match (seen, last) {
             (Some(seen), _) => {
                 Ok(Verdict::Duplicate(Seen { offset: seen.base_offset, timestamp: seen.timestamp }))
@@ -226,6 +238,9 @@ impl Producer {
     /// Remembers an appended marker.
     pub(crate) fn record_marker(&mut self, marker: &Marker, time: MarkerTime, offset: Offset) {
         self.enter_epoch(marker.producer_epoch);
+        if std::mem::take(&mut self.is_restored) {
+            self.batches.clear();
+        }
         self.unsequenced = Some(offset);
         self.coordinator_epoch = Some(marker.coordinator_epoch);
         if let MarkerTime::Decided(decided_ms) = time {
@@ -237,6 +252,9 @@ impl Producer {
     /// Remembers an appended batch.
     pub fn record(&mut self, batch: &Header, base_offset: Offset) {
         self.enter_epoch(batch.producer_epoch);
+        if std::mem::take(&mut self.is_restored) {
+            self.batches.clear();
+        }
         self.last_timestamp = batch.max_timestamp;
         if !is_sequenced(batch) {
             self.unsequenced = Some(base_offset);
@@ -256,7 +274,7 @@ impl Producer {
     /// Whether `other` has recorded the same last batch.
     pub(crate) fn is_level_with(&self, other: &Self) -> bool {
         let last = |p: &Self| p.batches.back().map(|b| b.last_sequence);
-        self.epoch == other.epoch && last(self) == last(other)
+        (self.epoch, self.is_restored, last(self)) == (other.epoch, other.is_restored, last(other))
     }
 }
 
@@ -306,6 +324,26 @@ impl Producers {
                 || is_kept(*id)
         });
         self.by_id.shrink_to(2 * self.by_id.len());
+    }
+
+    /// Ends a restored log at `end`. Transactional producers are forgotten, because a restore has ended their transactions.
+    pub(crate) fn restore(&mut self, end: Offset) {
+        self.by_id.retain(|_, producer| {
+            if producer.last_offset() >= Some(end) {
+                return true;
+            }
+            producer.is_restored = true;
+            producer.unsequenced.is_none()
+        });
+    }
+
+    /// Beyond `count_max` producers, forgets the half that has been silent longest.
+    pub(crate) fn limit(&mut self, count_max: usize, is_kept: impl Fn(i64) -> bool) {
+        if self.by_id.len() > count_max {
+            let mut offsets: Vec<_> = self.by_id.values().map(Producer::last_offset).collect();
+            let median = offsets.select_nth_unstable(self.by_id.len() / 2).1.unwrap_or_default();
+            self.forget_silent(median, i64::MAX, is_kept);
+        }
     }
 
     /// Forgets the batches from `end` on. A producer with no remembered batch left becomes unknown: it cannot have an older one
@@ -386,6 +424,7 @@ impl Producers {
             unsequenced_offset: producer.unsequenced.map(|offset| offset.0),
             coordinator_epoch: producer.coordinator_epoch,
             marker_timestamp: producer.marker_timestamp,
+            is_restored: producer.is_restored,
         };
         self.by_id.iter().map(producer).collect()
     }
@@ -407,6 +446,7 @@ impl Producers {
                 unsequenced: producer.unsequenced_offset.map(Offset),
                 coordinator_epoch: producer.coordinator_epoch,
                 marker_timestamp: producer.marker_timestamp,
+                is_restored: producer.is_restored,
             };
             by_id.insert(producer.id, decoded);
         }

@@ -25,14 +25,16 @@ use self::source::Source;
 pub use self::source::choose_cluster;
 use super::cluster::{Directory, Standing};
 use super::parts;
-use jangbu_backup::seed::{self, Replica, Seeder, Tier};
+use jangbu_backup::seed::{self, Replica, Seeder, Tier, gaps};
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::{Config, ObjectStoreConfig, Role, voter_count};
 use jangbu_base::platform::{spawn_blocking, volume};
+use jangbu_base::protocol::proto::metadata::BackupPolicy;
+use jangbu_base::protocol::version;
 use jangbu_base::resources::disk::{Disk, Sizing};
 use jangbu_controller::{Broker, Data, METADATA, replica_id, successor};
 use jangbu_coordinator::restore::required_topic;
-use jangbu_remote::{Store, catalog, index, names};
+use jangbu_remote::{PATIENCE, Store, catalog, index, names};
 use jangbu_replication::consensus::force;
 
 const READ_AHEAD_BYTES_MAX: u32 = 256 << 20;
@@ -75,7 +77,7 @@ pub struct Request {
     pub object_store: ObjectStoreConfig,
     /// The racks of the new nodes.
     pub racks: BTreeMap<i32, String>,
-    /// How long time-based retention is paused.
+    /// How long time-based retention and compaction are paused.
     pub pause_retention_ms: u64,
     /// [`Summary::plan`] of the first node.
     pub plan: Option<String>,
@@ -140,7 +142,7 @@ pub struct Summary {
     pub bytes: u64,
     /// The part of that which is copied to the new cluster's store instead of the disk.
     pub tiered_bytes: u64,
-    /// When time-based retention resumes.
+    /// When time-based retention and compaction resume.
     pub retention_paused_until_ms: i64,
     /// Whether an earlier run has begun it.
     pub resumes: bool,
@@ -155,6 +157,7 @@ pub struct Restore {
     target: Option<Store>,
     started_ms: i64,
     metadata: Data,
+    allows_gaps: bool,
     done: Arc<AtomicU64>,
 }
 
@@ -171,13 +174,43 @@ impl Restore {
     /// [`Error`].
     #[boxed]
     pub async fn prepare(request: Request) -> Result<Self, Error> {
-        let brokers = request.brokers()?;
+        Self::prepare_with(request, None).await
+    }
+
+    /// As [`Self::prepare`], for a restore without the records whose objects are lost; see [`Self::gaps`]. It reads the whole point
+    /// first, so that all nodes leave out the same. `progress` gets the checked and the total bytes.
+    ///
+    /// # Errors
+    /// [`Error`].
+    #[boxed]
+    pub async fn prepare_with_gaps(
+        request: Request,
+        progress: &(dyn Fn(u64, u64) + Sync),
+    ) -> Result<Self, Error> {
+        Self::prepare_with(request, Some(progress)).await
+    }
+
+    async fn prepare_with(
+        request: Request,
+        search: Option<&(dyn Fn(u64, u64) + Sync)>,
+    ) -> Result<Self, Error> {
+        let (brokers, allows_gaps) = (request.brokers()?, search.is_some());
         let begun = marker::read(&request)?;
+        let mismatch = || plan::mismatch(&request, begun.is_some());
         let given = begun.as_ref().or(request.plan.as_ref());
-        let given = given.map(|text| Plan::parse(text, &request, begun.is_some())).transpose()?;
-        let source = Source::load(&request, given.as_ref()).await?;
-        let plan = given.unwrap_or_else(|| Plan::new(&request, &source));
-        let target = Store::open(&request.object_store)?;
+        let given = given.map(|text| Plan::parse(text).ok_or_else(mismatch)).transpose()?;
+        if !allows_gaps && given.as_ref().is_some_and(|plan| !plan.fits(&request, &[])) {
+            return Err(mismatch());
+        }
+        let source = Source::load(&request, given.as_ref(), search).await?;
+        // A single node may begin without gaps, and resume with them.
+        let shared =
+            if allows_gaps && brokers.len() > 1 { source.describe_gaps() } else { Vec::new() };
+        let plan = given.unwrap_or_else(|| Plan::new(&request, &source, &shared));
+        if !plan.fits(&request, &shared) {
+            return Err(mismatch());
+        }
+        let target = Store::open(&request.object_store)?.map(|root| root.patient(PATIENCE));
         if begun.is_none() {
             for root in target.iter().chain([&source.root]) {
                 check_unused(root, &plan.cluster_id, request.node_id()).await?;
@@ -191,7 +224,14 @@ impl Restore {
             paused_until_ms,
             &required_topic(&source.metadata),
         );
-        let metadata = metadata.map_err(failed)?;
+        let mut metadata = metadata.map_err(failed)?;
+        if let Some(root) =
+            target.as_ref().filter(|_| metadata.metadata_version >= version::BACKUP_POLICY)
+        {
+            // The nodes may reach it through different endpoints.
+            let store = root.for_cluster(&plan.cluster_id).address().0;
+            metadata.backup.policy = Some(BackupPolicy { store, ..BackupPolicy::default() });
+        }
         let replicas = source.replicas(&metadata, request.node_id());
         let names = metadata.topics().map(|topic| &topic.name);
         let summary = Summary {
@@ -213,7 +253,44 @@ impl Restore {
         };
         check_space(&request.node, &summary)?;
         let (started_ms, done) = (plan.started_ms, Arc::default());
-        Ok(Self { summary, request, source, target, started_ms, metadata, done })
+        Ok(Self { summary, request, source, target, started_ms, metadata, allows_gaps, done })
+    }
+
+    /// The id of the point.
+    #[must_use]
+    pub fn point_id(&self) -> u64 {
+        self.source.point.manifest
+    }
+
+    /// The ranges of offsets that the point is known to lack, described. Only [`Self::prepare_with_gaps`] finds all.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<String> {
+        self.source.describe_gaps()
+    }
+
+    /// Fails as [`Self::run`] would because of the known gaps.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn check_gaps(&self) -> Result<(), Error> {
+        self.source
+            .gaps
+            .error
+            .clone()
+            .filter(|_| !self.allows_gaps)
+            .map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Describes the offsets that an error of this restore costs, if it is about a lost object with records.
+    #[boxed]
+    pub async fn lost_offsets(&self, error: &Error) -> Option<String> {
+        let Error::Store(error) = error else { return None };
+        if self.source.gaps.error.as_ref() == Some(error) {
+            return gaps::summary(self.gaps().into_iter());
+        }
+        let replicas = self.source.replicas(&self.metadata, self.request.node_id());
+        seed::locate(&replicas, &index::Index::new(self.source.catalog.store().clone()), error)
+            .await
     }
 
     /// How many of [`Summary::bytes`] are restored.
@@ -228,6 +305,7 @@ impl Restore {
     /// [`Error`].
     #[boxed]
     pub async fn run(&self) -> Result<(), Error> {
+        self.check_gaps()?;
         if let Some(root) = &self.target {
             root.check().await?;
             root.for_cluster(&self.summary.cluster_id).create_directory().await?;
@@ -255,6 +333,7 @@ impl Restore {
             term: self.metadata.last_term,
             now_ms: self.started_ms,
             tier: store.map(|store| Tier { store, birth: 0, salt: 0 }),
+            keeps_producers: true,
             broker: self.request.node_id(),
             engine: engine.clone(),
             disk: Arc::new(disk),

@@ -30,6 +30,12 @@ pub struct RestoreArgs {
     /// 2026-01-31T12:00:00Z [default: the newest point]
     #[arg(long, value_name = "MS|RFC3339")]
     pub to: Option<Timestamp>,
+    /// Use the point with this id, from `jangbu backup list --long`
+    #[arg(long, value_name = "ID", conflicts_with = "to")]
+    pub point: Option<u64>,
+    /// Leave out the records whose objects are lost, and name their offsets; reads the whole point first
+    #[arg(long)]
+    pub allow_gaps: bool,
     /// Id of this node [default: 1]
     #[arg(long, env = "JANGBU_NODE", value_name = "ID")]
     pub node: Option<i32>,
@@ -45,7 +51,7 @@ pub struct RestoreArgs {
     /// Object store of the new cluster, which may be the same; tiered records are copied there instead of to the disk
     #[arg(long, value_name = "URL")]
     pub object_store: Option<String>,
-    /// Exempt the restored topics from time-based retention for this long, so that old records do not expire at once
+    /// Exempt the restored topics from time-based retention and compaction for this long, so that old records do not go at once
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration_ms)]
     pub pause_retention: u64,
     /// Disk space to keep free [default: as for `jangbu serve`]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jangbu_wire::protobuf;
 use jangbu_wire::protobuf::admin::backup_request::Action;
-use jangbu_wire::protobuf::admin::{BackupRequest, BackupResponse, Outcome};
+use jangbu_wire::protobuf::admin::{BackupRequest, BackupResponse, Outcome, PolicyChange};
 use prost::Message;
 
 use crate::connection::Connection;
@@ -26,8 +26,28 @@ const RESTARTS_MAX: u32 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct RestorePoint {
+    /// Later points have higher ids, whatever the clocks do. 0 from earlier releases.
+    pub id: u64,
     /// Milliseconds since the Unix epoch. Restoring to this time selects exactly this point.
     pub time_ms: i64,
+    /// `false` if it is known to need a damaged or missing object.
+    pub is_restorable: bool,
+}
+
+/// A change of the backup's policy. What is not set stays as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupChange {
+    /// How long restore points are kept.
+    pub retention: Option<Duration>,
+    /// The age from which points are thinned to one a day; zero keeps all.
+    pub keep_hourly: Option<Duration>,
+    /// The URL that the brokers now run with, although it lacks tiered records or a broker is down.
+    pub object_store: Option<String>,
+    /// Forgets the policy, once the brokers run without an object store.
+    pub turns_off: bool,
+    /// Lets a shorter window or a clock step take effect without its delay.
+    pub skips_delay: bool,
 }
 
 /// How far a job has come. Each call states the unit.
@@ -64,6 +84,8 @@ pub struct RestoredTopic {
     pub point: RestorePoint,
     /// Its partition count.
     pub partitions: u32,
+    /// The ranges of offsets that it lacks, described.
+    pub gaps: Vec<String>,
 }
 
 impl Client {
@@ -74,15 +96,61 @@ impl Client {
     /// and with `KafkaStorageError` if the store fails.
     pub async fn restore_points(&self) -> Result<Vec<RestorePoint>> {
         let outcome = self.run_job(request(Action::List), "list restore points", |_| {}).await?;
-        Ok(outcome.times_ms.into_iter().map(|time_ms| RestorePoint { time_ms }).collect())
+        Ok(points(&outcome).collect())
     }
 
     /// Writes a restore point with everything acknowledged so far, and returns once it is complete. Progress counts records.
     ///
     /// # Errors
-    /// As [`Client::restore_points`].
+    /// As [`Client::restore_points`], also if the point lacks records whose objects are lost.
     pub async fn back_up(&self, progress: impl FnMut(BackupProgress)) -> Result<RestorePoint> {
         point(&self.run_job(request(Action::Now), "write a restore point", progress).await?)
+    }
+
+    /// Changes the backup's policy, and writes a restore point unless it turns backups off. Progress counts records.
+    ///
+    /// # Errors
+    /// As [`Client::restore_points`].
+    pub async fn configure_backup(
+        &self,
+        change: &BackupChange,
+        progress: impl FnMut(BackupProgress),
+    ) -> Result<()> {
+        let change = Some(PolicyChange {
+            retention_ms: change.retention.map(millis),
+            hourly_ms: change.keep_hourly.map(millis),
+            store: change.object_store.clone(),
+            turns_off: change.turns_off,
+            skips_delay: change.skips_delay,
+        });
+        let request = BackupRequest { change, ..request(Action::Configure) };
+        self.run_job(request, "configure the backup", progress).await.map(drop)
+    }
+
+    /// Makes this cluster the writer of a backup that another copy of it has continued, and writes a restore point. The other's
+    /// points expire with the window, and its tiered records with them. Progress counts records.
+    ///
+    /// # Errors
+    /// As [`Client::restore_points`], also if the other copy is running.
+    pub async fn take_over_backup(
+        &self,
+        progress: impl FnMut(BackupProgress),
+    ) -> Result<RestorePoint> {
+        point(&self.run_job(request(Action::TakeOver), "take over the backup", progress).await?)
+    }
+
+    /// Stops reporting the known damage, and gives up the tiered records whose objects are lost, which consumers then skip.
+    /// Returns a whole restore point, and a description of those records. Progress counts records.
+    ///
+    /// # Errors
+    /// As [`Client::restore_points`].
+    pub async fn accept_backup_loss(
+        &self,
+        progress: impl FnMut(BackupProgress),
+    ) -> Result<(RestorePoint, Option<String>)> {
+        let outcome =
+            self.run_job(request(Action::AcceptLoss), "accept the loss", progress).await?;
+        Ok((point(&outcome)?, Some(outcome.gaps).filter(|gaps| !gaps.is_empty())))
     }
 
     /// Has a broker read and check every object that a restore point needs. Progress counts bytes.
@@ -105,12 +173,12 @@ impl Client {
     }
 
     /// Creates the topic `new_name` from `topic` in the newest point at or before `time_ms`, or else in the newest point that has
-    /// it. It also needs Read on `topic` and Create on `new_name`. Time-based retention of the new topic begins after
+    /// it. It also needs Read on `topic` and Create on `new_name`. Time-based retention and compaction of the new topic begin after
     /// `pause_retention`. Progress counts the bytes of all replicas.
     ///
     /// # Errors
     /// As [`Client::restore_points`], and [`Error::Broker`] with `TopicAlreadyExists`, or `UnknownTopicOrPartition` without such a point.
-    /// A restore that has begun continues if the connection is lost.
+    /// Without `time_ms`, `InvalidRequest` lists the topics if several had the name. A restore that has begun continues if the connection is lost.
     pub async fn restore_topic(
         &self,
         topic: &str,
@@ -119,15 +187,34 @@ impl Client {
         pause_retention: Duration,
         progress: impl FnMut(BackupProgress),
     ) -> Result<RestoredTopic> {
-        let request = BackupRequest {
-            topic: topic.to_owned(),
-            new_name: new_name.to_owned(),
-            time_ms,
-            pause_retention_ms: u64::try_from(pause_retention.as_millis()).unwrap_or(u64::MAX),
-            ..request(Action::RestoreTopic)
-        };
-        let outcome = self.run_job(request, &format!("restore topic {topic}"), progress).await?;
-        Ok(RestoredTopic { point: point(&outcome)?, partitions: outcome.partitions })
+        self.restore(restoring(topic, new_name, time_ms, pause_retention), progress).await
+    }
+
+    /// As [`Client::restore_topic`], without the records whose objects are lost. It reads the topic's objects twice.
+    ///
+    /// # Errors
+    /// As [`Client::restore_topic`].
+    pub async fn restore_topic_with_gaps(
+        &self,
+        topic: &str,
+        new_name: &str,
+        time_ms: Option<i64>,
+        pause_retention: Duration,
+        progress: impl FnMut(BackupProgress),
+    ) -> Result<RestoredTopic> {
+        let request = restoring(topic, new_name, time_ms, pause_retention);
+        self.restore(BackupRequest { allows_gaps: true, ..request }, progress).await
+    }
+
+    async fn restore(
+        &self,
+        request: BackupRequest,
+        progress: impl FnMut(BackupProgress),
+    ) -> Result<RestoredTopic> {
+        let what = format!("restore topic {}", request.topic);
+        let outcome = self.run_job(request, &what, progress).await?;
+        let gaps = outcome.gaps.lines().take(DAMAGED_MAX).map(str::to_owned).collect();
+        Ok(RestoredTopic { point: point(&outcome)?, partitions: outcome.partitions, gaps })
     }
 
     /// Abandons the unfinished restore that would create the topic `name`.
@@ -188,9 +275,27 @@ fn request(action: Action) -> BackupRequest {
     BackupRequest { action: action.into(), ..BackupRequest::default() }
 }
 
+fn restoring(topic: &str, new_name: &str, time_ms: Option<i64>, pause: Duration) -> BackupRequest {
+    let (topic, new_name, pause_retention_ms) =
+        (topic.to_owned(), new_name.to_owned(), millis(pause));
+    BackupRequest { topic, new_name, time_ms, pause_retention_ms, ..request(Action::RestoreTopic) }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn points(outcome: &Outcome) -> impl Iterator<Item = RestorePoint> {
+    let ids = outcome.ids.iter().copied().chain(std::iter::repeat(0));
+    ids.zip(&outcome.times_ms).map(|(id, &time_ms)| RestorePoint {
+        id,
+        time_ms,
+        is_restorable: outcome.unrestorable.binary_search(&id).is_err(),
+    })
+}
+
 fn point(outcome: &Outcome) -> Result<RestorePoint> {
-    let time_ms = *outcome.times_ms.first().ok_or_else(|| malformed("no restore point"))?;
-    Ok(RestorePoint { time_ms })
+    points(outcome).next().ok_or_else(|| malformed("no restore point"))
 }
 
 fn malformed(reason: impl ToString) -> Error {

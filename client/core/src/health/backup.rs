@@ -28,8 +28,30 @@ pub struct BackupStatus {
     pub last_error: Option<String>,
     /// Missing and damaged objects that the last verification or recent reads found.
     pub damaged_objects: u64,
+    /// The age from which points are thinned to one a day; `None` if all are kept.
+    pub keep_hourly: Option<Duration>,
+    /// The last check of the newest point's objects.
+    pub last_check: Option<BackupCheck>,
+    /// The points that need a damaged or missing object.
+    pub unrestorable_points: u64,
+    /// Whether another copy of the cluster writes to the store, so that this one does not.
+    pub is_fenced: bool,
+    /// Why deleted records stay in the store for longer than the window.
+    pub erasure_delay: Option<String>,
     /// The findings of the health check `backup`.
     pub findings: Vec<HealthFinding>,
+}
+
+/// A check in which every object of the newest restore point was looked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupCheck {
+    /// When it ended, in milliseconds since the Unix epoch.
+    pub time_ms: i64,
+    /// The number of those objects.
+    pub objects: u64,
+    /// The size of the sample that was read back.
+    pub bytes: u64,
 }
 
 impl ClusterHealth {
@@ -50,12 +72,22 @@ impl ClusterHealth {
             store: backup.store.clone(),
             interval: Duration::from_millis(backup.interval_ms),
             retention: Duration::from_millis(backup.retention_ms),
-            newest: backup
-                .newest_point_ms
-                .map(|time_ms| (RestorePoint { time_ms }, Duration::from_millis(backup.age_ms))),
+            newest: backup.newest_point_ms.map(|time_ms| {
+                let is_restorable = backup.checks.as_ref().is_none_or(|it| it.gap.is_none());
+                let point = RestorePoint { id: backup.newest_point_id, time_ms, is_restorable };
+                (point, Duration::from_millis(backup.age_ms))
+            }),
             is_overdue: backup.is_overdue,
             last_error: backup.last_error.clone(),
             damaged_objects: reports(view).map(|it| it.damaged_objects).max().unwrap_or(0),
+            keep_hourly: (backup.hourly_ms > 0).then(|| Duration::from_millis(backup.hourly_ms)),
+            last_check: backup.checks.as_ref().and_then(|it| {
+                let (objects, bytes) = (it.verified_objects, it.verified_bytes);
+                Some(BackupCheck { time_ms: it.verified_ms?, objects, bytes })
+            }),
+            unrestorable_points: backup.checks.as_ref().map_or(0, |it| it.unrestorable_points),
+            is_fenced: backup.is_fenced,
+            erasure_delay: backup.checks.as_ref().and_then(|it| it.erasure_delay.clone()),
             findings: check(view),
         }))
     }
@@ -68,15 +100,46 @@ fn reports(view: &View) -> impl Iterator<Item = &Backup> {
 
 /// A broker that has just started or was cut off may not know the newest point or error.
 fn freshest(view: &View) -> Option<&Backup> {
-    reports(view).max_by_key(|it| (it.newest_point_ms, it.last_error.is_some(), it.age_ms))
+    let has_ids = reports(view).all(|it| it.newest_point_id > 0 || it.newest_point_ms.is_none());
+    reports(view).max_by_key(|it| {
+        let point = (has_ids.then_some(it.newest_point_id), it.newest_point_ms);
+        (point, it.is_fenced, it.last_error.is_some(), !it.is_unverified, it.age_ms)
+    })
 }
 
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
-    let Some(backup) = freshest(view) else { return Vec::new() };
-    let unset = (Warning, "no object store is set", "give every broker the same --object-store");
-    let unset =
-        about_vitals(view, unset, |v| v.backup.as_ref()?.store.is_empty().then(String::new));
-    [damage(view), delay(backup), unset].into_iter().flatten().collect()
+    let remedy = "give every broker the same --object-store, --backup-retention and \
+                  --backup-keep-hourly, or run `jangbu backup configure`";
+    let is_on = freshest(view).is_some();
+    let differs = about_vitals(view, (Warning, "the backup settings differ", remedy), |vitals| {
+        let Backup { disagreement, store, .. } = vitals.backup.as_ref()?;
+        let unset = (is_on && store.is_empty()).then(|| "no object store is set".to_owned());
+        disagreement.as_ref().map(|text| format!("{text:.400}")).or(unset)
+    });
+    let Some(backup) = freshest(view) else { return Vec::from_iter(differs) };
+    let progress =
+        if backup.is_fenced { [Some(fenced()), None] } else { [delay(backup), unverified(backup)] };
+    let all = [damage(view)].into_iter().chain(progress).chain([differs, announcement(backup)]);
+    all.flatten().collect()
+}
+
+fn fenced() -> HealthFinding {
+    let reason = "backups are fenced: another copy of this cluster, or a later state of it, has written to the object store";
+    let remedy = "use another --object-store; if that writer is gone for good, run `jangbu backup take-over`";
+    HealthFinding::new(Warning, reason.to_owned(), remedy, &[])
+}
+
+fn unverified(backup: &Backup) -> Option<HealthFinding> {
+    let reason = "the newest restore point has not been verified recently".to_owned();
+    let remedy = "check that the object store can be listed and read";
+    backup.is_unverified.then(|| HealthFinding::new(Warning, reason, remedy, &[]))
+}
+
+fn announcement(backup: &Backup) -> Option<HealthFinding> {
+    let reason = backup.checks.as_ref()?.announcement.as_ref()?;
+    let remedy =
+        "to keep those points, correct the clock or run `jangbu backup configure --retention`";
+    Some(HealthFinding::new(Notice, format!("{reason:.400}"), remedy, &[]))
 }
 
 fn delay(backup: &Backup) -> Option<HealthFinding> {
@@ -102,7 +165,9 @@ fn damage(view: &View) -> Option<HealthFinding> {
     let worst = reports(view).max_by_key(|backup| backup.damaged_objects)?;
     let (count, example) = (worst.damaged_objects, &worst.damage_example);
     let objects = if count == 1 { "object is" } else { "objects are" };
-    let reason = format!("{count} {objects} damaged or missing: {example:.400}");
-    let remedy = "put intact copies back, then run `jangbu backup verify`";
+    let gap = worst.checks.as_ref().and_then(|checks| checks.gap.as_ref());
+    let gap = gap.map(|gap| format!("; new restore points lack {gap:.400}")).unwrap_or_default();
+    let reason = format!("{count} {objects} damaged or missing: {example:.400}{gap}");
+    let remedy = "put intact copies back and run `jangbu backup verify`; if there are none, run `jangbu backup accept-loss`";
     (count > 0).then(|| HealthFinding::new(Warning, reason, remedy, &[]))
 }

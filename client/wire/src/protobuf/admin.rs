@@ -17,9 +17,14 @@ pub struct BackupRequest {
     /// Selects the newest point at or before this time. Without it, the newest point that has the topic.
     #[prost(int64, optional, tag = "5")]
     pub time_ms: ::core::option::Option<i64>,
-    /// For how long the restored records are exempt from time-based retention.
+    /// For how long the restored records are exempt from time-based retention and compaction.
     #[prost(uint64, tag = "6")]
     pub pause_retention_ms: u64,
+    /// Restores the topic without the records whose objects are lost.
+    #[prost(bool, tag = "7")]
+    pub allows_gaps: bool,
+    #[prost(message, optional, tag = "8")]
+    pub change: ::core::option::Option<PolicyChange>,
 }
 /// Nested message and enum types in `BackupRequest`.
 pub mod backup_request {
@@ -31,6 +36,9 @@ pub mod backup_request {
         Verify = 2,
         RestoreTopic = 3,
         CancelRestore = 4,
+        Configure = 5,
+        TakeOver = 6,
+        AcceptLoss = 7,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -44,6 +52,9 @@ pub mod backup_request {
                 Self::Verify => "VERIFY",
                 Self::RestoreTopic => "RESTORE_TOPIC",
                 Self::CancelRestore => "CANCEL_RESTORE",
+                Self::Configure => "CONFIGURE",
+                Self::TakeOver => "TAKE_OVER",
+                Self::AcceptLoss => "ACCEPT_LOSS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -54,10 +65,29 @@ pub mod backup_request {
                 "VERIFY" => Some(Self::Verify),
                 "RESTORE_TOPIC" => Some(Self::RestoreTopic),
                 "CANCEL_RESTORE" => Some(Self::CancelRestore),
+                "CONFIGURE" => Some(Self::Configure),
+                "TAKE_OVER" => Some(Self::TakeOver),
+                "ACCEPT_LOSS" => Some(Self::AcceptLoss),
                 _ => None,
             }
         }
     }
+}
+/// What is not set stays as it is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PolicyChange {
+    #[prost(uint64, optional, tag = "1")]
+    pub retention_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub hourly_ms: ::core::option::Option<u64>,
+    /// The URL that the contacted node was started with.
+    #[prost(string, optional, tag = "3")]
+    pub store: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub turns_off: bool,
+    /// A shorter window and a clock step take effect at once.
+    #[prost(bool, tag = "5")]
+    pub skips_delay: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupResponse {
@@ -78,7 +108,7 @@ pub struct BackupResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Outcome {
-    /// The times of the points that were listed, written or restored, in ascending order.
+    /// The times of the points that were listed, written or restored, oldest first.
     #[prost(int64, repeated, tag = "1")]
     pub times_ms: ::prost::alloc::vec::Vec<i64>,
     /// Of the restored topic.
@@ -86,6 +116,14 @@ pub struct Outcome {
     pub partitions: u32,
     #[prost(message, optional, tag = "3")]
     pub verification: ::core::option::Option<Verification>,
+    /// The ids of those points, and the ids of those among them that need a damaged object.
+    #[prost(uint64, repeated, tag = "4")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "5")]
+    pub unrestorable: ::prost::alloc::vec::Vec<u64>,
+    /// The offsets that the written point or the restored topic lacks, one range on a line.
+    #[prost(string, tag = "6")]
+    pub gaps: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Verification {

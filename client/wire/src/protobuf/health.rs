@@ -188,7 +188,7 @@ pub struct BlockedLetters {
 /// The backup as one node knows it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Backup {
-    /// The object store's URL. If it is empty, the node has none and no other field is set.
+    /// The object store's URL. If it is empty, the node has none, and at most `disagreement` is set.
     #[prost(string, tag = "1")]
     pub store: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -210,6 +210,51 @@ pub struct Backup {
     pub damaged_objects: u64,
     #[prost(string, tag = "9")]
     pub damage_example: ::prost::alloc::string::String,
+    /// How the node's flags differ from the cluster's policy.
+    #[prost(string, optional, tag = "10")]
+    pub disagreement: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "11")]
+    pub checks: ::core::option::Option<BackupChecks>,
+    /// Whether there is a point, but no recent verification.
+    #[prost(bool, tag = "12")]
+    pub is_unverified: bool,
+    /// Another cluster writes to the store.
+    #[prost(bool, tag = "13")]
+    pub is_fenced: bool,
+    #[prost(uint64, tag = "14")]
+    pub newest_point_id: u64,
+    /// The age from which points are thinned to one a day; 0 without thinning.
+    #[prost(uint64, tag = "15")]
+    pub hourly_ms: u64,
+}
+/// What the controller's verification and collector have found.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupChecks {
+    /// When all objects of the newest point were last seen, their number, and the size of the sample that was read.
+    #[prost(int64, optional, tag = "1")]
+    pub verified_ms: ::core::option::Option<i64>,
+    #[prost(uint64, tag = "2")]
+    pub verified_objects: u64,
+    #[prost(uint64, tag = "3")]
+    pub verified_bytes: u64,
+    /// Without those whose loss an operator has accepted.
+    #[prost(uint64, tag = "4")]
+    pub damaged_objects: u64,
+    #[prost(string, tag = "5")]
+    pub damage_example: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub unrestorable_points: u64,
+    /// What the newest point lacks.
+    #[prost(string, optional, tag = "7")]
+    pub gap: ::core::option::Option<::prost::alloc::string::String>,
+    /// The points that a shorter window or a clock step is about to delete, and a description of that.
+    #[prost(uint64, tag = "8")]
+    pub expiring_points: u64,
+    #[prost(string, optional, tag = "9")]
+    pub announcement: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why deleted records stay in the store beyond the window.
+    #[prost(string, optional, tag = "10")]
+    pub erasure_delay: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What a node cannot read, and what it has repaired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -107,3 +107,16 @@ fn compression(codec: u8) -> Compression {
         _ => Compression::Uncompressed,
     }
 }
+
+/// A compacted form of `batch` without the records below `start`; `None` if it has none there, or cannot be unpacked.
+///
+/// # Errors
+/// Of the codec's library.
+#[doc(hidden)]
+pub fn trim_batch(batch: &[u8], start: Offset) -> std::io::Result<Option<Vec<u8>>> {
+    let Some(unpacked) = Unpacked::of(batch) else { return Ok(None) };
+    match unpacked.filter(true, |offset, _| offset >= start)?.0 {
+        Left::Some(rest) => Ok(Some(rest)),
+        Left::All | Left::Nothing => Ok(None),
+    }
+}

@@ -44,7 +44,7 @@ impl Backups {
             // If it stays, the collector takes it for an orphan.
             let name = names::data(extent::Kind::Page, names::new_id(manifest));
             store.create(&name, "probe").await?;
-            store.delete(&name).await
+            store.discard(&name).await
         };
         let probed = timeout(STORE_WAIT, probing).await.map_err(|error| error.to_string())?;
         probed.map_err(|error| error.to_string())

@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
-use jangbu_base::protocol::proto::backup::{Damage, Describe, Empty, Finished, Status};
+use jangbu_base::protocol::proto::backup::{Describe, Finished, Now, Publish, Status};
 use jangbu_broker::now_ms;
 use jangbu_remote::Store;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::fence::{self, Writer};
 use super::member::PAUSE_MAX;
 use super::round::Round;
-use super::session::Session;
+use super::session::{Session, Tenure};
 use super::{Failure, STEP_TIMEOUT, STORE_WAIT, UPLOAD_BUDGET};
-use crate::{Backups, Completed, REQUESTS_MAX, admin, no_store, status};
+use crate::{Backups, Completed, REQUESTS_MAX, no_store, status};
 
 /// How often a node checks whether it is the controller.
 const ROLE_POLL: Duration = Duration::from_millis(250);
@@ -31,7 +32,15 @@ const QUIET_FAILURES: u32 = 4;
 /// After so many rounds in a row that the store has kept from committing, another node may do better.
 const BLOCKED_ROUNDS_MAX: u32 = 4;
 
-pub(crate) type Requests = mpsc::Receiver<oneshot::Sender<Finished>>;
+/// How often the upkeep runs between rounds, and how often it compares the nodes' flags if these may change the policy.
+const TEND_EVERY: Duration = Duration::from_millis(500);
+const POLICY_EVERY: Duration = Duration::from_secs(2);
+/// How often a fenced cluster looks whether it still is.
+const FENCED_EVERY: Duration = Duration::from_secs(60);
+
+/// A caller that waits for the next round.
+pub(crate) type Request = (Now, oneshot::Sender<Finished>);
+type Requests = mpsc::Receiver<Request>;
 
 pub(crate) async fn run(backups: &Backups, store: &Store, mut requests: Requests) {
     let controller = &backups.broker.controller;
@@ -39,9 +48,8 @@ pub(crate) async fn run(backups: &Backups, store: &Store, mut requests: Requests
         let leads = controller.leads();
         let role = async {
             if leads {
-                let leader =
-                    Leader { backups, store, session: None, pause: PAUSE_MIN, failures: 0 };
-                Box::pin(leader.run(&mut requests)).await;
+                let rounds = Box::pin(Leader::new(backups, store).run(&mut requests));
+                tokio::join!(rounds, fence::meet_challenges(backups, store));
             } else {
                 tokio::join!(follow(backups), async { while requests.recv().await.is_some() {} });
             }
@@ -73,15 +81,19 @@ async fn follow(backups: &Backups) {
                 backups.call(node, Kind::Describe(Describe {}), STEP_TIMEOUT).await
         {
             let update = |own| match &theirs.status {
-                Some(status) => status::merge(own, status),
+                Some(status) => {
+                    let (checks, is_fenced) = (status.checks.clone(), status.is_fenced);
+                    Status { checks, is_fenced, ..status::merge(own, status) }
+                }
                 None => failed(own, no_store(node)),
             };
             backups.update_status(update).await;
             wait = backups.interval().min(STATUS_POLL);
             if theirs.status.is_none() {
                 // It refuses, and hands its role over.
-                let _ =
-                    backups.call(node, Kind::Now(Empty {}), STORE_WAIT + 2 * STEP_TIMEOUT).await;
+                let _ = backups
+                    .call(node, Kind::Now(Now::default()), STORE_WAIT + 2 * STEP_TIMEOUT)
+                    .await;
             }
         }
         sleep(wait).await;
@@ -99,46 +111,53 @@ fn failed(status: Status, error: String) -> Status {
 struct Leader<'a> {
     backups: &'a Backups,
     store: &'a Store,
+    tenure: Tenure,
     session: Option<Session>,
     pause: Duration,
     /// Rounds since the last point.
     failures: u32,
+    /// Whether the last round has committed.
+    has_committed: bool,
+    policy_settled: Option<Instant>,
 }
 
-impl Leader<'_> {
+impl<'a> Leader<'a> {
+    fn new(backups: &'a Backups, store: &'a Store) -> Self {
+        Self {
+            backups,
+            store,
+            tenure: Tenure { writer: Writer::new(), upkeep: None },
+            session: None,
+            pause: PAUSE_MIN,
+            failures: 0,
+            has_committed: false,
+            policy_settled: None,
+        }
+    }
+
     async fn run(mut self, requests: &mut Requests) {
-        let (mut wait, mut blocked) = (Duration::ZERO, 0);
+        let (mut due, mut blocked) = (Instant::now(), 0);
         loop {
-            let mut waiting = Vec::new();
-            let _ = timeout(wait, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
+            let (orders, waiting): (Vec<_>, Vec<_>) =
+                self.wait(due, requests).await.into_iter().unzip();
             let (started, mut round) = (Instant::now(), Round::new(self.backups));
-            let result = self.attempt(&mut round, !waiting.is_empty()).await;
+            let result = Box::pin(self.attempt(&mut round, orders.into_iter().reduce(join))).await;
             self.failures = if result.is_ok() { 0 } else { self.failures.saturating_add(1) };
             let pause = if round.was_pause_short { 2 * self.pause } else { self.pause * 7 / 8 };
             self.pause = pause.clamp(PAUSE_MIN, PAUSE_MAX);
-            let backlog = round.backlog;
+            let (backlog, is_fenced) = (round.backlog, matches!(result, Err(Failure::Fenced(_))));
+            self.has_committed = backlog.is_some();
+            self.settle_policy().await;
             round.publish(self.status(&result, backlog)).await;
-            let finished = match result {
-                Ok(Completed { time_ms, manifest }) => {
-                    Finished { time_ms, manifest, ..Finished::default() }
-                }
-                Err(failure) => Finished {
-                    is_catching_up: matches!(failure, Failure::Behind(_))
-                        && started.elapsed() >= UPLOAD_BUDGET,
-                    is_lasting: matches!(failure, Failure::Lasting(_)),
-                    error: Some(failure.to_string()),
-                    ..Finished::default()
-                },
-            };
-            wait = self.period(backlog.is_some()).saturating_sub(started.elapsed());
-            if finished.is_catching_up {
-                wait = Duration::ZERO;
-            }
+            let finished = self.finished(result, started);
+            due = started
+                + if finished.is_catching_up { Duration::ZERO } else { self.period(is_fenced) };
             for waiter in waiting {
                 // Its request may have timed out.
                 let _ = waiter.send(finished.clone());
             }
-            blocked = if finished.is_lasting && backlog.is_none() { blocked + 1 } else { 0 };
+            let is_blocked = finished.is_lasting && !is_fenced && !self.has_committed;
+            blocked = if is_blocked { blocked + 1 } else { 0 };
             if blocked == BLOCKED_ROUNDS_MAX {
                 blocked = 0;
                 self.backups.hand_over_if_cut_off().await;
@@ -146,49 +165,110 @@ impl Leader<'_> {
         }
     }
 
+    /// Does the upkeep until the next round is due. Returns the callers that have asked for it.
+    async fn wait(&mut self, due: Instant, requests: &mut Requests) -> Vec<Request> {
+        let mut waiting = Vec::new();
+        loop {
+            // A retry is due soon anyway.
+            let is_due = self.tend(due).await && self.failures == 0;
+            let left = due.saturating_duration_since(Instant::now());
+            let wait = if is_due { Duration::ZERO } else { left.min(TEND_EVERY) };
+            let _ = timeout(wait, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
+            if is_due || left <= TEND_EVERY || !waiting.is_empty() {
+                return waiting;
+            }
+        }
+    }
+
+    /// Returns whether a round should begin before `due`.
+    async fn tend(&mut self, due: Instant) -> bool {
+        self.settle_policy().await;
+        let Some(session) = self.session.as_mut().filter(|_| self.has_committed) else {
+            return false;
+        };
+        let is_due = session.upkeep.tend(self.backups, &session.catalog, session.newest);
+        let known = self.backups.known_status();
+        let status = self.with_checks(known.clone());
+        if !is_due && status != known && due > Instant::now() + STEP_TIMEOUT {
+            let publish = Kind::Publish(Publish { status: Some(status), ..Publish::default() });
+            self.backups.call_all(0, &self.backups.nodes(), publish, TEND_EVERY).await;
+        }
+        is_due
+    }
+
+    async fn settle_policy(&mut self) {
+        if self.has_committed && self.policy_settled.is_none_or(|at| at.elapsed() >= POLICY_EVERY) {
+            if let Err(error) = self.backups.settle_policy().await {
+                jangbu_log::debug!(%error, "failed to store the backup policy; retrying");
+            }
+            self.policy_settled = Some(Instant::now());
+        }
+    }
+
     async fn attempt(
         &mut self,
         round: &mut Round<'_>,
-        is_requested: bool,
+        orders: Option<Now>,
     ) -> Result<Completed, Failure> {
         self.backups.check_version().map_err(Failure::Transient)?;
-        let session = Session::resume(&mut self.session, self.backups, self.store).await?;
-        let damage = session.collector.reap();
-        let objects: Vec<_> = damage.iter().filter_map(admin::data_object).collect();
-        if !objects.is_empty() {
-            self.backups.report_damage(Damage { objects, ..Damage::default() }).await;
+        let takes_over = orders.as_ref().is_some_and(|orders| orders.takes_over);
+        let (slot, tenure) = (&mut self.session, &mut self.tenure);
+        let session = Session::resume(slot, tenure, self.backups, self.store, takes_over).await?;
+        if let Some(orders) = orders {
+            (round.is_requested, round.accepts_loss) = (true, orders.accepts_loss);
+            session.upkeep.obey(self.backups, &session.catalog, orders);
         }
-        let full = is_requested || !damage.is_empty();
-        let result = round.run(session, self.pause, full).await;
-        if round.backlog.is_some() {
-            let broker = &self.backups.broker;
-            let pinned =
-                broker.controller.image().restores.pending.values().map(|one| one.manifest).min();
-            session.collector.start_if_due(
-                &session.catalog,
-                broker.object_store.backup_retention_ms,
-                pinned,
-            );
+        round.run(session, &mut tenure.writer, self.pause).await
+    }
+
+    fn finished(&self, result: Result<Completed, Failure>, started: Instant) -> Finished {
+        match result {
+            Ok(Completed { time_ms, manifest }) => {
+                let gap = self.session.as_ref().and_then(|it| it.upkeep.gap(&self.backups.broker));
+                Finished { time_ms, manifest, gap, ..Finished::default() }
+            }
+            Err(failure) => Finished {
+                is_catching_up: matches!(failure, Failure::Behind(_))
+                    && started.elapsed() >= UPLOAD_BUDGET,
+                is_lasting: matches!(failure, Failure::Lasting(_) | Failure::Fenced(_)),
+                error: Some(failure.to_string()),
+                ..Finished::default()
+            },
         }
-        result
     }
 
     /// From the start of the last round to that of the next.
-    fn period(&self, has_committed: bool) -> Duration {
+    fn period(&self, is_fenced: bool) -> Duration {
         let interval = self.backups.interval();
         let Some(retries) = self.failures.checked_sub(1) else { return interval };
         let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(retries)).min(interval);
-        if has_committed { backoff } else { backoff.min(PROBE_EVERY) }
+        match (is_fenced, self.has_committed) {
+            (true, _) => interval.min(FENCED_EVERY),
+            (_, true) => backoff,
+            (_, false) => backoff.min(PROBE_EVERY),
+        }
+    }
+
+    fn with_checks(&self, status: Status) -> Status {
+        let Some(Session { upkeep, .. }) = &self.session else { return status };
+        Status {
+            checks: Some(upkeep.checks(&self.backups.broker, self.store)),
+            collector_error: upkeep.error.as_ref().map(ToString::to_string),
+            is_fenced: false,
+            ..status
+        }
     }
 
     fn status(&self, result: &Result<Completed, Failure>, backlog: Option<u64>) -> Status {
         let mut status = self.backups.known_status();
         if let Some((session, backlog)) = self.session.as_ref().zip(backlog) {
+            status = self.with_checks(status);
             status.manifest = session.catalog.sequence();
-            status.newest_point_ms = session.newest_point_ms;
+            status.newest_point_ms = session.newest.map(|point| point.time_ms);
+            status.newest_point_id = session.newest.map_or(0, |point| point.manifest);
             status.backlog_records = backlog;
-            status.collector_error = session.collector.error.as_ref().map(ToString::to_string);
         }
+        status.is_fenced |= matches!(result, Err(Failure::Fenced(_)));
         match result {
             Ok(_) => {
                 if status.error.is_some() {
@@ -204,5 +284,15 @@ impl Leader<'_> {
             }
             Err(failure) => failed(status, failure.to_string()),
         }
+    }
+}
+
+/// What two callers ask for together.
+fn join(first: Now, second: Now) -> Now {
+    Now {
+        takes_over: first.takes_over || second.takes_over,
+        accepts_loss: first.accepts_loss || second.accepts_loss,
+        skips_delay: first.skips_delay || second.skips_delay,
+        verified: second.verified.or(first.verified),
     }
 }

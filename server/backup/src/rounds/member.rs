@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use jangbu_base::platform;
@@ -127,8 +128,10 @@ impl Backups {
             Ok(found) if found == begin.fingerprint => {
                 let ids: Vec<_> = self.broker.replicas.all().iter().map(|r| r.id()).collect();
                 uploader.pin(&ids, 2 * UPLOAD_BUDGET);
+                self.broker.backup.witnessed.store(begin.manifest, Ordering::Relaxed);
             }
             Ok(_) => {
+                self.broker.backup.witnessed.store(0, Ordering::Relaxed);
                 begun.mismatch = Some(format!(
                     "node {node} does not find the controller's objects in {}; all nodes must share one bucket or directory",
                     store.url()

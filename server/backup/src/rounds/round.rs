@@ -12,7 +12,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::response::Kind as Reply;
-use jangbu_base::protocol::proto::backup::{Begin, Outcome, Publish, Status, Target, Upload};
+use jangbu_base::protocol::proto::backup::{
+    Begin, Damage, Outcome, Publish, Status, Target, Upload,
+};
 use jangbu_base::protocol::proto::metadata::State;
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
@@ -24,6 +26,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::cut::{Cut, End};
+use super::fence::Writer;
 use super::session::Session;
 use super::{Failure, STEP_TIMEOUT, STORE_WAIT, transfer};
 use crate::peer::unexpected;
@@ -35,6 +38,10 @@ const SKEW_MS_MAX: i64 = 10_000;
 pub(super) struct Round<'a> {
     backups: &'a Backups,
     id: u64,
+    /// Whether the manifest must depend on no earlier one.
+    pub(super) is_requested: bool,
+    /// Whether lost records that no broker has are given up.
+    pub(super) accepts_loss: bool,
     /// The groups whose chains each node has, or why it cannot upload.
     nodes: BTreeMap<i32, Result<BTreeSet<u32>, Failure>>,
     parts: BTreeMap<u32, Part>,
@@ -64,20 +71,34 @@ impl<'a> Round<'a> {
     pub(super) fn new(backups: &'a Backups) -> Self {
         let (nodes, parts, results) = Default::default();
         let id = names::new_id(0).nonce;
-        Self { backups, id, nodes, parts, results, backlog: None, was_pause_short: false }
+        let (is_requested, accepts_loss, was_pause_short) = Default::default();
+        Self {
+            backups,
+            id,
+            is_requested,
+            accepts_loss,
+            nodes,
+            parts,
+            results,
+            backlog: None,
+            was_pause_short,
+        }
     }
 
-    /// With `full`, the manifest depends on no earlier one.
     pub(super) async fn run(
         &mut self,
         session: &mut Session,
+        writer: &mut Writer,
         pause: Duration,
-        full: bool,
     ) -> Result<Completed, Failure> {
         let broker = &self.backups.broker;
+        let (objects, gives_up) = (session.upkeep.losses.report(), self.accepts_loss);
+        if gives_up || !objects.is_empty() {
+            self.backups.report_damage(Damage { objects, gives_up, ..Damage::default() }).await;
+        }
         let nodes = self.begin(session).await?;
         let cut = Cut::take(self.backups, self.id, nodes, pause).await;
-        self.linearize().await?;
+        self.backups.linearize().await?;
         let (metadata, topics, is_restoring) = {
             let image = broker.controller.image();
             let topics: Vec<_> = image.topics().cloned().collect();
@@ -88,18 +109,31 @@ impl<'a> Round<'a> {
         let floor = self.upload(targets, &session.catalog).await;
         self.omit_deleted(&mut point).await?;
         let may_collect = !is_restoring && self.parts.values().all(|part| part.is_checked);
-        self.commit(session, may_collect.then_some(floor), full).await?;
+        self.commit(session, writer, may_collect.then_some(floor)).await?;
         self.check_complete()?;
-        point.time_ms = point_time(point.time_ms, session.newest_point_ms);
+        Box::pin(self.check_objects(session, writer)).await?;
+        point.time_ms = point_time(point.time_ms, session.newest.map(|newest| newest.time_ms));
         (point.manifest, point.committing) = (session.catalog.sequence(), cut.committing);
-        points::write(session.catalog.store(), &point).await?;
-        session.newest_point_ms = Some(point.time_ms);
+        session.newest = Some(points::write(session.catalog.store(), &point).await?);
         Ok(Completed { time_ms: point.time_ms, manifest: point.manifest })
     }
 
-    async fn linearize(&self) -> Result<(), Failure> {
-        let read = self.backups.broker.controller.linearize().await;
-        read.map_err(|error| Failure::Transient(format!("cannot read the metadata: {error}")))
+    /// Lost objects delay the point until the nodes have replaced what they can. Its manifest then lists the rest.
+    async fn check_objects(
+        &self,
+        session: &mut Session,
+        writer: &mut Writer,
+    ) -> Result<(), Failure> {
+        if session.upkeep.check(&session.catalog).await? {
+            return Err(Failure::Behind("lost objects are being uploaded again".to_owned()));
+        }
+        if self.accepts_loss {
+            session.upkeep.losses.accept(session.catalog.sequence());
+        }
+        if !session.upkeep.losses.is_stored(&session.catalog) {
+            session.commit(self.backups, writer, Update::default()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the nodes that take part in the cut.
@@ -189,7 +223,9 @@ impl<'a> Round<'a> {
     /// Returns the birth of the oldest unfinished upload.
     async fn upload(&mut self, targets: BTreeMap<i32, Vec<Target>>, catalog: &Catalog) -> u64 {
         let (backups, id) = (self.backups, self.id);
-        let upload = Upload { birth: catalog.sequence(), floor: catalog.floor() };
+        // What was uploaded before the store lost manifests may be lost too.
+        let floor = catalog.floor().max(catalog.head().abandoned_end);
+        let upload = Upload { birth: catalog.sequence(), floor };
         let uploads = targets.into_iter().map(|(node, targets)| async move {
             (node, transfer::upload(backups, id, node, targets, upload).await)
         });
@@ -220,7 +256,7 @@ impl<'a> Round<'a> {
         let failed = self.parts.values().filter(|part| part.failure.is_some());
         let mut deleted: BTreeSet<Uuid> = failed.map(|part| part.topic.id).collect();
         if !deleted.is_empty() {
-            self.linearize().await?;
+            self.backups.linearize().await?;
         }
         deleted.retain(|id| self.backups.broker.topic_by_id(*id).is_none());
         if deleted.is_empty() {
@@ -238,8 +274,8 @@ impl<'a> Round<'a> {
     async fn commit(
         &mut self,
         session: &mut Session,
+        writer: &mut Writer,
         floor: Option<u64>,
-        full: bool,
     ) -> Result<(), Failure> {
         let keys: BTreeSet<Key> = self.parts.values().map(|part| part.key).collect();
         let removed =
@@ -249,7 +285,9 @@ impl<'a> Round<'a> {
             .values_mut()
             .filter_map(|part| Some((part.key, part.chain.take()?)))
             .collect();
-        let refused = session.commit(Update { chains, removed, floor, full }).await?;
+        let update =
+            Update { chains, removed, floor, full: self.is_requested, ..Update::default() };
+        let refused = session.commit(self.backups, writer, update).await?;
         session.round = Some(self.id);
         let mut refused: BTreeMap<_, _> =
             refused.into_iter().map(|one| (one.key, one.reason)).collect();

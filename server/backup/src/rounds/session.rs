@@ -1,76 +1,115 @@
 //! What the controller keeps between rounds, for as long as the store has its last manifest.
 
-use jangbu_base::protocol::proto::backup::Describe;
-use jangbu_base::protocol::proto::backup::request::Kind;
-use jangbu_base::protocol::proto::backup::response::Kind as Reply;
-use jangbu_remote::catalog::{Catalog, Refused, Update};
-use jangbu_remote::{Store, points};
+use std::sync::atomic::Ordering;
 
-use super::collector::Schedule;
+use jangbu_remote::Store;
+use jangbu_remote::catalog::{Catalog, Key, Refused, Update};
+use jangbu_remote::points::{self, PointId};
+use jangbu_remote::proto::Chain;
+
+use super::Failure;
+use super::fence::{self, Writer};
 use super::member::fingerprint;
-use super::{Failure, STEP_TIMEOUT};
-use crate::{Backups, status};
+use super::upkeep::Upkeep;
+use crate::Backups;
+
+/// What outlives a session.
+pub(super) struct Tenure {
+    pub(super) writer: Writer,
+    /// That of the last session.
+    pub(super) upkeep: Option<Upkeep>,
+}
 
 pub(super) struct Session {
     pub(super) catalog: Catalog,
     /// Of the catalog's manifest.
     pub(super) fingerprint: Vec<u8>,
-    pub(super) newest_point_ms: Option<i64>,
+    pub(super) newest: Option<PointId>,
     /// The round that committed last.
     pub(super) round: Option<u64>,
-    pub(super) collector: Schedule,
+    pub(super) upkeep: Upkeep,
 }
 
 impl Session {
     /// Keeps the session if the store is still the same, and else loads the catalog.
     pub(super) async fn resume<'a>(
         slot: &'a mut Option<Self>,
+        tenure: &mut Tenure,
         backups: &Backups,
         store: &Store,
+        may_take_over: bool,
     ) -> Result<&'a mut Self, Failure> {
         if let Some(session) = slot {
             let found = fingerprint(store, session.catalog.sequence()).await?;
             if found.is_empty() || found != session.fingerprint {
-                *slot = None;
+                tenure.upkeep = slot.take().map(|session| session.upkeep.suspend());
             }
         }
-        match slot {
-            Some(session) => Ok(session),
-            None => Ok(slot.insert(Self::open(backups, store).await?)),
+        if let Some(session) = slot {
+            return Ok(session);
         }
+        let (opened, update) = Box::pin(Self::open(tenure, backups, store, may_take_over)).await?;
+        // Fences the previous controller, and gives the nodes something that no copy of the store has.
+        let session = slot.insert(opened);
+        session.commit(backups, &mut tenure.writer, update).await?;
+        Ok(session)
     }
 
-    async fn open(backups: &Backups, store: &Store) -> Result<Self, Failure> {
-        let tiered_objects = survey(backups).await;
-        let known = backups.known_status().manifest;
+    /// Returns the session with its first update.
+    async fn open(
+        tenure: &mut Tenure,
+        backups: &Backups,
+        store: &Store,
+        may_take_over: bool,
+    ) -> Result<(Self, Update), Failure> {
+        let survey = backups.survey().await;
+        let status = backups.known_status();
+        let claimed = backups.broker.controller.image().backup.manifest;
+        let known = status.manifest.max(claimed.saturating_sub(1));
         // Fails sooner than a listing if the store hangs.
         fingerprint(store, known).await?;
-        let catalog = Catalog::load(store).await?;
+        let catalog = Catalog::resume(store, known).await?;
+        backups.check_store(&catalog, known, &survey).await?;
+        let takes_over = fence::check(backups, &catalog, &survey, may_take_over).await?;
         if let Some(error) = catalog.damage() {
             jangbu_log::error!(%error, "continuing the backup from an older restore point");
-        }
-        if catalog.sequence() < known {
-            check_tiered(store, tiered_objects).await?;
-            let (url, found) = (store.url(), catalog.sequence());
+        } else if known > 0 && !catalog.is_stored() {
+            let url = store.url();
             jangbu_log::warn!(
                 url,
-                found,
                 known,
                 "the object store lacks the newest manifests; uploading again"
             );
         }
-        let newest_point_ms = points::list(store).await?.last().map(|point| point.time_ms);
-        let (fingerprint, round, collector) = Default::default();
-        let mut session = Self { catalog, fingerprint, newest_point_ms, round, collector };
-        // Fences the previous controller, and gives the nodes something that no copy of the store has.
-        session.commit(Update::default()).await?;
-        Ok(session)
+        let is_continued = catalog.is_stored() && catalog.head().expiry.is_some() && !takes_over;
+        let (oldest, newest) = match (status.newest_point_id, status.newest_point_ms) {
+            (manifest @ 1.., Some(time_ms)) if is_continued => {
+                (None, Some(PointId { manifest, time_ms }))
+            }
+            _ => {
+                points::list(store).await.map(|all| (all.first().copied(), all.last().copied()))?
+            }
+        };
+        let kept = tenure.upkeep.take().filter(|_| tenure.writer.has_written(&catalog));
+        let upkeep = kept.unwrap_or_else(|| Upkeep::new(backups, &catalog, oldest));
+        let chains =
+            catalog.chains().iter().filter(|_| takes_over).map(|(key, chain)| retired(*key, chain));
+        let update = Update { chains: chains.collect(), full: takes_over, ..Update::default() };
+        Ok((Self { catalog, fingerprint: Vec::new(), newest, round: None, upkeep }, update))
     }
 
     /// After an error the manifest may exist, so the next round loads the catalog.
-    pub(super) async fn commit(&mut self, update: Update) -> Result<Vec<Refused>, Failure> {
+    pub(super) async fn commit(
+        &mut self,
+        backups: &Backups,
+        writer: &mut Writer,
+        update: Update,
+    ) -> Result<Vec<Refused>, Failure> {
         self.fingerprint.clear();
+        let writer = writer.claim(&backups.broker, &self.catalog).await?;
+        let update = self.upkeep.complete(backups, &self.catalog, Update { writer, ..update });
         let refused = self.catalog.commit(update).await?;
+        backups.written.store(self.catalog.sequence(), Ordering::Relaxed);
         self.fingerprint = fingerprint(self.catalog.store(), self.catalog.sequence()).await?;
         if self.fingerprint.is_empty() {
             let url = self.catalog.store().url();
@@ -82,33 +121,7 @@ impl Session {
     }
 }
 
-/// Learns the status from the nodes that respond. Returns their newest tiered objects.
-async fn survey(backups: &Backups) -> Vec<String> {
-    let (nodes, mut objects) = (backups.nodes(), Vec::new());
-    let replies = backups.call_all(0, &nodes, Kind::Describe(Describe {}), STEP_TIMEOUT).await;
-    for reply in replies.into_values() {
-        if let Ok(Reply::Description(description)) = reply {
-            if let Some(other) = &description.status {
-                backups.update_status(|own| status::merge(own, other)).await;
-            }
-            objects.extend(description.tiered_object);
-        }
-    }
-    objects
-}
-
-/// A backup can start over in another store, but tiering there would split a log between the two.
-async fn check_tiered(store: &Store, objects: Vec<String>) -> Result<(), Failure> {
-    for name in objects {
-        match store.size(&name).await {
-            Err(error) if error.is_damage() => {
-                return Err(Failure::Lasting(format!(
-                    "the object store is empty or outdated, and lacks tiered records: {error}; \
-                     bring its objects back, or turn off remote.storage.enable on the tiered topics"
-                )));
-            }
-            found => found?,
-        };
-    }
-    Ok(())
+/// Another writer's chain may hold other records. It only keeps its objects until the leader has said which it has tiered.
+fn retired(key: Key, chain: &Chain) -> (Key, Chain) {
+    (key, Chain { retired: [&chain.extents[..], &chain.retired].concat(), ..Chain::default() })
 }

@@ -32,7 +32,11 @@ fn tail(replica: &Replica) -> &[Extent] {
     let (extents, mut bytes) = (&replica.chain.extents, 0_u64);
     let last = extents.iter().rposition(|extent| {
         bytes = bytes.saturating_add(memory_bytes(extent));
-        extent.kind() != Kind::Pack || extent.start >= extent.end || bytes > TAIL_BYTES_MAX
+        let is_whole = replica.gaps.last().is_none_or(|gap| gap.end <= extent.start);
+        extent.kind() != Kind::Pack
+            || extent.start >= extent.end
+            || bytes > TAIL_BYTES_MAX
+            || !is_whole
     });
     &extents[last.map_or(0, |last| last + 1)..]
 }

@@ -1,22 +1,40 @@
-//! Finds the point to restore a topic from, and says what exists if there is none.
+//! Finds the point to restore a topic from, and says what exists if there is none, or several topics had the name.
 
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_protocol::ResponseError;
 use prost::Message;
 
+use super::store_failed;
 use jangbu_base::protocol::proto::metadata::{State, Topic};
 use jangbu_broker::topics::Refusal;
 use jangbu_remote::points::{self, PointId};
 use jangbu_remote::{Error, Store};
 
-/// The point in force at `to_ms`, or else the newest that has the topic.
+const PARALLEL_READS: usize = 16;
+/// The incarnations that a refusal lists, besides the oldest.
+const LISTED_MAX: usize = 20;
+
+/// One of the topics that had a name.
+#[derive(Debug)]
+pub(super) struct Incarnation {
+    first: PointId,
+    pub(super) last: PointId,
+    /// As of `last`.
+    pub(super) topic: Topic,
+    /// Why the point after `last`, which may have it too, is unreadable.
+    doubt: Option<Error>,
+}
+
+/// The topic in the point in force at `to_ms`, or else every topic that had the name, oldest first. Never none.
 pub(super) async fn find(
     store: &Store,
     name: &str,
     to_ms: Option<i64>,
-) -> Result<(PointId, Topic), Refusal> {
-    let failed = |error: Error| Refusal::new(ResponseError::KafkaStorageError, error.to_string());
+) -> Result<Vec<Incarnation>, Refusal> {
     let absent = |text: String| Err(Refusal::new(ResponseError::UnknownTopicOrPartition, text));
-    let all = points::list(store).await.map_err(failed)?;
+    let all = points::list(store).await.map_err(store_failed)?;
     let (Some(&first), Some(&last)) = (all.first(), all.last()) else {
         return absent("there is no restore point yet".to_owned());
     };
@@ -24,17 +42,47 @@ pub(super) async fn find(
     let Some(point) = points::find(&all, to_ms) else {
         return absent(format!("there is no restore point at or before that time; {range}"));
     };
-    if let Some(topic) = probe(store, point, name).await.map_err(failed)?.topic {
-        return Ok((point, topic));
+    if to_ms.is_some()
+        && let Some(topic) = probe(store, point, name).await.map_err(store_failed)?.topic
+    {
+        return Ok(vec![Incarnation { first: point, last: point, topic, doubt: None }]);
     }
-    match newest_with(store, &all, name).await.map_err(failed)? {
-        Some(found) if to_ms.is_none() => Ok(found),
-        Some((newest, _)) => absent(format!(
+    let found = incarnations(store, &all, name).await.map_err(store_failed)?;
+    match found.last() {
+        Some(_) if to_ms.is_none() => Ok(found),
+        Some(newest) => absent(format!(
             "the restore point of {} has no topic '{name}'; the newest that has it is of {}",
             point.time(),
-            newest.time()
+            newest.last.time()
         )),
         None => absent(format!("no restore point has a topic '{name}'; {range}")),
+    }
+}
+
+/// Refuses to choose between several.
+pub(super) fn only(mut found: Vec<Incarnation>) -> Result<Incarnation, Refusal> {
+    if let [Incarnation { topic, .. }, _, ..] = &found[..] {
+        let skipped = found.len().saturating_sub(LISTED_MAX + 1);
+        let line = |one: &Incarnation| {
+            let (count, first, last) =
+                (one.topic.partitions.len(), one.first.time(), one.last.time());
+            format!(
+                "--to {last} (since {first}, {count} partition{})",
+                if count == 1 { "" } else { "s" }
+            )
+        };
+        let lines: Vec<_> = found[..1].iter().chain(&found[1 + skipped..]).map(line).collect();
+        let (count, name, list) = (found.len(), &topic.name, lines.join("; "));
+        let text =
+            format!("the backup has {count} topics that were named '{name}'; choose one: {list}");
+        return Err(Refusal::new(ResponseError::InvalidRequest, text));
+    }
+    let only = found.pop().expect("a search finds one, or fails");
+    match &only.doubt {
+        Some(error) => {
+            Err(store_failed(format!("{error}; the point before it is --to {}", only.last.time())))
+        }
+        None => Ok(only),
     }
 }
 
@@ -58,28 +106,51 @@ async fn probe(store: &Store, id: PointId, name: &str) -> Result<Probe, Error> {
     })
 }
 
-/// Bisects, so that it reads few of many points. Fails if a damaged one might be the answer.
-async fn newest_with(
+/// Whether the points between two have the same topic as these, or none.
+fn is_settled(left: &Result<Probe, Error>, right: &Result<Probe, Error>) -> bool {
+    let (Ok(left), Ok(right)) = (left, right) else { return false };
+    match (&left.topic, &right.topic) {
+        (Some(left), Some(right)) => left.id == right.id,
+        (None, None) => left.next_group.is_some() && left.next_group == right.next_group,
+        _ => false,
+    }
+}
+
+/// Bisects, so that it reads few of many points.
+async fn incarnations(
     store: &Store,
     all: &[PointId],
     name: &str,
-) -> Result<Option<(PointId, Topic)>, Error> {
-    // No point from `end` on has the topic.
-    let (mut end, mut end_group) = (all.len(), None);
-    let mut probes = vec![(0, probe(store, all[0], name).await)];
-    while let Some((at, probed)) = probes.pop() {
-        let group = probed.as_ref().ok().filter(|p| p.topic.is_none()).and_then(|p| p.next_group);
-        let is_settled = at + 1 == end || group.is_some() && group == end_group;
-        if !is_settled && !probed.as_ref().is_err_and(Error::is_outage) {
-            let middle = at.midpoint(end);
-            probes.extend([(at, probed), (middle, probe(store, all[middle], name).await)]);
-        } else if let Some(topic) = probed?.topic {
-            return Ok(Some((all[at], topic)));
-        } else {
-            (end, end_group) = (at, group);
+) -> Result<Vec<Incarnation>, Error> {
+    let (mut probes, mut wanted) = (BTreeMap::new(), vec![0, all.len() - 1]);
+    while !wanted.is_empty() {
+        let read = move |at: usize| async move {
+            match probe(store, all[at], name).await {
+                Err(error) if !error.is_damage() => Err(error),
+                probed => Ok((at, probed)),
+            }
+        };
+        let read = stream::iter(wanted).map(read).buffered(PARALLEL_READS).boxed();
+        probes.extend(read.try_collect::<Vec<_>>().await?);
+        let pairs = probes.iter().zip(probes.iter().skip(1));
+        let open =
+            pairs.filter(|(left, right)| left.0 + 1 < *right.0 && !is_settled(left.1, right.1));
+        wanted = open.map(|(left, right)| left.0.midpoint(*right.0)).collect();
+    }
+    let (mut found, mut damage) = (Vec::<Incarnation>::new(), None);
+    for (at, probed) in probes {
+        match (probed.map(|probe| probe.topic), found.last_mut()) {
+            (Ok(Some(topic)), Some(same)) if same.topic.id == topic.id => {
+                (same.last, same.topic, same.doubt) = (all[at], topic, None);
+            }
+            (Ok(Some(topic)), _) => {
+                found.push(Incarnation { first: all[at], last: all[at], topic, doubt: None })
+            }
+            (Err(error), Some(before)) if before.last == all[at - 1] => before.doubt = Some(error),
+            (other, _) => damage = other.err().or(damage),
         }
     }
-    Ok(None)
+    damage.filter(|_| found.is_empty()).map_or(Ok(found), Err)
 }
 
 #[cfg(test)]
@@ -96,19 +167,23 @@ mod tests {
             let mut state = State::default();
             for (name, life) in &lives {
                 state.next_group += u32::from(life.start <= time_ms);
-                let topic = Topic { name: (*name).to_owned(), ..Topic::default() };
+                let (name, id) = ((*name).to_owned(), life.start.to_be_bytes().into());
+                let topic = Topic { name, id, ..Topic::default() };
                 state.topics.extend(life.contains(&time_ms).then_some(topic));
             }
             let (manifest, metadata) = (time_ms.unsigned_abs(), state.encode_to_vec());
             let point = Point { manifest, time_ms, metadata, ..Point::default() };
             points::write(&store, &point).await.unwrap();
         }
-        for (name, newest) in [("a", Some(1)), ("b", Some(142)), ("c", Some(77)), ("e", None)] {
+        for (name, newest) in [("a", &[1][..]), ("b", &[89, 142]), ("c", &[77]), ("e", &[])] {
             let gets = store.stats().gets;
-            assert_eq!(find(&store, name, None).await.ok().map(|(at, _)| at.time_ms), newest);
-            assert!(store.stats().gets - gets < 40);
+            let found = find(&store, name, None).await.unwrap_or_default();
+            assert_eq!(Vec::from_iter(found.iter().map(|one| one.last.time_ms)), newest);
+            assert!(store.stats().gets - gets < 50);
         }
-        assert_eq!(find(&store, "b", Some(50)).await.unwrap().0.time_ms, 50);
+        let refusal = only(find(&store, "b", None).await.unwrap()).unwrap_err().message;
+        assert!(refusal.contains("--to 1970-01-01T00:00:00.089Z (since 1970-01-01T00:00:00.020Z"));
+        assert_eq!(only(find(&store, "b", Some(50)).await.unwrap()).unwrap().last.time_ms, 50);
         assert!(find(&store, "b", Some(100)).await.unwrap_err().message.ends_with("00.142Z"));
     }
 }

@@ -17,7 +17,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use crate::seed::{self, Replica, Seeder, Tier};
+use crate::seed::{self, Replica, Seeder, Tier, gaps};
 use jangbu_base::resources::disk::Priority;
 use jangbu_broker::Broker;
 use jangbu_controller::restores::{self, Progress, Step, TopicRestore};
@@ -159,8 +159,12 @@ impl Worker {
             self.read(|image, r| (r.clone(), Arc::new(image.restored_topic(r))))?;
         let source = Uuid::from_slice(&restore.source_id).unwrap_or_default();
         let catalog = Catalog::load_at(store, restore.manifest).await?;
-        let replicas = Replica::of(&topic, broker.id(), &catalog, source);
+        let mut replicas = Replica::of(&topic, broker.id(), &catalog, source);
         drop(catalog);
+        for replica in &mut replicas {
+            let partition = replica.key().partition;
+            replica.gaps.extend(restore.gaps.iter().filter(|gap| gap.partition == partition));
+        }
         let report = Progress {
             broker: broker.id(),
             generation: broker.controller.image().generation(broker.id()),
@@ -172,10 +176,17 @@ impl Worker {
         let seeder = self.seeder(store, &restore).await?;
         let replicas = self.open(&topic, replicas).await?;
         let logs: Vec<_> = replicas.iter().filter_map(|replica| replica.log.clone()).collect();
-        tokio::select! {
+        let seeded = tokio::select! {
             biased;
-            seeded = seeder.seed(replicas) => seeded?,
+            seeded = seeder.seed(replicas.clone()) => seeded,
             never = self.keep_reporting(report, &seeder.done) => match never {},
+        };
+        match seeded {
+            Err(seed::Error::Store(error)) if error.is_damage() => {
+                let lost = seed::locate(&replicas, &seeder.source, &error).await;
+                return Err(Stop::Fail(gaps::advice(&error, lost)));
+            }
+            seeded => seeded?,
         }
         let finishing: Vec<_> =
             logs.into_iter().map(|log| broker.replicas.finish_seeding(log)).collect();
@@ -198,6 +209,7 @@ impl Worker {
             term: Term(restore.term.saturating_add(1)),
             now_ms: restore.time_ms,
             tier: Some(Tier { store: store.clone(), birth, salt: self.id.as_u64_pair().0 }),
+            keeps_producers: restore.keeps_producers,
             broker: self.broker.id(),
             engine: self.broker.engine.clone(),
             disk: Arc::clone(&self.broker.disk),

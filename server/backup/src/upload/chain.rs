@@ -29,7 +29,7 @@ pub(super) fn sealed_end(chain: &Chain) -> i64 {
 }
 
 /// The end of the segments that list all their aborted transactions.
-pub(super) fn final_end(chain: &Chain) -> i64 {
+pub(crate) fn final_end(chain: &Chain) -> i64 {
     state(chain).provisional_start.unwrap_or_else(|| sealed_end(chain))
 }
 
@@ -58,10 +58,15 @@ pub(super) fn fingerprint(chain: &Chain) -> u64 {
     hasher.finish()
 }
 
+fn forget_end(chain: &mut Chain) {
+    let state = state_mut(chain);
+    (state.end_epoch, state.end_crc) = (None, None);
+}
+
 /// Drops what lies before `start`.
 pub(super) fn trim(chain: &mut Chain, start: i64) {
     if start > chain.end {
-        state_mut(chain).end_epoch = None;
+        forget_end(chain);
     }
     index::trim(chain, start);
     chain.stable = chain.stable.max(chain.start);
@@ -75,7 +80,7 @@ pub(super) fn cut_back(chain: &mut Chain, end: i64) {
     chain.extents.retain(|extent| extent.end <= end);
     chain.end = chain.extents.last().map_or(chain.start, |last| last.end);
     chain.stable = chain.start;
-    state_mut(chain).end_epoch = None;
+    forget_end(chain);
     trim(chain, chain.start);
 }
 
@@ -91,7 +96,7 @@ pub(super) fn splice(chain: &mut Chain, extents: &[Extent]) {
     chain.extents.extend(extents.iter().chain(&after));
     if last.end > chain.end {
         chain.end = last.end;
-        state_mut(chain).end_epoch = None;
+        forget_end(chain);
     }
     trim(chain, chain.start);
 }

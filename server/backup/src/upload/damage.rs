@@ -1,6 +1,6 @@
 //! The objects that are known to be damaged or missing, and where a chain refers to them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use jangbu_panics::sync::Mutex;
 use jangbu_remote::Error;
@@ -15,7 +15,8 @@ const OBJECTS_MAX: usize = 1 << 16;
 
 #[derive(Default)]
 struct Known {
-    objects: BTreeSet<(u64, u64)>,
+    /// With whether an operator has accepted their loss.
+    objects: BTreeMap<(u64, u64), bool>,
     version: u64,
 }
 
@@ -23,21 +24,33 @@ struct Known {
 pub(super) struct Damage(Mutex<Known>);
 
 impl Damage {
-    pub(super) fn add(&self, objects: &[ObjectId]) {
+    pub(super) fn add(&self, objects: &[ObjectId], gives_up: bool) {
         let mut known = self.0.lock();
         if known.objects.len() + objects.len() > OBJECTS_MAX {
             known.objects.clear();
         }
         for object in objects.iter().rev().take(OBJECTS_MAX) {
-            let is_new = known.objects.insert((object.birth, object.nonce));
-            known.version += u64::from(is_new);
+            let id = (object.birth, object.nonce);
+            if known.objects.get(&id).copied() < Some(gives_up) {
+                known.objects.insert(id, gives_up);
+                known.version += 1;
+            }
         }
+    }
+
+    pub(super) fn is_given_up(&self, extent: &Extent) -> bool {
+        self.0.lock().objects.get(&id(extent)) == Some(&true)
+    }
+
+    /// Its object is intact again.
+    pub(super) fn forget(&self, extent: &Extent) {
+        self.0.lock().objects.remove(&id(extent));
     }
 
     /// Adds the object that a read has found damaged, if it has.
     pub(super) fn note(&self, error: &Error) {
         if let Some(id) = data_object(error) {
-            self.add(&[id]);
+            self.add(&[id], false);
         }
     }
 
@@ -55,8 +68,7 @@ impl Damage {
     ) -> Result<Vec<Extent>, Error> {
         let (mut stack, mut found) = (extents.to_vec(), Vec::new());
         while let Some(extent) = stack.pop().filter(|extent| extent.end > from) {
-            let object = extent.object.unwrap_or_default();
-            let is_known = self.0.lock().objects.contains(&(object.birth, object.nonce));
+            let is_known = self.0.lock().objects.contains_key(&id(&extent));
             if is_known {
                 found.push(extent);
             } else if extent.kind() == Kind::Page {
@@ -69,4 +81,8 @@ impl Damage {
         found.reverse();
         Ok(found)
     }
+}
+
+fn id(extent: &Extent) -> (u64, u64) {
+    extent.object.map_or((0, 0), |object| (object.birth, object.nonce))
 }

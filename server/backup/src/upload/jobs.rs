@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use jangbu_base::platform;
 use jangbu_remote::index::trim_extents;
-use jangbu_remote::section::SectionIndex;
 use jangbu_replication::partition;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -13,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::objects::{Objects, Terms, Written};
 use super::plan::{Job, Rewritten, Task};
 use super::source::Source;
-use super::{Failure, Uploader, chain};
+use super::{Failure, Uploader, chain, erasure};
 
 type Ended = Result<Rewritten, Failure>;
 
@@ -90,24 +89,20 @@ impl Uploader {
     }
 }
 
-fn whole(Written { extents, failure }: Written) -> Ended {
+pub(super) fn whole(Written { extents, failure }: Written) -> Ended {
     failure.map_or_else(|| Ok(Rewritten { extents, ..Rewritten::default() }), Err)
 }
 
 async fn run(objects: &Arc<Objects>, mut source: Source, job: Job, terms: &Terms) -> Ended {
-    let (Job { task, mut range }, stored) = (job, source.stored.clone().unwrap_or_default());
+    let (Job { task, range }, stored) = (job, source.stored.clone().unwrap_or_default());
     let expected_bytes = chain::stored_bytes(chain::overlapping(&stored.extents, &range));
     match task {
         Task::Base => return base(objects, source, range, terms).await,
         Task::Heal => source.stored = None,
         Task::Erase { end } if !range.is_empty() => {
-            let _turn = objects.turn(terms).await;
-            let first = objects.index.find(&stored.extents, range.start, |_| true).await?;
-            let first = first.ok_or(Failure::Overtaken)?;
-            let index = SectionIndex::load(objects.store(), &first).await?;
-            let has_deleted = index.blocks.first().is_some_and(|block| block.start < end);
-            range.end = if has_deleted { first.end } else { range.start };
+            return Box::pin(erasure::erase(objects, source, range, end, terms)).await;
         }
+        Task::Discard => return Box::pin(erasure::discard(objects, source, range, terms)).await,
         _ => {}
     }
     whole(objects.segments(&source, range, expected_bytes, terms).await)

@@ -19,7 +19,7 @@ use super::objects::{Objects, Terms, Written};
 use super::plan::{self, Facts, Fit, Job, Task, Tiering};
 use super::source::Source;
 use super::tracked::Tracked;
-use super::{Failure, Outcome, Target, Uploader, chain};
+use super::{Failure, Outcome, Target, Uploader, chain, ends};
 
 /// How long withdrawn extents stay retired: an eighth of the erase deadline, within these bounds.
 const GRACE_MIN_MS: u64 = 2_000;
@@ -34,6 +34,8 @@ pub(super) struct Led {
     number: i32,
     committed: Option<Chain>,
     pinned: Option<Offset>,
+    /// Whether this leader has returned the committed chain.
+    is_own: bool,
     /// Whether the chain has the result of the tracked job.
     has_adopted: bool,
     /// Whether the chain refers to damage that a job is to replace.
@@ -49,7 +51,7 @@ impl Led {
         birth: u64,
     ) -> Result<Self, Failure> {
         let mut led = Self::new(uploader, target).ok_or(Error::NotLeader)?;
-        led.reconcile().await?;
+        led.reconcile(&uploader.objects).await?;
         led.adopt(&uploader.objects.index).await;
         let healing = led.find_damage(&uploader.objects).await?;
         let log_start = led.partition.bounds().log_start.0;
@@ -72,10 +74,9 @@ impl Led {
         let untracked = || Arc::new(Mutex::new(Tracked::new(partition.epoch())));
         let tracked = Arc::clone(uploader.tracked.lock().entry(id).or_insert_with(untracked));
         let mut known = tracked.lock();
-        known.returned = None;
-        known.job.take_if(|job| {
-            job.returned.is_some() && job.returned == committed.as_ref().map(chain::fingerprint)
-        });
+        let fingerprint = committed.as_ref().map(chain::fingerprint);
+        let is_own = known.returned.take() == fingerprint;
+        known.job.take_if(|job| job.returned.is_some() && job.returned == fingerprint);
         let facts = Facts {
             seed: id.0.into(),
             end: end.0,
@@ -101,13 +102,14 @@ impl Led {
             number: i32::try_from(number).ok()?,
             committed,
             pinned: uploader.pins.lock().get(&id).copied(),
+            is_own,
             has_adopted: false,
             is_damaged: false,
             failure: None,
         })
     }
 
-    /// Whether the chain is part of this log. Two logs with the same epoch at an offset are equal up to there.
+    /// Whether the chain is part of this log. Two logs of one history with the same epoch at an offset are equal up to there.
     fn matches(&self) -> bool {
         let (chain, bounds) = (&self.chain, self.partition.bounds());
         let epochs =
@@ -118,13 +120,17 @@ impl Led {
     }
 
     /// Makes the chain a part of this log that begins at the pinned start and includes the remote tier.
-    async fn reconcile(&mut self) -> Result<(), Failure> {
+    async fn reconcile(&mut self, objects: &Objects) -> Result<(), Failure> {
         if !self.matches() {
             // A deposed leader must not undo the uploads of its successor.
             Box::pin(self.partition.linearize()).await?;
             if !self.matches() {
                 self.cut_back();
             }
+        }
+        if !self.is_own && Box::pin(ends::differ(objects, &self.partition, &self.chain)).await? {
+            self.chain = Chain::default();
+            self.warn_of_difference();
         }
         // In this order, or a deletion in between would look like a remote tier.
         let local_start = self.partition.local_start().0;
@@ -141,7 +147,8 @@ impl Led {
             let mut extents = self.partition.remote_extents();
             extents.retain(|extent| extent.start < local_start);
             let end = extents.last().map_or(log_start, |last| last.end);
-            self.chain = Chain { extents, end, ..Chain::default() };
+            let compacted_end = self.partition.remote_compacted_end().min(end);
+            self.chain = Chain { extents, end, compacted_end, ..Chain::default() };
             chain::trim(&mut self.chain, log_start);
             if end < local_start || !index::is_contiguous(&self.chain) {
                 let last = local_start - 1;
@@ -168,10 +175,14 @@ impl Led {
             Some(end) if is_plain => chain::cut_back(chain, end),
             _ => *chain = Chain::default(),
         }
+        self.warn_of_difference();
+    }
+
+    fn warn_of_difference(&self) {
         jangbu_log::warn!(
             topic = self.topic.name,
             partition = self.number,
-            offset = chain.end.max(partition.local_start().0),
+            offset = self.chain.end.max(self.partition.local_start().0),
             "the backup differs from the log; uploading again from this offset"
         );
     }
@@ -182,17 +193,24 @@ impl Led {
         if self.tracked.lock().healed == version {
             return Ok(None);
         }
-        let found =
-            Box::pin(objects.damage.find(&objects.index, &self.chain.extents, local_start)).await?;
-        if found.is_empty() && !self.has_adopted {
+        let finding = objects.damage.find(&objects.index, &self.chain.extents, self.chain.start);
+        let mut remote = Box::pin(finding).await?;
+        let found = remote.split_off(chain::below(&remote, local_start).len());
+        let is_discarded =
+            |one: &Extent| one.kind() != Kind::Page && objects.damage.is_given_up(one);
+        let given_up = remote.split(|one| !is_discarded(one)).find(|run| !run.is_empty());
+        let given_up = given_up.and_then(|run| Some(run.first()?.start..run.last()?.end));
+        if found.is_empty() && given_up.is_none() && !self.has_adopted {
             self.tracked.lock().healed = version;
         }
         let sealed = index::sealed(&found);
         if let Some(pack) = found.get(sealed.len()) {
             chain::cut_back(&mut self.chain, pack.start);
         }
-        let Some((first, last)) = sealed.first().zip(sealed.last()) else { return Ok(None) };
-        self.is_damaged = true;
+        self.is_damaged = !sealed.is_empty() || given_up.is_some();
+        let Some((first, last)) = sealed.first().zip(sealed.last()) else {
+            return Ok(given_up.map(|range| Job { task: Task::Discard, range }));
+        };
         let range = first.start.max(local_start)..last.end;
         Ok(Some(match range.start < self.chain.compacted_end.max(self.facts.compacted.end.0) {
             true => plan::base(&self.chain, &self.facts),
@@ -277,6 +295,7 @@ impl Led {
             cursor: Arc::clone(&self.tracked.lock().cursor),
             stored: None,
             compacted_end: 0,
+            trimmed: None,
         }
     }
 
@@ -342,6 +361,10 @@ impl Led {
         if let Some(epoch) = partition.epoch_before(Offset(chain.end)) {
             chain::state_mut(chain).end_epoch.get_or_insert(epoch);
         }
+        if let Some((.., crc)) = tracked.cursor.lock().filter(|(end, ..)| end.0 == chain.end) {
+            chain::state_mut(chain).end_crc = crc;
+        }
+        tracked.is_damaged = self.is_damaged;
         let grace_ms =
             (uploader.broker.storage.erase_deadline_ms / 8).clamp(GRACE_MIN_MS, GRACE_MAX_MS);
         let readable = tracked.readable(partition, Duration::from_millis(grace_ms));

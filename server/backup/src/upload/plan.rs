@@ -77,6 +77,8 @@ pub(super) enum Task {
     Erase { end: i64 },
     /// Damaged segments and pages are replaced from the local log.
     Heal,
+    /// Lost segments that no disk has are replaced by placeholders.
+    Discard,
     /// The log is uploaded anew, as it is compacted here.
     Base,
 }
@@ -91,7 +93,7 @@ pub(super) struct Job {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Rewritten {
     pub(super) extents: Vec<Extent>,
-    /// What a base was taken from.
+    /// What a base was taken from. After an erasure, the end of a batch that has lost records.
     pub(super) compacted: Compacted,
 }
 
@@ -140,7 +142,9 @@ impl Limits {
 
     fn erasure(self, chain: &Chain, now_ms: i64) -> Option<Job> {
         let state = state(chain);
+        // Only a final segment tells whether the batch that holds the start is aborted.
         let is_due = state.erasing_end > state.erased_end
+            && (chain.start < chain::final_end(chain) || chain.extents.is_empty())
             && age_ms(state.erasing_ms, now_ms) >= self.erase_deadline_ms / 3;
         let task = Task::Erase { end: state.erasing_end };
         is_due.then(|| Job { task, range: chain.start..sealed_end(chain) })
@@ -261,7 +265,7 @@ impl Rewritten {
             Task::Base | Task::Finalize => start <= chain::final_end(chain),
             Task::Merge { .. } => (sealed_end..=chain.end).contains(&start),
             Task::Seal | Task::SealProvisionally => start == sealed_end,
-            Task::Erase { .. } | Task::Heal => end <= sealed_end,
+            Task::Erase { .. } | Task::Heal | Task::Discard => end <= sealed_end,
         };
         if fits && end <= facts.end { Fit::Now } else { Fit::Never }
     }
@@ -278,12 +282,15 @@ impl Rewritten {
             Task::SealProvisionally => {
                 state.provisional_start = state.provisional_start.or(Some(start))
             }
-            Task::Erase { end } => state.erased_end = end,
+            Task::Erase { end } => {
+                state.erased_end = end;
+                chain.compacted_end = chain.compacted_end.max(self.compacted.end.0);
+            }
             Task::Base => {
                 chain.compacted_end = self.compacted.end.0;
                 (state.compacted_bytes, state.outdated_ms) = (self.compacted.bytes, None);
             }
-            Task::Seal | Task::Finalize | Task::Heal => {}
+            Task::Seal | Task::Finalize | Task::Heal | Task::Discard => {}
         }
         if matches!(task, Task::Base | Task::Finalize) {
             state.provisional_start = state.provisional_start.map(|at| at.max(end));

@@ -14,20 +14,24 @@ use jangbu_engine::{Aborted, Entry, Index, Offset, PartitionLog, batch};
 use jangbu_panics::sync::Mutex;
 use jangbu_remote::proto::{Chain, PartitionKey};
 use jangbu_remote::scan::scan;
-use jangbu_remote::section::{Section, SectionIndex, SectionWriter};
+use jangbu_remote::section::{Batch, Section, SectionIndex, SectionWriter, placeholders};
 use jangbu_replication::partition::Partition;
 
 use super::objects::Objects;
-use super::{Failure, chain};
+use super::{Failure, chain, ends};
 
 /// The uncompressed bytes of one read, after which the thread is free for others.
 const PIECE_BYTES: u64 = 1 << 20;
-/// The base offset and the leader epoch in a batch header.
-const OFFSET_FIELD: Range<usize> = 0..8;
-const EPOCH_FIELD: Range<usize> = 12..16;
 
-/// The end offset and the index of the newest batch that was read.
-pub(super) type Cursor = Mutex<Option<(Offset, Index)>>;
+/// The end offset, the index and the CRC of the newest batch that was read.
+pub(super) type Cursor = Mutex<Option<(Offset, Index, Option<u32>)>>;
+
+/// What replaces the batch that holds the log start, and ends at `end`.
+#[derive(Clone)]
+pub(super) struct Trimmed {
+    pub(super) end: i64,
+    pub(super) rest: Option<Bytes>,
+}
 
 #[derive(Clone)]
 pub(super) struct Source {
@@ -38,6 +42,7 @@ pub(super) struct Source {
     pub(super) stored: Option<Arc<Chain>>,
     /// For a base, the end of the compacted part.
     pub(super) compacted_end: i64,
+    pub(super) trimmed: Option<Trimmed>,
 }
 
 /// A section that is being filled.
@@ -90,7 +95,12 @@ impl Source {
         bytes_max: u64,
     ) -> Result<Section, Failure> {
         let writer = SectionWriter::new(self.key.clone(), range.start, now_ms());
-        let mut step = Step::Local(Filling { writer, aborted: Vec::new(), rest: range, bytes_max });
+        let mut filling = Filling { writer, aborted: Vec::new(), rest: range, bytes_max };
+        if let Some(first) = self.trimmed.clone().filter(|first| filling.rest.start < first.end) {
+            first.rest.into_iter().try_for_each(|batch| filling.push(batch))?;
+            filling.rest.start = first.end;
+        }
+        let mut step = Step::Local(filling);
         loop {
             step = match step {
                 Step::Local(filling) => {
@@ -131,10 +141,10 @@ impl Source {
             let (partition, end) = (self.partition.id(), end.min(gap.end));
             jangbu_log::error!(%partition, start, end, "these offsets are lost from both tiers; consumers will skip them");
             let epoch = self.partition.epoch_at(Offset(start));
-            filling.push(placeholder(start..end, &epoch.to_be_bytes()))?;
+            placeholders(start..end, epoch).try_for_each(|batch| filling.push(batch))?;
             return Ok(Step::Local(filling));
         }
-        let after = self.cursor.lock().filter(|(at, _)| at.0 == start).map(|(_, index)| index);
+        let after = self.cursor.lock().filter(|(at, ..)| at.0 == start).map(|(_, index, _)| index);
         let read = log.export(Offset(start)..Offset(end), after, filling.piece_bytes());
         let is_intact = matches!(&read, Ok(Some((batches, _)))
             if !batches.is_empty() && !batches.iter().any(|one| batch::is_placeholder(&one.payload)));
@@ -144,7 +154,7 @@ impl Source {
         let (batches, aborted) = read?.ok_or(Failure::Overtaken)?;
         let last = batches.last().ok_or(Failure::Overtaken)?;
         let mut cursor = self.cursor.lock();
-        *cursor = (*cursor).max(Some((last.next_offset(), last.index)));
+        *cursor = (*cursor).max(Some((last.next_offset(), last.index, ends::crc_of(last))));
         drop(cursor);
         filling.aborted.extend(aborted);
         batches.into_iter().try_for_each(|batch| filling.push(payload_from(batch, start)))?;
@@ -207,14 +217,6 @@ fn payload_from(entry: Entry, start: i64) -> Bytes {
     if entry.base_offset.0 >= start || !batch::is_placeholder(&entry.payload) {
         return entry.payload;
     }
-    placeholder(start..entry.next_offset().0, &entry.payload[EPOCH_FIELD])
-}
-
-/// A batch without records for as many of `offsets` as one batch can span.
-fn placeholder(offsets: Range<i64>, epoch: &[u8]) -> Bytes {
-    let mut batch =
-        batch::placeholder(i32::try_from(offsets.end - offsets.start).unwrap_or(i32::MAX));
-    batch[OFFSET_FIELD].copy_from_slice(&offsets.start.to_be_bytes());
-    batch[EPOCH_FIELD].copy_from_slice(epoch);
-    Bytes::copy_from_slice(&batch)
+    let epoch = Batch::parse(entry.payload.clone()).map_or(0, |batch| batch.header.leader_epoch);
+    placeholders(start..entry.next_offset().0, epoch).next().unwrap_or(entry.payload)
 }

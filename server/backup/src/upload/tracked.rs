@@ -25,6 +25,8 @@ pub(super) struct Tracked {
     pub(super) returned: Option<u64>,
     /// The version of the known damage that the committed chain is free of.
     pub(super) healed: u64,
+    /// Whether that chain has damage that a job is to replace from the disk.
+    pub(super) is_damaged: bool,
     /// When a round last uploaded records.
     pub(super) served: Option<Instant>,
     /// Where local retention wanted the local start, and when.
@@ -49,11 +51,12 @@ impl Tracked {
         {
             return;
         }
-        let extents = match is_tiered && chain::state(chain).outdated_ms.is_none() {
-            true => chain::below(&chain.extents, chain::final_end(chain)),
-            false => &[],
-        };
-        partition.offer_segments(extents);
+        let extents =
+            match is_tiered && !self.is_damaged && chain::state(chain).outdated_ms.is_none() {
+                true => chain::below(&chain.extents, chain::final_end(chain)),
+                false => &[],
+            };
+        partition.offer_segments(extents, chain.compacted_end);
         if self.offered != extents {
             let before = std::mem::replace(&mut self.offered, extents.to_vec());
             let withdrawn = before.into_iter().filter(|extent| !extents.contains(extent));

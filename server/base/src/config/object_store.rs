@@ -2,7 +2,7 @@
 //!
 //! Invariant: no error and no `Debug` output quotes a key, or a URL that may contain one.
 //!
-//! Not here: the `AWS_*` variables (`tools/cli/src/store_args.rs`), the client (`server/remote`).
+//! Not here: the variables of the providers (`tools/cli/src/store_args.rs`), the client (`server/remote`).
 
 use std::fmt;
 use std::path::PathBuf;
@@ -22,6 +22,7 @@ pub(super) const KEYS: &[&str] = &[
     "object_store_instance_credentials",
     "backup_interval_ms",
     "backup_retention_ms",
+    "backup_keep_hourly_ms",
 ];
 
 const DAY_MS: u64 = 86_400_000;
@@ -31,17 +32,17 @@ const DAY_MS: u64 = 86_400_000;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ObjectStoreConfig {
-    /// `file:///DIRECTORY` or `s3://BUCKET[/PREFIX]`. Default: none, so there is no backup and no tiered storage.
+    /// `file:///DIRECTORY`, or `s3://`, `gs://` or `az://` with `BUCKET[/PREFIX]`. Default: none, so there is no backup and no tiered storage.
     pub object_store: Option<String>,
-    /// The URL of an S3-compatible server. Default: Amazon S3.
+    /// The URL of a compatible server. Default: the provider's.
     pub object_store_endpoint: Option<String>,
-    /// The bucket's region. Default `us-east-1`.
+    /// The S3 bucket's region. Default `us-east-1`.
     pub object_store_region: Option<String>,
     /// PEM certificates to trust for the endpoint, besides the system's.
     pub object_store_ca: Option<PathBuf>,
-    /// The S3 access key ID.
+    /// The S3 access key ID, or the Azure storage account.
     pub object_store_access_key_id: Option<String>,
-    /// A file with the S3 secret access key.
+    /// A file with the S3 secret key or AWS credentials, the Google service account key, or the Azure account key or SAS token.
     pub object_store_secret_key_file: Option<PathBuf>,
     /// The secret access key itself, which takes precedence over the file. Not a key of the config file.
     #[serde(skip)]
@@ -57,6 +58,9 @@ pub struct ObjectStoreConfig {
     /// How long restore points are kept, in ms; between 1 s and 3,650 days. Default 7 days.
     #[serde(deserialize_with = "units::duration_ms")]
     pub backup_retention_ms: u64,
+    /// Thins the points older than 7 days to one an hour, and from this age on to one a day, in ms; 0 or at least 7 days. Default 0, which keeps all.
+    #[serde(deserialize_with = "units::duration_ms")]
+    pub backup_keep_hourly_ms: u64,
 }
 
 impl Default for ObjectStoreConfig {
@@ -73,6 +77,7 @@ impl Default for ObjectStoreConfig {
             object_store_instance_credentials: false,
             backup_interval_ms: 30_000,
             backup_retention_ms: 7 * DAY_MS,
+            backup_keep_hourly_ms: 0,
         }
     }
 }
@@ -100,14 +105,27 @@ impl ObjectStoreConfig {
         let ms = self.backup_retention_ms;
         let is_valid = (1_000..=3_650 * DAY_MS).contains(&ms);
         check(is_valid, "backup_retention_ms", &ms, "between 1 s and 3,650 days")?;
+        let ms = self.backup_keep_hourly_ms;
+        let is_valid = ms == 0 || (7 * DAY_MS..=3_650 * DAY_MS).contains(&ms);
+        check(is_valid, "backup_keep_hourly_ms", &ms, "0, or between 7 and 3,650 days")?;
         let Some(url) = &self.object_store else { return Ok(()) };
         // `memory://` exists only in tests and the simulation.
-        let is_valid = is_url(url, &["file:///", "s3://", "memory://"]);
-        check(is_valid, "object_store", &shown(url), "file:///DIRECTORY or s3://BUCKET[/PREFIX]")?;
-        if self.is_s3() { self.validate_s3() } else { Ok(()) }
+        let is_valid = is_url(url, &["file:///", "s3://", "gs://", "az://", "memory://"]);
+        let forms = "file:///DIRECTORY, or s3://, gs:// or az:// with BUCKET[/PREFIX]";
+        check(is_valid, "object_store", &shown(url), forms)?;
+        match self.scheme() {
+            "s3" | "gs" | "az" => self.validate_server(),
+            _ => Ok(()),
+        }
     }
 
-    fn validate_s3(&self) -> Result<(), Error> {
+    /// Empty without a store.
+    #[doc(hidden)]
+    pub fn scheme(&self) -> &str {
+        self.object_store.as_deref().and_then(|url| url.split_once(':')).unwrap_or_default().0
+    }
+
+    fn validate_server(&self) -> Result<(), Error> {
         if let Some(url) = &self.object_store_endpoint {
             let is_valid = is_url(url, &["http://", "https://"]);
             check(is_valid, "object_store_endpoint", &shown(url), "an http:// or https:// URL")?;
@@ -116,21 +134,40 @@ impl ObjectStoreConfig {
             let is_valid = region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
             check(is_valid, "object_store_region", region, "a name such as eu-west-1")?;
         }
-        let has_secret =
-            self.object_store_secret_key.is_some() || self.object_store_secret_key_file.is_some();
-        let missing = match (self.object_store_access_key_id.is_some(), has_secret) {
-            (true, true) => return Ok(()),
-            (false, false) if self.object_store_instance_credentials => return Ok(()),
-            (false, false) => {
-                "credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use this \
+        let missing = self.missing_credentials();
+        missing.map_or(Ok(()), |missing| Err(Error::Syntax(format!("the {missing}"))))
+    }
+
+    fn missing_credentials(&self) -> Option<&'static str> {
+        let has_file = self.object_store_secret_key_file.is_some();
+        let has_secret = has_file || self.object_store_secret_key.is_some();
+        let (has_id, has_role) =
+            (self.object_store_access_key_id.is_some(), self.object_store_instance_credentials);
+        Some(match (self.scheme(), has_id, has_secret) {
+            // The file may have the ID too.
+            ("s3", false, true) if !has_file => {
+                "S3 object store has no access key ID; set AWS_ACCESS_KEY_ID or --object-store-access-key-id"
+            }
+            ("s3", true, false) => {
+                "S3 object store has no secret key; set AWS_SECRET_ACCESS_KEY or --object-store-secret-key-file"
+            }
+            ("s3", false, false) if !has_role => {
+                "S3 object store has no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use this \
                  machine's role with --object-store-instance-credentials"
             }
-            (true, false) => {
-                "secret key; set AWS_SECRET_ACCESS_KEY or --object-store-secret-key-file"
+            ("gs", _, false) if !has_role => {
+                "Google object store has no credentials; give a service account key with \
+                 --object-store-secret-key-file, or use --object-store-instance-credentials"
             }
-            (false, true) => "access key ID; set AWS_ACCESS_KEY_ID or --object-store-access-key-id",
-        };
-        Err(Error::Syntax(format!("the S3 object store has no {missing}")))
+            ("az", false, _) => {
+                "Azure object store has no account; set AZURE_STORAGE_ACCOUNT or --object-store-access-key-id"
+            }
+            ("az", true, false) if !has_role => {
+                "Azure object store has no credentials; set AZURE_STORAGE_KEY or \
+                 --object-store-secret-key-file, or use --object-store-instance-credentials"
+            }
+            _ => return None,
+        })
     }
 }
 
@@ -160,13 +197,15 @@ mod tests {
     }
 
     #[test]
-    fn s3_needs_both_keys() {
-        for (given, named) in [
-            ("", "no credentials"),
-            ("object_store_access_key_id = 'a'", "no secret key"),
-            ("object_store_secret_key_file = 'a'", "no access key ID"),
+    fn no_provider_is_used_without_credentials() {
+        for (scheme, given, named) in [
+            ("s3", "", "no credentials"),
+            ("s3", "object_store_access_key_id = 'a'", "no secret key"),
+            ("gs", "object_store_access_key_id = 'a'", "no credentials"),
+            ("az", "object_store_secret_key_file = 'a'", "no account"),
+            ("az", "object_store_access_key_id = 'a'", "no credentials"),
         ] {
-            let error = refusal(&format!("object_store = 's3://b'\n{given}"));
+            let error = refusal(&format!("object_store = '{scheme}://b'\n{given}"));
             assert!(error.contains(named), "{error}");
         }
     }

@@ -15,6 +15,7 @@
 //! | 8 | Request ids of metadata commands; detours of all forwarded requests; routing and commit progress in health reports |
 //! | 9 | Backups, topic restores and tiered storage |
 //! | 10 | Share groups: their records in `__consumer_offsets`, their configs and their peer requests |
+//! | 11 | The backup's policy and writer in the metadata; topic restores with gaps and producer state |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -22,7 +23,7 @@
 /// The oldest version that this release can run with.
 pub const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub const CURRENT: u32 = 10;
+pub const CURRENT: u32 = 11;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub const OPERATIONS: u32 = 2;
@@ -61,6 +62,8 @@ pub const CONTRACTS: u32 = 8;
 pub const OBJECT_STORE: u32 = 9;
 /// The first version with share groups.
 pub const SHARE_GROUPS: u32 = 10;
+/// The first version with the backup's policy and writer in the metadata.
+pub const BACKUP_POLICY: u32 = 11;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

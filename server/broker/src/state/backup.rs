@@ -1,5 +1,10 @@
 //! The state of the cluster's backup, as the controller last published it to this node.
 
+pub mod policy;
+
+use std::sync::atomic::AtomicU64;
+
+use jangbu_base::protocol::proto::health::BackupChecks;
 use jangbu_engine::clock;
 use jangbu_panics::sync::Mutex;
 
@@ -8,6 +13,7 @@ use jangbu_panics::sync::Mutex;
 pub struct Status {
     /// The time of the newest restore point.
     pub newest_point_ms: Option<i64>,
+    pub newest_point_id: u64,
     /// When backups to this store began. The backup's age counts from here until the first point.
     pub since_ms: i64,
     /// Why the last round wrote no restore point.
@@ -17,6 +23,10 @@ pub struct Status {
     pub backlog_records: u64,
     /// Why the last garbage collection failed.
     pub collector_error: Option<String>,
+    /// `None` if the controller is of a release without them.
+    pub checks: Option<BackupChecks>,
+    /// Whether another cluster writes to the store.
+    pub is_fenced: bool,
     /// How long this node has known of the newest point. [`BackupState::status`] fills it in.
     pub known_ms: i64,
 }
@@ -34,8 +44,8 @@ pub struct BackupState {
     status: Mutex<Option<(Status, i64)>>,
     /// Why this node could not use the store in the last round. That prevents a point only if it leads a partition.
     pub own_error: Mutex<Option<String>>,
-    /// How many bad objects the last verification found, and a description of the first.
-    pub damage: Mutex<(u64, String)>,
+    /// The controller's manifest that this node has last found in its own store; 0 if there is none since its start.
+    pub witnessed: AtomicU64,
 }
 
 impl BackupState {

@@ -65,6 +65,8 @@ struct Candidate {
     settings: TopicSettings,
     roll: Roll,
     is_internal: bool,
+    /// It was restored recently.
+    is_exempt: bool,
 }
 
 /// The priority of work on a topic. Coordinators depend on internal topics being cleaned on a full disk.
@@ -202,7 +204,8 @@ fn candidates(broker: &Broker) -> Vec<Candidate> {
             image.partition(partition.id()).filter(|(topic, _)| topic.settings.keyed())?;
         let (roll, is_internal) = (Roll::of(topic), is_internal(&topic.name));
         let name = format!("{}-{number}", topic.name);
-        Some(Candidate { name, partition, settings: topic.settings, roll, is_internal })
+        let is_exempt = !is_internal && topic.is_paused_at(now_ms());
+        Some(Candidate { name, partition, settings: topic.settings, roll, is_internal, is_exempt })
     });
     found.collect()
 }
@@ -274,7 +277,7 @@ async fn index_committed(broker: &Broker) {
 async fn look(broker: &Broker, tracking: &mut Tracking) -> Vec<Dirt> {
     let mut compacted = candidates(broker);
     let here: HashSet<_> = compacted.iter().map(|one| one.partition.id()).collect();
-    compacted.retain(|one| one.settings.compact);
+    compacted.retain(|one| one.settings.compact && !one.is_exempt);
     broker.compaction.retain(|id| here.contains(&id));
     tracking.retain(|id, _| here.contains(id));
     let mut found = Vec::new();

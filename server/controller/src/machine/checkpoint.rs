@@ -77,6 +77,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         users: users::encode(&data.users),
         restores: data.restores.pending.clone(),
         failed_restores: data.restores.failed.clone(),
+        backup: Some(data.backup.clone()).filter(|backup| *backup != proto::Backup::default()),
         sessions: data.sessions.to_vec(),
         outcomes: data.outcomes.to_proto(),
     }
@@ -115,6 +116,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     acls::restore(&mut data, &stored.acls).ok_or("invalid ACL")?;
     data.users = Arc::new(users::decode(stored.users).ok_or("a user has no credential")?);
     (data.restores.pending, data.restores.failed) = (stored.restores, stored.failed_restores);
+    data.backup = stored.backup.unwrap_or_default();
     data.sessions = SessionTable::restore(stored.sessions);
     for topic in stored.topics {
         insert_topic(&mut data, topic)?;

@@ -1,4 +1,4 @@
-//! The backup and the object store. Without a store, every value is 0.
+//! The backup and the object store. Without a store, only a misconfiguration is reported.
 
 use super::Sources;
 use super::families::{Family, counter, gauge};
@@ -35,6 +35,23 @@ pub(super) static FAMILIES: &[Family] = &[
         "jangbu_backup_damaged_objects",
         "Missing and damaged objects that the last verification or this node's recent reads found.",
         |from, page| page.value(from.backup.damaged_objects),
+    ),
+    gauge(
+        "jangbu_backup_unverified",
+        "1 if the newest restore point has not been verified for three verification periods, otherwise 0.",
+        |from, page| page.value(from.backup.is_unverified.into()),
+    ),
+    gauge(
+        "jangbu_backup_misconfigured",
+        "1 if this node's flags differ from the backup policy, or another cluster writes to its store, otherwise 0.",
+        |from, page| {
+            page.value((from.backup.is_fenced || from.backup.disagreement.is_some()).into())
+        },
+    ),
+    gauge(
+        "jangbu_backup_expiring_points",
+        "Restore points that a shorter window or a clock step will delete after its delay.",
+        |from, page| page.value(from.backup.checks.as_ref().map_or(0, |it| it.expiring_points)),
     ),
     counter(
         "jangbu_object_store_requests_total",

@@ -2,9 +2,12 @@
 //!
 //! The collector may delete any object below the floor that the catalog has stopped listing. A log that went back in time, in
 //! a recovery or a salvage, can still have such objects in its remote tier and nowhere else. They enter as fresh copies.
+//! One that is lost enters as it is, so that it costs only its own offsets.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{BoxFuture, try_join_all};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::{Catalog, Key};
 use crate::index::{self, CopyTarget, Index};
@@ -16,7 +19,7 @@ const PARALLEL_CHAINS: usize = 64;
 const PARALLEL_COPIES: usize = 4;
 
 pub(super) enum Verdict {
-    Admitted { chain: Chain, has_copies: bool },
+    Admitted { chain: Chain, has_copies: bool, has_damage: bool },
     Refused(String),
 }
 
@@ -29,7 +32,8 @@ pub(super) async fn admit_all(
     let index = &Index::new(catalog.store().clone());
     let checks = stream::iter(chains).map(|(key, chain)| async move {
         let old = catalog.chain(key).map(|old| [&old.extents[..], &old.retired].concat());
-        let admission = Admission { catalog, index, old: old.unwrap_or_default() };
+        let admission =
+            Admission { catalog, index, old: old.unwrap_or_default(), has_damage: false.into() };
         admission.admit(chain).await.map(|verdict| (key, verdict))
     });
     let mut verdicts: Vec<_> =
@@ -43,6 +47,7 @@ struct Admission<'a> {
     index: &'a Index,
     /// What the catalog lists for the partition.
     old: Vec<Extent>,
+    has_damage: AtomicBool,
 }
 
 impl Admission<'_> {
@@ -64,19 +69,12 @@ impl Admission<'_> {
                 let object = self.catalog.store().url_of(&names::of(extent));
                 return Ok(Verdict::Refused(format!("{object} may have been collected")));
             }
-            match self.admissible(*extent).await {
-                Ok(admitted) => has_copies |= std::mem::replace(extent, admitted) != admitted,
-                Err(error) if error.is_damage() => {
-                    return Ok(Verdict::Refused(format!(
-                        "{error}; put it back, or delete the records that it held, which are below offset {}",
-                        extent.end
-                    )));
-                }
-                Err(error) => return Err(error),
-            }
+            let admitted = self.admissible(*extent).await?;
+            has_copies |= std::mem::replace(extent, admitted) != admitted;
         }
+        let has_damage = self.has_damage.load(Ordering::Relaxed);
         chain.extents.shrink_to_fit();
-        Ok(Verdict::Admitted { chain, has_copies })
+        Ok(Verdict::Admitted { chain, has_copies, has_damage })
     }
 
     fn is_recent(&self, extent: &Extent) -> bool {
@@ -85,15 +83,22 @@ impl Admission<'_> {
 
     /// `extent`, or its equivalent in objects that the collector keeps.
     fn admissible(&self, extent: Extent) -> BoxFuture<'_, Result<Extent>> {
-        Box::pin(async move {
+        let or_lost = move |admitted: Result<Extent>| match admitted {
+            Err(error) if error.is_damage() => {
+                self.has_damage.store(true, Ordering::Relaxed);
+                Ok(extent)
+            }
+            admitted => admitted,
+        };
+        let admitted = async move {
             let is_recent = self.is_recent(&extent);
             if (is_recent && !index::is_page(&extent)) || self.is_listed(&extent).await? {
                 return Ok(extent);
             }
             let (store, birth) = (self.catalog.store(), self.catalog.sequence());
             if !index::is_page(&extent) {
-                let to =
-                    CopyTarget { store, birth, salt: names::new_id(0).nonce, progress: &|_| {} };
+                let salt = names::new_id(0).nonce;
+                let to = CopyTarget { store, birth, salt, progress: &|_| {}, gaps: None };
                 return Ok(self.index.copy(&[extent], to).await?[0]);
             }
             let children = self.index.children(&extent).await?;
@@ -106,7 +111,8 @@ impl Admission<'_> {
                 return Ok(extent);
             }
             index::write_page(store, names::new_id(birth), admitted).await
-        })
+        };
+        Box::pin(admitted.map(or_lost))
     }
 
     async fn is_listed(&self, extent: &Extent) -> Result<bool> {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::*;
 use crate::catalog::{Key, Update};
 use crate::index::{ALL, CopyTarget};
-use crate::proto::Point;
+use crate::proto::{Point, Window};
 use crate::section::{ObjectWriter, SectionWriter};
 use crate::testing::{Fault, Memory, batch};
 use crate::verify::{self, Progress};
@@ -30,12 +30,12 @@ impl Random {
     }
 }
 
-fn key(partition: i32) -> Key {
+pub(crate) fn key(partition: i32) -> Key {
     Key { topic_id: Uuid::from_u128(1), partition }
 }
 
 /// Appends one record, in an object of its own. Its timestamp is its offset.
-async fn append(store: &Store, chain: &mut Chain, kind: Kind, birth: u64) -> Result<()> {
+pub(crate) async fn append(store: &Store, chain: &mut Chain, kind: Kind, birth: u64) -> Result<()> {
     let mut section = SectionWriter::new(key(0).into(), chain.end, 0);
     section.push(batch(chain.end, 1, 1, chain.end, 100)).unwrap();
     let mut writer = ObjectWriter::new(kind, birth);
@@ -45,7 +45,7 @@ async fn append(store: &Store, chain: &mut Chain, kind: Kind, birth: u64) -> Res
     store.create(&object.name, object.payload).await
 }
 
-async fn segments(store: &Store, count: usize, birth: u64) -> Chain {
+pub(crate) async fn segments(store: &Store, count: usize, birth: u64) -> Chain {
     let mut chain = Chain::default();
     for _ in 0..count {
         append(store, &mut chain, Kind::Segment, birth).await.unwrap();
@@ -133,12 +133,13 @@ impl World {
     }
 
     fn policy(&self, retention_ms: u64) -> Policy {
-        Policy { now_ms: self.now_ms, retention_ms, pinned: None }
+        let window = Window { retention_ms, hourly_ms: 0 };
+        Policy { now_ms: self.now_ms, window, kept: 1, ..Policy::default() }
     }
 
     async fn collect(&mut self, retention_ms: u64) -> Result<Report> {
         let policy = self.policy(retention_ms);
-        self.collector.collect(&self.catalog, policy).await
+        self.collector.collect(&self.catalog, &policy).await
     }
 
     fn data(&self) -> BTreeSet<String> {
@@ -202,7 +203,7 @@ async fn points_stay_whole_under_faults_and_former_leaders_and_no_garbage_remain
                     former.commit(Update::default()).await.unwrap_err();
                     Ok(())
                 }
-                2 => Collector::default().collect(&former, world.policy(window)).await.map(drop),
+                2 => Collector::default().collect(&former, &world.policy(window)).await.map(drop),
                 3..=6 => world.collect(window).await.map(drop),
                 _ => world.round().await,
             };
@@ -226,7 +227,7 @@ async fn points_stay_whole_under_faults_and_former_leaders_and_no_garbage_remain
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_orphan_goes_within_the_window_and_cannot_enter_afterwards() {
+async fn an_orphan_goes_within_the_window_and_cannot_enter_unnoticed_afterwards() {
     let mut world = World::new(1).await;
     world.idle(100).await;
     world.collect(90).await.unwrap();
@@ -244,7 +245,11 @@ async fn an_orphan_goes_within_the_window_and_cannot_enter_afterwards() {
     Index::new(world.store.clone()).fold(&mut late.extents, birth + 2).await.unwrap();
     chains.push((key(2), late));
     let refused = world.catalog.commit(Update { chains, ..Update::default() }).await.unwrap();
-    assert_eq!(Vec::from_iter(refused.iter().map(|r| r.key)), [key(1), key(2)]);
+    assert!(refused.is_empty() && world.catalog.has_admitted_damage());
+    let mut packs = Chain::default();
+    append(&world.store, &mut packs, Kind::Pack, birth).await.unwrap();
+    let update = Update { chains: vec![(key(3), packs)], ..Update::default() };
+    assert_eq!(world.catalog.commit(update).await.unwrap()[0].key, key(3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,17 +286,49 @@ async fn any_bad_object_is_named_and_costs_neither_other_objects_nor_later_backu
     }
 }
 
-#[test]
-fn the_horizon_is_the_point_in_force_at_the_start_of_the_window_or_a_pinned_one() {
-    let of = |times: &[i64], pinned| {
-        let points =
-            times.iter().zip(1..).map(|(&time_ms, manifest)| PointId { manifest, time_ms });
-        horizon(&Vec::from_iter(points), Policy { now_ms: 100, retention_ms: 50, pinned }, 9)
-    };
-    assert_eq!(of(&[10, 20, 40, 60], None), Some(3));
-    assert_eq!(of(&[10, 20, 40, 60], Some(2)), Some(2));
-    assert_eq!(of(&[60, 0, 70], None), None, "a clock that was behind");
-    assert_eq!(of(&[10, 900, 40, 60], None), Some(3), "a clock that was ahead");
+#[tokio::test(start_paused = true)]
+async fn thinning_leaves_whole_points_and_deletes_what_only_the_others_need() {
+    const DAY_MS: u64 = 86_400_000;
+    for seed in 1..=3 {
+        let mut world = World::new(seed).await;
+        let window = Window { retention_ms: 365 * DAY_MS, hourly_ms: 8 * DAY_MS };
+        for step in 1..=160 {
+            // Three points an hour, with a pause of a week after every fortieth.
+            world.now_ms += if step % 40 == 0 { 7 * 86_400_000 } else { 1_200_000 };
+            world.round().await.unwrap();
+            if step % 20 == 0 {
+                let policy = Policy { window, ..world.policy(0) };
+                let report = world.collector.collect(&world.catalog, &policy).await.unwrap();
+                assert_eq!(report.damage, []);
+                world.assert_points().await;
+            }
+        }
+        let (kept, mut needed) = (points::list(&world.store).await.unwrap(), BTreeSet::new());
+        for id in &kept {
+            needed.extend(world.reached(&world.model[id]).await);
+        }
+        assert!((10..30).contains(&kept.len()), "seed {seed}: {kept:?}");
+        let (garbage, manifests) =
+            (world.data().len() - needed.len(), catalog::sequences(&world.store));
+        assert!(garbage < needed.len() / 4, "seed {seed}: {garbage} beside {}", needed.len());
+        assert!(manifests.await.unwrap().len() < 120, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_resumes_without_listing_old_versions_and_never_reuses_a_lost_one() {
+    let mut world = World::new(1).await;
+    world.idle(5).await;
+    let older = world.memory.fork();
+    world.idle(5).await;
+    let (store, known) = (world.memory.store(), world.catalog.sequence());
+    assert_eq!(Catalog::resume(&store, known - 1).await.unwrap().sequence(), known);
+    assert_eq!(store.stats().lists, 1);
+    let mut resumed = Catalog::resume(&older.store(), known).await.unwrap();
+    assert!(!resumed.is_stored());
+    resumed.commit(Update::default()).await.unwrap();
+    let loaded = Catalog::load(&older.store()).await.unwrap();
+    assert_eq!((loaded.sequence(), loaded.chains()), (known + 1, world.catalog.chains()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -303,7 +340,7 @@ async fn a_damaged_segment_is_named_and_not_copied() {
     let mut bytes = memory.read(&name).unwrap().to_vec();
     bytes[30] ^= 1;
     memory.write(&name, bytes.into());
-    let target = CopyTarget { store: &to, birth: 0, salt: 1, progress: &|_| {} };
+    let target = CopyTarget { store: &to, birth: 0, salt: 1, progress: &|_| {}, gaps: None };
     let error = Index::new(from).copy(&chain.extents, target).await.unwrap_err();
     assert!(error.is_damage() && error.to_string().contains(&name), "{error}");
     assert_eq!(memory.names(), [name]);
@@ -316,7 +353,7 @@ async fn a_copy_of_a_trimmed_tree_stands_alone_and_is_the_same_each_time() {
     let mut chain = segments(&from, 1024 + 33, 7).await;
     assert_eq!(Vec::from_iter(chain.extents.iter().map(|extent| extent.level)), [2, 1, 0]);
     index::trim(&mut chain, 980);
-    let target = CopyTarget { store: &to, birth: 0, salt: 1, progress: &|_| {} };
+    let target = CopyTarget { store: &to, birth: 0, salt: 1, progress: &|_| {}, gaps: None };
     let source = Index::new(from);
     let copy = source.copy(&chain.extents, target).await.unwrap();
     assert_eq!(source.copy(&chain.extents, target).await.unwrap(), copy);
@@ -340,12 +377,13 @@ async fn a_tier_that_went_back_in_time_enters_as_copies_of_what_the_catalog_has_
     assert!(world.catalog.has_copied(key(0)));
     assert_eq!(world.data().len(), before + 5 + 1, "five segments and their page");
     // A pass that began before the commit deletes the originals.
-    assert_eq!(Collector::default().collect(&former, world.policy(0)).await.unwrap().objects, 5);
+    assert_eq!(Collector::default().collect(&former, &world.policy(0)).await.unwrap().objects, 5);
     assert_eq!(world.bad_objects().await, [""; 0]);
     let extents = &world.catalog.chain(key(0)).unwrap().extents;
     let leaves = Index::new(world.store.clone()).leaves(extents, ALL).await.unwrap();
     assert!(leaves.iter().map(|leaf| leaf.start).eq(0..60));
 
-    let refused = world.catalog.commit(set(&stale)).await.unwrap();
-    assert!(refused[0].reason.contains("is missing; put it back"), "{refused:?}");
+    world.commit(set(&stale)).await.unwrap();
+    assert!(world.catalog.has_admitted_damage());
+    assert_eq!(world.bad_objects().await.len(), 5, "only the deleted segments are lost");
 }

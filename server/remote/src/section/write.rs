@@ -9,7 +9,7 @@ use jangbu_engine::batch::Invalid;
 use object_store::PutPayloadMut;
 use prost::Message;
 
-use super::{Batch, COMPRESSED_BYTES_MAX};
+use super::{Batch, COMPRESSED_BYTES_MAX, placeholders};
 use crate::proto::extent::Kind;
 use crate::proto::{self, Extent, ObjectId, PartitionKey, section_index};
 use crate::store::Payload;
@@ -191,6 +191,16 @@ fn encode_block(batches: Vec<Bytes>, raw_bytes: usize, small: usize) -> Vec<Byte
 pub struct Object {
     pub name: String,
     pub payload: Payload,
+}
+
+/// A segment of placeholders that stands for `lost`. The same arguments give the same bytes.
+pub fn write_lost(partition: PartitionKey, lost: &Extent, id: ObjectId) -> (Extent, Object) {
+    let mut section = SectionWriter::new(partition, lost.start, lost.uploaded_ms);
+    for batch in placeholders(lost.start..lost.end, lost.last_epoch.max(0)) {
+        section.push(batch).expect("placeholders are valid and in order");
+    }
+    let mut writer = ObjectWriter { id, ..ObjectWriter::new(Kind::Segment, id.birth) };
+    (writer.add(section.finish(lost.end, &[])), writer.finish())
 }
 
 /// Builds a pack or a segment.

@@ -1,4 +1,4 @@
-//! Runs one request: with a deadline, a bound on concurrency, counters and a classified error.
+//! Runs one request: with a deadline, a bound on concurrency, counters, a classified error, and retries.
 //!
 //! Requests run on threads of their own. So signing an upload, a slow resolver or a hung mount delays no other work, and
 //! shutdown does not wait for them. Reads and writes have separate slots, so that neither starves the other.
@@ -13,13 +13,16 @@ use jangbu_base::platform;
 use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_panics::sync::Mutex;
+use object_store::list::PaginatedListStore;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryError};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Store, directory, s3};
+use super::server::Server;
+use super::{Store, directory};
 use crate::testing::Memory;
 use crate::{Error, Result};
 
@@ -30,6 +33,8 @@ const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_MS_MIN: u64 = 512;
 /// Signing hashes every uploaded byte, and must not take a core from produce requests.
 const NICE: i32 = 10;
+/// The pause between the attempts of a patient handle doubles from the first to the second.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
 pub(super) const TRUNCATED: &str = "it is truncated";
 
 pub(crate) type Work<T> = BoxFuture<'static, object_store::Result<T>>;
@@ -68,14 +73,27 @@ pub(super) struct State {
     pub(super) outage: Option<Error>,
 }
 
+/// The library's client.
+#[derive(Clone)]
+pub(crate) struct Connection {
+    objects: Arc<dyn ObjectStore>,
+    pages: Option<Arc<dyn PaginatedListStore>>,
+}
+
+impl Connection {
+    pub(super) fn of(client: impl ObjectStore + PaginatedListStore) -> Self {
+        let client = Arc::new(client);
+        Self { objects: Arc::clone(&client) as _, pages: Some(client) }
+    }
+}
+
 pub(crate) enum Backend {
-    Directory,
-    S3(s3::Server),
+    Directory(Arc<dyn ObjectStore>),
+    Server(Arc<Server>),
     Memory(Memory),
 }
 
 pub(crate) struct Client {
-    objects: Arc<dyn ObjectStore>,
     /// The URL without its path.
     pub(super) origin: String,
     pub(super) backend: Backend,
@@ -87,10 +105,10 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(objects: Arc<dyn ObjectStore>, origin: String, backend: Backend) -> Self {
+    pub(crate) fn new(origin: String, backend: Backend) -> Self {
         let slots = Descriptors::of_process().object_store();
         let [reads, writes] = [slots - slots / 4, slots / 4].map(|n| Arc::new(Semaphore::new(n)));
-        Self { objects, origin, backend, runtime: None, reads, writes, state: Mutex::default() }
+        Self { origin, backend, runtime: None, reads, writes, state: Mutex::default() }
     }
 
     pub(super) fn with_threads(mut self) -> Result<Self> {
@@ -108,9 +126,29 @@ impl Client {
 
     pub(super) fn endpoint(&self) -> &str {
         match &self.backend {
-            Backend::S3(server) => &server.endpoint,
-            Backend::Directory | Backend::Memory(_) => "",
+            Backend::Server(server) => &server.target.endpoint,
+            Backend::Directory(_) | Backend::Memory(_) => "",
         }
+    }
+
+    fn connection(&self) -> Connection {
+        match &self.backend {
+            Backend::Server(server) => server.connection(),
+            Backend::Directory(objects) => Connection { objects: Arc::clone(objects), pages: None },
+            Backend::Memory(memory) => Connection { objects: memory.objects(), pages: None },
+        }
+    }
+
+    /// Whether the request that `used` has failed for this reason is worth repeating with another client.
+    async fn renew(&self, used: &Connection, refusal: &str) -> bool {
+        let (Backend::Server(server), Some(runtime)) = (&self.backend, &self.runtime) else {
+            return false;
+        };
+        let (server, refusal) = (Arc::clone(server), refusal.to_owned());
+        if let Ok(Err(error)) = runtime.spawn_blocking(move || server.renew(&refusal)).await {
+            jangbu_log::debug!(%error, "failed to read the keys of the object store again");
+        }
+        !Arc::ptr_eq(&used.objects, &self.connection().objects)
     }
 
     async fn run<T: Send + 'static>(&self, op: Op, work: Work<T>) -> object_store::Result<T> {
@@ -123,7 +161,7 @@ impl Client {
         }));
         match self.backend {
             // A system call cannot be cancelled, so it keeps its slot until it returns.
-            Backend::Directory => task.await?,
+            Backend::Directory(_) => task.await?,
             _ => AbortOnDropHandle::new(task).await?,
         }
     }
@@ -152,6 +190,7 @@ impl Drop for Client {
 /// What a request works with.
 pub(super) struct Call {
     pub(super) objects: Arc<dyn ObjectStore>,
+    pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
     pub(super) path: Path,
     /// Bytes that the deadline does not cover yet.
     bytes: Arc<AtomicU64>,
@@ -170,27 +209,53 @@ impl Store {
         op: Op,
         name: &'a str,
         bytes: u64,
-        start: impl FnOnce(Call) -> F,
+        start: impl Fn(Call) -> F + Send + Sync + 'a,
     ) -> BoxFuture<'a, Result<T>>
     where
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        let (path, bytes) = (self.path(name), Arc::new(AtomicU64::new(bytes)));
-        let objects = Arc::clone(&self.client.objects);
-        let work = start(Call { objects, path: path.clone(), bytes: Arc::clone(&bytes) }).boxed();
-        let work = match &self.client.backend {
-            Backend::Directory => {
-                directory::guard(Arc::clone(&self.prefix), op, path, work).boxed()
-            }
-            Backend::S3(_) => work,
-            Backend::Memory(memory) => memory.clone().inject(op, path, work).boxed(),
-        };
-        Box::pin(async move {
+        Box::pin(self.repeat(op, name, bytes, Box::new(move |call| start(call).boxed())))
+    }
+
+    async fn repeat<T: Send + 'static>(
+        &self,
+        op: Op,
+        name: &str,
+        bytes: u64,
+        start: Box<dyn Fn(Call) -> Work<T> + Send + Sync + '_>,
+    ) -> Result<T> {
+        let (began, mut pause) = (Instant::now(), BACKOFF.0);
+        loop {
+            let (used, path) = (self.client.connection(), self.path(name));
+            let (Connection { objects, pages }, bytes) = (used.clone(), Arc::new(bytes.into()));
+            let work =
+                start(Call { objects, pages, path: path.clone(), bytes: Arc::clone(&bytes) });
+            let work = match &self.client.backend {
+                Backend::Directory(_) => {
+                    directory::guard(Arc::clone(&self.prefix), op, path, work).boxed()
+                }
+                Backend::Server(_) => work,
+                Backend::Memory(memory) => memory.clone().inject(op, path, work).boxed(),
+            };
             let result = self.finish(op, name, &bytes, work).await;
             self.client.count(op, result.as_ref().err());
-            result
-        })
+            match result {
+                Err(Error::Refused { ref reason, .. })
+                    if self.client.renew(&used, reason).await => {}
+                Err(Error::Unavailable { .. }) if self.waits(began, pause == BACKOFF.0) => {
+                    tokio::time::sleep(pause).await;
+                    pause = (2 * pause).min(BACKOFF.1);
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// A server that has never responded gets only a second attempt, because the settings may be wrong.
+    fn waits(&self, began: Instant, is_first: bool) -> bool {
+        let Backend::Server(server) = &self.client.backend else { return false };
+        began.elapsed() < self.patience && (is_first || server.observer.0.lock().is_reachable)
     }
 
     /// Runs `work` until its deadline.
@@ -228,10 +293,12 @@ impl Store {
         }
         let reason = cause.to_string();
         match (error, &self.client.backend) {
-            (object_store::Error::AlreadyExists { .. }, _) => Error::Exists { object },
+            (object_store::Error::AlreadyExists { .. }, _) if op == Op::Put => {
+                Error::Exists { object }
+            }
             // The library does not export this error's type.
             _ if reason.starts_with("Wanted range starting at") => self.damaged(name, TRUNCATED),
-            (_, Backend::S3(server)) => server.classify(op, object, response, &reason),
+            (_, Backend::Server(server)) => server.classify(op, object, response, &reason),
             (object_store::Error::NotFound { .. }, _) => Error::Missing { object },
             _ => Error::Unavailable { object, reason },
         }

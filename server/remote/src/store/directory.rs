@@ -26,12 +26,22 @@ const STAGING_AGE: Duration = Duration::from_secs(3600);
 
 pub(super) fn client() -> Result<Client> {
     let objects = Arc::new(LocalFileSystem::new().with_fsync(true));
-    Client::new(objects, "file://".to_owned(), Backend::Directory).with_threads()
+    Client::new("file://".to_owned(), Backend::Directory(objects)).with_threads()
 }
 
 impl Store {
     pub(super) fn is_directory(&self) -> bool {
-        matches!(self.client.backend, Backend::Directory)
+        matches!(self.client.backend, Backend::Directory(_))
+    }
+
+    /// Compares bare file names, which is many times faster than the library's listing.
+    pub(super) async fn file_names_after(&self, dir: &str, name: &str) -> Result<Vec<String>> {
+        let after = name.rsplit('/').next().unwrap_or_default();
+        let listing = self.request(Op::List, dir, 0, |call| {
+            let (path, after) = (local(&call.path), after.to_owned());
+            async move { spawn_blocking(move || file_names(&path, &after)).await?.map_err(failure) }
+        });
+        Ok(listing.await?.into_iter().map(|found| format!("{dir}/{found}")).collect())
     }
 
     /// Creates the directory of this prefix, with access only for its owner. Other stores need none.
@@ -92,6 +102,18 @@ fn local(key: &Key) -> PathBuf {
 
 async fn blocking(path: PathBuf, work: fn(&Path) -> io::Result<()>) -> object_store::Result<()> {
     spawn_blocking(move || work(&path)).await?.map_err(failure)
+}
+
+fn file_names(dir: &Path, after: &str) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        names.extend(entry?.file_name().into_string().ok().filter(|name| name.as_str() > after));
+    }
+    Ok(names)
 }
 
 fn require(dir: &Path) -> io::Result<()> {

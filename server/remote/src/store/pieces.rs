@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use futures_util::TryStreamExt;
 use object_store::GetOptions;
 
-use super::client::TRUNCATED;
+use super::client::{Call, TRUNCATED};
 use super::{Op, READ_BYTES_MAX, Store};
 use crate::Result;
 
@@ -20,15 +20,17 @@ impl Store {
         ranges: Vec<Range<u64>>,
     ) -> Result<Vec<Bytes>> {
         let whole = ranges.first().zip(ranges.last()).map_or(0..0, |(a, b)| a.start..b.end);
-        let (bytes, mut pieces) = (whole.end - whole.start, Vec::with_capacity(ranges.len()));
+        let bytes = whole.end - whole.start;
         // Files are read straight into the buffers.
         if self.is_directory() || !(1..=READ_BYTES_MAX).contains(&bytes) {
+            let mut pieces = Vec::with_capacity(ranges.len());
             for range in ranges {
                 pieces.push(self.get_range(name, range).await?);
             }
             return Ok(pieces);
         }
-        let read = self.request(Op::Get, name, 0, move |call| async move {
+        let read = |call: Call, whole: Range<u64>, ranges: Vec<Range<u64>>| async move {
+            let mut pieces = Vec::with_capacity(ranges.len());
             let options = GetOptions::new().with_range(Some(whole.clone()));
             let found = call.objects.get_opts(&call.path, options).await?;
             if found.range != whole {
@@ -53,7 +55,8 @@ impl Store {
             // The connection is reused only if the body is read to its end.
             body.try_next().await?;
             Ok(Some(pieces))
-        });
+        };
+        let read = self.request(Op::Get, name, 0, |call| read(call, whole.clone(), ranges.clone()));
         let pieces = read.await?.ok_or_else(|| self.damaged(name, TRUNCATED))?;
         self.client.state.lock().stats.get_bytes += bytes;
         Ok(pieces)

@@ -1,6 +1,6 @@
 //! Deletes the temporary objects that interrupted checks of the store have left.
 
-use super::{Op, Store};
+use super::Store;
 use crate::Result;
 use jangbu_boxed::boxed;
 
@@ -11,11 +11,8 @@ impl Store {
     /// Deletes the old objects of [`Store::check`] directly under this prefix.
     #[boxed]
     pub async fn sweep_probes(&self, now_ms: i64) -> Result<()> {
-        let listing = self.request(Op::List, "", 0, |call| async move {
-            call.objects.list_with_delimiter(Some(&call.path)).await
-        });
         let mut stale = Vec::new();
-        for object in listing.await?.objects {
+        for object in self.list_top().await?.0 {
             if now_ms.saturating_sub(object.last_modified.timestamp_millis()) >= AGE_MS {
                 stale.extend(
                     object.location.filename().filter(|name| is_probe(name)).map(str::to_owned),
@@ -35,7 +32,7 @@ fn is_probe(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Fault, Memory};
+    use crate::testing::{Fault, Memory, Op};
 
     #[tokio::test(start_paused = true)]
     async fn only_old_probes_are_swept() {

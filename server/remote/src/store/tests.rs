@@ -1,4 +1,4 @@
-//! The store in memory and in a directory. `server/tests/clients/s3.py` covers S3.
+//! The store in memory and in a directory. `server/tests/clients/s3.py` and `providers.py` cover the servers.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -34,7 +34,7 @@ async fn objects_are_immutable_and_stay_under_their_prefix() {
         assert!(matches!(store.get("../ab/data/copy").await, Err(Error::Missing { .. })));
         assert_eq!(root.clusters().await.unwrap(), ["a", "ab"]);
         assert_eq!(names_of(store.list("").await), ["data/1", "data/2"]);
-        assert_eq!(names_of(store.list_after("data", "data/1").await), ["data/2"]);
+        assert_eq!(store.names_after("data", "data/1").await.unwrap(), ["data/2"]);
         assert_eq!(store.get_range("data/1", 1..3).await.unwrap(), "el");
         for range in [3..6, 5..6] {
             let truncated = store.damaged("data/1", client::TRUNCATED);

@@ -209,6 +209,9 @@ impl<L: Log> PartitionMachine<L> {
                 self.progress.tier.delete_before(start);
             }
             Ok(Some(proto::command::Command::SetTier(tier))) => self.progress.tier.apply(tier),
+            Ok(Some(proto::command::Command::ForgetProducers(how))) if how.keeps_batches => {
+                self.progress.tables.lock().committed.restore(next_offset);
+            }
             Ok(Some(proto::command::Command::ForgetProducers(_))) => {
                 self.progress.tables.lock().forget_silent(next_offset, i64::MAX);
             }

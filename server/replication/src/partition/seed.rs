@@ -9,20 +9,24 @@
 //! All methods may block. Their writes are durable with the engine's next sync.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_engine::batch::{Header, Marker};
-use jangbu_engine::{EntryKind, Offset, PartitionLog, Term, at_rest};
+use jangbu_engine::{Aborted, EntryKind, Offset, PartitionLog, Term, at_rest};
 use jangbu_remote::proto::{Chain, Extent, Point};
-use jangbu_remote::section::Batch;
+use jangbu_remote::section::{Batch, placeholders};
 use prost::Message;
 
 use super::machine::{PartitionMachine, Progress};
 use crate::consensus::seed::{self, Seeded, Writer};
 use crate::consensus::{ReplicaId, force};
-use crate::producers::MarkerTime;
+use crate::producers::{MarkerTime, OpenTransaction, Producers};
 use jangbu_base::protocol::proto::partition as proto;
+
+/// A long log may have had millions of producers. Only the latest can have a batch to retry.
+const PRODUCERS_MAX: usize = 10_000;
 
 /// What a replica is built from.
 pub struct SeedPlan {
@@ -33,6 +37,8 @@ pub struct SeedPlan {
     pub voters: Vec<ReplicaId>,
     /// Above the epoch of every batch. Leaders have later terms.
     pub term: Term,
+    /// Whether a retry of a producer's last batches is a duplicate. Not in a topic of another name.
+    pub keeps_producers: bool,
 }
 
 /// A replica that is being built.
@@ -44,13 +50,16 @@ pub struct Seed {
     writer: Option<Writer>,
     /// The epoch of the last staged batch.
     staged: Option<Term>,
+    /// Of the batches before the snapshot.
+    producers: Producers,
 }
 
 impl Seed {
     /// Begins on an empty log, or resumes an earlier seed of the same plan.
     pub fn open(log: PartitionLog, plan: SeedPlan) -> io::Result<Self> {
         force::raise_term(&log, plan.replica, plan.term)?;
-        let mut seed = Self { log, plan, progress: Arc::default(), writer: None, staged: None };
+        let (progress, producers) = Default::default();
+        let mut seed = Self { log, plan, progress, writer: None, staged: None, producers };
         if seed.log.checkpoint().map_err(io::Error::other)?.is_some() {
             seed.writer = Some(seed.resume()?);
         }
@@ -62,10 +71,21 @@ impl Seed {
         self.local_start().max(self.log.state().end_offset.0)
     }
 
+    /// Notes the producers of batches that precede those of the log.
+    pub fn recall(&mut self, batches: &[Batch]) {
+        for Batch { header, .. } in batches {
+            if header.producer_id >= 0 && !header.is_transactional() {
+                self.producers.record(header, header.base_offset);
+            }
+        }
+        self.producers.limit(PRODUCERS_MAX, |_| false);
+    }
+
     /// Adds the next batches of the chain.
     pub fn push(&mut self, mut batches: Vec<Batch>) -> io::Result<()> {
         let compacted_end = self.plan.chain.compacted_end;
         let raw = batches.split_off(batches.partition_point(|batch| batch.end() <= compacted_end));
+        self.recall(&batches);
         self.stage(&batches)?;
         let Some(first) = raw.first() else { return Ok(()) };
         self.writer(first.start())?;
@@ -78,11 +98,44 @@ impl Seed {
             end = batch.end();
             entries.push(entry(epoch(&batch), &batch.header, batch.stored));
         }
-        // The last entry forgets them anyway, and a long log may have millions.
-        self.progress.tables.lock().forget_silent(Offset(end), i64::MAX);
+        self.progress.tables.lock().limit(PRODUCERS_MAX);
         let writer = self.writer(end)?;
         writer.append(entries)?;
         writer.save_due_checkpoint()
+    }
+
+    /// Fills lost offsets. The markers of the open transactions may be among them, so these end here, as `aborted` says of
+    /// them. Without that list they are aborted.
+    pub fn skip(
+        &mut self,
+        lost: Range<i64>,
+        epoch: i32,
+        aborted: Option<&[Aborted]>,
+    ) -> io::Result<()> {
+        let start = lost.start.max(self.plan.chain.compacted_end).max(self.wanted());
+        if start >= lost.end {
+            return Ok(());
+        }
+        self.writer(start)?;
+        let outcome = |open: &OpenTransaction| {
+            let Some(aborted) = aborted else { return Some(false) };
+            let is_it = |one: &&Aborted| {
+                one.producer_id == open.producer_id && (one.first..one.marker).contains(&open.first)
+            };
+            let found = aborted.iter().find(is_it);
+            found.map_or(Some(true), |one| (one.marker.0 < lost.end).then_some(false))
+        };
+        let mut batches = self.markers(0, outcome);
+        batches.truncate(usize::try_from(lost.end - start).unwrap_or(usize::MAX));
+        let rest = start.saturating_add_unsigned(batches.len() as u64)..lost.end;
+        batches.extend(placeholders(rest, epoch));
+        let last = self.log.state().last.map(|last| last.term).unwrap_or_default();
+        let term = last.max(Term(u64::try_from(epoch).unwrap_or(0)));
+        let seeded = |batch: Bytes| {
+            Ok(entry(term, &Header::parse_stored(&batch).map_err(io::Error::other)?, batch))
+        };
+        let entries = batches.into_iter().map(seeded).collect::<io::Result<_>>()?;
+        self.writer(start)?.append(entries)
     }
 
     /// Ends the open transactions, and appends the batches that `epilogue` derives from the log as it is then.
@@ -95,7 +148,9 @@ impl Seed {
         if log.state().last.is_some_and(|last| last.term == term) {
             return Ok(());
         }
-        let markers = self.markers(point);
+        let commits = |id| point.committing.iter().any(|one| one.producer_id == id);
+        let markers = self.markers(point.time_ms, |open| Some(commits(open.producer_id)));
+        let how = proto::ForgetProducers { keeps_batches: self.plan.keeps_producers };
         let writer = self.writer(end)?;
         if log.state().end_offset.0 != end {
             return Err(missing(log.state().end_offset.0));
@@ -106,21 +161,28 @@ impl Seed {
         };
         markers.into_iter().try_for_each(append)?;
         epilogue(&log)?.into_iter().try_for_each(append)?;
-        let command = Some(proto::command::Command::ForgetProducers(proto::ForgetProducers {}));
+        let command = Some(proto::command::Command::ForgetProducers(how));
         let payload = proto::Command { command }.encode_to_vec().into();
         writer.append(vec![Seeded { term, kind: EntryKind::Command, payload, offsets: 0 }])?;
         writer.save_checkpoint()
     }
 
-    fn markers(&self, point: &Point) -> Vec<Bytes> {
+    /// For the open transactions that `is_commit` decides.
+    fn markers(
+        &self,
+        time_ms: i64,
+        is_commit: impl Fn(&OpenTransaction) -> Option<bool>,
+    ) -> Vec<Bytes> {
         let tables = self.progress.tables.lock();
-        let markers = tables.open.iter().map(|open| Marker {
-            producer_id: open.producer_id,
-            producer_epoch: open.epoch,
-            coordinator_epoch: 0,
-            is_commit: point.committing.iter().any(|one| one.producer_id == open.producer_id),
+        let markers = tables.open.iter().filter_map(|open| {
+            Some(Marker {
+                producer_id: open.producer_id,
+                producer_epoch: open.epoch,
+                coordinator_epoch: 0,
+                is_commit: is_commit(open)?,
+            })
         });
-        markers.map(|marker| MarkerTime::Appended(point.time_ms).encode(&marker)).collect()
+        markers.map(|marker| MarkerTime::Appended(time_ms).encode(&marker)).collect()
     }
 
     fn local_start(&self) -> i64 {
@@ -158,9 +220,12 @@ impl Seed {
             start: chain.start,
             local_start,
             extents: remote.clone(),
+            compacted_end: chain.compacted_end,
             ..Default::default()
         });
-        let machine = proto::Checkpoint { log_start: local_start, tier, ..Default::default() };
+        let producers = self.producers.encode();
+        let machine =
+            proto::Checkpoint { log_start: local_start, tier, producers, ..Default::default() };
         let position = (self.staged.unwrap_or_default(), first);
         seed::install(&self.log, voters, position, machine.encode_to_vec().into())
     }

@@ -112,6 +112,7 @@ impl Tables {
         let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
         let is_unfenced = batch.is_transactional() && mutation::is_on(Mutation::NoFencing);
         let (known, is_open) = self.current(producer_id);
+        let known = known.filter(|known| !known.is_restored());
         let sequence = batch.base_sequence;
         let verdict = match known {
             Some(known) => known.check(batch),
@@ -210,6 +211,11 @@ impl Tables {
         let Self { committed, open, tentative, .. } = self;
         let is_active = |id: i64| tentative.contains_key(&id) || open.first_of(id).is_some();
         committed.forget_silent(end, since_ms, is_active);
+    }
+
+    /// See [`Producers::limit`]. Spares producers with an open transaction.
+    pub(super) fn limit(&mut self, count_max: usize) {
+        self.committed.limit(count_max, |id| self.open.first_of(id).is_some());
     }
 }
 

@@ -30,6 +30,7 @@ use super::{Error, Partition};
 use crate::consensus::Log;
 pub use cache::Unavailable;
 pub use remote::RemoteReads;
+use state::Offer;
 pub(super) use state::Tier;
 
 impl<L: Log> Partition<L> {
@@ -48,6 +49,11 @@ impl<L: Log> Partition<L> {
         self.progress.tier.get().extents.clone()
     }
 
+    /// The tiered batches below this offset are compacted.
+    pub fn remote_compacted_end(&self) -> i64 {
+        self.progress.tier.get().compacted_end
+    }
+
     /// The offsets between the remote tier and the local start. On a leader that has applied its log, the disk has lost them.
     pub fn tier_gap(&self) -> Option<Range<i64>> {
         let (local_start, tier) = (self.local_start().0, self.progress.tier.get());
@@ -61,11 +67,11 @@ impl<L: Log> Partition<L> {
     }
 
     /// Tells a leader the extents of its committed chain, which must match its log.
-    pub fn offer_segments(&self, extents: &[Extent]) {
+    pub fn offer_segments(&self, extents: &[Extent], compacted_end: i64) {
         let leadership = self.group.leadership();
         if leadership.local {
-            *self.progress.tier.offered.lock() =
-                Some((leadership.term, index::sealed(extents).into()));
+            let (term, extents) = (leadership.term, index::sealed(extents).into());
+            *self.progress.tier.offered.lock() = Some(Offer { term, extents, compacted_end });
         }
     }
 

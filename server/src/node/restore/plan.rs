@@ -22,31 +22,26 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(request: &Request, source: &Source) -> Self {
+    pub(super) fn new(request: &Request, source: &Source, gaps: &[String]) -> Self {
         let plan = Self {
             manifest: source.point.manifest,
             started_ms: jangbu_broker::now_ms(),
             source: source.metadata.cluster_id.clone(),
             cluster_id: String::new(),
         };
-        Self { cluster_id: plan.id(&Uuid::new_v4().as_bytes()[..RANDOM_BYTES], request), ..plan }
+        Self {
+            cluster_id: plan.id(&Uuid::new_v4().as_bytes()[..RANDOM_BYTES], request, gaps),
+            ..plan
+        }
     }
 
-    pub(super) fn parse(text: &str, request: &Request, resumes: bool) -> Result<Self, Error> {
-        let fits = |plan: &Self| {
-            let id = URL_SAFE_NO_PAD.decode(&plan.cluster_id).unwrap_or_default();
-            id.get(..RANDOM_BYTES).is_some_and(|random| plan.id(random, request) == plan.cluster_id)
-        };
-        Self::split(text).filter(fits).ok_or_else(|| match resumes {
-            true => marker::other_restore(&request.node.data),
-            false => failed(
-                "--plan does not match the other arguments or this release; use the command that \
-                 the first node printed",
-            ),
-        })
+    pub(super) fn fits(&self, request: &Request, gaps: &[String]) -> bool {
+        let id = URL_SAFE_NO_PAD.decode(&self.cluster_id).unwrap_or_default();
+        id.get(..RANDOM_BYTES)
+            .is_some_and(|random| self.id(random, request, gaps) == self.cluster_id)
     }
 
-    fn split(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(4, '.');
         Some(Self {
             manifest: parts.next()?.parse().ok()?,
@@ -56,13 +51,24 @@ impl Plan {
         })
     }
 
-    fn id(&self, random: &[u8], request: &Request) -> String {
+    fn id(&self, random: &[u8], request: &Request, gaps: &[String]) -> String {
         let Request { node, to_ms, racks, pause_retention_ms, object_store, .. } = request;
         let nodes = node.role().map(|role| role.nodes()).unwrap_or_default();
         let chosen = (env!("CARGO_PKG_VERSION"), self.manifest, self.started_ms, &self.source);
         let given = (nodes, racks, to_ms, pause_retention_ms, &object_store.object_store);
-        let checksum = crc32c::crc32c(format!("{random:?}{chosen:?}{given:?}").as_bytes());
+        let text = format!("{random:?}{chosen:?}{given:?}{}", gaps.concat());
+        let checksum = crc32c::crc32c(text.as_bytes());
         URL_SAFE_NO_PAD.encode([random, &checksum.to_be_bytes()].concat())
+    }
+}
+
+pub(super) fn mismatch(request: &Request, resumes: bool) -> Error {
+    match resumes {
+        true => marker::other_restore(&request.node.data),
+        false => failed(
+            "--plan does not match the other arguments, the lost objects or this release; use the \
+             command that the first node printed",
+        ),
     }
 }
 

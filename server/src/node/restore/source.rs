@@ -5,30 +5,63 @@ use std::sync::Arc;
 use super::plan::Plan;
 use super::{Error, Request, failed};
 use jangbu_backup::seed::Replica;
+use jangbu_backup::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
-use jangbu_controller::Data;
+use jangbu_controller::{Data, Topic};
 use jangbu_remote::catalog::Catalog;
 use jangbu_remote::points::{self, PointId};
 use jangbu_remote::proto::Point;
-use jangbu_remote::{Store, names};
+use jangbu_remote::{PATIENCE, Store, names};
+
+/// How many unreadable points a restore with gaps passes over. Two full manifests are among so many.
+const UNREADABLE_MAX: usize = 130;
 
 pub(super) struct Source {
     pub(super) root: Store,
     pub(super) point: Arc<Point>,
     pub(super) catalog: Catalog,
     pub(super) metadata: Data,
+    pub(super) gaps: Gaps,
 }
 
 impl Source {
-    pub(super) async fn load(request: &Request, plan: Option<&Plan>) -> Result<Self, Error> {
-        let root =
-            Store::open(&request.from)?.ok_or_else(|| failed("--from is empty"))?.read_only();
+    /// With `search`, which gets its progress, it finds all gaps, and the newest point is the newest that can be read.
+    pub(super) async fn load(
+        request: &Request,
+        plan: Option<&Plan>,
+        search: Option<&(dyn Fn(u64, u64) + Sync)>,
+    ) -> Result<Self, Error> {
+        let root = Store::open(&request.from)?.ok_or_else(|| failed("--from is empty"))?;
+        let root = root.read_only().patient(PATIENCE);
         let cluster = plan.map(|plan| plan.source.as_str()).or(request.source.as_deref());
         let store = choose_cluster(&root, cluster).await?;
         let manifest = plan.map(|plan| plan.manifest).or(request.manifest);
-        let id = choose_point(&store, manifest, request.to_ms).await?;
-        let point = points::load(&store, id).await?;
+        let all = points::list(&store).await?;
+        let id = choose_point(&store, &all, manifest, request.to_ms, plan.is_some())?;
+        let mut source = Self::read(&root, &store, id, cluster).await;
+        let may_go_back = search.is_some() && manifest.is_none() && request.to_ms.is_none();
+        for older in all.iter().rev().skip(1).take(if may_go_back { UNREADABLE_MAX } else { 0 }) {
+            if matches!(&source, Err(Error::Store(error)) if error.is_damage()) {
+                source = Self::read(&root, &store, *older, cluster).await;
+            }
+        }
+        let source = source?;
+        let chains = source.catalog.chains().iter().map(|(key, chain)| (*key, &**chain)).collect();
+        let gaps = match search {
+            Some(progress) => Gaps::read(&store, chains, progress).await?,
+            None => Gaps::look_for(&store, chains).await?,
+        };
+        Ok(Self { gaps, ..source })
+    }
+
+    async fn read(
+        root: &Store,
+        store: &Store,
+        id: PointId,
+        cluster: Option<&str>,
+    ) -> Result<Self, Error> {
+        let point = points::load(store, id).await?;
         let metadata =
             Data::decode(&point.metadata).map_err(|why| store.damaged(&id.name(), why))?;
         if let Some(cluster) = cluster.filter(|cluster| *cluster != metadata.cluster_id) {
@@ -37,13 +70,33 @@ impl Source {
         if metadata.metadata_version > version::CURRENT {
             return Err(failed("a newer release wrote this restore point; use that to restore it"));
         }
-        let catalog = Catalog::load_at(&store, id.manifest).await?;
-        Ok(Self { root, point: Arc::new(point), catalog, metadata })
+        let catalog = Catalog::load_at(store, id.manifest).await?;
+        Ok(Self {
+            root: root.clone(),
+            point: Arc::new(point),
+            catalog,
+            metadata,
+            gaps: Gaps::default(),
+        })
+    }
+
+    pub(super) fn describe_gaps(&self) -> Vec<String> {
+        let named = self.gaps.ranges.iter().filter_map(|(key, ranges)| {
+            Some((&self.metadata.topic_by_id(key.topic_id)?.name, ranges))
+        });
+        named
+            .flat_map(|(name, ranges)| ranges.iter().map(|gap| gaps::describe(name, gap)))
+            .collect()
     }
 
     /// The replicas that the new cluster's metadata places on `node`.
     pub(super) fn replicas(&self, new: &Data, node: i32) -> Vec<Replica> {
-        new.topics().flat_map(|topic| Replica::of(topic, node, &self.catalog, topic.id)).collect()
+        let of = |topic: &Arc<Topic>| Replica::of(topic, node, &self.catalog, topic.id);
+        let mut replicas: Vec<_> = new.topics().flat_map(of).collect();
+        for replica in &mut replicas {
+            replica.gaps = self.gaps.ranges.get(&replica.key()).cloned().unwrap_or_default();
+        }
+        replicas
     }
 }
 
@@ -77,21 +130,25 @@ pub async fn choose_cluster(root: &Store, wanted: Option<&str>) -> Result<Store,
     }
 }
 
-async fn choose_point(
+fn choose_point(
     store: &Store,
+    all: &[PointId],
     manifest: Option<u64>,
     to_ms: Option<i64>,
+    is_planned: bool,
 ) -> Result<PointId, Error> {
-    let all = points::list(store).await?;
     let found = match manifest {
         Some(manifest) => all.iter().copied().find(|point| point.manifest == manifest),
-        None => points::find(&all, to_ms),
+        None => points::find(all, to_ms),
     };
     found.ok_or_else(|| {
-        Error::NotFound(match (range(&all), manifest) {
+        Error::NotFound(match (range(all), manifest) {
             (None, _) => format!("{} has no restore point", store.url()),
             (Some(range), None) => {
                 format!("there is no restore point at or before that time {range}")
+            }
+            (Some(range), Some(id)) if !is_planned => {
+                format!("there is no restore point {id} {range}")
             }
             (Some(range), _) => format!(
                 "the point of this restore has expired {range}; start again in a new directory"

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jangbu_cli::backup::TopicRestoreArgs;
-use jangbu_client::{Error, ErrorCode};
+use jangbu_client::{BackupProgress, Client, Error, ErrorCode};
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::meter::Meter;
 use jangbu_terminal::output;
@@ -26,12 +26,18 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
             json!({ "cancelled": name }),
         );
     }
-    let (to, pause) = (args.to.map(|to| to.0), Duration::from_millis(args.pause_retention));
+    let to = match args.point {
+        Some(id) => Some(time_of(&client, id).await?),
+        None => args.to.map(|to| to.0),
+    };
+    let pause = Duration::from_millis(args.pause_retention);
     let mut meter = Meter::new("restoring", Unit::Items("MB restored"));
-    let restored = client
-        .restore_topic(source, name, to, pause, move |at| meter.show(at.done / MB, at.total / MB))
-        .await
-        .map_err(|error| explain(error, name))?;
+    let show = move |at: BackupProgress| meter.show(at.done / MB, at.total / MB);
+    let restored = match args.allow_gaps {
+        true => client.restore_topic_with_gaps(source, name, to, pause, show).await,
+        false => client.restore_topic(source, name, to, pause, show).await,
+    };
+    let restored = restored.map_err(|error| explain(error, name))?;
     let (time, partitions) = (Timestamp(restored.point.time_ms), restored.partitions);
     let result = json!({
         "restored": name,
@@ -39,8 +45,24 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
         "partitions": partitions,
         "time": time.to_string(),
         "time_ms": time.0,
+        "point_id": restored.point.id,
+        "gaps": restored.gaps,
     });
-    say(json, &format!("restored {name} with {partitions} partitions as of {time}"), result)
+    let gaps: String =
+        restored.gaps.iter().map(|gap| format!("\nlost: {}", output::visible(gap))).collect();
+    say(json, &format!("restored {name} with {partitions} partitions as of {time}{gaps}"), result)
+}
+
+async fn time_of(client: &Client, id: u64) -> anyhow::Result<i64> {
+    let points = client.restore_points().await?;
+    let point = points.iter().find(|point| point.id == id);
+    let point = point.ok_or_else(|| NotFound(format!("there is no restore point {id}")))?;
+    let is_hidden = points.iter().any(|other| other.time_ms == point.time_ms && other.id > id);
+    anyhow::ensure!(
+        !is_hidden,
+        "a later point has the same time; use `jangbu restore --point {id}`"
+    );
+    Ok(point.time_ms)
 }
 
 fn explain(error: Error, name: &str) -> anyhow::Error {
@@ -48,6 +70,9 @@ fn explain(error: Error, name: &str) -> anyhow::Error {
         Error::Broker {
             code: ErrorCode::UnknownTopicOrPartition, message: Some(message), ..
         } => NotFound(output::visible(message)).into(),
+        Error::Broker { code: ErrorCode::InvalidRequest, message: Some(message), .. } => {
+            anyhow::anyhow!(output::visible(message))
+        }
         Error::Disconnected { .. } | Error::Timeout { .. } => anyhow::Error::from(error)
             .context(format!("the restore may continue; repeat the command to wait for {name}")),
         _ => error.into(),

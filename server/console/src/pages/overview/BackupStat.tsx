@@ -6,7 +6,10 @@ import { formatDuration, NONE, plural } from '../../lib/format';
 
 function problem(backup: Backup): string | undefined {
   if (backup.damaged_objects > 0) return plural(backup.damaged_objects, 'damaged object');
+  if (backup.fenced) return 'Another cluster writes to the store';
+  if (backup.disagreement) return 'The settings differ';
   if (backup.overdue) return 'Overdue';
+  if (backup.unverified) return 'Not verified';
   return backup.last_error === null ? undefined : 'The last attempt failed';
 }
 

@@ -53,6 +53,11 @@ impl RemoteReads {
         by_name.into_values().cloned().collect()
     }
 
+    /// Forgets them, until a read meets them again.
+    pub fn forget_damage(&self) {
+        self.damaged.lock().clear();
+    }
+
     pub fn cached_bytes(&self) -> usize {
         self.pages.bytes() + self.indexes.bytes() + self.blocks.bytes()
     }

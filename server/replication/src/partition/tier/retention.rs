@@ -11,6 +11,7 @@ use jangbu_engine::{EntryKind, Offset, Term};
 use prost::Message;
 
 use super::cache::Unavailable;
+use super::state::Offer;
 use super::view::View;
 use crate::partition::{Error, Partition};
 use crate::retention::{self, Limits};
@@ -90,7 +91,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(), Error> {
         let offered = self.progress.tier.offered.lock().clone();
-        let Some((term, offered)) = offered else { return Ok(()) };
+        let Some(Offer { term, extents: offered, compacted_end }) = offered else { return Ok(()) };
         let (tier, start) = (self.progress.tier.get(), self.bounds().log_start.0);
         let offered = &offered[offered.partition_point(|extent| extent.end <= start)..];
         let (Some(first), Some(last)) = (offered.first(), offered.last()) else { return Ok(()) };
@@ -113,14 +114,16 @@ impl Partition {
         let needed = tier.extents.last().map_or(local_start, |last| last.end.max(local_start));
         let extents = self.past_copy_lag(offered, needed, &extra.tiering, now_ms).await?;
         let identity = |extent: &Extent| (extent.object, extent.end);
-        if local_start == held && extents.iter().map(identity).eq(tier.extents.iter().map(identity))
+        if (local_start, compacted_end) == (held, tier.compacted_end)
+            && extents.iter().map(identity).eq(tier.extents.iter().map(identity))
         {
             return Ok(());
         }
         let (extents, epochs) = (extents.to_vec(), self.epochs_between(start, local_start));
-        let sequence = tier.sequence + 1;
-        self.set_tier(proto::Tier { term: term.0, sequence, start, local_start, extents, epochs })
-            .await
+        let (term, sequence) = (term.0, tier.sequence + 1);
+        let tier =
+            proto::Tier { term, sequence, start, local_start, extents, epochs, compacted_end };
+        self.set_tier(tier).await
     }
 
     /// The prefix of `offered` that begins below `needed` or may join the tier now.

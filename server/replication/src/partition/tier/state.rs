@@ -14,13 +14,20 @@ use super::streams::Streams;
 
 const NO_REMOTE_START: i64 = -1;
 
+/// The committed pages and segments, and the term in which the leader learned of them.
+#[derive(Debug, Clone)]
+pub(super) struct Offer {
+    pub(super) term: Term,
+    pub(super) extents: Arc<[Extent]>,
+    pub(super) compacted_end: i64,
+}
+
 #[derive(Debug)]
 pub(in crate::partition) struct Tier {
     replicated: Mutex<Arc<proto::Tier>>,
     /// A copy, so that local reads take no lock.
     remote_start: AtomicI64,
-    /// The committed pages and segments, and the term in which the leader learned of them.
-    pub(super) offered: Mutex<Option<(Term, Arc<[Extent]>)>>,
+    pub(super) offered: Mutex<Option<Offer>>,
     /// A log start and the timestamp of its batch, which spare retention a read of the store.
     pub(super) oldest: Mutex<Option<(i64, i64)>>,
     pub(super) streams: Mutex<Streams>,
@@ -70,6 +77,7 @@ impl Tier {
         }
         let tier = Arc::make_mut(&mut replicated);
         tier.local_start = tier.local_start.min(offset);
+        tier.compacted_end = tier.compacted_end.min(offset);
         tier.epochs.retain(|epoch| epoch.offset < offset);
         tier.extents.retain(|extent| extent.start < offset);
         if let Some(last) = tier.extents.last_mut() {
@@ -114,7 +122,7 @@ mod tests {
 
     fn command(term: u64, sequence: u64, start: i64, end: i64) -> proto::Tier {
         let extents = vec![Extent { start, end, ..Extent::default() }];
-        proto::Tier { term, sequence, start, local_start: end, extents, epochs: Vec::new() }
+        proto::Tier { term, sequence, start, local_start: end, extents, ..Default::default() }
     }
 
     #[test]

@@ -1,0 +1,169 @@
+//! What the newest version has lost, and the findings that follow from the checks.
+//!
+//! While the newest version needs a damaged object, the findings say so with [`OPEN`], which also covers the coming versions.
+
+use std::collections::BTreeSet;
+
+use jangbu_broker::now_ms;
+use jangbu_remote::audit::{Checked, Lost};
+use jangbu_remote::catalog::{Catalog, Key};
+use jangbu_remote::index::Index;
+use jangbu_remote::proto::findings::Object;
+use jangbu_remote::proto::{Findings, ObjectId};
+use jangbu_remote::{Error, findings};
+use jangbu_replication::mutation::{self, Mutation};
+
+use super::pass::Verified;
+
+const OPEN: u64 = u64::MAX;
+
+pub(in crate::rounds) struct Losses {
+    pub(super) findings: Findings,
+    /// By partition and offset.
+    pub(super) lost: Vec<Lost>,
+    /// Whether the nodes have yet to hear of some.
+    has_news: bool,
+    index: Index,
+}
+
+impl Losses {
+    pub(super) fn new(catalog: &Catalog) -> Self {
+        let findings = catalog.head().findings.clone().unwrap_or_default();
+        Self {
+            findings,
+            lost: Vec::new(),
+            has_news: false,
+            index: Index::new(catalog.store().clone()),
+        }
+    }
+
+    /// Whether the newest manifest has all damage and marks.
+    pub(in crate::rounds) fn is_stored(&self, catalog: &Catalog) -> bool {
+        let (none, own) = (Findings::default(), &self.findings);
+        let stored = catalog.head().findings.as_ref().unwrap_or(&none);
+        (&stored.damaged, &stored.unrestorable, stored.accepted_end)
+            == (&own.damaged, &own.unrestorable, own.accepted_end)
+    }
+
+    pub(super) fn has_gap(&self) -> bool {
+        self.findings.damaged.iter().any(|object| object.needed_until == OPEN)
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    /// The objects that the nodes are to replace.
+    pub(in crate::rounds) fn report(&mut self) -> Vec<ObjectId> {
+        self.has_news = false;
+        let ids = self.lost.iter().filter_map(|one| one.extent.object);
+        let ids: BTreeSet<_> = ids.map(|id| (id.birth, id.nonce)).collect();
+        ids.into_iter().map(|(birth, nonce)| ObjectId { birth, nonce }).collect()
+    }
+
+    /// Takes the result of a check of `version`.
+    pub(super) fn note(&mut self, version: u64, mut checked: Checked) {
+        if mutation::is_on(Mutation::IgnoreFindings) {
+            checked.lost.clear();
+        }
+        self.findings.next_sample = checked.next_sample;
+        if checked.is_complete {
+            self.findings.verified_ms = Some(now_ms());
+            (self.findings.objects, self.findings.bytes) = (checked.objects, checked.bytes);
+        }
+        let known: BTreeSet<_> = self.lost.iter().map(identity).collect();
+        let new: Vec<_> =
+            checked.lost.iter().filter(|one| !known.contains(&identity(one))).collect();
+        if let Some(oldest) = new.iter().min_by_key(|one| identity(one).1) {
+            let (count, error) = (new.len(), &oldest.error);
+            jangbu_log::error!(count, %error, "the backup has lost objects; uploading again what the brokers have");
+            findings::mark(&mut self.findings, (identity(oldest).1 + 1).min(version)..version + 1);
+            self.has_news = true;
+        }
+        self.lost = checked.lost;
+        self.record(version);
+    }
+
+    fn record(&mut self, needed_until: u64) {
+        let store = self.index.store();
+        let objects =
+            self.lost.iter().filter_map(|one| findings::object(store, &one.error, needed_until));
+        findings::add(&mut self.findings, objects);
+    }
+
+    /// Takes the result of a pass. Returns the number of points that cannot be restored.
+    pub(super) fn note_pass(&mut self, verified: Verified) -> u64 {
+        let Verified { version, checked, mut history, points, unreadable, returned } = verified;
+        if mutation::is_on(Mutation::IgnoreFindings) {
+            (history.damaged, history.unrestorable) = Default::default();
+        }
+        let (found, end) = (&mut self.findings, history.examined.end);
+        found.damaged.retain(|object| {
+            !(returned.contains(&object.name) || history.is_complete && object.needed_until < end)
+        });
+        findings::add(found, history.damaged);
+        findings::unmark(found, history.examined);
+        history.unrestorable.into_iter().for_each(|ids| findings::mark(found, ids));
+        if let Some(object) = unreadable {
+            findings::mark(found, object.needed_until..object.needed_until + 1);
+            findings::add(found, [object]);
+        }
+        findings::expire(found, points.first().map_or(0, |point| point.manifest));
+        found.next_point = end;
+        self.note(version, checked);
+        if self.findings.damaged.is_empty() {
+            self.findings.unrestorable.clear();
+        }
+        let marks = &self.findings.unrestorable;
+        points.iter().filter(|point| findings::is_marked(marks, point.manifest)).count() as u64
+    }
+
+    /// Takes the result of reading every point up to `version`. The next pass says which points need what.
+    pub(super) fn replace(&mut self, damaged: Vec<Object>, version: u64) {
+        let is_needed = |object: &Object| {
+            let is_it = |known: &Object| known.name == object.name && known.needed_until == OPEN;
+            self.findings.damaged.iter().any(is_it)
+        };
+        let date = |object| Object {
+            needed_until: if is_needed(&object) { OPEN } else { version },
+            ..object
+        };
+        let damaged: Vec<_> = damaged.into_iter().map(date).collect();
+        if damaged.is_empty() {
+            self.findings.unrestorable.clear();
+        }
+        self.findings.damaged.clear();
+        findings::add(&mut self.findings, damaged);
+    }
+
+    /// Stops reporting the damage to the versions before `version`.
+    pub(in crate::rounds) fn accept(&mut self, version: u64) {
+        self.findings.accepted_end = version;
+    }
+
+    /// Keeps the losses that a newer version still has.
+    pub(super) async fn follow(&mut self, catalog: &Catalog) -> Result<(), Error> {
+        let mut left = Vec::new();
+        for one in &self.lost {
+            let extents = catalog.chain(one.key).map_or(&[][..], |chain| &chain.extents);
+            let extent = self.index.remainder(extents, &one.extent).await?;
+            left.extend(extent.map(|extent| Lost { extent, ..one.clone() }));
+        }
+        (self.has_news, self.lost) = (self.has_news && !left.is_empty(), left);
+        let version = catalog.sequence();
+        for object in self.findings.damaged.iter_mut().filter(|one| one.needed_until == OPEN) {
+            object.needed_until = version - 1;
+        }
+        self.record(OPEN);
+        match self.lost.is_empty() {
+            true => findings::unmark(&mut self.findings, version..OPEN),
+            false => findings::mark(&mut self.findings, version..OPEN),
+        }
+        Ok(())
+    }
+}
+
+fn identity(lost: &Lost) -> (Key, u64, u64) {
+    let id = lost.extent.object.unwrap_or_default();
+    (lost.key, id.birth, id.nonce)
+}
