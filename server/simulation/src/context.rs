@@ -62,6 +62,7 @@ pub(crate) struct Restore {
     pub cluster_id: String,
     pub point: PointId,
     pub nodes: usize,
+    pub allows_gaps: bool,
     /// What the first node passes to the others.
     pub plan: Arc<OnceLock<String>>,
 }

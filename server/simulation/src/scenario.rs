@@ -17,7 +17,12 @@ pub(crate) const ALL_REPLICAS: u64 = 0b111;
 /// The backup window of the seeds that have an object store.
 pub(crate) const BACKUP_RETENTION_MS: u64 = 12_000;
 
-/// Whether the cluster has an object store. A third of these seeds also have a failing disk.
+/// Lower seeds have no [`Incident::Careless`].
+const CARELESS_FROM: u64 = 5000;
+/// The backup window of the seeds that have it.
+pub(crate) const CARELESS_RETENTION_MS: u64 = 120_000;
+
+/// Whether the cluster has the workloads of a backup. A third of these seeds also have a failing disk.
 pub(crate) fn has_backup(seed: u64) -> bool {
     seed >= DAMAGE_FROM && matches!(seed % 16, 4 | 7 | 15)
 }
@@ -35,6 +40,8 @@ pub(crate) enum Incident {
     Membership,
     PausedLeader,
     JointLoss,
+    /// Mistakes with a backup. It replaces all other workloads and faults.
+    Careless,
 }
 
 impl Incident {
@@ -51,6 +58,7 @@ impl Incident {
             14 => Self::Membership,
             17 => Self::PausedLeader,
             19 => Self::JointLoss,
+            27 | 30 if seed >= CARELESS_FROM => Self::Careless,
             _ => return None,
         })
     }

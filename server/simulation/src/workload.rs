@@ -73,6 +73,9 @@ pub(crate) async fn run(context: Context) -> Result<Summary, Failure> {
 }
 
 async fn phases(run: &Rc<Run>) -> Checked {
+    if Incident::of(run.context.seed) == Some(Incident::Careless) {
+        return incidents::careless::run(run).await;
+    }
     let has_backup = scenario::has_backup(run.context.seed);
     let mut drawn: Vec<_> =
         WORKLOADS.iter().filter(|(_, percent, _)| run.chance(*percent)).collect();

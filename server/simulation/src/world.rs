@@ -40,6 +40,7 @@ static PANIC: OnceLock<String> = OnceLock::new();
 pub(crate) struct World {
     machines: Vec<Machine>,
     nemesis: Nemesis,
+    store: ObjectStore,
     clients: Runtime<Result<Summary, Failure>>,
     phase: watch::Sender<Phase>,
     signals: mpsc::Receiver<Signal>,
@@ -70,11 +71,12 @@ impl World {
             round_trip: Duration::from_millis(plan.round_trip_ms),
             forgetful: plan.forgetful.clone(),
             has_clock_jumps: plan.has_clock_jumps(),
-            store,
+            store: store.clone(),
             phase: phase.subscribe(),
             signals: sender,
         };
-        Self { machines, nemesis, clients: Runtime::start(run_clients(context)), phase, signals }
+        let clients = Runtime::start(run_clients(context));
+        Self { machines, nemesis, store, clients, phase, signals }
     }
 
     /// Runs until the workload ends or something fails.

@@ -108,6 +108,25 @@ fn incident_seeds_find_every_injected_bug() {
 }
 
 #[test]
+fn careless_seeds_pass_and_fail_without_the_fence_or_the_findings() {
+    let seeds = || {
+        (5000..6600).filter(|seed| matches!(seed % 32, 27 | 30)).map(|seed: u64| seed.to_string())
+    };
+    for (mutation, check) in [("no-writer-fence", "safety/served"), ("ignore-findings", "restore/")]
+    {
+        let is_caught = seeds().any(|seed| {
+            let (_, runs) = simulate_mutant(mutation, &[&seed]);
+            runs[0]["failure"].as_str().is_some_and(|text| text.starts_with(check))
+        });
+        assert!(is_caught, "no seed finds {mutation}");
+    }
+    for seed in seeds() {
+        let (code, runs) = simulate(&[&seed]);
+        assert_eq!(code, Some(0), "{runs:?}");
+    }
+}
+
+#[test]
 fn a_seed_that_overruns_fails_and_the_next_one_still_runs() {
     let (code, runs) = simulate(&["1-2", "--timeout", "0"]);
     assert_eq!((code, runs.len()), (Some(1), 2));

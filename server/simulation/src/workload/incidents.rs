@@ -2,6 +2,7 @@
 //!
 //! An incident that needs a quiet cluster to be judged runs during the setup. The others run beside the random faults.
 
+pub(super) mod careless;
 mod clone;
 mod fork;
 mod joint_loss;

@@ -118,7 +118,7 @@ pub(super) struct Machine {
     pub metadata: Option<ReplicaState>,
     pub disk: Disk,
     pub exit: Exit,
-    settings: Settings,
+    pub settings: Settings,
     /// Each process runs it before the node.
     restore: Option<Restore>,
     condition: Condition,
@@ -280,7 +280,11 @@ async fn run_restore(wanted: &Restore, settings: &Settings) -> Result<(), restor
     request.manifest = Some(wanted.point.manifest);
     request.object_store = settings.object_store.clone();
     request.plan = wanted.plan.get().cloned();
-    let prepared = match restore::Restore::prepare(request).await {
+    let prepared = match wanted.allows_gaps {
+        true => restore::Restore::prepare_with_gaps(request, &|_, _| {}).await,
+        false => restore::Restore::prepare(request).await,
+    };
+    let prepared = match prepared {
         // An earlier process has finished it.
         Err(restore::Error::NotEmpty(_)) => return Ok(()),
         prepared => prepared?,

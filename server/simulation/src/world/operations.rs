@@ -27,6 +27,11 @@ pub(crate) enum Operation {
     Join,
     /// From now on that node may exit.
     Dismiss,
+    /// Starts the only node's snapshot on [`EXTRA_HOST`], with the same settings.
+    StartCopy,
+    EndCopy,
+    /// The node next starts with this backup window, or without an object store.
+    SetRetention(i32, Option<u64>),
 }
 
 impl World {
@@ -65,6 +70,21 @@ impl World {
             Operation::Dismiss => {
                 self.machine(EXTRA_HOST).exit = Exit::Taken;
                 self.machine(EXTRA_HOST).kill();
+            }
+            Operation::StartCopy => {
+                let snapshot = disk::directory(1).with_extension("snapshot");
+                disk::copy(&snapshot, &disk::directory(EXTRA_HOST)).expect("it is writable");
+                let url = Some(self.store.url_for(EXTRA_HOST));
+                let mut settings = self.nemesis.plan.settings(EXTRA_HOST, url);
+                settings.node.node = Some(1);
+                self.machines.push(Machine::new(EXTRA_HOST, settings, None));
+            }
+            Operation::EndCopy => self.machines.pop().expect("there is a copy").destroy(),
+            Operation::SetRetention(node, retention_ms) => {
+                let url = retention_ms.map(|_| self.store.url_for(node));
+                let store = &mut self.machine(node).settings.object_store;
+                store.object_store = url;
+                store.backup_retention_ms = retention_ms.unwrap_or(store.backup_retention_ms);
             }
         }
     }

@@ -12,7 +12,7 @@ use super::faults::{KINDS, Kind};
 use super::machine::Power;
 use crate::context::NodeInfo;
 use crate::network::address;
-use crate::scenario::{self, BACKUP_RETENTION_MS, Incident, Scenario};
+use crate::scenario::{self, BACKUP_RETENTION_MS, CARELESS_RETENTION_MS, Incident, Scenario};
 
 /// Lower seeds have no [`Plan::last_faults`], so those in `seeds.txt` keep their scenarios.
 const COMPOUND_FROM: u64 = 1000;
@@ -112,8 +112,12 @@ impl Plan {
             Some(Incident::OldCopy) => (pick(random, &[3, 3, 4, 5]), 1),
             Some(Incident::Membership | Incident::Snapshots) => (pick(random, &[3, 3, 4, 5]), 0),
             Some(Incident::JointLoss) => (5, 0),
+            Some(Incident::Careless) => (pick(random, &[1, 1, 3]), 0),
             _ => (3, 0),
         };
+        if self.incident == Some(Incident::Careless) {
+            self.backup_interval_ms = Some(pick(random, &[3000, 3_600_000]));
+        }
         self.nodes = nodes;
         // The last node stays intact, so that an incident can take it down for good.
         self.forgetful = (1..nodes).choose_multiple(random, forgetful).into_iter().collect();
@@ -224,6 +228,11 @@ impl Plan {
             settings.object_store.backup_interval_ms = interval_ms;
             settings.object_store.backup_retention_ms = BACKUP_RETENTION_MS;
             settings.node.retention_check_ms = 1000;
+        }
+        if self.incident == Some(Incident::Careless) {
+            settings.object_store.backup_retention_ms = CARELESS_RETENTION_MS;
+            // So that a copy can run on another host.
+            settings.node.cluster.take_if(|_| self.nodes == 1);
         }
         settings.security.authorize = true;
         settings.security.super_users = vec!["User:ANONYMOUS".to_owned()];

@@ -104,6 +104,7 @@ async fn start(run: &Run, point: PointId, objects: &Memory) {
         cluster_id,
         point,
         nodes: nodes.len(),
+        allows_gaps: false,
         plan: Arc::default(),
     });
     run.pause(1..100).await;
