@@ -356,6 +356,33 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="JangbuBackupDamaged", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuBackupUnverified
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_backup_unverified{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_backup_unverified{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuBackupUnverified", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuBackupMisconfigured
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_backup_misconfigured{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_backup_misconfigured{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuBackupMisconfigured", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuBackupPointsExpiring
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_backup_expiring_points{job="jangbu", instance="ok"}', values: '0+0x60' }
+      - { series: 'jangbu_backup_expiring_points{job="jangbu", instance="bad"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuBackupPointsExpiring", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: an election fires nothing
     interval: 1m
     input_series:

@@ -255,6 +255,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows of {{ $value }} damaged or missing objects in the object store."
           description: "jangbu backup verify names them. Restores and reads of tiered records that need them fail."
+      - alert: JangbuBackupUnverified
+        expr: jangbu_backup_unverified == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} knows of no recent verification of the backup."
+          description: "jangbu backup status shows the last one. Check that the object store can be listed and read."
+      - alert: JangbuBackupMisconfigured
+        expr: jangbu_backup_misconfigured == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup settings of {{ $labels.instance }} differ from the cluster's, or another cluster writes to its store."
+          description: "jangbu cluster health names the setting and the remedy."
+      - alert: JangbuBackupPointsExpiring
+        expr: jangbu_backup_expiring_points > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A shorter backup window or a clock step is about to delete {{ $value }} restore points."
+          description: "jangbu backup status says when. To keep them, correct the clock or run jangbu backup configure --retention."
       - alert: JangbuCertificateExpiringSoon
         expr: jangbu_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 86400
         for: 15m

@@ -21,9 +21,9 @@ JANGBU = rust.JANGBU
 # The first tier runs the Rust tests in these folders, and the second tier the others, ...
 CORE_FOLDERS = ("engine", "server")
 # ... except those whose name contains one of these.
-SOAK_TESTS = ["ageing::", "backup_seeds", "incident_seeds", "queue_seeds"]
-# One of each kind: links, elections, racks, metadata, damage, backups, share groups and a second history.
-QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "3001", "4011"]
+SOAK_TESTS = ["ageing::", "backup_seeds", "incident_seeds", "careless_seeds", "queue_seeds"]
+# One of each kind: links, elections, racks, metadata, damage, backups, share groups, a second history and a careless operator.
+QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "3001", "4011", "5086"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
 SYSTEM_CLIENTS = ["java", "franz-go", "frames"]
 
@@ -94,7 +94,7 @@ def test() -> list[Step]:
         script("kill -9", "crash.sh", "--kills", "3"),
         script("failover in a cluster", "coordinator.sh", "1"),
         *rust_tests("the engine and the server", is_core=True),
-        simulation("cluster simulation, eleven seeds", *QUICK_SEEDS),
+        simulation("cluster simulation, twelve seeds", *QUICK_SEEDS),
     ]
 
 
@@ -125,6 +125,7 @@ def system() -> list[Step]:
         script("damage to one node", "cluster.sh", "damage"),
         script("power cuts", "powercut.sh", "--cuts", "8"),
         script("backup and tiered storage on S3", "s3.sh"),
+        script("object store providers", "providers.sh"),
         script("responses compared with Kafka's", "responses.sh"),
         suite("commands in the docs", "scripts/test-docs", JANGBU),
         replace(suite("demo", "scripts/demo", "demo", JANGBU), has_tests=False),

@@ -68,7 +68,7 @@ pub(crate) async fn restore(request: &Request) -> Result<(), Error> {
     Restore::prepare(request.clone()).await?.run().await
 }
 
-async fn produce(nodes: &[Node], topic: &str, batch: bytes::Bytes) {
+pub(crate) async fn produce(nodes: &[Node], topic: &str, batch: bytes::Bytes) {
     let attempt = async || {
         let mut client = Client::connect(leader_node(nodes, topic, 0).await).await;
         client.produce(topic, 0, batch.clone()).await.error_code

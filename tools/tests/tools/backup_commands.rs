@@ -102,6 +102,81 @@ fn a_damaged_object_is_named_and_degrades_health_until_it_is_intact_again() {
 }
 
 #[test]
+fn a_name_that_several_topics_had_needs_a_choice_and_an_id_makes_it() {
+    let store = TempDir::new().unwrap();
+    let (cluster, _) = start(1, &store);
+    let first = back_up(&cluster, "real");
+    cluster.ok(&["topic", "delete", "t"]);
+    cluster.ok(&["topic", "create", "t"]);
+    back_up(&cluster, "stray");
+    cluster.ok(&["topic", "delete", "t"]);
+    assert_exit(&run(&cluster, "topic restore t"), 1, &format!("--to {first}"));
+    let listed = cluster.ok(&["backup", "list", "--long"]);
+    let id = listed.lines().find(|line| line.contains(&first)).unwrap().split(' ').next().unwrap();
+    assert_exit(&run(&cluster, "topic restore t --point 9999"), 5, "9999");
+    assert_exit(&run(&cluster, &format!("topic restore t --point {id}")), 0, &first);
+    assert_eq!(records(&cluster, "t"), "real\n");
+}
+
+#[test]
+fn a_restored_topic_is_compacted_only_after_its_pause() {
+    let store = TempDir::new().unwrap();
+    let (cluster, _) = start(1, &store);
+    let compact = "--config cleanup.policy=compact --config max.compaction.lag.ms=1";
+    let ok = |line: &str| assert_exit(&run(&cluster, line), 0, "");
+    ok("config set broker every log.cleaner.backoff.ms=3600000");
+    ok(&format!("topic create table {compact}"));
+    let mut producer = cluster.spawn_client(&["produce", "table", "--key-separator", ":"]);
+    writeln!(producer.stdin.take().unwrap(), "k:1\nk:2\nk:3").unwrap();
+    assert!(producer.wait().unwrap().success());
+    let time = back_up(&cluster, "any");
+    ok(&format!("topic restore table --to {time} --as paused"));
+    ok(&format!("topic restore table --to {time} --as unpaused --pause-retention 0"));
+    ok("config set broker every log.cleaner.backoff.ms=10");
+    let is_compacted = |topic| {
+        run(&cluster, "backup now");
+        records(&cluster, topic) == "3\n"
+    };
+    until("compaction", || (is_compacted("table") && is_compacted("unpaused")).then_some(()));
+    assert!(!is_compacted("paused"));
+    ok("config set topic paused max.compaction.lag.ms=2");
+    until("the end of the pause", || is_compacted("paused").then_some(()));
+}
+
+#[test]
+fn a_broker_with_other_flags_changes_nothing_and_fails_health() {
+    let store = TempDir::new().unwrap();
+    let (mut cluster, url) = start(3, &store);
+    back_up(&cluster, "one");
+    let says = |cluster: &Cluster, line, code, text: &str| {
+        until(text, || {
+            let output = run(cluster, line);
+            let is_it = String::from_utf8_lossy(&output.stdout).contains(text);
+            (is_it && output.status.code() == Some(code)).then_some(())
+        });
+    };
+    let restart = |cluster: &mut Cluster, nodes, flags: &[&str]| {
+        cluster.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        for at in 0..nodes {
+            cluster.terminate(at);
+            cluster.restart(at);
+        }
+    };
+    restart(&mut cluster, 1, &["--object-store", &url, "--backup-retention", "3d"]);
+    says(&cluster, "backup status", 1, "--backup-retention is 3d, but the cluster's is 7d");
+    assert_exit(&run(&cluster, "backup configure --retention 0"), 1, "between");
+    assert_exit(&run(&cluster, "backup configure --retention 3d"), 0, "changed");
+    says(&cluster, "backup status", 0, "the backup window of 3d (now 7d) takes effect in");
+    restart(&mut cluster, 3, &[]);
+    until("the finding", || {
+        let health = run(&cluster, "cluster health").stdout;
+        String::from_utf8_lossy(&health).contains("no object store is set").then_some(())
+    });
+    assert_exit(&run(&cluster, "backup configure --off"), 0, "off");
+    cluster.ok(&["cluster", "health", "--wait", "1m"]);
+}
+
+#[test]
 fn without_an_object_store_every_command_names_the_flag() {
     let cluster = Cluster::start(1, &[]);
     for line in ["backup now", "backup list", "backup status", "backup verify", "topic restore t"] {

@@ -35,7 +35,8 @@ pub(crate) struct Cluster {
     /// Dropped before their directories.
     nodes: Vec<Option<Node>>,
     dirs: Vec<TempDir>,
-    flags: Vec<String>,
+    /// Of the next starts.
+    pub(crate) flags: Vec<String>,
 }
 
 impl Cluster {

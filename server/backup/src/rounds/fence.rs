@@ -50,7 +50,9 @@ impl Writer {
             return Ok(None);
         }
         self.0.ticks += 1;
-        let (run, head) = (Some(self.0), catalog.writer());
+        // A deposed controller that has not seen the upgrade may still write the next one.
+        let with_next = |head: Run| Run { ticks: head.ticks + u64::from(head.id == 0), ..head };
+        let (run, head) = (Some(self.0), catalog.writer().map(with_next));
         let claim = ClaimManifest { run, head, manifest: catalog.sequence() + 1 };
         let claimed = broker.controller.claim_manifest(claim).await;
         claimed
@@ -112,7 +114,7 @@ pub(super) async fn meet_challenges(backups: &Backups, store: &Store) {
         sleep(CHALLENGE_POLL).await;
         let written = backups.written.load(Ordering::Relaxed);
         let name = names::challenge(written);
-        if written > 0 && !store.is_down() && store.size(&name).await.is_ok() {
+        if written > 0 && store.size(&name).await.is_ok() {
             jangbu_log::warn!("a copy of this cluster has started with the same object store");
             // Either of the two fences it.
             let _ = backups.requests.try_send((Now::default(), oneshot::channel().0));

@@ -688,13 +688,26 @@ export interface components {
              * @description Its age.
              */
             age_ms: number | null;
+            /** @description What a shorter window or a clock step is about to delete. */
+            announcement: string | null;
             /**
              * Format: int64
              * @description Missing and damaged objects that the last verification or recent reads found.
              */
             damaged_objects: number;
+            /** @description How this node's flags differ from the cluster's policy. */
+            disagreement: string | null;
+            /** @description Why deleted records stay in the store for longer than the window. */
+            erasure_delay: string | null;
+            /** @description Whether another copy of the cluster writes to the store, so that this one does not. */
+            fenced: boolean;
             /** Format: int64 */
             interval_ms: number;
+            /**
+             * Format: int64
+             * @description The age from which points are thinned to one a day; 0 if all are kept.
+             */
+            keep_hourly_ms: number;
             /** @description Why the last attempt to write a point failed. */
             last_error: string | null;
             /**
@@ -708,6 +721,18 @@ export interface components {
             retention_ms: number;
             /** @description The URL of the object store; null if backups are off. */
             store: string | null;
+            /**
+             * Format: int64
+             * @description The points that need them.
+             */
+            unrestorable_points: number;
+            /** @description Whether that is overdue. */
+            unverified: boolean;
+            /**
+             * Format: int64
+             * @description When all objects of the newest point were last looked for, and a sample was read.
+             */
+            verified_ms: number | null;
         };
         /** @description What occupies a broker's disk. Releases up to 0.2.0 do not report it. */
         BrokerSpace: {

@@ -10,7 +10,7 @@ use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::index::Index;
 use jangbu_remote::proto::findings::Object;
 use jangbu_remote::proto::{Findings, ObjectId};
-use jangbu_remote::{Error, findings};
+use jangbu_remote::{Error, findings, names};
 use jangbu_replication::mutation::{self, Mutation};
 
 use super::pass::Verified;
@@ -109,7 +109,8 @@ impl Losses {
             findings::add(found, [object]);
         }
         findings::expire(found, points.first().map_or(0, |point| point.manifest));
-        found.next_point = end;
+        found.next_point =
+            if points.last().is_some_and(|last| last.manifest >= end) { end } else { 0 };
         self.note(version, checked);
         if self.findings.damaged.is_empty() {
             self.findings.unrestorable.clear();
@@ -118,22 +119,20 @@ impl Losses {
         points.iter().filter(|point| findings::is_marked(marks, point.manifest)).count() as u64
     }
 
-    /// Takes the result of reading every point up to `version`. The next pass says which points need what.
-    pub(super) fn replace(&mut self, damaged: Vec<Object>, version: u64) {
-        let is_needed = |object: &Object| {
-            let is_it = |known: &Object| known.name == object.name && known.needed_until == OPEN;
-            self.findings.damaged.iter().any(is_it)
-        };
-        let date = |object| Object {
-            needed_until: if is_needed(&object) { OPEN } else { version },
-            ..object
-        };
-        let damaged: Vec<_> = damaged.into_iter().map(date).collect();
+    /// Takes the result of reading every point up to `version`. Later passes say which points need a newly found object.
+    pub(super) fn replace(&mut self, mut damaged: Vec<Object>, version: u64) {
+        let (known, found) = (std::mem::take(&mut self.findings.damaged), &mut self.findings);
         if damaged.is_empty() {
-            self.findings.unrestorable.clear();
+            found.unrestorable.clear();
         }
-        self.findings.damaged.clear();
-        findings::add(&mut self.findings, damaged);
+        for object in &mut damaged {
+            let earlier = known.iter().find(|known| known.name == object.name);
+            object.needed_until = earlier.map_or(version, |known| known.needed_until);
+            if let Some((_, id)) = names::parse_data(&object.name).filter(|_| earlier.is_none()) {
+                findings::mark(found, id.birth + 1..version + 1);
+            }
+        }
+        findings::add(found, damaged);
     }
 
     /// Stops reporting the damage to the versions before `version`.
@@ -166,4 +165,29 @@ impl Losses {
 fn identity(lost: &Lost) -> (Key, u64, u64) {
     let id = lost.extent.object.unwrap_or_default();
     (lost.key, id.birth, id.nonce)
+}
+
+#[cfg(test)]
+mod tests {
+    use jangbu_remote::audit::History;
+    use jangbu_remote::points::PointId;
+    use jangbu_remote::testing::Memory;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn passes_continue_among_the_older_points_and_start_over_after_the_newest() {
+        let mut losses = Losses::new(&Catalog::load(&Memory::new().store()).await.unwrap());
+        for (examined, next) in [(0..5, 5), (5..10, 0)] {
+            losses.note_pass(Verified {
+                version: 9,
+                checked: Checked::default(),
+                history: History { examined, ..History::default() },
+                points: (1..10).map(|manifest| PointId { manifest, time_ms: 0 }).collect(),
+                unreadable: None,
+                returned: Vec::new(),
+            });
+            assert_eq!(losses.findings.next_point, next);
+        }
+    }
 }

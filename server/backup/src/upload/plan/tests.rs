@@ -293,11 +293,14 @@ fn times_in_the_future_do_not_postpone_sealing_erasure_or_a_new_base() {
     let state = state_mut(&mut model.chain);
     (state.erasing_end, state.erasing_ms, state.outdated_ms) = (1, ahead_ms, Some(ahead_ms));
     model.chain.stable = 2;
+    let mut sealed = model.chain.clone();
+    sealed.extents.iter_mut().for_each(|extent| extent.set_kind(Kind::Segment));
+    assert_eq!(limits.erasure(&model.chain, DAY_MS), None, "the start is still in a pack");
     for (now_ms, is_due) in [(ahead_ms, false), (DAY_MS, true)] {
         let Model { chain, facts, .. } = &model;
         let jobs = [
             limits.seal(chain, facts, now_ms),
-            limits.erasure(chain, now_ms),
+            limits.erasure(&sealed, now_ms),
             limits.renewal(chain, facts, now_ms),
         ];
         assert_eq!(jobs.map(|job| job.is_some()), [is_due; 3]);

@@ -169,6 +169,8 @@ fn the_backup_of_0_3_0_continues_and_outlives_its_old_points() {
     // The collector must see that the new points and the remote tier still need objects of the release.
     let old = fixture.objects("points");
     let node = fixture.start(&["--backup-interval", "1s", "--backup-retention", "1s"]);
+    let configure = ["backup", "configure", "--retention", "1s", "--skip-delay"];
+    until("the shorter window", || node.run(&configure, "").status.success().then_some(()));
     until("the old points expire", || old.iter().all(|point| !point.exists()).then_some(()));
     assert_prints_the_same(&node, &expected);
     drop(node);

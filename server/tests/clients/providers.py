@@ -1,0 +1,264 @@
+"""Backups on Azurite and on mocks of Google Cloud Storage and S3, with the faults that the providers document.
+
+Usage: providers.py JANGBU AZURITE_BLOB
+"""
+
+import base64
+import hmac
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from email.utils import formatdate
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+
+import bucket
+import ports
+from bucket import HOST, NAME, Bucket, Request, Response, error
+
+TIMEOUT_S = 180
+TIERED = ["remote.storage.enable=true", "local.retention.ms=1", "segment.ms=500"]
+RECORDS = "".join(f"record {number}\n" for number in range(100))
+ENV = {
+    name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "AZURE_", "GOOGLE_", "JANGBU_"))
+}
+ENV["NO_PROXY"] = HOST
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.1)
+
+
+class Site:
+    """A node and its store."""
+
+    def __init__(self, home: Path, scheme: str, endpoint: str, key: str, *flags: str) -> None:
+        self.home, self.url, self.brokers = home, f"{scheme}://{NAME}/site", ""
+        self.access = ["--object-store-endpoint", endpoint, "--object-store-secret-key-file", "key", *flags]
+        (home / "key").write_text(key)
+        (home / "node.toml").write_text("retention_check_ms = 200\nbackup_interval_ms = 500")
+
+    def run(self, *arguments: str, text: str = "", may_fail: bool = False) -> str:
+        command = [sys.argv[1], *arguments]
+        done = subprocess.run(
+            command, cwd=self.home, env=ENV, input=text, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+        )
+        assert may_fail or not done.returncode, f"{arguments}: {done.stdout}{done.stderr}"
+        return done.stdout
+
+    def ask(self, *arguments: str, text: str = "") -> str:
+        return self.run(*arguments, "--brokers", self.brokers, text=text)
+
+    def offline(self, *arguments: str) -> str:
+        return self.run(*arguments, "--from", self.url, *self.access)
+
+    def status(self) -> Any:
+        return json.loads(self.run("backup", "status", "--json", "--brokers", self.brokers, may_fail=True))
+
+    def points(self) -> list[str]:
+        return self.ask("backup", "list").split()
+
+    @contextmanager
+    def node(self, data: str, *flags: str) -> Iterator[None]:
+        command = [sys.argv[1], "serve", "--json", "--data", data, "--config", "node.toml", "--object-store", self.url]
+        command += ["--listen", f"{HOST}:0", "--http", f"{HOST}:0", *self.access, *flags]
+        with (
+            (self.home / "log").open("ab") as log,
+            subprocess.Popen(command, cwd=self.home, env=ENV, stdout=subprocess.PIPE, stderr=log) as process,
+        ):
+            try:
+                assert process.stdout
+                self.brokers = json.loads(process.stdout.readline())["kafka"]
+                yield
+            finally:
+                process.terminate()
+
+    def fill(self) -> None:
+        self.ask("topic", "create", "tiered", *(f"--config={config}" for config in TIERED))
+        self.ask("produce", "tiered", text=RECORDS)
+        describe = ["topic", "describe", "tiered", "--json"]
+        wait_until("tiering", lambda: json.loads(self.ask(*describe))["partitions"][0]["local_start"] == 100)
+
+    def round_trip(self) -> None:
+        with self.node("original", "--backup-retention", "2s"):
+            self.fill()
+            first = self.points()[0]
+            wait_until("the collector", lambda: first not in self.points())
+            self.ask("topic", "restore", "tiered", "--as", "copy")
+            self.ask("backup", "now")
+            assert self.status()["healthy"]
+        self.offline("backup", "verify")
+        self.offline("restore", "--data", "restored", "--object-store", self.url)
+        with self.node("restored"):
+            for topic in ("tiered", "copy"):
+                assert self.ask("consume", topic, "--from-beginning") == RECORDS
+            self.ask("backup", "now")
+
+
+def azure_round_trip(home: Path, _: Bucket) -> None:
+    account, key, (port,) = "jangbu", base64.b64encode(b"a key for this test").decode(), ports.free_ports(1)
+    command = [sys.argv[2], "--blobHost", HOST, "--blobPort", str(port), "--inMemoryPersistence", "--silent"]
+    command += ["--disableTelemetry", "--skipApiVersionCheck"]
+    env = ENV | {"AZURITE_ACCOUNTS": f"{account}:{key}"}
+    with subprocess.Popen(command, cwd=home, env=env, stdout=subprocess.DEVNULL) as server:
+        try:
+            wait_until("Azurite", lambda: creates_container(port, account, key))
+            Site(
+                home, "az", f"http://{HOST}:{port}/{account}", key, "--object-store-access-key-id", account
+            ).round_trip()
+        finally:
+            server.kill()
+
+
+def creates_container(port: int, account: str, key: str) -> bool:
+    path, headers = f"/{account}/{NAME}", {"x-ms-date": formatdate(usegmt=True), "x-ms-version": "2021-08-06"}
+    lines = [
+        "PUT",
+        *[""] * 11,
+        *(f"{name}:{value}" for name, value in headers.items()),
+        f"/{account}{path}",
+        "restype:container",
+    ]
+    signature = base64.b64encode(hmac.digest(base64.b64decode(key), "\n".join(lines).encode(), "sha256")).decode()
+    with closing(HTTPConnection(HOST, port, timeout=TIMEOUT_S)) as connection:
+        try:
+            connection.request(
+                "PUT",
+                f"{path}?restype=container",
+                headers=headers | {"Authorization": f"SharedKey {account}:{signature}"},
+            )
+        except ConnectionRefusedError:
+            return False
+        assert connection.getresponse().status == 201
+    return True
+
+
+def google(home: Path, store: Bucket) -> Site:
+    """The client signs its own token with the account's key, so it contacts no other server."""
+    key = subprocess.check_output(["openssl", "genpkey", "-quiet", "-algorithm", "RSA"], text=True)
+    account = {"private_key": key, "private_key_id": "1", "client_email": "test@example.invalid"}
+    return Site(home, "gs", store.endpoint, json.dumps(account))
+
+
+def google_round_trip(home: Path, store: Bucket) -> None:
+    store.fault = lambda request: (
+        None if request.headers["Authorization"].startswith("Bearer ey") else error(401, "AuthenticationRequired")
+    )
+    google(home, store).round_trip()
+
+
+def a_retention_policy_postpones_erasure_and_stops_no_backup(home: Path, store: Bucket) -> None:
+    store.fault = lambda request: error(403, "RetentionPolicyNotMet") if request.command == "DELETE" else None
+    site = google(home, store)
+    with site.node("data", "--backup-retention", "2s"):
+        wait_until("the report", lambda: "retention policy" in (site.status()["erasure_delay"] or ""))
+        first = site.points()[0]
+        assert site.status()["healthy"]
+        site.offline("backup", "verify")
+        store.fault = lambda _: None
+        wait_until("the deletion", lambda: first not in site.points() and not site.status()["erasure_delay"])
+
+
+def credentials(name: str) -> str:
+    return f"[default]\naws_access_key_id = {name}\naws_secret_access_key = secret\n"
+
+
+def object_lock_works_and_is_reported(home: Path, store: Bucket) -> None:
+    def needs_checksum(request: Request) -> Response | None:
+        is_bare = request.command == "PUT" and "x-amz-checksum-sha256" not in request.headers
+        return error(400, "InvalidRequest") if is_bare else None
+
+    store.fault, store.extra_headers = needs_checksum, {"x-amz-object-lock-retain-until-date": "2099-01-01T00:00:00Z"}
+    site = Site(home, "s3", store.endpoint, credentials("id"))
+    with site.node("data"):
+        site.ask("backup", "now")
+        assert "until 2099" in site.status()["erasure_delay"]
+
+
+def keys_change_without_a_restart(home: Path, store: Bucket) -> None:
+    site = Site(home, "s3", store.endpoint, credentials("old"))
+    with site.node("data"):
+        store.fault = lambda request: (
+            None if "Credential=new/" in request.headers["Authorization"] else error(403, "InvalidAccessKeyId")
+        )
+        wait_until("the refusal", lambda: "is unknown" in (site.status()["last_error"] or ""))
+        (home / "key").write_text(credentials("new"))
+        site.ask("backup", "now")
+
+
+def a_gateways_404_is_no_lost_object(home: Path, store: Bucket) -> None:
+    site = Site(home, "s3", store.endpoint, credentials("id"))
+    with site.node("data", "--backup-retention", "4s"):
+        site.fill()
+        store.fault = lambda request: (404, b"404 page not found") if request.command == "GET" and request.key else None
+        wait_until("the outage", lambda: "without an error code" in (site.status()["last_error"] or ""))
+        assert site.status()["damaged_objects"] == 0
+        store.fault = lambda _: None
+        site.ask("backup", "now")
+        assert site.status()["healthy"]
+
+
+def commands_wait_for_throttling_stalls_and_empty_pages(home: Path, store: Bucket) -> None:
+    site, seen = Site(home, "s3", store.endpoint, credentials("id")), []
+
+    def misbehaves(request: Request) -> Response | None:
+        page = request.query.get("continuation-token", "0")
+        if request.query.get("prefix", "").endswith("/points/") and page.isdigit() and int(page) < 50:
+            return (
+                200,
+                f"<ListBucketResult><NextContinuationToken>{int(page) + 1}</NextContinuationToken></ListBucketResult>".encode(),
+            )
+        if "/data/" not in request.key:
+            return None
+        seen.append(request.key)
+        if len(seen) == 1 and request.command == "GET":
+            # Until the client gives up.
+            request.rfile.read(1)
+        return error(503, "SlowDown") if len(seen) < 15 else None
+
+    with site.node("data"):
+        site.fill()
+        store.fault = misbehaves
+        site.ask("produce", "tiered", text="last\n")
+        site.ask("backup", "now")
+    seen.clear()
+    site.offline("restore", "--data", "restored", "--object-store", site.url)
+    assert len(seen) > 15
+    with site.node("restored"):
+        assert site.ask("consume", "tiered", "--from-beginning") == f"{RECORDS}last\n"
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    for test in (
+        azure_round_trip,
+        google_round_trip,
+        a_retention_policy_postpones_erasure_and_stops_no_backup,
+        object_lock_works_and_is_reported,
+        keys_change_without_a_restart,
+        a_gateways_404_is_no_lost_object,
+        commands_wait_for_throttling_stalls_and_empty_pages,
+    ):
+        with tempfile.TemporaryDirectory(prefix="jangbu-providers-") as home, bucket.running() as store:
+            log = Path(home, "log")
+            log.touch()
+            try:
+                test(Path(home), store)
+            except Exception as failure:
+                print(*log.read_text().splitlines()[-20:], f"FAIL {test.__name__}: {failure!r}", sep="\n")
+                raise
+        print(f"ok {test.__name__}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
