@@ -24,8 +24,9 @@ use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
+use jangbu_broker::backup::policy;
 use jangbu_broker::topics::{Refusal, creation};
-use jangbu_remote::proto::ObjectId;
+use jangbu_remote::proto::{ObjectId, Window};
 use jangbu_remote::{Error, PATIENCE, Store, findings, names, points, verify};
 
 /// Damaged objects that a response describes.
@@ -90,10 +91,14 @@ impl Backups {
             Action::Configure => {
                 let change = job.request.change.clone().unwrap_or_default();
                 self.configure(&change).await?;
-                let detail = format!(
-                    "retention_ms={:?} hourly_ms={:?} store={url} off={} skip_delay={}",
-                    change.retention_ms, change.hourly_ms, change.turns_off, change.skips_delay
-                );
+                let Window { retention_ms, hourly_ms } = policy::window(&self.broker);
+                let detail = match change.turns_off {
+                    true => "off".to_owned(),
+                    false => format!(
+                        "{url} retention_ms={retention_ms} keep_hourly_ms={hourly_ms} skip_delay={}",
+                        change.skips_delay
+                    ),
+                };
                 access.changed("configure_backup", "cluster", &detail);
                 if change.turns_off {
                     return Ok(Outcome::default());

@@ -58,9 +58,10 @@ pub fn advance(expiry: &mut Expiry, wanted: Window, now_ms: i64, elapsed_ms: u64
         (expiry.clock_ms, step_ms) = (now_ms, 0);
     }
     let is_change = |change: &Announced| change.step_ms != 0 || change.window != Some(window);
-    // What goes further than the announcement waits for the next one.
-    let earlier = expiry.announced.map(|earlier| Announced {
-        window: Some(union(earlier.window.unwrap_or(window), wanted)),
+    // A window that is shorter still waits anew. A further step waits for the next announcement, so drift delays nothing.
+    let covers = |earlier: &Announced| union(earlier.window.unwrap_or(window), wanted) == wanted;
+    let earlier = expiry.announced.filter(covers).map(|earlier| Announced {
+        window: Some(wanted),
         step_ms: earlier.step_ms.clamp(step_ms.min(0), step_ms.max(0)),
         waited_ms: earlier.waited_ms.saturating_add(elapsed_ms),
     });

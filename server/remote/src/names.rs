@@ -59,7 +59,7 @@ pub fn parse_point(name: &str) -> Option<(i64, u64)> {
     (point(time_ms, sequence) == name).then_some((time_ms, sequence))
 }
 
-/// Exists while a controller waits to see whether the writer of this manifest still runs.
-pub fn challenge(sequence: u64) -> String {
-    format!("challenges/{sequence:020}")
+/// Exists while a controller waits to see whether this run of a writer has ended.
+pub fn challenge(run: u64) -> String {
+    format!("challenges/{run:016x}")
 }

@@ -15,6 +15,7 @@ use super::Point;
 
 /// How long a cluster that has just started may take for its first point.
 const FIRST_POINT_WAIT: Duration = Duration::from_secs(10);
+const DAY_SECONDS: u64 = 86_400;
 const POLL: Duration = Duration::from_millis(200);
 
 async fn fetch(brokers: &Brokers) -> anyhow::Result<BackupStatus> {
@@ -78,10 +79,9 @@ fn text(status: &BackupStatus, problems: &[&str], notices: &[&str]) -> String {
     let newest = status.newest.map_or("none yet".to_owned(), |(point, age)| {
         format!("{} ({} ago)", Timestamp(point.time_ms), HumanDuration(age))
     });
-    let (interval, retention) = (status.interval, HumanDuration(status.retention));
-    let thinned = status
-        .keep_hourly
-        .map(|age| format!("; hourly after 7 days, daily after {}", HumanDuration(age)));
+    let (interval, retention) = (status.interval, span(status.retention));
+    let thinned =
+        status.keep_hourly.map(|age| format!("; hourly after 7 days, daily after {}", span(age)));
     let schedule =
         format!("every {interval:?}, kept for {retention}{}", thinned.unwrap_or_default());
     let verified = status.last_check.map_or("not yet".to_owned(), |it| {
@@ -109,4 +109,14 @@ fn text(status: &BackupStatus, problems: &[&str], notices: &[&str]) -> String {
         .chain(problems.iter().map(|problem| ("problem", *problem)));
     let lines = rows.map(|(name, value)| format!("{name:<12}{}", output::visible(value)));
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Days are exact, since a window of 30 is not one of 4 weeks.
+fn span(duration: Duration) -> String {
+    match usize::try_from(duration.as_secs() / DAY_SECONDS) {
+        Ok(days @ 1..) if duration.as_secs().is_multiple_of(DAY_SECONDS) => {
+            output::counted(days, "day")
+        }
+        _ => HumanDuration(duration).to_string(),
+    }
 }

@@ -36,6 +36,10 @@ impl Writer {
         Self(Run { id: names::new_id(0).nonce | 1, ..Run::default() })
     }
 
+    pub(super) fn id(&self) -> u64 {
+        self.0.id
+    }
+
     pub(super) fn has_written(&self, catalog: &Catalog) -> bool {
         catalog.is_stored() && catalog.writer().is_some_and(|run| run.id == self.0.id)
     }
@@ -64,6 +68,7 @@ impl Writer {
 /// Checks that the cluster may continue `catalog`. Returns whether it takes over from another writer.
 pub(super) async fn check(
     backups: &Backups,
+    own: &Writer,
     catalog: &Catalog,
     survey: &Survey,
     may_take_over: bool,
@@ -75,7 +80,7 @@ pub(super) async fn check(
     if backups.broker.controller.image().has_written(writer) {
         let is_recent =
             survey.nodes.iter().any(|node| node.witnessed + 1 >= catalog.sequence().max(2));
-        if is_recent || writer.id == 0 || !is_in_use(catalog).await? {
+        if is_recent || [0, own.id()].contains(&writer.id) || !is_in_use(catalog, writer).await? {
             return Ok(false);
         }
         return Err(Failure::Transient(format!("another controller is writing to {url}")));
@@ -86,7 +91,7 @@ pub(super) async fn check(
              separate cluster, use another --object-store. If that writer is gone for good, run `jangbu backup take-over`"
         )));
     }
-    if is_in_use(catalog).await? {
+    if is_in_use(catalog, writer).await? {
         return Err(Failure::Fenced(format!(
             "another copy of this cluster is running and writes to {url}; stop it, or use another --object-store"
         )));
@@ -96,8 +101,8 @@ pub(super) async fn check(
 }
 
 /// Whether the writer of `catalog` still runs.
-async fn is_in_use(catalog: &Catalog) -> Result<bool, Failure> {
-    let (store, name) = (catalog.store(), names::challenge(catalog.sequence()));
+async fn is_in_use(catalog: &Catalog, writer: Run) -> Result<bool, Failure> {
+    let (store, name) = (catalog.store(), names::challenge(writer.id));
     store.create(&name, "challenge").await?;
     sleep(CHALLENGE_WAIT).await;
     match store.size(&name).await {
@@ -109,12 +114,11 @@ async fn is_in_use(catalog: &Catalog) -> Result<bool, Failure> {
 }
 
 /// Runs on the controller, beside the rounds.
-pub(super) async fn meet_challenges(backups: &Backups, store: &Store) {
+pub(super) async fn meet_challenges(backups: &Backups, store: &Store, run: u64) {
+    let name = names::challenge(run);
     loop {
         sleep(CHALLENGE_POLL).await;
-        let written = backups.written.load(Ordering::Relaxed);
-        let name = names::challenge(written);
-        if written > 0 && store.size(&name).await.is_ok() {
+        if store.size(&name).await.is_ok() {
             jangbu_log::warn!("a copy of this cluster has started with the same object store");
             // Either of the two fences it.
             let _ = backups.requests.try_send((Now::default(), oneshot::channel().0));

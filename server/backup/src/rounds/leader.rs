@@ -48,8 +48,9 @@ pub(crate) async fn run(backups: &Backups, store: &Store, mut requests: Requests
         let leads = controller.leads();
         let role = async {
             if leads {
-                let rounds = Box::pin(Leader::new(backups, store).run(&mut requests));
-                tokio::join!(rounds, fence::meet_challenges(backups, store));
+                let leader = Leader::new(backups, store);
+                let challenges = fence::meet_challenges(backups, store, leader.tenure.writer.id());
+                tokio::join!(Box::pin(leader.run(&mut requests)), challenges);
             } else {
                 tokio::join!(follow(backups), async { while requests.recv().await.is_some() {} });
             }

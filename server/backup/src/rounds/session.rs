@@ -70,7 +70,8 @@ impl Session {
         fingerprint(store, known).await?;
         let catalog = Catalog::resume(store, known).await?;
         backups.check_store(&catalog, known, &survey).await?;
-        let takes_over = fence::check(backups, &catalog, &survey, may_take_over).await?;
+        let takes_over =
+            fence::check(backups, &tenure.writer, &catalog, &survey, may_take_over).await?;
         if let Some(error) = catalog.damage() {
             jangbu_log::error!(%error, "continuing the backup from an older restore point");
         } else if known > 0 && !catalog.is_stored() {

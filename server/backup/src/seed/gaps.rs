@@ -73,7 +73,7 @@ pub fn summary(mut described: impl Iterator<Item = String>) -> Option<String> {
     let named = described.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     match described.count() {
         0 => Some(named).filter(|named| !named.is_empty()),
-        more => Some(format!("{named} and {more} more ranges")),
+        more => Some(format!("{named} and {more} more")),
     }
 }
 

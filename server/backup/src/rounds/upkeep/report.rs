@@ -15,7 +15,9 @@ impl Upkeep {
         let found = &self.losses.findings;
         let mut damaged = found.damaged.iter().filter(|one| one.needed_until >= found.accepted_end);
         let announcement = announcement(&self.expiry, self.expiring);
-        let postponed = announcement.as_ref().map(|text| format!("until {text}"));
+        let postponed = announcement.as_ref().filter(|_| is_postponing(&self.expiry));
+        let postponed = postponed
+            .map(|_| format!("for {}, by the announced change", about(left_ms(&self.expiry))));
         let locked = self.locked.as_ref().map(|error| format!("because {error}"));
         let kept = store.keeps_deleted().map(|reason| format!("because {reason}"));
         BackupChecks {
@@ -44,33 +46,42 @@ impl Upkeep {
     }
 }
 
-/// `expiring` is `None` until a pass has counted.
+fn left_ms(state: &Expiry) -> u64 {
+    expiry::delay_ms(state).saturating_sub(state.announced.map_or(0, |change| change.waited_ms))
+}
+
+/// Where the window begins.
+fn start_ms(state: &Expiry) -> i64 {
+    state.clock_ms.saturating_sub_unsigned(state.window.unwrap_or_default().retention_ms)
+}
+
+/// Whether points that are due to expire wait for the announced change.
+fn is_postponing(state: &Expiry) -> bool {
+    start_ms(&expiry::after_delay(state)) > start_ms(state)
+}
+
+/// `expiring` is `None` until a pass has counted. Only a shorter window is announced even if it deletes nothing yet.
 fn announcement(state: &Expiry, expiring: Option<u64>) -> Option<String> {
-    let change = state.announced?;
-    let (old, new) = (state.window?, change.window?);
-    let cause = if new.retention_ms < old.retention_ms {
-        format!(
-            "the backup window of {} (now {})",
-            duration(new.retention_ms),
-            duration(old.retention_ms)
-        )
-    } else if new != old {
-        "the thinning of points older than 7d".to_owned()
-    } else if expiring? > 0 {
-        format!("a clock step or downtime of {}", about(change.step_ms.unsigned_abs()))
+    let (change, count) = (state.announced?, expiring.filter(|count| *count > 0));
+    let (old, new) = (state.window?.retention_ms, change.window?.retention_ms);
+    let left = about(left_ms(state));
+    let cause = if new < old {
+        format!("the backup window of {} (now {})", duration(new), duration(old))
+    } else if is_postponing(state) {
+        count.map(|_| {
+            format!("a clock step or downtime of {}", about(change.step_ms.unsigned_abs()))
+        })?
     } else {
-        return None;
+        return Some(format!(
+            "thinning takes effect in {left}; at least {} restore points older than 7d then expire",
+            count?
+        ));
     };
-    let left_ms = expiry::delay_ms(state).saturating_sub(change.waited_ms);
-    let end_ms = expiry::after_delay(state).clock_ms.saturating_add_unsigned(left_ms);
-    let time_ms = end_ms.saturating_sub_unsigned(new.retention_ms) / 1000 * 1000;
-    let before = PointId { manifest: 0, time_ms }.time();
-    let thinned = if new.hourly_ms == old.hourly_ms { "" } else { ", and later ones are thinned" };
-    let count = expiring.filter(|count| *count > 0).map(|count| format!(" (at least {count})"));
+    let time_ms = start_ms(&expiry::after_delay(state)).saturating_add_unsigned(left_ms(state));
+    let before = PointId { manifest: 0, time_ms: time_ms / 1000 * 1000 }.time();
+    let count = count.map(|count| format!(" (at least {count})")).unwrap_or_default();
     Some(format!(
-        "{cause} takes effect in {}; restore points before {before} then expire{thinned}{}",
-        about(left_ms),
-        count.unwrap_or_default()
+        "{cause} takes effect in {left}; restore points before {before} then expire{count}"
     ))
 }
 
