@@ -1,3 +1,5 @@
+//! Checks of a catalog against a store in memory that loses objects.
+
 use super::*;
 use crate::catalog::Update;
 use crate::gc::tests::{append, key, segments};

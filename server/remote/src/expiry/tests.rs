@@ -1,3 +1,5 @@
+//! Which points a window keeps, and when a change takes effect.
+
 use super::*;
 
 const WEEK: Window = Window { retention_ms: 7 * DAY_MS, hourly_ms: 0 };
@@ -60,6 +62,16 @@ fn a_shorter_window_and_a_clock_step_wait_a_day_each_and_can_be_taken_back() {
     assert_eq!(run(state, 1, DAY, YEAR_MS), 24, "only what was announced takes effect");
     assert_eq!(run(state, 24, DAY, YEAR_MS), 24);
     assert_eq!(run(state, 1, DAY, YEAR_MS), 0);
+}
+
+#[test]
+fn a_window_that_is_shorter_still_is_announced_at_once_and_waits_anew() {
+    let (state, hour) =
+        (&mut (initial(WEEK, 0, None, 0), 0), Window { retention_ms: HOUR_MS, ..DAY });
+    run(state, 20, DAY, 0);
+    assert_eq!(run(state, 24, hour, 0), 168);
+    assert_eq!(state.0.announced.unwrap().window, Some(hour));
+    assert_eq!(run(state, 1, hour, 0), 1);
 }
 
 #[test]

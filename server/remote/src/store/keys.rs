@@ -59,6 +59,9 @@ fn profile(text: &str) -> Option<[Option<&str>; 3]> {
     let found = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"].map(|wanted| {
         let mut pairs = lines.clone().filter_map(|line| line.split_once('='));
         let (_, value) = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
+        let value = [" #", "\t#", " ;"]
+            .iter()
+            .fold(value, |text, sign| text.split(sign).next().unwrap_or(text));
         Some(value.trim().trim_matches('"'))
     });
     found[1].is_some().then_some(found)
@@ -88,7 +91,7 @@ mod tests {
     #[test]
     fn a_credentials_file_gives_the_keys_of_one_profile() {
         let other = "# a = b\r\n[other]\r\naws_access_key_id=x\r\naws_secret_access_key = y=\r\n";
-        let default = "[default]\nAWS_ACCESS_KEY_ID = a\n\naws_secret_access_key = \"b\"\n";
+        let default = "[default]\nAWS_ACCESS_KEY_ID = a  # new\n\naws_secret_access_key = \"b\"\n";
         let last = "[last]\naws_session_token = t\n";
         assert_eq!(profile(&[other, last].concat()), Some([Some("x"), Some("y="), None]));
         assert_eq!(profile(&[other, default, last].concat()), Some([Some("a"), Some("b"), None]));
