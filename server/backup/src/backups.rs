@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use jangbu_base::history::Run;
 use jangbu_base::platform;
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::{Damage, Status};
@@ -34,6 +35,8 @@ pub struct Backups {
     pub(crate) requests: mpsc::Sender<leader::Request>,
     /// The last manifest that this node has written, since its start or before a clean stop.
     pub(crate) written: AtomicU64,
+    /// What the last manifest since its start names as its writer.
+    pub(crate) writer: Mutex<Option<Run>>,
 }
 
 impl Backups {
@@ -53,6 +56,7 @@ impl Backups {
             member: Mutex::default(),
             status: Mutex::new(store.as_ref().map(|_| status::load(broker)).unwrap_or_default()),
             requests,
+            writer: Mutex::default(),
             written: fence::take_released(broker).into(),
         });
         if let Some(store) = store {

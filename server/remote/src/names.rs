@@ -2,6 +2,7 @@
 //!
 //! A parser accepts only what its formatter writes, so a foreign file is never taken for an object.
 
+use jangbu_base::history::Run;
 use uuid::Uuid;
 
 use crate::proto::extent::Kind;
@@ -59,7 +60,7 @@ pub fn parse_point(name: &str) -> Option<(i64, u64)> {
     (point(time_ms, sequence) == name).then_some((time_ms, sequence))
 }
 
-/// Exists while a controller waits to see whether this run of a writer has ended.
-pub fn challenge(run: u64) -> String {
-    format!("challenges/{run:016x}")
+/// Exists while a controller waits to see whether the writer of the newest manifest still runs.
+pub fn challenge(writer: Run) -> String {
+    format!("challenges/{:016x}-{}", writer.id, writer.ticks)
 }

@@ -36,10 +36,6 @@ impl Writer {
         Self(Run { id: names::new_id(0).nonce | 1, ..Run::default() })
     }
 
-    pub(super) fn id(&self) -> u64 {
-        self.0.id
-    }
-
     pub(super) fn has_written(&self, catalog: &Catalog) -> bool {
         catalog.is_stored() && catalog.writer().is_some_and(|run| run.id == self.0.id)
     }
@@ -80,7 +76,8 @@ pub(super) async fn check(
     if backups.broker.controller.image().has_written(writer) {
         let is_recent =
             survey.nodes.iter().any(|node| node.witnessed + 1 >= catalog.sequence().max(2));
-        if is_recent || [0, own.id()].contains(&writer.id) || !is_in_use(catalog, writer).await? {
+        let is_own = writer.id == own.0.id || *backups.writer.lock() == Some(writer);
+        if is_recent || is_own || writer.id == 0 || !is_in_use(catalog, writer).await? {
             return Ok(false);
         }
         return Err(Failure::Transient(format!("another controller is writing to {url}")));
@@ -102,7 +99,7 @@ pub(super) async fn check(
 
 /// Whether the writer of `catalog` still runs.
 async fn is_in_use(catalog: &Catalog, writer: Run) -> Result<bool, Failure> {
-    let (store, name) = (catalog.store(), names::challenge(writer.id));
+    let (store, name) = (catalog.store(), names::challenge(writer));
     store.create(&name, "challenge").await?;
     sleep(CHALLENGE_WAIT).await;
     match store.size(&name).await {
@@ -114,10 +111,10 @@ async fn is_in_use(catalog: &Catalog, writer: Run) -> Result<bool, Failure> {
 }
 
 /// Runs on the controller, beside the rounds.
-pub(super) async fn meet_challenges(backups: &Backups, store: &Store, run: u64) {
-    let name = names::challenge(run);
+pub(super) async fn meet_challenges(backups: &Backups, store: &Store) {
     loop {
         sleep(CHALLENGE_POLL).await;
+        let Some(name) = backups.writer.lock().map(names::challenge) else { continue };
         if store.size(&name).await.is_ok() {
             jangbu_log::warn!("a copy of this cluster has started with the same object store");
             // Either of the two fences it.

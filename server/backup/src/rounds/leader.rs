@@ -48,9 +48,8 @@ pub(crate) async fn run(backups: &Backups, store: &Store, mut requests: Requests
         let leads = controller.leads();
         let role = async {
             if leads {
-                let leader = Leader::new(backups, store);
-                let challenges = fence::meet_challenges(backups, store, leader.tenure.writer.id());
-                tokio::join!(Box::pin(leader.run(&mut requests)), challenges);
+                let rounds = Box::pin(Leader::new(backups, store).run(&mut requests));
+                tokio::join!(rounds, fence::meet_challenges(backups, store));
             } else {
                 tokio::join!(follow(backups), async { while requests.recv().await.is_some() {} });
             }

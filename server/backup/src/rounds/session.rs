@@ -110,6 +110,7 @@ impl Session {
         let writer = writer.claim(&backups.broker, &self.catalog).await?;
         let update = self.upkeep.complete(backups, &self.catalog, Update { writer, ..update });
         let refused = self.catalog.commit(update).await?;
+        *backups.writer.lock() = writer;
         backups.written.store(self.catalog.sequence(), Ordering::Relaxed);
         self.fingerprint = fingerprint(self.catalog.store(), self.catalog.sequence()).await?;
         if self.fingerprint.is_empty() {
