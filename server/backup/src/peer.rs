@@ -38,7 +38,7 @@ impl Backups {
                     self.uploader()?.damaged(&damage.objects, damage.gives_up);
                     // An operator has dealt with it, or a verification has found none.
                     if damage.gives_up || damage.objects.is_empty() {
-                        self.broker.replicas.remote().forget_damage();
+                        self.broker.replicas.remote().forget_damage(&damage.objects);
                     }
                     DONE
                 }

@@ -1,6 +1,6 @@
 //! A node's reads of the remote tier: its caches, what fills them, and the damage that they have met.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use super::cache::{Cache, Load, Unavailable};
 const BLOCK_IDLE: Duration = Duration::from_secs(10);
 const INDEX_IDLE: Duration = Duration::from_secs(900);
 const DAMAGED_MAX: usize = 64;
+const ACCEPTED_MAX: usize = 1 << 16;
 /// How long damage is reported after the last read that met it.
 const DAMAGE_KEPT: Duration = Duration::from_secs(900);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
@@ -31,6 +32,8 @@ pub struct RemoteReads {
     pub(super) blocks: Arc<Cache<Vec<Entry>>>,
     /// By object name and position: when it was last met, and the error.
     damaged: Mutex<BTreeMap<(String, u64), (Instant, String)>>,
+    /// The nonces of the objects whose loss an operator has accepted. Reads meet them until the tier has been replaced.
+    accepted: Mutex<BTreeSet<u64>>,
     warned: Mutex<Option<Instant>>,
 }
 
@@ -42,20 +45,30 @@ impl RemoteReads {
             indexes: Cache::new(cache_bytes / 16),
             blocks: Cache::new(cache_bytes / 8 * 7),
             damaged: Mutex::default(),
+            accepted: Mutex::default(),
             warned: Mutex::default(),
         })
     }
 
     /// The errors of recent reads that met a missing or damaged object. Each names the object.
     pub fn damaged(&self) -> Vec<String> {
-        let damaged = self.damaged.lock();
-        let by_name: BTreeMap<_, _> = damaged.iter().map(|(key, met)| (&key.0, &met.1)).collect();
+        let (damaged, accepted) = (self.damaged.lock(), self.accepted.lock());
+        let mut by_name: BTreeMap<_, _> =
+            damaged.iter().map(|(key, met)| (&key.0, &met.1)).collect();
+        by_name.retain(|name, _| {
+            names::parse_data(name).is_none_or(|(_, id)| !accepted.contains(&id.nonce))
+        });
         by_name.into_values().cloned().collect()
     }
 
-    /// Forgets them, until a read meets them again.
-    pub fn forget_damage(&self) {
+    /// Forgets them until a read meets them again, and the `accepted` ones for good.
+    pub fn forget_damage(&self, accepted: &[jangbu_remote::proto::ObjectId]) {
         self.damaged.lock().clear();
+        let mut known = self.accepted.lock();
+        if known.len() + accepted.len() > ACCEPTED_MAX {
+            known.clear();
+        }
+        known.extend(accepted.iter().take(ACCEPTED_MAX).map(|id| id.nonce));
     }
 
     pub fn cached_bytes(&self) -> usize {
