@@ -81,10 +81,12 @@ impl Context<'_> {
         topic: &Topic,
         index: i32,
     ) -> Result<Proposal, Rejection> {
-        while let Err(rejection) = self.check_in_sync(batch, topic, index) {
+        while self.check_in_sync(batch, topic, index).is_err() {
             // Stalled followers count as out of sync, though they may be back before the request times out.
             if self.broker.hears_majority(&batch.partition) || !self.may_wait(batch) {
-                return Err(rejection);
+                // They may have returned since the first check.
+                self.check_in_sync(batch, topic, index)?;
+                break;
             }
             sleep(RETRY_PAUSE).await;
         }
