@@ -372,7 +372,7 @@ fn the_backup_is_judged_by_the_newest_point_that_any_broker_knows() {
     for (reports, reason) in [
         ([&old; 3], "the newest restore point is 10 min old"),
         ([&fresh, &damaged, &fresh], "1 object is damaged or missing: a.pack"),
-        ([&fresh, &fresh, &off], "no object store is set: broker 2"),
+        ([&fresh, &fresh, &off], "the backup settings differ: broker 2 (no object store is set)"),
     ] {
         let snapshot = reporting(reports);
         assert_eq!(problems(&snapshot), [BACKUP]);
