@@ -9,6 +9,7 @@
 
 mod admission;
 mod delta;
+mod newest;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use uuid::Uuid;
 
 use self::admission::Verdict;
 pub use self::delta::{apply, diff};
+pub use self::newest::{newest_after, search_after, sequences};
 use crate::proto::{Chain, ChainChange, Expiry, Findings, Manifest, PartitionKey};
 use crate::{Error, Result, Store, names, points, record};
 
@@ -318,6 +320,7 @@ impl Catalog {
             changes = chains.iter().map(|(key, chain)| diff(*key, None, chain)).collect();
         }
         let name = names::manifest(sequence);
+        newest::mark(&self.store, sequence).await?;
         record::write(&self.store, &name, Manifest { changes, ..head.clone() }).await?;
         // The name is also free once the collector has deleted a successor's manifest.
         if is_superseded(&self.store, sequence).await? {
@@ -336,25 +339,6 @@ fn weight(chain: &Chain) -> usize {
 
 fn delta_weight(changes: &[ChainChange]) -> usize {
     REQUEST_WEIGHT + changes.iter().map(|c| c.chain.as_ref().map_or(1, weight)).sum::<usize>()
-}
-
-/// The sequence numbers of the stored manifests, ascending.
-#[boxed]
-pub async fn sequences(store: &Store) -> Result<Vec<u64>> {
-    sequences_after(store, 0).await
-}
-
-async fn sequences_after(store: &Store, sequence: u64) -> Result<Vec<u64>> {
-    let later = store.names_after(names::MANIFESTS, &names::manifest(sequence)).await?;
-    let mut later: Vec<_> = later.iter().filter_map(|name| names::parse_manifest(name)).collect();
-    later.sort_unstable();
-    Ok(later)
-}
-
-/// The newest stored manifest, if it is later than `sequence`.
-#[boxed]
-pub async fn newest_after(store: &Store, sequence: u64) -> Result<Option<u64>> {
-    Ok(sequences_after(store, sequence).await?.pop())
 }
 
 pub(crate) async fn is_superseded(store: &Store, sequence: u64) -> Result<bool> {

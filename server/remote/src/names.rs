@@ -10,6 +10,8 @@ use crate::proto::{Extent, ObjectId};
 
 pub const DATA: &str = "data";
 pub const MANIFESTS: &str = "manifests";
+/// In a directory, names the newest manifest.
+pub const MARKERS: &str = "newest";
 pub const POINTS: &str = "points";
 /// Has an object for each restored node that has started.
 pub const RESTORED: &str = "restored";
@@ -41,12 +43,20 @@ pub fn parse_data(name: &str) -> Option<(Kind, ObjectId)> {
     Some((kinds.find(|kind| data(*kind, id) == name)?, id))
 }
 
-pub fn manifest(sequence: u64) -> String {
-    format!("{MANIFESTS}/{sequence:020}")
+pub(crate) fn numbered(dir: &str, number: u64) -> String {
+    format!("{dir}/{number:020}")
 }
 
-pub fn parse_manifest(name: &str) -> Option<u64> {
-    name.split_once('/')?.1.parse().ok().filter(|sequence| manifest(*sequence) == name)
+pub(crate) fn parse_numbered(dir: &str, name: &str) -> Option<u64> {
+    name.split_once('/')?.1.parse().ok().filter(|number| numbered(dir, *number) == name)
+}
+
+pub fn manifest(sequence: u64) -> String {
+    numbered(MANIFESTS, sequence)
+}
+
+pub(crate) fn marker(sequence: u64) -> String {
+    numbered(MARKERS, sequence)
 }
 
 pub fn point(time_ms: i64, sequence: u64) -> String {

@@ -30,7 +30,7 @@ pub(super) fn client() -> Result<Client> {
 }
 
 impl Store {
-    pub(super) fn is_directory(&self) -> bool {
+    pub(crate) fn is_directory(&self) -> bool {
         matches!(self.client.backend, Backend::Directory(_))
     }
 
@@ -58,7 +58,8 @@ impl Store {
     #[boxed]
     pub async fn sweep_staging(&self) -> Result<()> {
         self.change_directory(|dir| {
-            let dirs = [names::DATA, names::MANIFESTS, names::POINTS].map(|name| dir.join(name));
+            let dirs = [names::DATA, names::MANIFESTS, names::MARKERS, names::POINTS]
+                .map(|name| dir.join(name));
             dirs.iter().filter(|dir| dir.exists()).try_for_each(|dir| sweep(dir))
         })
         .await

@@ -55,7 +55,7 @@ impl Pass {
     async fn try_run(&self, passed: &mut Passed) -> Result<(), Error> {
         let (catalog, policy) = (&self.catalog, self.policy(&self.expiry));
         // The next round may have committed, or another cluster.
-        if let Some(newest) = catalog::newest_after(catalog.store(), catalog.sequence()).await? {
+        if let Some(newest) = catalog::search_after(catalog.store(), catalog.sequence()).await? {
             let run = |catalog: &Catalog| catalog.writer().map(|writer| writer.id);
             if run(&Catalog::load_at(catalog.store(), newest).await?) != run(catalog) {
                 passed.needs_round = true;
