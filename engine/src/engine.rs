@@ -90,10 +90,11 @@ impl Engine {
             Db::open(dir, options, Budget::new(descriptors)).map_err(unopenable)?;
         let buckets = Buckets::load(&db, dir, &families, options).map_err(unopenable)?;
         let journal = match format {
-            format::FORMAT => Journal::open(&db, &buckets.ids(), options.accept_loss),
+            format::PAYLOAD_FORMAT.. => Journal::open(&db, &buckets.ids(), options.accept_loss),
             _ => Ok(Journal::default()),
         };
-        let journal = journal.map_err(unopenable)?;
+        let admits_thinned = format == format::FORMAT;
+        let journal = Journal { admits_thinned, ..journal.map_err(unopenable)? };
         let logs = recovery::partitions(&db)
             .map_err(unopenable)?
             .into_iter()

@@ -178,17 +178,13 @@ impl Header {
         Self::parse_fields(bytes, bytes.len())
     }
 
-    /// Parses the header of a stored batch of which only the beginning is at hand.
+    /// As [`Self::parse_stored`], if only the beginning of the batch is at hand.
     ///
     /// # Errors
     /// [`Invalid`], when lengths or counts contradict each other.
     #[inline]
     pub fn parse_prefix(bytes: &[u8]) -> Result<Self, Invalid> {
-        let header = Self::fields(bytes, usize::MAX)?;
-        if !header.is_placeholder() {
-            header.check_count()?;
-        }
-        Ok(header)
+        Self::fields(bytes, usize::MAX)?.with_stored_count()
     }
 
     /// Parses a stored batch, which cleaning may have left with fewer records than it takes offsets. `bytes` must be
@@ -203,11 +199,16 @@ impl Header {
             let stated = i64::try_from(header.batch_bytes).unwrap_or(i64::MAX);
             return Err(Invalid::Length { stated, actual: bytes.len() });
         }
-        let offsets = i64::from(header.last_offset_delta) + 1;
-        if offsets >= 1 && (0..=offsets).contains(&i64::from(header.record_count)) {
-            return Ok(header);
+        header.with_stored_count()
+    }
+
+    #[inline]
+    fn with_stored_count(self) -> Result<Self, Invalid> {
+        let offsets = i64::from(self.last_offset_delta) + 1;
+        if offsets >= 1 && (0..=offsets).contains(&i64::from(self.record_count)) {
+            return Ok(self);
         }
-        Err(header.miscounted())
+        Err(self.miscounted())
     }
 
     /// Parses the batch at the start of a fetch response and checks its CRC, but not its counts. `None` if it is
@@ -308,6 +309,13 @@ impl Header {
         (self.record_count, self.batch_bytes, self.attributes, self.producer_id)
             == (0, HEADER_BYTES, 0, -1)
             && self.last_offset_delta >= 0
+    }
+
+    /// Whether compaction has left the batch with fewer records than offsets. A placeholder does not count.
+    #[must_use]
+    #[inline]
+    pub fn is_thinned(&self) -> bool {
+        self.record_count <= self.last_offset_delta && !self.is_placeholder()
     }
 
     /// Whether the batch belongs to a transaction and is not its marker.

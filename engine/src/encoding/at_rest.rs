@@ -180,16 +180,18 @@ pub(crate) fn batch_bytes(stored: &[u8]) -> usize {
     original_bytes(stored).unwrap_or(stored.len())
 }
 
-/// As [`Header::parse`], for a batch in either form.
+/// As [`Header::parse_stored`], for a batch in either form. A control batch must have its record.
 pub(crate) fn parse(stored: &[u8]) -> Result<Header, Invalid> {
-    if is_compressed(stored) || batch::is_placeholder(stored) {
+    if is_compressed(stored) {
         Header::parse_prefix(stored)
-    } else {
+    } else if batch::is_control(stored) {
         Header::parse(stored)
+    } else {
+        Header::parse_stored(stored)
     }
 }
 
-/// As [`batch::verify`], for a batch in either form or a placeholder. Does not decompress.
+/// As [`batch::verify`], for a batch in either form, which may have fewer records than offsets. Does not decompress.
 ///
 /// # Errors
 /// [`Invalid`].

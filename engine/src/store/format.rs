@@ -11,8 +11,11 @@ use crate::error::{Error, Result};
 use crate::store::db::version;
 use crate::store::read_error::is_file_damage;
 
-/// The format of a new store, and the newest that this version reads.
-pub(crate) const FORMAT: u32 = 5;
+/// The newest format that this version reads. A store gets it with the first entry whose batch is thinned, which earlier releases
+/// would take for damage.
+pub(crate) const FORMAT: u32 = 6;
+/// The format of a new store.
+pub(crate) const PAYLOAD_FORMAT: u32 = 5;
 /// The format without payload files and compression at rest. A store keeps it until it needs either, so that the release that wrote it
 /// can still open it during a rolling upgrade.
 const INLINE_FORMAT: u32 = 4;
@@ -110,15 +113,14 @@ pub(crate) fn prepare(dir: &Path) -> Result<u32> {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => check(dir, "not text"),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(error)),
         Err(_) if store(dir).exists() => check(dir, "none"),
-        Err(_) => write(dir, FORMAT).map(|()| FORMAT).map_err(unusable),
+        Err(_) => write(dir, PAYLOAD_FORMAT).map(|()| PAYLOAD_FORMAT).map_err(unusable),
     }
 }
 
-/// Raises the format of an open store to [`FORMAT`].
-pub(crate) fn upgrade(dir: &Path) -> Result<()> {
-    let (from, to) = (INLINE_FORMAT, FORMAT);
-    tracing::info!(dir = %dir.display(), from, to, "upgrading the storage format");
-    write(dir, FORMAT)
+/// Raises the format of an open store by one.
+pub(crate) fn upgrade(dir: &Path, to: u32) -> Result<()> {
+    tracing::info!(dir = %dir.display(), from = to - 1, to, "upgrading the storage format");
+    write(dir, to)
         .map_err(|error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() })
 }
 
@@ -149,7 +151,7 @@ pub(crate) fn restore(dir: &Path) -> Result<bool> {
     if is_intact || !store(dir).exists() {
         return Ok(false);
     }
-    write(dir, FORMAT).map(|()| true).map_err(unusable(dir, &dir.join(FILE)))
+    write(dir, PAYLOAD_FORMAT).map(|()| true).map_err(unusable(dir, &dir.join(FILE)))
 }
 
 /// The number that a format file states.
@@ -159,7 +161,7 @@ fn stated(text: &str) -> &str {
 
 fn check(dir: &Path, text: &str) -> Result<u32> {
     let stated = stated(text);
-    if let Ok(format @ (INLINE_FORMAT | FORMAT)) = stated.parse() {
+    if let Ok(format @ INLINE_FORMAT..=FORMAT) = stated.parse() {
         return Ok(format);
     }
     let found = if text == "none" { "(no format file)" } else { stated };

@@ -30,4 +30,5 @@ mod scrub;
 mod shared_files;
 mod space;
 mod table;
+mod thinned;
 mod transactions;

@@ -370,7 +370,7 @@ fn a_lock_and_a_newer_format_are_not_damage() {
     let running = start(dir.path(), true).unwrap();
     assert!(matches!(start(dir.path(), true), Err(Error::Locked { .. })));
     drop(running);
-    fs::write(dir.path().join("jangbu-format"), "jangbu storage format 6\n").unwrap();
+    fs::write(dir.path().join("jangbu-format"), "jangbu storage format 7\n").unwrap();
     let before = files(dir.path());
     assert!(matches!(start(dir.path(), true), Err(Error::UnknownFormat { .. })));
     assert!(files(dir.path()) == before);

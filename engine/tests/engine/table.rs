@@ -16,7 +16,7 @@ use kafka_protocol::records::Compression;
 use proptest::prelude::*;
 
 use crate::fixture::{append, append_lazily, blank_entry, log, open, small};
-use crate::keyed::{Keyed, Read, batch, consume, entry, read_all, records_of};
+use crate::keyed::{Keyed, Read, batch, consume, entry, read_all, records_of, thinned};
 
 const RETENTION_MS: i64 = 1000;
 
@@ -136,6 +136,8 @@ struct Case {
     dir: tempfile::TempDir,
     options: Options,
     model: Model,
+    /// Whether most batches arrive with fewer records than offsets.
+    thins: bool,
 }
 
 impl Case {
@@ -143,7 +145,7 @@ impl Case {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path(), options.clone());
         let model = Model { term: 1, now_ms: 1_000_000, ..Model::default() };
-        Self { engine, dir, options, model }
+        Self { engine, dir, options, model, thins: false }
     }
 
     fn log(&self) -> PartitionLog {
@@ -163,17 +165,21 @@ impl Case {
             let base = self.model.end();
             let model = &mut self.model;
             model.now_ms += 10;
+            let (count, is_thinned) =
+                (i64::try_from(records.len()).unwrap(), self.thins && model.index % 3 != 1);
+            let encode = if is_thinned { thinned } else { batch };
+            let (stride, offsets) = if is_thinned { (2, 2 * count + 1) } else { (1, count) };
             entries.push(entry(
                 model.index,
                 model.term,
-                batch(records, model.now_ms, codecs[codec]),
+                encode(records, model.now_ms, codecs[codec]),
             ));
             for (at, (key, value)) in (0_i64..).zip(records) {
-                let (offset, timestamp) = (base + at, model.now_ms + at);
+                let (offset, timestamp) = (base + stride * at, model.now_ms + at);
                 let (key, value) = (key.clone(), value.clone());
                 model.records.push(Read { offset, timestamp, key, value });
             }
-            model.ends.push((base + i64::try_from(records.len()).unwrap(), model.index));
+            model.ends.push((base + offsets, model.index));
             model.index += 1;
         }
         if lazily { append_lazily(&self.log(), entries) } else { append(&self.log(), entries) }
@@ -502,9 +508,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_table_equals_a_map_and_a_list(steps in proptest::collection::vec(step(), 1..40), cached in any::<bool>()) {
+    fn a_table_equals_a_map_and_a_list(steps in proptest::collection::vec(step(), 1..40), cached in any::<bool>(), thins in any::<bool>()) {
         let cache_bytes_max = if cached { 100_000 } else { 0 };
-        let mut case = Case::new(Options { cache_bytes_max, ..small() });
+        let mut case = Case { thins, ..Case::new(Options { cache_bytes_max, ..small() }) };
         case.ready();
         for step in steps {
             case.apply(step);

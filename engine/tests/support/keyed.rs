@@ -2,7 +2,7 @@
 #![allow(dead_code, reason = "every test binary uses its own part")]
 
 use bytes::{Bytes, BytesMut};
-use jangbu_engine::batch::{HEADER_BYTES, Header};
+use jangbu_engine::batch::{self, HEADER_BYTES, Header};
 use jangbu_engine::records::{self, codec};
 use jangbu_engine::{Entry, EntryKind, Index, NewEntry, Offset, PartitionLog, Term};
 use kafka_protocol::indexmap::IndexMap;
@@ -15,15 +15,27 @@ pub(crate) type Keyed = (Vec<u8>, Option<Vec<u8>>);
 
 /// A batch of `records`, from `timestamp` on.
 pub(crate) fn batch(records: &[Keyed], timestamp: i64, compression: Compression) -> Bytes {
-    encode(records, true, timestamp, compression)
+    pack(&numbered(records, true, timestamp), compression)
+}
+
+/// As [`batch`], after compaction has removed the record after each of `records`, and one more at the end.
+pub(crate) fn thinned(records: &[Keyed], timestamp: i64, compression: Compression) -> Bytes {
+    let mut all = numbered(records, true, timestamp);
+    for record in &mut all {
+        record.offset *= 2;
+        record.sequence *= 2;
+    }
+    let mut bytes = BytesMut::from(pack(&all, compression));
+    batch::set_last_offset_delta(&mut bytes, 2 * i32::try_from(records.len()).unwrap());
+    bytes.freeze()
 }
 
 /// A batch of `count` records without keys.
 pub(crate) fn keyless(count: usize) -> Bytes {
-    encode(&vec![(Vec::new(), Some(vec![1])); count], false, 1, Compression::None)
+    pack(&numbered(&vec![(Vec::new(), Some(vec![1])); count], false, 1), Compression::None)
 }
 
-fn encode(records: &[Keyed], has_keys: bool, timestamp: i64, compression: Compression) -> Bytes {
+fn numbered(records: &[Keyed], has_keys: bool, timestamp: i64) -> Vec<Record> {
     let record = |(at, (key, value)): (usize, &Keyed)| {
         let at = i32::try_from(at).unwrap();
         Record {
@@ -42,10 +54,13 @@ fn encode(records: &[Keyed], has_keys: bool, timestamp: i64, compression: Compre
             headers: IndexMap::new(),
         }
     };
-    let records: Vec<_> = records.iter().enumerate().map(record).collect();
+    records.iter().enumerate().map(record).collect()
+}
+
+fn pack(records: &[Record], compression: Compression) -> Bytes {
     let mut bytes = BytesMut::new();
     let options = RecordEncodeOptions { version: 2, compression };
-    RecordBatchEncoder::encode(&mut bytes, &records, &options).unwrap();
+    RecordBatchEncoder::encode(&mut bytes, records, &options).unwrap();
     bytes.freeze()
 }
 

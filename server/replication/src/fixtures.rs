@@ -32,6 +32,14 @@ pub(super) fn data(producer_id: i64, sequence: i32) -> Bytes {
     encode(TRANSACTIONAL, producer_id, 0, sequence)
 }
 
+/// `batch`, as if compaction had removed `removed` records from its end.
+pub(super) fn thinned(batch: &Bytes, removed: i32) -> Bytes {
+    let mut bytes = batch.to_vec();
+    let delta = Header::parse(batch).unwrap().last_offset_delta + removed;
+    batch::set_last_offset_delta(&mut bytes, delta);
+    bytes.into()
+}
+
 /// The header of a transactional batch of one record.
 pub(super) fn header(producer_id: i64, epoch: i16, sequence: i32) -> Header {
     Header::parse(&encode(TRANSACTIONAL, producer_id, epoch, sequence)).unwrap()

@@ -78,9 +78,19 @@ fn records(command: &Command) -> &[StoredRecord] {
     }
 }
 
-/// Whether a command has a batch that is compressed, or large enough for a payload file.
+fn is_thinned(record: &StoredRecord) -> bool {
+    record::stored_batch(&record.value)
+        .is_some_and(|stored| batch::Header::parse_prefix(stored).is_ok_and(|it| it.is_thinned()))
+}
+
+/// Whether format 4 cannot hold it, even inline.
+fn needs_upgrade(record: &StoredRecord) -> bool {
+    record::is_compressed(&record.value) || is_thinned(record)
+}
+
+/// Whether a command has a batch that format 4 cannot hold, or one that is large enough for a payload file.
 pub(super) fn may_need_format_5(command: &Command) -> bool {
-    records(command).iter().any(|record| is_large(record) || record::is_compressed(&record.value))
+    records(command).iter().any(|record| is_large(record) || needs_upgrade(record))
 }
 
 impl Placement {
@@ -139,15 +149,17 @@ impl Writer<'_> {
             }
             false => Placement::default(),
         };
-        let is_compressed = |record: &StoredRecord| record::is_compressed(&record.value);
         if journal.group.is_none()
             && (!self.placement.classes.is_empty()
-                || commands.iter().flat_map(records).any(is_compressed))
+                || commands.iter().flat_map(records).any(needs_upgrade))
         {
             let buckets = self.core.buckets.lock().ids();
             let _syncing = self.core.syncing.lock();
             // A sync that failed meanwhile must not be repeated.
             self.core.failure().map_or_else(|| journal.upgrade(self.db, &buckets), Err)?;
+        }
+        if !journal.admits_thinned && commands.iter().flat_map(records).any(is_thinned) {
+            journal.admit_thinned(self.db)?;
         }
         Ok(())
     }

@@ -177,7 +177,6 @@ impl<L: Log> Partition<L> {
 }
 
 fn is_transactional(batch: &Entry) -> bool {
-    // Not `parse_prefix`, which refuses a batch that compaction has thinned.
     Header::parse_stored(&batch.payload).ok().is_none_or(|header| header.is_transactional())
 }
 

@@ -170,7 +170,7 @@ impl Store {
             let header = Header::parse_prefix(&batches[start..]).map_err(io::Error::other)?;
             let rest = header.batch_bytes.saturating_sub(HEADER_BYTES);
             (&mut file).take(rest as u64).read_to_end(&mut batches)?;
-            jangbu_engine::batch::verify(&batches[start..]).map_err(io::Error::other)?;
+            jangbu_engine::at_rest::verify(&batches[start..]).map_err(io::Error::other)?;
         }
         Ok(batches)
     }

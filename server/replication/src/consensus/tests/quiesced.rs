@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use jangbu_engine::{EntryKind, Index, Offset};
 
-use super::cluster::{Cluster, PATIENCE, eventually, replica};
+use super::cluster::{Cluster, PATIENCE, eventually, propose, replica};
 use super::{Error, batch};
+use crate::fixtures::thinned;
 
 async fn quiesced() -> Cluster {
     let cluster = Cluster::of_three().await;
@@ -37,6 +38,16 @@ async fn batches_commands_and_purges_wake_no_replica() {
     }
     assert_eq!(cluster.node(2).group().linearize().await, Err(Error::NotLeader));
     assert_eq!(asleep(&cluster), [true; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thinned_batch_takes_its_offsets_on_every_replica() {
+    for cluster in [Cluster::of_three().await, quiesced().await] {
+        let before = cluster.write(1, 1).await[0].base_offset.0 + 2;
+        propose(cluster.node(1), thinned(&batch(2, 1), 5)).await.unwrap();
+        assert_eq!(cluster.write(1, 1).await[0].base_offset, Offset(before + 7));
+        cluster.level(1, &[2, 3]).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

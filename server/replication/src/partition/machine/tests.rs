@@ -3,7 +3,7 @@
 use jangbu_engine::{Index, PartitionLog, PayloadPart};
 
 use super::*;
-use crate::fixtures::{Stored, abort, commit, data, plain};
+use crate::fixtures::{Stored, abort, commit, data, plain, thinned};
 use crate::partition::test_machine;
 
 fn header(base_sequence: i32) -> Header {
@@ -117,6 +117,13 @@ fn the_oldest_open_transaction_holds_the_last_stable_offset() {
         Aborted { producer_id: 1, first: Offset(1), marker: Offset(4), stable: Offset(2) };
     assert_eq!(stored.log.aborted(Offset(0), Offset(8)).unwrap(), [aborted]);
     assert_eq!(machine.progress.transactional_end(), Offset(4));
+}
+
+#[test]
+fn a_thinned_batch_opens_its_transaction() {
+    let stored = Stored::new(&[thinned(&plain(), 2), thinned(&data(1, 0), 4), abort(1)]);
+    assert_eq!(apply(&mut test_machine(stored.log.clone()), 0..3), [3, 3, 9]);
+    assert_eq!(stored.aborted(), [(1, 3, 8)]);
 }
 
 #[test]
