@@ -1,9 +1,10 @@
 """Slows down the syncs of running brokers, so that a warm JVM need not restart. slow_sync.c is the preloaded part."""
 
 import mmap
+import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 DELAY_US, DELAYED_SYNCS = range(2)  # the fields of `struct control`
@@ -31,3 +32,11 @@ class SlowSync:
     def delayed_syncs(self) -> int:
         """The count since the last `delay` began."""
         return self.control[DELAYED_SYNCS]
+
+
+def check_interceptable(pid: int) -> None:
+    """Requests of io_uring do not pass through the C library, so they would escape the delay."""
+    for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            if "io_uring" in os.readlink(descriptor):
+                raise RuntimeError(f"process {pid} uses io_uring, whose syncs cannot be delayed")

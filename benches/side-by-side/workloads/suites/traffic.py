@@ -17,7 +17,7 @@ from brokers.sides import Side
 from generators.java_load import JavaLoad
 from generators.payloads import events
 from host import disk
-from host.slow_sync import SlowSync
+from host.slow_sync import SlowSync, check_interceptable
 from method.harness import Bench, Load
 from method.warmup import Rates
 from reports.stats import Row, figures
@@ -140,6 +140,8 @@ class Traffic(Bench):
         self.settle()
         with self.slow_sync.delay(SYNC_DELAY_MS):
             result = self.call("traffic", side, topic, *arguments)
+        for pid in side.pids().split(","):
+            check_interceptable(int(pid))
         self.report(f"slow-{workload.name}", side, {**result, "delayed_syncs": self.slow_sync.delayed_syncs()})
 
     def peak(self, side: Side, workload: Workload) -> float:
