@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jangbu_engine::{EntryKind, Index, Offset};
 
-use super::cluster::{Cluster, PATIENCE, eventually, propose, replica};
+use super::cluster::{Cluster, PATIENCE, eventually, replica};
 use super::{Error, batch};
 use crate::fixtures::thinned;
 
@@ -43,9 +43,15 @@ async fn batches_commands_and_purges_wake_no_replica() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thinned_batch_takes_its_offsets_on_every_replica() {
     for cluster in [Cluster::of_three().await, quiesced().await] {
-        let before = cluster.write(1, 1).await[0].base_offset.0 + 2;
-        propose(cluster.node(1), thinned(&batch(2, 1), 5)).await.unwrap();
-        assert_eq!(cluster.write(1, 1).await[0].base_offset, Offset(before + 7));
+        let (before, mut proposals) = (cluster.write(1, 1).await[0].base_offset.0 + 2, Vec::new());
+        // Followers get several of them in one append.
+        for fill in 0..50 {
+            let payload = thinned(&batch(2, fill), 5);
+            proposals.push(cluster.node(1).group().propose_in_turn(payload).await.unwrap());
+        }
+        for (proposal, number) in proposals.into_iter().zip(0..) {
+            assert_eq!(proposal.await.unwrap().base_offset, Offset(before + 7 * number));
+        }
         cluster.level(1, &[2, 3]).await;
     }
 }
