@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build console fmt lint docs reference bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build console fmt lint docs reference bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-instructions bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -92,6 +92,9 @@ bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of
 
 bench-backup: build ## Measure backup, restore and tiered storage against SeaweedFS; OPTIONS=--help
 	@$(BENCH) backup $(OPTIONS)
+
+bench-instructions: build ## Count the instructions of produce and fetch requests with callgrind, in two minutes; OPTIONS=--help
+	@$(BENCH) instructions $(OPTIONS)
 
 bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
 	@$(BENCH) page '$(RAW)'

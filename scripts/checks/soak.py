@@ -110,7 +110,7 @@ def compatibility() -> list[Step]:
 
 
 def delivery() -> list[Step]:
-    smoke = ["schemas", "transactions", "queues", "security", "http", "repair"]
+    smoke = ["schemas", "transactions", "queues", "security", "http", "repair", "instructions"]
     return [
         part("cluster demo", 'scripts/demo cluster_demo "$JANGBU"'),
         part("Debian package", 'scripts/test-deb "$JANGBU"'),

@@ -10,7 +10,18 @@ from typing import NamedTuple
 from host.tools import ROOT
 from runner import publish, suites
 from runner.values import count, directory, executable, limit, output_file, pattern, positive, some_of
-from workloads.features import aborts, backup, http_api, queues, repair, schemas, security, space, transactions
+from workloads.features import (
+    aborts,
+    backup,
+    http_api,
+    instructions,
+    queues,
+    repair,
+    schemas,
+    security,
+    space,
+    transactions,
+)
 
 ABOUT = """Benchmark jangbu on this machine, alone and against Apache Kafka.
 
@@ -79,6 +90,12 @@ QUEUES = [
     Option("--seconds", positive, 2, "rate, latency: the duration of a run", 0.5),
     Option("--wait-ms", count, 10, "the longest wait of a fetch; Kafka is much slower with Java's default of 500"),
 ]
+INSTRUCTIONS = [
+    Option("--parts", some_of(list(instructions.SHAPES)), ",".join(instructions.SHAPES), "comma-separated", "1k"),
+    Option("--requests", count, 500, "requests of each kind", 20),
+    Option("--idle-seconds", positive, 5, "for how long the idle node is counted", 1),
+    Option("--profiles", directory, None, "a directory that keeps the profiles, for callgrind_annotate"),
+]
 SUITES_EXAMPLES = [
     "",
     "--list",
@@ -96,6 +113,7 @@ COMMANDS = {
     "space": Command(space, COMMON + SPACE, ["", "--parts written"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
     "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
+    "instructions": Command(instructions, COMMON + INSTRUCTIONS, ["", "--parts 1k --profiles /tmp --json"]),
     "page": Command(publish, [Option("raw", Path, None, "the run's JSON Lines file"), JSON], ["docs/charts/raw.jsonl"]),
 }
 

@@ -3,8 +3,10 @@
 Each has a unique ID and random fields, so that it compresses like production data and not like a repeated template.
 """
 
+import itertools
 import json
 import random
+from collections.abc import Iterator
 
 COUNT = 100_003  # a prime, so that a partition receives every event before one repeats
 TYPES = ("page_view", "page_view", "page_view", "search", "add_to_cart", "checkout", "purchase")
@@ -35,7 +37,11 @@ def event(number: int, source: random.Random) -> str:
     return json.dumps(fields, separators=(",", ":"))
 
 
-def write(path: str) -> None:
+def stream() -> Iterator[bytes]:
     source = random.Random(1)
-    with open(path, "w") as lines:
-        lines.writelines(event(number, source) + "\n" for number in range(COUNT))
+    return (event(number, source).encode() for number in itertools.count())
+
+
+def write(path: str) -> None:
+    with open(path, "wb") as lines:
+        lines.writelines(line + b"\n" for line in itertools.islice(stream(), COUNT))
