@@ -123,4 +123,5 @@ def measure(options: argparse.Namespace, work: str) -> Row:
 
 
 def report(results: Row) -> Iterator[str]:
-    yield markdown(["Request"], ["Instructions"], [[row["what"], f"{row['instructions']:,}"] for row in results["rows"]])
+    cells = [[row["what"], f"{row['instructions']:,}"] for row in results["rows"]]
+    yield markdown(["Request"], ["Instructions"], cells)
