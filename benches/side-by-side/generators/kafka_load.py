@@ -47,10 +47,11 @@ def request(key: int, version: int, body: bytes) -> bytes:
     return struct.pack(">i", len(frame)) + frame
 
 
-def produce_request(topic: str, partition: int, records: bytes) -> bytes:
-    """Produce 3 with acks=all."""
-    header = struct.pack(">hhii", -1, -1, 1000 * TIMEOUT_SECONDS, 1) + text(topic)
-    return request(PRODUCE, 3, header + struct.pack(">iii", 1, partition, len(records)) + records)
+def produce_request(topic: str, batches: Mapping[int, bytes]) -> bytes:
+    """Produce 3 with acks=all, and a batch for each of these partitions."""
+    header = struct.pack(">hhii", -1, -1, 1000 * TIMEOUT_SECONDS, 1) + text(topic) + struct.pack(">i", len(batches))
+    parts = (struct.pack(">ii", partition, len(records)) + records for partition, records in batches.items())
+    return request(PRODUCE, 3, header + b"".join(parts))
 
 
 def response(connection: socket.socket) -> bytes:
@@ -64,28 +65,21 @@ def response(connection: socket.socket) -> bytes:
 
 
 def produce_error(connection: socket.socket, topic: str) -> int:
-    """Reads a Produce response, and returns the error code of its only partition."""
-    return int(struct.unpack_from(">h", response(connection), 8 + len(text(topic)) + 8)[0])
+    """Reads a Produce response, and returns the first error code of its partitions, or 0."""
+    results = struct.iter_unpack(">ihqq", response(connection)[12 + len(text(topic)) : -4])
+    codes = [int(code) for _, code, _, _ in results]
+    return next(filter(None, codes), codes[0])
 
 
 def produce_once(port: int, topic: str, partition: int, records: bytes) -> int:
     with connect(port) as connection:
-        connection.sendall(produce_request(topic, partition, records))
+        connection.sendall(produce_request(topic, {partition: records}))
         return produce_error(connection, topic)
-
-
-def produce_to_all(topic: str, batches: Sequence[bytes]) -> bytes:
-    """Produce 3 with acks=all, and a batch for each of the first partitions."""
-    header = struct.pack(">hhii", -1, -1, 1000 * TIMEOUT_SECONDS, 1) + text(topic) + struct.pack(">i", len(batches))
-    parts = (struct.pack(">ii", partition, len(records)) + records for partition, records in enumerate(batches))
-    return request(PRODUCE, 3, header + b"".join(parts))
 
 
 def produce_all(connection: socket.socket, topic: str, prebuilt: bytes) -> None:
     connection.sendall(prebuilt)
-    results = response(connection)[12 + len(text(topic)) : -4]
-    if codes := [code for _, code, _, _ in struct.iter_unpack(">ihqq", results) if code]:
-        raise RuntimeError(f"a produce request to {topic} failed with the error codes {codes}")
+    read_kafka(topic, connection)
 
 
 def fetch_request(topic: str, offsets: Sequence[int], bytes_max: int) -> bytes:

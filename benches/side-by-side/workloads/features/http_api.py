@@ -77,7 +77,7 @@ def create_topic(node: Jangbu, topic: str) -> None:
 
 def measure_produce(node: Jangbu, values: list[list[bytes]], format: str, settings: Settings) -> dict[str, Any]:
     batches = [kafka_load.batch(each) for each in values]
-    kafka = [[kafka_load.produce_request("kafka", number, each) for each in batches] for number in range(PARTITIONS)]
+    kafka = [[kafka_load.produce_request("kafka", {number: each}) for each in batches] for number in range(PARTITIONS)]
     posts = [[http_load.post("http", number, format, each) for each in values] for number in range(PARTITIONS)]
     loads: dict[str, tuple[int, list[list[bytes]], Callable[[socket.socket], None]]] = {
         "http": (node.http_port, posts, http_load.read_http),

@@ -11,6 +11,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -77,12 +78,12 @@ class Bench:
         idle, seconds = self.node.count(lambda: time.sleep(options.idle_seconds))
         self.idle_per_s = idle / seconds
 
-    def row(self, key: str, what: str, steps: Sequence[Callable[[], object]], warm_up: int) -> Row:
+    def row(self, key: str, what: str, steps: Sequence[Callable[[], object]]) -> Row:
         """Subtracts what the node's timers would have executed anyway."""
-        for step in steps[:warm_up]:
+        for step in steps[:WARM_UP]:
             step()
         time.sleep(SETTLE_S)
-        counted, kept = steps[warm_up:], self.options.profiles and Path(self.options.profiles, f"{key}.callgrind")
+        counted, kept = steps[WARM_UP:], self.options.profiles and Path(self.options.profiles, f"{key}.callgrind")
         total, seconds = self.node.count(lambda: [step() for step in counted], kept)
         instructions = round((total - self.idle_per_s * seconds) / len(counted))
         progress(f"{what}: {instructions:,}")
@@ -97,17 +98,14 @@ class Bench:
         def produce(number: int) -> Callable[[], object]:
             records = [next(values) for _ in range(shape.records)]
             batch = kafka_load.batch(records, producer, number * shape.records)
-            request = kafka_load.produce_to_all(topic, [batch for _ in partitions])
+            request = kafka_load.produce_request(topic, dict.fromkeys(partitions, batch))
             return lambda: kafka_load.produce_all(self.connection, topic, request)
 
-        def fetch(number: int, bytes_max: int) -> Callable[[], object]:
-            request = kafka_load.fetch_request(topic, [number * shape.records for _ in partitions], bytes_max)
-            return lambda: kafka_load.fetch_all(self.connection, topic, request)
-
         self.node.wait_until("it had leaders", lambda: self.has_leaders(topic, shape))
-        yield self.row(f"produce-{topic}", f"Produce {shape.name}", [produce(number) for number in numbers], WARM_UP)
-        tail = [fetch(numbers[-1], FETCH_BYTES)] * len(numbers)
-        yield self.row(f"tail-{topic}", f"Fetch {shape.name}", tail, WARM_UP)
+        yield self.row(f"produce-{topic}", f"Produce {shape.name}", [produce(number) for number in numbers])
+        last = kafka_load.fetch_request(topic, [numbers[-1] * shape.records for _ in partitions], FETCH_BYTES)
+        fetch = partial(kafka_load.fetch_all, self.connection, topic, last)
+        yield self.row(f"tail-{topic}", f"Fetch {shape.name}", [fetch] * len(numbers))
 
     def has_leaders(self, topic: str, shape: Shape) -> bool:
         request = kafka_load.fetch_request(topic, [0] * shape.partitions, 1)

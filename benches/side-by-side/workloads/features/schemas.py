@@ -97,7 +97,8 @@ def measure_produce(node: Jangbu, workload: str, settings: Settings) -> dict[str
     batches = [kafka_load.batch(each) for each in values]
     requests = {
         topic: [
-            [kafka_load.produce_request(topic, partition, each) for each in batches] for partition in range(PARTITIONS)
+            [kafka_load.produce_request(topic, {partition: each}) for each in batches]
+            for partition in range(PARTITIONS)
         ]
         for topic in ("enforced", "plain")
     }
