@@ -55,6 +55,10 @@ pub fn manifest(sequence: u64) -> String {
     numbered(MANIFESTS, sequence)
 }
 
+pub fn parse_manifest(name: &str) -> Option<u64> {
+    parse_numbered(MANIFESTS, name)
+}
+
 pub(crate) fn marker(sequence: u64) -> String {
     numbered(MARKERS, sequence)
 }
