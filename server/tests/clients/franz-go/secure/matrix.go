@@ -83,7 +83,10 @@ func (b *broker) prepare(prefix string) {
 	b.admin.must(b.request(kmsg.OffsetCommit, 8, commit))
 	b.admin.must(b.request(kmsg.InitProducerID, 4, initialize))
 	b.admin.must(b.request(kmsg.Produce, 11, produce))
-	b.admin.must(b.request(kmsg.AlterShareGroupOffsets, 0, resetShare))
+	// Kafka's group and share coordinators learn of a topic later than its broker does.
+	until("the coordinators know the topic", func() bool {
+		return len(errorCodes(b.admin.send(b.request(kmsg.AlterShareGroupOffsets, 0, resetShare)))) == 0
+	})
 }
 
 // grant replaces all ACLs, and waits until the broker has the new ones.
