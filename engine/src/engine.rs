@@ -24,12 +24,14 @@ use crate::log::{self, PartitionLog, recovery};
 use crate::metrics::stats::{EngineStats, StoreStats};
 use crate::options::{Options, RetentionClass};
 use crate::store::bucket::{Buckets, spares};
+use crate::store::db::reopen::SHARED;
 use crate::store::db::{Db, stats};
 use crate::store::descriptors::{self, Budget};
-use crate::store::journal::Journal;
+use crate::store::groups::Groups;
 use crate::store::read_error::is_damage;
 use crate::store::shared;
 use crate::store::{format, identity};
+use crate::write::checkpoint::{self, Purpose};
 use crate::write::core::Core;
 use crate::write::{relaxed, writer};
 
@@ -86,15 +88,19 @@ impl Engine {
             }
             other => other,
         };
-        let (db, families) =
-            Db::open(dir, options, Budget::new(descriptors)).map_err(unopenable)?;
-        let buckets = Buckets::load(&db, dir, &families, options).map_err(unopenable)?;
-        let journal = match format {
-            format::PAYLOAD_FORMAT.. => Journal::open(&db, &buckets.ids(), options.accept_loss),
-            _ => Ok(Journal::default()),
+        let load = |compacts| {
+            let (db, families) = Db::open(dir, options, Budget::new(descriptors), compacts)?;
+            let buckets = Buckets::load(&db, dir, &families, options)?;
+            let groups = Groups::open(&db, format, &buckets.ids(), options.accept_loss)?;
+            SHARED.into_iter().try_for_each(|name| db.suspend_compactions(name, false))?;
+            Ok((db, buckets, groups))
         };
-        let admits_thinned = format == format::FORMAT;
-        let journal = Journal { admits_thinned, ..journal.map_err(unopenable)? };
+        let (db, buckets, groups) = match load(true) {
+            // A compaction that meets damage fails the writes of the start. A running engine can repair the file.
+            Err(Error::Storage { source, .. }) if is_damage(&source) => load(false),
+            loaded => loaded,
+        }
+        .map_err(unopenable)?;
         let logs = recovery::partitions(&db)
             .map_err(unopenable)?
             .into_iter()
@@ -103,7 +109,7 @@ impl Engine {
             })
             .collect();
         identity::mirror(&db);
-        let core = Arc::new(Core::new(db, buckets, journal, options));
+        let core = Arc::new(Core::new(db, buckets, groups, options));
         let threads = start_threads(&core, on_failure).map_err(|error| {
             core.stop_taking();
             Error::Directory { dir: dir.to_owned(), reason: error.to_string() }
@@ -118,13 +124,19 @@ impl Engine {
         Ok(Self { handle: Arc::new(handle) }.load_incidents())
     }
 
-    /// Sets whether large batches are written once, to payload files, or inline like all others: to RocksDB's write-ahead log and
+    /// Sets whether large batches are written once, to payload files, or inline like all others: to the journal and
     /// again to an SST file. Stored batches stay where they are.
     ///
     /// It is on after opening, except in a store of format 4. Such a store is upgraded to format 5, which earlier releases cannot
     /// open, when it first writes a payload file or a batch that is [compressed at rest](crate::at_rest).
     pub fn set_payload_files(&self, enabled: bool) {
         self.handle.core.uses_payload_files.store(enabled, Ordering::Relaxed);
+    }
+
+    /// Lets appends complete as soon as they are durable, before RocksDB has them, which shortens the commit. They are readable
+    /// from memory meanwhile, but statistics and maintenance may not see them at once.
+    pub fn complete_appends_early(&self) {
+        self.handle.core.completes_early.store(true, Ordering::Relaxed);
     }
 
     /// Starts a thread that creates column families ahead. That takes time linear in their number, during which a write that opens a
@@ -290,16 +302,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Gives back memory that a quiet engine has no use for: begins to flush what lies in memtables, and drops
+    /// Gives back memory that a quiet engine has no use for: flushes what lies in memtables, and drops
     /// the tail cache. May block.
     ///
     /// # Errors
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn rest(&self) -> Result<()> {
-        let core = &self.handle.core;
-        let buckets = core.buckets.lock().ids();
-        core.read()?.flush_all(&buckets, false)?;
-        core.evict_to(0);
+        self.flush()?;
+        self.handle.core.evict_to(0);
         Ok(())
     }
 
@@ -310,8 +320,8 @@ impl Engine {
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn flush(&self) -> Result<()> {
         let core = &self.handle.core;
-        let buckets = core.buckets.lock().ids();
-        core.read()?.flush_all(&buckets, true)
+        core.read().map(drop)?;
+        checkpoint::take(core, Purpose::Flush)
     }
 
     /// Makes everything accepted durable, stops the threads and closes RocksDB. Idempotent. Logs that
@@ -327,7 +337,6 @@ impl Engine {
 
 fn start_threads(
     core: &Arc<Core>,
-
     on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
 ) -> std::io::Result<Vec<JoinHandle<()>>> {
     #[cfg(feature = "simulation")]
@@ -344,9 +353,12 @@ fn start_threads(
             .spawn(move || writer::run(&core, &*on_failure))
     };
     let mut threads: Vec<_> = (1..=LOG_THREADS).map(spawn).collect::<std::io::Result<_>>()?;
-    let core = Arc::clone(core);
-    let relaxed = thread::Builder::new().name("engine-relaxed".to_owned());
-    threads.push(relaxed.spawn(move || relaxed::run(&core))?);
+    let others: [(_, fn(&Core)); 2] =
+        [("engine-relaxed", relaxed::run), ("engine-journal", checkpoint::run)];
+    for (name, run) in others {
+        let core = Arc::clone(core);
+        threads.push(thread::Builder::new().name(name.to_owned()).spawn(move || run(&core))?);
+    }
     Ok(threads)
 }
 

@@ -1,5 +1,7 @@
 //! The write path that all logs share: one queue, group commit and syncs.
 
+pub(crate) mod apply;
+pub(crate) mod checkpoint;
 pub(crate) mod core;
 mod damage;
 pub mod plug;

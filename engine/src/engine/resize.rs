@@ -18,7 +18,7 @@ impl Engine {
         if core.sizes.memtable_bytes() != options.memtable_bytes as u64
             || core.sizes.memtables_bytes_max() != options.memtables_bytes_max
         {
-            // Shortens the pause, in which the WAL is replayed.
+            // Shortens the pause, in which the journal is replayed.
             self.flush()?;
             if !core.pause(|db| db.resize(options))? {
                 return Ok(false);

@@ -254,8 +254,7 @@ fn repair_rows(dir: &Path, mode: Mode, damage: &mut Damage) -> Result<()> {
     }
     let (db, families) = Db::open_repaired(dir, damage.is_unknown)?;
     if damage.has_exact_meta() {
-        recovery::replay(db.raw(), &db.payloads, true)?;
-        db.sync()?;
+        recovery::replay(&db, true)?;
     }
     recovery::allow_replay(dir, false)?;
     tables::restore_salvaged(&db, damage)?;
@@ -269,11 +268,11 @@ fn repair_rows(dir: &Path, mode: Mode, damage: &mut Damage) -> Result<()> {
         damage.reasons.push(shortfall.to_string());
     }
     copies::restore(&db, &buckets, damage)?;
-    db.flush_all(&buckets, true)?;
+    db.flush_all(&buckets)?;
     let buckets = buckets::write_rows(&db, &buckets, damage)?;
     let forgotten = repair_logs(&db, &buckets, mode, damage)?;
     outcome::record(&db, damage, forgotten.clone())?;
-    db.flush_all(&buckets, true)?;
+    db.flush_all(&buckets)?;
     if mode == Mode::Automatic {
         let id = db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
         let marked =

@@ -11,7 +11,7 @@ use crate::log::size::Extent;
 use crate::store::db::BLOCK_BYTES;
 
 const MEASURED_MAX: usize = 4;
-/// An index is exact only to the block, so smaller segments are never measured.
+/// An index is exact only to the block, so smaller segments of small batches are never measured.
 const MEASURED_BYTES_MIN: u64 = 8 * BLOCK_BYTES;
 
 impl PartitionLog {
@@ -33,11 +33,18 @@ impl PartitionLog {
             let stored = bytes - savings.between(segment.position, end);
             let key = (segment.first, bucket.file_bytes);
             let mut saved = known.iter().find(|(at, _)| *at == key).map(|(_, saved)| *saved);
-            // Large batches are in the payload file.
-            if saved.is_none() && stored >= entries * LARGE_BATCH_BYTES as u64 {
-                continue;
+            let has_large = stored >= entries * LARGE_BATCH_BYTES as u64;
+            if saved.is_none() && has_large {
+                if left == 0 {
+                    continue;
+                }
+                if !core.read()?.is_inline(segment.bucket, self.id(), segment.first) {
+                    measured.push((key, 0));
+                    left -= 1;
+                    continue;
+                }
             }
-            if saved.is_none() && stored >= MEASURED_BYTES_MIN && left > 0 {
+            if saved.is_none() && (has_large || stored >= MEASURED_BYTES_MIN) && left > 0 {
                 let db = core.read()?;
                 let unflushed =
                     db.first_unflushed(segment.bucket, self.id(), &range).unwrap_or(next);

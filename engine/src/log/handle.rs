@@ -21,6 +21,7 @@ use crate::state::append_times::AppendTimes;
 use crate::state::command::Op;
 use crate::state::partition::Partition;
 use crate::state::{Change, State};
+use crate::write::checkpoint;
 use crate::write::core::Core;
 
 /// A log that exists.
@@ -181,6 +182,7 @@ impl Handle {
                 self.core.fail(&Error::Closed);
             }
         }
+        checkpoint::close(&self.core);
         self.core.finish_copies();
         self.core.drop_database();
     }

@@ -215,7 +215,7 @@ impl Engine {
         usage.reclaimable_bytes = stored - live + leveled.dead_bytes;
         // The slack of the closed buckets, and half as much each for the active ones and for the leveled column families.
         usage.allowance_bytes =
-            2 * core.sizes.slack_bytes() + self.wal_bytes_max() + options_bytes + FIXED_BYTES;
+            2 * core.sizes.slack_bytes() + self.journal_bytes_max() + options_bytes + FIXED_BYTES;
         Ok(())
     }
 }

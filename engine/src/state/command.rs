@@ -164,7 +164,7 @@ impl Command {
 
     /// Whether its caller acts on a completion outside the log, for example by deleting files. Replay must not depend on those, so
     /// a frame is not enough for it.
-    pub(crate) fn needs_wal_sync(&self) -> bool {
+    pub(crate) fn needs_journal_sync(&self) -> bool {
         self.done.is_some() && !matches!(self.op, Op::Append { .. })
     }
 }

@@ -17,6 +17,7 @@ use crate::error::{Error, Result};
 use crate::ids::{Index, PartitionId};
 use crate::options::RetentionClass;
 use crate::state::State;
+use crate::store::compression::Probe;
 
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
 
@@ -31,6 +32,8 @@ pub(crate) struct Partition {
     class: AtomicU8,
     /// Whether it is listed as changed (`log/positions.rs`).
     pub(crate) is_changed: AtomicBool,
+    /// Whether a relocation is in the journal and not yet in `segments`.
+    pub(crate) is_relocating: AtomicBool,
     pub(crate) state: Mutex<State>,
     /// Which bucket holds which entries, oldest first.
     pub(crate) segments: Mutex<Vec<Segment>>,
@@ -41,6 +44,8 @@ pub(crate) struct Partition {
     pub(crate) indexing: Mutex<()>,
     /// The zstd level, if the engine may compress its batches.
     pub(crate) compression_level: Mutex<Option<i32>>,
+    /// Whether its large uncompressed batches shrink.
+    pub(crate) probe: Probe,
     /// What block compression has saved in large segments, by their first index and the size of their bucket's SST files.
     pub(crate) block_savings: Mutex<Vec<((Index, u64), u64)>>,
 }
@@ -91,6 +96,7 @@ impl Partition {
             serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
             replica: replica.into(),
             is_changed: AtomicBool::new(false),
+            is_relocating: AtomicBool::new(false),
             class,
             state,
             segments,
@@ -98,6 +104,7 @@ impl Partition {
             maintaining,
             indexing,
             compression_level: Mutex::default(),
+            probe: Probe::default(),
             block_savings: Mutex::default(),
         }
     }

@@ -37,6 +37,8 @@ const CLASS_PART: u64 = 16;
 const RETENTION_PART: u64 = 4;
 /// ... or after this long in the class without a limit.
 const UNLIMITED_AGE_MAX_MS: u64 = 30 * 86_400_000;
+/// Up to this much, the SST files of a bucket may exceed its rows because of their own overhead.
+const COPIES_BYTES_MIN: u64 = 1 << 20;
 
 /// The buckets that exist.
 #[derive(Debug)]
@@ -228,6 +230,11 @@ impl Buckets {
         self.usage.get(&id).copied().unwrap_or_default()
     }
 
+    /// The usage row of a bucket that has one.
+    pub(crate) fn usage_row(&self, id: BucketId) -> Option<Vec<u8>> {
+        self.usage.get(&id).map(UsageRow::encode)
+    }
+
     /// Changes a bucket's usage, and returns its row.
     pub(crate) fn change_usage(
         &mut self,
@@ -313,9 +320,6 @@ impl Buckets {
         }
         row.state = to;
         batch.put_cf(&db.meta(), keys::bucket(id), rows::bucket(row));
-        if self.usage(id).is_damaged || self.usage(id).saving_bytes > 0 {
-            batch.put_cf(&db.meta(), keys::usage(id), self.usage(id).encode());
-        }
         let was_active = self.active.get(&id.class) == Some(&id);
         if was_active {
             self.active.remove(&id.class);
@@ -345,7 +349,12 @@ fn delete_rows(id: BucketId, db: &Db, batch: &mut WriteBatch) {
 fn read_usage(db: &Db, id: BucketId) -> UsageRow {
     let row_bytes = db.bucket(id).map_or(0, |family| db.family_bytes(&family));
     let stored = db.raw().get_cf(&db.meta(), keys::usage(id)).ok().flatten();
-    stored.and_then(|value| UsageRow::decode(&value)).unwrap_or(UsageRow::unknown(row_bytes))
+    let Some(usage) = stored.and_then(|value| UsageRow::decode(&value)) else {
+        return UsageRow::unknown(row_bytes);
+    };
+    // Recovery writes the rows again that were flushed since the last checkpoint. The copies count as dead.
+    let has_copies = row_bytes > usage.row_bytes + usage.row_bytes / 16 + COPIES_BYTES_MIN;
+    if has_copies { UsageRow { row_bytes, has_residue: true, ..usage } } else { usage }
 }
 
 /// The buckets that are closed by their rows on disk.

@@ -2,12 +2,12 @@
 //!
 //! zstd takes as long over small random records as over JSON, so block compression is on only in a class whose recent rows shrink.
 //!
-//! Invariant: the writer only counts, and copies two samples per bucket between two evaluations.
+//! Invariant: the writer only counts, copies two samples per bucket between two evaluations, and now and then runs a [`Probe`].
 //!
 //! Not here: acting on it (`maintenance/compression.rs`).
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use jangbu_panics::sync::Mutex;
 
@@ -21,6 +21,33 @@ use crate::options::RetentionClass;
 const SAVING_PART: u64 = 4;
 /// A smaller saving is not worth a change of RocksDB's options.
 const SAVING_BYTES_MIN: u64 = 32 << 10;
+/// A probe looks at this much of a batch, ...
+const PROBE_BYTES: usize = 4 << 10;
+/// ... of one batch in this many.
+const PROBE_INTERVAL: u32 = 64;
+
+/// Whether the large uncompressed batches of one log shrink, as of a recent one.
+#[derive(Debug, Default)]
+pub(crate) struct Probe {
+    batches: AtomicU32,
+    shrinks: AtomicBool,
+}
+
+impl Probe {
+    /// Counts a large uncompressed batch.
+    pub(crate) fn add(&self, batch: &[u8]) {
+        if self.batches.fetch_add(1, Ordering::Relaxed).is_multiple_of(PROBE_INTERVAL) {
+            let bytes = batch.len().min(PROBE_BYTES);
+            let sample = &batch[(batch.len() - bytes) / 2..][..bytes];
+            let shrinks = at_rest::saving(sample) as u64 >= bytes as u64 / SAVING_PART;
+            self.shrinks.store(shrinks, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn shrinks(&self) -> bool {
+        self.shrinks.load(Ordering::Relaxed)
+    }
+}
 
 /// What the writer and maintenance share about compression.
 #[derive(Debug, Default)]

@@ -2,11 +2,11 @@
 //!
 //! The options are in `options.rs`. In short: buckets are never compacted
 //! (level 0 only), and every trigger of RocksDB's own write stalls is out of reach: what holds the
-//! writer back is its own wait for memtables (`writer.rs`). WAL files are recycled so that a sync
-//! writes no inode; recovery stops at the first torn record of the WAL's unsynced end.
+//! writer back is its own wait for memtables (`write/apply.rs`). A node writes through the
+//! journal (`commit.rs`), and a repair through RocksDB's WAL. Recovery stops at the first torn record.
 
-mod backlog;
 mod blocks;
+pub(crate) mod commit;
 mod families;
 pub(crate) mod log_file;
 pub(crate) mod manifest;
@@ -22,21 +22,18 @@ mod tables;
 mod trash;
 pub(crate) mod version;
 pub(crate) mod wal;
-pub(crate) mod wal_files;
 mod wal_gaps;
-pub(crate) mod wal_prefill;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use jangbu_panics::sync::Mutex;
 use rocksdb::{
-    BoundColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch,
-    WriteBufferManager, WriteOptions,
+    BoundColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBufferManager,
 };
 
-use self::backlog::Backlog;
-use self::families::Families;
+use self::commit::Commits;
+use self::families::{Families, Name};
 use self::options::Kinds;
 use self::property::Property;
 use self::trash::Trash;
@@ -79,7 +76,8 @@ pub(crate) struct Db {
     /// Buckets created since the start; RocksDB keeps a directory open for each.
     created: Mutex<HashSet<BucketId>>,
     compressing: Mutex<blocks::Compressing>,
-    pub(crate) backlog: Backlog,
+    /// `None` unless it was opened for a node.
+    commits: Option<Commits>,
     pub(crate) corrupt_reads: Arc<CorruptReads>,
     /// Column families that must not be compacted, because they have a damaged file.
     pub(crate) uncompacted: Mutex<HashSet<String>>,
@@ -136,7 +134,7 @@ impl Db {
             reading: Room::new(budget.reading()),
             created: Mutex::default(),
             compressing: Mutex::default(),
-            backlog: Backlog::default(),
+            commits: None,
             corrupt_reads: Arc::default(),
             uncompacted: Mutex::default(),
             suspects: Suspects::default(),
@@ -181,16 +179,14 @@ impl Db {
 
     /// The family of a bucket, if the bucket exists.
     pub(crate) fn bucket(&self, id: BucketId) -> Option<Family<'_>> {
-        self.inner.handle(&id.family())
+        self.inner.get(Name::Bucket(id))
     }
 
     /// Creates a bucket's family.
     pub(crate) fn create_bucket(&self, id: BucketId) -> Result<()> {
         fail::fail_point!("engine-roll-before-create", |_| Err(Error::Closed));
         self.created.lock().insert(id);
-        self.inner
-            .create(&id.family(), &self.new_bucket_options(id))
-            .map_err(failed("creating a bucket"))
+        self.inner.create(id, &self.new_bucket_options(id)).map_err(failed("creating a bucket"))
     }
 
     /// Drops a bucket's family and payload file. Its space comes back a little later.
@@ -207,7 +203,7 @@ impl Db {
         }
         self.created.lock().remove(&id);
         self.compressing.lock().buckets.remove(&id);
-        self.inner.remove(&family).map_err(failed("dropping a bucket"))?;
+        self.inner.remove(id).map_err(failed("dropping a bucket"))?;
         fail::fail_point!("engine-drop-before-payloads", |_| Err(Error::Closed));
         if let Some(trash) = self.trash.as_ref().filter(|_| self.payloads.size(id).is_some()) {
             trash.take(&self.payloads.path(id));
@@ -221,7 +217,6 @@ impl Db {
         let Some(family) = self.bucket(id) else { return Ok(()) };
         let mut options = FlushOptions::default();
         options.set_wait(false);
-        self.backlog.partial_flush();
         self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing a bucket"))
     }
 
@@ -244,24 +239,20 @@ impl Db {
         self.property(&self.node(), Property::BackgroundErrors)
     }
 
-    /// Starts writing every memtable that holds anything to disk, and waits for it with `wait`.
-    pub(crate) fn flush_all(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
-        self.backlog.clear();
-        if wait {
-            // So that several are written at the same time.
-            self.flush(buckets, false)?;
+    /// Flushes each family that holds anything, and waits for that. One after the other, because a second request for a family
+    /// that is being written would leave a second, small file.
+    pub(crate) fn flush_all(&self, buckets: &[BucketId]) -> Result<()> {
+        let flush = |family: &Family<'_>| match self.is_unflushed(family) {
+            true => self.inner.flush_cf(family).map_err(failed("flushing")),
+            false => Ok(()),
+        };
+        for id in buckets {
+            let flushed = self.bucket(*id).map_or(Ok(()), |family| flush(&family));
+            // It may have been dropped meanwhile.
+            flushed.or_else(|error| self.bucket(*id).map_or(Ok(()), |_| Err(error)))?;
         }
-        self.flush(buckets, wait)
-    }
-
-    fn flush(&self, buckets: &[BucketId], wait: bool) -> Result<()> {
-        let mut options = FlushOptions::default();
-        options.set_wait(wait);
-        let buckets = buckets.iter().filter_map(|id| self.bucket(*id));
-        for family in buckets.chain(self.others()).filter(|family| self.is_unflushed(family)) {
-            self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing"))?;
-        }
-        Ok(())
+        fail::fail_point!("engine-checkpoint-between-flushes", |_| Err(Error::Closed));
+        self.others().iter().try_for_each(flush)
     }
 
     fn is_unflushed(&self, family: &Family<'_>) -> bool {
@@ -269,12 +260,9 @@ impl Db {
         holds(Property::ActiveMemtableEntries) || holds(Property::ImmutableMemtables)
     }
 
-    /// Whether a flush of everything frees at least `bytes_min` of memory, or disk space: old log files, or what cleaning has
-    /// deleted.
+    /// Whether a checkpoint frees at least `bytes_min` of memory, or the disk space of what cleaning has deleted.
     pub(crate) fn is_worth_flushing(&self, bytes_min: u64) -> bool {
-        self.backlog.bytes() >= bytes_min
-            || self.backlog.partial_flushes() > 0
-            || self.is_unflushed(&self.compacted())
+        self.journal().live_bytes() >= bytes_min || self.is_unflushed(&self.compacted())
     }
 
     /// Bytes of a bucket on disk and in memory.
@@ -338,31 +326,6 @@ impl Db {
     pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let id = keys::partition(key).unwrap_or_default();
         self.inner.get_cf(&self.meta(), key).map_err(self.unreadable(id, Index(0)))
-    }
-
-    /// Writes a batch as far as the page cache, without a sync.
-    pub(crate) fn write(&self, batch: WriteBatch) -> Result<()> {
-        fail::fail_point!("engine-write-before", |_| Err(injected("writing")));
-        if let Some(watermark) = &self.watermark {
-            watermark.written(batch.size_in_bytes());
-        }
-        self.backlog.written(batch.size_in_bytes());
-        self.inner.write_opt(batch, &WriteOptions::default()).map_err(failed("writing"))?;
-        self.inner.flush_wal(false).map_err(failed("writing"))?;
-        fail::fail_point!("engine-write-after", |_| Err(injected("writing")));
-        Ok(())
-    }
-
-    /// Makes everything written durable.
-    pub(crate) fn sync(&self) -> Result<()> {
-        fail::fail_point!("engine-sync-before", |_| Err(injected("syncing the write-ahead log")));
-        let sequence = self.inner.latest_sequence_number();
-        self.inner.flush_wal(true).map_err(failed("syncing the write-ahead log"))?;
-        if let Some(watermark) = &self.watermark {
-            watermark.synced(sequence);
-        }
-        fail::fail_point!("engine-sync-after", |_| Err(injected("syncing the write-ahead log")));
-        Ok(())
     }
 }
 

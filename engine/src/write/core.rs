@@ -30,11 +30,13 @@ use crate::store::clock::Clock;
 use crate::store::compression::Compression;
 use crate::store::corrupt::CorruptReads;
 use crate::store::db::Db;
-use crate::store::journal::Journal;
+use crate::store::groups::Groups;
 use crate::store::read_gate::ReadGate;
 use crate::store::room::Room;
 use crate::store::shared::{self, copies};
 use crate::store::starts::Starts;
+use crate::write::apply::Unapplied;
+use crate::write::checkpoint::Checkpoints;
 use crate::write::queue::{Delay, Queue};
 use crate::write::relaxed::Unsynced;
 
@@ -67,12 +69,14 @@ pub(crate) struct Core {
     /// of the writes.
     pub(crate) completing: Mutex<()>,
     pub(crate) unsynced: Unsynced,
-    /// Used by the log thread that has the turn, which holds it while it writes to RocksDB.
-    pub(crate) journal: Mutex<Journal>,
+    /// Held while a batch is logged.
+    pub(crate) groups: Mutex<Groups>,
+    pub(crate) unapplied: Unapplied,
+    pub(crate) checkpoints: Checkpoints,
     /// Whether large batches go to payload files.
     pub(crate) uses_payload_files: AtomicBool,
-    /// Whether a group without a frame was written since the last sync of the WAL began.
-    pub(crate) has_unsynced_group: AtomicBool,
+    /// Whether appends complete before RocksDB has them.
+    pub(crate) completes_early: AtomicBool,
     /// See `log/positions.rs`.
     pub(crate) changed_logs: Mutex<std::collections::BTreeSet<crate::ids::PartitionId>>,
     /// Log threads that have not ended.
@@ -123,7 +127,7 @@ impl Core {
     pub(crate) fn new(
         db: Db,
         buckets: Buckets,
-        journal: Journal,
+        groups: Groups,
         options: &crate::options::Options,
     ) -> Self {
         let (starts, corrupt_reads) = (db.starts.clone(), Arc::clone(&db.corrupt_reads));
@@ -148,9 +152,11 @@ impl Core {
             syncing: Mutex::new(()),
             completing: Mutex::new(()),
             unsynced: Unsynced::new(options.queue_bytes_max),
-            uses_payload_files: AtomicBool::new(journal.group.is_some()),
-            journal: Mutex::new(journal),
-            has_unsynced_group: AtomicBool::new(false),
+            uses_payload_files: AtomicBool::new(groups.last.is_some()),
+            groups: Mutex::new(groups),
+            unapplied: Unapplied::default(),
+            checkpoints: Checkpoints::default(),
+            completes_early: AtomicBool::new(false),
             changed_logs: Mutex::default(),
             running: AtomicUsize::new(0),
             room: Room::new(options.queue_bytes_max),
@@ -194,6 +200,7 @@ impl Core {
         // What is still answered before its sync is covered by the last sync of the log threads.
         self.unsynced.close();
         self.room.close();
+        self.checkpoints.wake();
     }
 
     /// Copies the shared SST files of the last flushes and compactions, if copies are made. Nothing may be written afterwards.

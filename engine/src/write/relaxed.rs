@@ -1,5 +1,5 @@
-//! Syncs of the WAL that no command waits for, on a thread of their own: soon after relaxed logs have answered, and now and then
-//! after frames, which bounds their replay.
+//! Syncs of the journal that no command waits for, on a thread of their own: soon after relaxed appends and lazy commands, and now and
+//! then after frames, which bounds their replay.
 //!
 //! Invariants:
 //! - At most [`SYNC_DELAY_MAX`] after such an answer the sync that covers it begins.
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use jangbu_panics::sync::{Condvar, Mutex};
 
 use crate::write::core::Core;
-use crate::write::sync;
+use crate::write::{apply, sync};
 
 /// How long what is answered before its sync waits for it.
 const SYNC_DELAY_MAX: Duration = Duration::from_millis(50);
@@ -108,12 +108,14 @@ impl Unsynced {
 /// Runs until the engine is closed or has failed.
 pub(crate) fn run(core: &Core) {
     while core.unsynced.wait() {
-        let Some(db) = core.database() else { return };
+        // In this order: a log thread that reopens the store waits until nobody holds it.
         let syncing = core.syncing.lock();
+        let Some(db) = core.database() else { return };
         let bytes = core.unsynced.take();
-        // A failure latches, and the log threads tell it.
+        // A failure latches, and the log threads report it.
         let _ = sync::sync(core, &db);
-        drop(syncing);
+        drop((db, syncing));
+        let _ = apply::durable(core);
         core.room.give_back(bytes);
     }
 }

@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::ids::PartitionId;
 use crate::state::command::Command;
 use crate::write::core::Core;
-use crate::write::{sync, writer};
+use crate::write::{checkpoint, sync, writer};
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Stepper>>> = const { RefCell::new(None) };
@@ -112,6 +112,8 @@ impl Stepper {
         );
         core.write_latency.end();
         sync::complete(&core, commands, &result);
+        // One that stops writes has latched.
+        let _ = checkpoint::take_if_due(&core);
         result
     }
 

@@ -1,4 +1,4 @@
-//! One sync of the write-ahead log for everything written before it, and the completions behind it.
+//! One sync of the journal for everything written before it, and the completions behind it.
 //!
 //! Invariants:
 //! - A command's `done` is called once, after the sync that made it durable, in the order of commands; a
@@ -6,7 +6,6 @@
 //! - A sync is never retried: what the kernel dropped after a failed one cannot be known.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::error::Result;
@@ -20,14 +19,23 @@ pub(crate) fn sync(core: &Core, db: &Db) -> Result<()> {
         return Err(error);
     }
     let begun = Instant::now();
-    core.has_unsynced_group.store(false, Ordering::Release);
     if let Err(error) = core.sync_latency.measure(|| db.sync()) {
         core.fail(&error);
         return Err(error);
     }
     core.counters.sync.observe_duration(begun.elapsed());
     core.read_gate.wal_synced(begun);
+    core.checkpoints.observe(db);
     Ok(())
+}
+
+/// A sync that no command waits for.
+pub(super) fn now(core: &Core, db: &Db) -> Result<()> {
+    let _syncing = core.syncing.lock();
+    let held = core.unsynced.take();
+    let result = sync(core, db);
+    core.room.give_back(held);
+    result
 }
 
 /// Gives back the room of `commands` and calls their `done` with `result`.

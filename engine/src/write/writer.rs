@@ -1,25 +1,24 @@
-//! The log threads: many partitions' commands, in order, into one RocksDB batch and one sync.
+//! The log threads: many partitions' commands, in order, into one write batch and one sync of the journal.
 //!
-//! Two threads do the same in turns: take what has queued up, write it unsynced, sync. While one
-//! syncs group *k*, the other writes group *k+1*; with little to do, one thread
-//! does it all (`queue.rs`). If only a few commands have come until it can sync, they go along: a sync of their
-//! own would cost more than they do. While the memtables are over their bound the one that writes waits for a flush, and the
-//! queue in front of it holds the callers back: RocksDB itself never does.
+//! Two threads do the same in turns: take what has queued up, log it, sync, complete it, and apply it to RocksDB (`apply.rs`). While
+//! one syncs group *k*, the other builds group *k+1*; with little to do, one thread does it all (`queue.rs`). If only a few commands
+//! have come until it can sync, they go along: a sync of their own would cost more than they do.
 //!
 //! A group of large batches is synced in a payload file instead (`writer/frames.rs`).
 //!
 //! Invariants:
 //! - Commands reach RocksDB in the order they were queued, and are completed in that order.
+//! - RocksDB has a command before it completes, except for relaxed appends and, if that is set, all appends.
 //! - After the first failure nothing more is written; what is queued is failed, and the last thread
 //!   to end calls `on_failure`, once.
 
 mod frames;
 mod relocate;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use rocksdb::WriteBatch;
 
@@ -28,15 +27,20 @@ use crate::encoding::entry::Epoch;
 use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::record;
-use crate::encoding::rows::{self, AppendTimeRow, PurgedRow, Segment, SparseRow, Truncated};
+use crate::encoding::rows::{
+    self, AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated,
+};
 use crate::encoding::table::row::KeyRows;
 use crate::encoding::usage::UsageRow;
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId, Term};
-use crate::metrics::histogram::nanos;
+use crate::options::RetentionClass;
 use crate::state::command::{Command, Home, Op, RowChange, SparseCut, StoredRecord};
 use crate::state::partition::Partition;
 use crate::store::db::{Db, Family};
+use crate::store::format;
+use crate::store::groups::Changes;
+use crate::write::apply::{self, Effects};
 use crate::write::core::Core;
 use crate::write::queue::Turn;
 use crate::write::{plug, sync};
@@ -47,10 +51,8 @@ const GROUP_COMMANDS_MAX: usize = 512;
 /// More of it is better written while this group is synced.
 const LATE_BYTES_MAX: usize = 64 << 10;
 const LATE_COMMANDS_MAX: usize = 32;
-/// How often a flush that is waited for is looked at.
-const FLUSH_POLL: Duration = Duration::from_millis(1);
-/// What RocksDB's batch adds to a record, at most.
-const RECORD_OVERHEAD: usize = 32;
+/// What an append of one entry adds to a write batch beside the entry, about.
+const COMMAND_OVERHEAD: usize = 96;
 /// Up to this many keys are deleted one by one; a range deletion costs every later read a little.
 const POINT_DELETES_MAX: u64 = 256;
 
@@ -65,55 +67,91 @@ fn delete_range(batch: &mut WriteBatch, family: &Family<'_>, start: &[u8], end: 
 /// Runs until the engine is closed and everything is durable, or something fails.
 pub(crate) fn run(core: &Core, on_failure: &(dyn Fn(&Error) + Send + Sync)) {
     let end = End { core, on_failure };
-    let mut errors = 0;
-    while let Some((mut commands, turn)) = next_group(core) {
-        let Some(db) = core.writable() else {
-            answer_relaxed(core, &mut commands);
-            let _order = (core.syncing.lock(), core.completing.lock());
-            sync::complete(core, commands, &Err(Error::Closed));
-            continue;
-        };
-        let (mut writer, begun) = (Writer::new(core, &db, errors), Instant::now());
-        let (route, answered) = writer.take_in(&mut commands);
-        errors = writer.errors;
-        if commands.iter().all(|command| command.done.is_none()) {
-            let bytes = bytes_of(&commands);
-            let held = if answered && route == Route::Wal { bytes } else { 0 };
-            if answered {
-                core.unsynced.hold(held);
-            }
-            core.room.give_back(bytes - held);
-            continue;
-        }
-        // Taken before the turn is given back: whoever writes next syncs next.
-        let syncing = core.syncing.lock();
-        let needs_sync = route == Route::Wal
-            || core.has_unsynced_group.load(Ordering::Acquire)
-            || commands.iter().any(Command::needs_wal_sync);
-        let mut late = if needs_sync { writer.latecomers(&turn) } else { Vec::new() };
-        if !late.is_empty() {
-            writer.take_in(&mut late);
-            commands.append(&mut late);
-        }
-        let group = turn.begin_sync();
-        let (held, result) = match needs_sync {
-            true => (core.unsynced.take(), sync::sync(core, &db)),
-            false => (0, core.failure().map_or(Ok(()), Err)),
-        };
-        drop(writer);
-        drop(db);
-        // While these are completed the next ones are synced.
-        let completing = core.completing.lock();
-        drop(syncing);
-        core.room.give_back(held);
-        let waiting = commands.iter().filter(|command| command.done.is_some()).count();
-        group.expect(waiting, bytes_of(&commands), begun.elapsed());
-        plug::hold(|| {
-            sync::complete(core, commands, &result);
-            drop((completing, group));
-        });
+    while let Some((commands, turn)) = next_group(core) {
+        commit(core, commands, turn);
     }
     drop(end);
+}
+
+fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
+    if commands.iter().any(awaits_relocation) {
+        // A failure latches.
+        let _ = core.database().map(|db| sync::now(core, &db));
+        let _ = apply::durable(core);
+    }
+    // A barrier has no rows that RocksDB could refuse.
+    let has_barrier = commands.iter().any(|command| matches!(command.op, Op::Barrier));
+    let Some(db) = (if has_barrier { core.writable() } else { core.database() }) else {
+        answer_relaxed(core, &mut commands);
+        let _order = (core.syncing.lock(), core.completing.lock());
+        return sync::complete(core, commands, &Err(Error::Closed));
+    };
+    let (mut writer, begun) = (Writer::new(core, &db), Instant::now());
+    let route = writer.take_in(&mut commands);
+    if commands.iter().all(|command| command.done.is_none()) {
+        let needs_sync = route == Route::Journal || db.needs_sync();
+        drop(writer);
+        drop((db, turn));
+        if needs_sync {
+            return core.unsynced.hold(bytes_of(&commands));
+        }
+        let _ = apply::durable(core);
+        return core.room.give_back(bytes_of(&commands));
+    }
+    // Taken before the turn is given back: whoever writes next syncs next.
+    let syncing = core.syncing.lock();
+    let needs_sync = route == Route::Journal
+        || db.needs_sync()
+        || commands.iter().any(Command::needs_journal_sync);
+    let mut late = if needs_sync { latecomers(core, &turn) } else { Vec::new() };
+    if !late.is_empty() {
+        writer.take_in(&mut late);
+        commands.append(&mut late);
+    }
+    let group = turn.begin_sync();
+    let (held, mut result) = match needs_sync {
+        true => (core.unsynced.take(), sync::sync(core, &db)),
+        false => (0, core.failure().map_or(Ok(()), Err)),
+    };
+    drop(writer);
+    drop(db);
+    // While these are completed the next ones are synced.
+    let completing = core.completing.lock();
+    drop(syncing);
+    let is_early = core.completes_early.load(Ordering::Relaxed)
+        && !commands.iter().any(Command::needs_journal_sync);
+    if !is_early {
+        result = result.and_then(|()| apply::durable(core));
+    }
+    core.room.give_back(held);
+    let waiting = commands.iter().filter(|command| command.done.is_some()).count();
+    group.expect(waiting, bytes_of(&commands), begun.elapsed());
+    plug::hold(|| {
+        sync::complete(core, commands, &result);
+        drop((completing, group));
+    });
+    if is_early {
+        let _ = apply::durable(core);
+    }
+}
+
+/// Whether the command's log has a relocation that must take effect first, because it changes the log's segments.
+fn awaits_relocation(command: &Command) -> bool {
+    command.partition.as_ref().is_some_and(|it| it.is_relocating.load(Ordering::Acquire))
+}
+
+/// What has come since the turn began, if it is little. The caller holds the sync lock.
+fn latecomers(core: &Core, turn: &Turn<'_, Command>) -> Vec<Command> {
+    // An upgrade takes that lock.
+    let may_upgrade = !core.groups.lock().has_format(format::PAYLOAD_FORMAT);
+    let late = turn.take_along(|waiting| {
+        waiting.len() <= LATE_COMMANDS_MAX
+            && bytes_of(waiting) <= LATE_BYTES_MAX
+            && !waiting.iter().any(|it| matches!(it.op, Op::Relocate(_)) || awaits_relocation(it))
+            && !(may_upgrade && waiting.iter().any(frames::may_need_format_5))
+    });
+    observe_wait(core, &late);
+    late
 }
 
 /// Writes the queued commands, and returns them for the caller to sync and complete.
@@ -131,10 +169,14 @@ pub(crate) fn write_queued(core: &Core) -> Vec<Command> {
 
 #[cfg(feature = "simulation")]
 pub(crate) fn write_group(core: &Core, commands: &mut [Command]) {
-    match core.writable() {
-        Some(db) => _ = Writer::new(core, &db, 0).take_in(commands),
-        None => _ = answer_relaxed(core, commands),
+    let Some(db) = core.writable() else { return answer_relaxed(core, commands) };
+    Writer::new(core, &db).take_in(commands);
+    if let Err(error) = db.assume_synced() {
+        core.fail(&error);
     }
+    drop(db);
+    // A failure latches.
+    let _ = apply::durable(core);
 }
 
 /// Completes the relaxed appends at the front of the queue, and returns them unwritten, with the lazy commands behind them.
@@ -169,9 +211,9 @@ impl Drop for End<'_> {
             sync::complete(self.core, commands, &Err(Error::Closed));
         }
         // Lazy commands behind the last group are not durable yet; a failure has latched already.
-        let held = self.core.unsynced.take();
-        let _ = self.core.database().map(|db| sync::sync(self.core, &db));
-        self.core.room.give_back(held);
+        if self.core.database().is_some_and(|db| sync::now(self.core, &db).is_ok()) {
+            let _ = apply::durable(self.core);
+        }
         if let Some(error) = self.core.failure() {
             (self.on_failure)(&error);
         }
@@ -206,37 +248,24 @@ fn bytes_of<'a>(commands: impl IntoIterator<Item = &'a Command>) -> usize {
     commands.into_iter().map(|command| command.bytes).sum()
 }
 
-/// Answers the appends that need not wait for the sync; whether there were any. The others are counted,
+/// Answers the appends that need not wait for the sync. The others are counted,
 /// which holds back what comes behind them. Called within the turn, so in the order of commands.
-fn answer_relaxed(core: &Core, commands: &mut [Command]) -> bool {
-    let mut any = false;
+fn answer_relaxed(core: &Core, commands: &mut [Command]) {
     plug::hold(|| {
         for command in commands {
             let Some(partition) = command.partition.as_ref().filter(|_| command.done.is_some())
             else {
                 continue;
             };
-            let early = !core.is_failed() && command.is_relaxed();
+            let early = command.is_relaxed() && !core.is_failed();
             if partition.answers.now_or_wait(early)
                 && let Some(done) = command.done.take()
             {
                 core.counters.append.observe_duration(command.accepted.elapsed());
                 sync::call(done, &Ok(()));
-                any = true;
             }
         }
     });
-    any
-}
-
-/// Lets readers find the group's entries on disk and the tail cache drop them.
-fn publish(core: &Core, commands: &[Command]) {
-    for command in commands {
-        if let Some(partition) = &command.partition {
-            partition.state.lock().written(command.seq);
-        }
-    }
-    core.evict();
 }
 
 struct Writer<'db> {
@@ -250,66 +279,36 @@ struct Writer<'db> {
     bucket: Option<(BucketId, Family<'db>)>,
     /// Where the batches of the current group go.
     placement: Placement,
-    /// The new ends of the logs that the current group changes.
-    ends: BTreeMap<PartitionId, EndRow>,
-    /// Errors of flushes that have been seen.
-    errors: u64,
+    /// What the current group does to the bookkeeping rows.
+    bookkeeping: Changes,
+    effects: Effects,
 }
 
 impl<'db> Writer<'db> {
-    fn new(core: &'db Core, db: &'db Db, errors: u64) -> Self {
+    fn new(core: &'db Core, db: &'db Db) -> Self {
         let [meta, keys, compacted, node] = db.others();
-        let placement = Placement::default();
-        Self {
-            core,
-            db,
-            meta,
-            keys,
-            compacted,
-            node,
-            bucket: None,
-            placement,
-            ends: BTreeMap::new(),
-            errors,
-        }
+        let (bucket, placement, bookkeeping, effects) = Default::default();
+        Self { core, db, meta, keys, compacted, node, bucket, placement, bookkeeping, effects }
     }
 
-    /// Writes commands, lets readers find what they add, and answers those that need not wait for the sync. Returns their route, and
-    /// whether any were answered.
-    fn take_in(&mut self, commands: &mut [Command]) -> (Route, bool) {
-        let (core, mut route, mut answered) = (self.core, Route::Wal, None);
+    /// Logs commands as one group, and answers those that need not wait for the sync.
+    fn take_in(&mut self, commands: &mut [Command]) -> Route {
+        let (core, mut route, mut is_answered) = (self.core, Route::Journal, false);
         if !core.is_failed() {
-            match self.write(commands, |commands| answered = Some(answer_relaxed(core, commands))) {
-                Ok(taken) => {
-                    route = taken;
-                    publish(core, commands);
-                }
+            let before_sync = |commands: &mut [Command]| {
+                answer_relaxed(core, commands);
+                is_answered = true;
+            };
+            // Every step may sync, as when it creates a bucket or a payload file, and so every step may hang.
+            match core.write_latency.measure(|| self.write(commands, before_sync)) {
+                Ok(taken) => route = taken,
                 Err(error) => core.fail(&error),
             }
         }
-        (route, answered.unwrap_or_else(|| answer_relaxed(core, commands)))
-    }
-
-    /// What has come since the turn began, if it is little and has no flush to wait for.
-    fn latecomers(&self, turn: &Turn<'_, Command>) -> Vec<Command> {
-        if self.is_over() {
-            return Vec::new();
+        if !is_answered {
+            answer_relaxed(core, commands);
         }
-        // The upgrade takes the sync lock, which the caller holds.
-        let may_upgrade = self.core.journal.lock().group.is_none();
-        let late = turn.take_along(|waiting| {
-            waiting.len() <= LATE_COMMANDS_MAX
-                && bytes_of(waiting) <= LATE_BYTES_MAX
-                && !waiting.iter().any(|command| matches!(command.op, Op::Relocate(_)))
-                && !(may_upgrade && waiting.iter().any(frames::may_need_format_5))
-        });
-        observe_wait(self.core, &late);
-        late
-    }
-
-    /// Whether the memtables are over their bound.
-    fn is_over(&self) -> bool {
-        self.db.memtables_bytes() > self.core.sizes.memtables_bytes_max()
+        route
     }
 
     /// `before_sync` is called if the group has a frame, once that is written.
@@ -318,12 +317,25 @@ impl<'db> Writer<'db> {
         commands: &mut [Command],
         before_sync: impl FnOnce(&mut [Command]),
     ) -> Result<Route> {
-        if !matches!(commands, [Command { op: Op::Relocate(_), .. }]) {
-            self.wait_for_flushes();
+        self.place(commands)?;
+        let route = match &*commands {
+            [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] => {
+                self.relocate(partition, piece, self.placement.takes(command, partition))?
+            }
+            _ => self.build_and_commit(commands, before_sync)?,
+        };
+        // What no sync follows at once survives the process all the same.
+        let has_relaxed = commands.iter().any(Command::is_relaxed);
+        if has_relaxed || route == Route::Frame || commands.iter().all(|it| it.done.is_none()) {
+            self.db.write_journal(has_relaxed)?;
         }
-        // Every step may sync, as when it creates a bucket or a payload file, and so every step may hang.
-        let latency = &self.core.write_latency;
-        latency.measure(|| self.build_and_commit(commands, before_sync))
+        // A family that is held keeps the tables of its bucket from going.
+        self.bucket = None;
+        let changed = commands.iter().filter_map(|it| Some((it.partition.clone()?, it.seq)));
+        self.effects.commands.reserve(commands.len());
+        self.effects.commands.extend(changed);
+        self.core.unapplied.push(self.db.journal().last(), std::mem::take(&mut self.effects));
+        Ok(route)
     }
 
     fn build_and_commit(
@@ -331,81 +343,32 @@ impl<'db> Writer<'db> {
         commands: &mut [Command],
         before_sync: impl FnOnce(&mut [Command]),
     ) -> Result<Route> {
-        self.place(commands)?;
-        if let [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] =
-            &*commands
-        {
-            return self.relocate(partition, piece, self.placement.takes(command, partition));
-        }
-        let bytes = bytes_of(&*commands) + commands.len() * RECORD_OVERHEAD;
+        let bytes = bytes_of(&*commands) + commands.len() * COMMAND_OVERHEAD;
         let framed_bytes = self.placement.bytes;
-        let mut batch = WriteBatch::with_capacity_bytes(bytes - framed_bytes + (4 << 10));
-        let mut closed = Vec::new();
+        let mut batch = WriteBatch::with_capacity_bytes(bytes - framed_bytes + (1 << 10));
         for command in &*commands {
-            self.add(command, &mut batch, &mut closed)?;
+            self.add(command, &mut batch)?;
             if let Some(partition) = &command.partition {
                 self.track(partition, &command.op, &mut batch);
             }
         }
-        for (id, end) in std::mem::take(&mut self.ends) {
-            batch.put_cf(&self.meta, keys::one(Tag::End, id), end.encode());
-        }
         let (begun, counters) = (Instant::now(), &self.core.counters);
-        counters.changes.fetch_add(u64::from(!batch.is_empty()), Ordering::Relaxed);
+        let is_change = !batch.is_empty() || !self.bookkeeping.is_empty();
+        counters.changes.fetch_add(is_change.into(), Ordering::Relaxed);
         counters.group_bytes.observe((batch.size_in_bytes() + framed_bytes) as u64);
         counters.group_commands.observe(commands.len() as u64);
-        if framed_bytes == 0 && commands.iter().any(|it| it.done.is_some() && !it.relaxed) {
-            self.core
-                .journal
-                .lock()
-                .prefill
-                .before_write(self.db.raw().path(), batch.size_in_bytes());
-        }
-        let route = self.commit(batch, || before_sync(commands))?;
+        let has_relaxed = commands.iter().any(Command::is_relaxed);
+        let route = self.commit(batch, has_relaxed, || before_sync(commands))?;
         counters.group_write.observe_duration(begun.elapsed());
-        // A family that is held keeps the tables of its bucket from going.
-        self.bucket = None;
-        closed.into_iter().try_for_each(|id| self.db.flush_bucket(id))?;
         Ok(route)
     }
 
-    /// Waits while the memtables are over their bound and one of them is on its way to disk. When none
-    /// is, the write itself makes RocksDB begin a flush; and after an error it tells whether writing can
-    /// go on.
-    fn wait_for_flushes(&mut self) {
-        if !self.is_over() {
-            return;
-        }
-        let begun = Instant::now();
-        let buckets = self.core.buckets.lock().ids();
-        let core = self.core;
-        core.flush_wait.measure(|| {
-            while self.is_over() && self.db.is_flushing(&buckets) {
-                let errors = self.db.background_errors();
-                if errors != self.errors {
-                    self.errors = errors;
-                    break;
-                }
-                std::thread::sleep(FLUSH_POLL);
-            }
-        });
-        let waited = nanos(begun.elapsed());
-        self.core.counters.flush_wait_nanos.fetch_add(waited, Ordering::Relaxed);
-    }
-
-    fn add(
-        &mut self,
-        command: &Command,
-        batch: &mut WriteBatch,
-        closed: &mut Vec<BucketId>,
-    ) -> Result<()> {
+    fn add(&mut self, command: &Command, batch: &mut WriteBatch) -> Result<()> {
         let partition = command.partition.as_ref();
         match (&command.op, partition) {
             (Op::Node { key, value }, _) => batch.put_cf(&self.node, key, value),
             (Op::Barrier | Op::Faults | Op::Relocate(_), _) => {}
-            (Op::Bucket { id, to }, _) => {
-                closed.extend(self.core.buckets.lock().change(*id, *to, self.db, batch));
-            }
+            (Op::Bucket { id, to }, _) => self.change_bucket(*id, *to, batch),
             (Op::Usage { id, usage }, _) => {
                 self.put_usage(*id, *usage, batch);
             }
@@ -416,14 +379,14 @@ impl<'db> Writer<'db> {
                 Some(partition),
             ) => {
                 let is_framed = self.placement.takes(command, partition);
-                closed.extend(self.append(partition, records, is_framed, batch)?);
+                self.append(partition, records, is_framed, batch)?;
                 if let Some(savings) = savings {
                     let key = keys::one(Tag::Savings, partition.id);
                     batch.put_cf(&self.meta, key, rows::savings(*savings));
                 }
                 if let Some(committed) = committed {
                     let key = keys::one(Tag::Committed, partition.id);
-                    batch.put_cf(&self.meta, key, rows::opaque(committed));
+                    self.bookkeeping.set(&key, rows::opaque(committed));
                 }
                 self.put_indexes(partition.id, epochs, sparse, append_time.as_ref(), batch);
             }
@@ -472,28 +435,45 @@ impl<'db> Writer<'db> {
 
     /// Keeps the rows of a log's end and faults in step with `op`.
     fn track(&mut self, partition: &Partition, op: &Op, batch: &mut WriteBatch) {
+        let key = |tag| keys::one(tag, partition.id);
         match op {
-            Op::Append { end, .. } => {
-                self.ends.insert(partition.id, *end);
-                return;
-            }
+            Op::Append { end, .. } => return self.bookkeeping.set(&key(Tag::End), end.encode()),
             Op::Truncate { from, end, .. } => {
-                self.ends.insert(partition.id, EndRow { next: *from, offset: *end });
+                self.bookkeeping.set(&key(Tag::End), EndRow { next: *from, offset: *end }.encode());
             }
-            Op::Delete => drop(self.ends.remove(&partition.id)),
+            Op::Delete => {
+                self.bookkeeping.supersede(&key(Tag::End));
+                self.bookkeeping.supersede(&key(Tag::Committed));
+            }
             _ => {}
         }
         self.save_faults(partition, batch);
     }
 
-    fn put_usage(&self, id: BucketId, usage: UsageRow, batch: &mut WriteBatch) {
+    fn change_bucket(&mut self, id: BucketId, to: Option<BucketState>, batch: &mut WriteBatch) {
+        let mut buckets = self.core.buckets.lock();
+        self.effects.flushes.extend(buckets.change(id, to, self.db, batch));
+        self.bookkeeping.supersede(&keys::usage(id));
+        if let Some(row) = buckets.usage_row(id) {
+            batch.put_cf(&self.meta, keys::usage(id), row);
+        }
+        if to.is_none() {
+            self.bookkeeping.supersede(&keys::payload_file(id));
+        }
+    }
+
+    fn put_usage(&mut self, id: BucketId, usage: UsageRow, batch: &mut WriteBatch) {
         let set =
             |known: &mut UsageRow| *known = UsageRow { is_damaged: known.is_damaged, ..usage };
         batch.put_cf(&self.meta, keys::usage(id), self.core.buckets.lock().change_usage(id, set));
+        self.bookkeeping.supersede(&keys::usage(id));
     }
 
-    fn put_row(&self, key: &[u8], value: &[u8], batch: &mut WriteBatch) {
+    fn put_row(&mut self, key: &[u8], value: &[u8], batch: &mut WriteBatch) {
         batch.put_cf(&self.meta, key, value);
+        if key.starts_with(&[Tag::End as u8]) || key.starts_with(&[Tag::Committed as u8]) {
+            self.bookkeeping.supersede(key);
+        }
         if key == [Tag::Checkpoint as u8, 0, 0, 0, 0] {
             batch.put_cf(&self.node, keys::node(keys::CHECKPOINT_COPY), value);
         }
@@ -558,19 +538,18 @@ impl<'db> Writer<'db> {
         }
     }
 
-    /// Puts the records into the active bucket; returns the bucket closed for it, if one was.
+    /// Puts the records into the active bucket.
     fn append(
         &mut self,
         partition: &Arc<Partition>,
         records: &[StoredRecord],
         is_framed: bool,
         batch: &mut WriteBatch,
-    ) -> Result<Option<BucketId>> {
-        let Some(first) = records.first() else { return Ok(None) };
+    ) -> Result<()> {
+        let Some(first) = records.first() else { return Ok(()) };
         let bytes: usize = records.iter().map(|record| record.value.len()).sum();
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let target = self.core.buckets.lock().target(partition.class(), bytes, self.db, batch);
-        let (bucket, closed) = target?;
+        let bucket = self.target(partition.class(), bytes, batch)?;
         self.begin_segment(partition, first, bucket, batch);
         let family = self.family(partition, bucket, first.index)?;
         for record in records {
@@ -581,7 +560,21 @@ impl<'db> Writer<'db> {
         }
         let saved: usize = records.iter().map(|record| record::saved_bytes(&record.value)).sum();
         self.core.counters.appended_bytes.fetch_add(bytes + saved as u64, Ordering::Relaxed);
-        Ok(closed)
+        Ok(())
+    }
+
+    /// The bucket that takes `bytes` more of `class`.
+    fn target(
+        &mut self,
+        class: RetentionClass,
+        bytes: u64,
+        batch: &mut WriteBatch,
+    ) -> Result<BucketId> {
+        let before = batch.len();
+        let (bucket, closed) = self.core.buckets.lock().target(class, bytes, self.db, batch)?;
+        self.placement.opens_bucket |= batch.len() > before;
+        self.effects.flushes.extend(closed);
+        Ok(bucket)
     }
 
     fn begin_segment(

@@ -17,6 +17,7 @@ mod faults;
 mod files;
 mod group_commit;
 mod inspect;
+mod journal;
 mod logs;
 mod model;
 mod opening;

@@ -183,7 +183,8 @@ fn options_reach_rocksdb() {
     let (bucket, keys) = (family("bucket-"), family("keys"));
     let (bucket, keys) = (bucket.as_str(), keys.as_str());
     for (part, line) in [
-        (text.as_str(), "recycle_log_file_num=10"),
+        (text.as_str(), "recycle_log_file_num=0"),
+        (text.as_str(), "avoid_flush_during_shutdown=true"),
         (text.as_str(), "track_and_verify_wals_in_manifest=true"),
         (text.as_str(), "wal_recovery_mode=kPointInTimeRecovery"),
         (text.as_str(), "manual_wal_flush=true"),

@@ -12,7 +12,7 @@ use jangbu_engine::{
 };
 
 use crate::fixture::{
-    PowerCut, append, batch_entry, indexes, log, open, payload_files, plain_and_stored,
+    PowerCut, append, batch_entry, indexes, log, open, payload_files, plain_and_stored, segments,
 };
 
 const LARGE: usize = 200_000;
@@ -116,29 +116,33 @@ fn frames_restore_what_the_wal_lost_in_a_power_cut() {
 }
 
 #[test]
-fn frames_fill_a_gap_between_two_wal_files_and_nothing_is_lost_without_a_gap() {
+fn frames_fill_a_gap_between_two_segments_and_nothing_is_lost_without_a_gap() {
     for has_gap in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path(), uncached());
         let first = log(&engine, 1);
         append(&first, vec![batch_entry(0, 1, 1, 10)]);
-        append_large(&first, 1..if has_gap { 1 } else { 3 });
         let cut = PowerCut::keep_wal(dir.path());
-        append_large(&first, if has_gap { 1 } else { 3 }..3);
-        // Starts a new WAL file. The copy gets that file, and not the result of the flush.
+        append_large(&first, 1..3);
+        let older = segments(dir.path()).remove(0);
+        fs::hard_link(&older, dir.path().join("older")).unwrap();
+        // Starts a new segment. The copy gets that file, and not the result of the flush.
         engine.flush().unwrap();
         append_large(&first, 3..4);
         if !has_gap {
             append(&first, vec![batch_entry(4, 1, 1, 10)]);
         }
         let copy = cut.keep_frames(dir.path());
-        let files =
-            fs::read_dir(dir.path().join("store")).unwrap().map(|file| file.unwrap().path());
-        let newest =
-            files.filter(|file| file.extension().is_some_and(|e| e == "log")).max().unwrap();
-        fs::copy(&newest, copy.path().join("store").join(newest.file_name().unwrap())).unwrap();
+        let in_copy = |file: &Path| copy.path().join("store").join(file.file_name().unwrap());
+        let newest = segments(dir.path()).remove(0);
+        fs::copy(&newest, in_copy(&newest)).unwrap();
+        if !has_gap {
+            fs::copy(dir.path().join("older"), in_copy(&older)).unwrap();
+        }
+        // The marker of the checkpoint shows that the lost part of the first segment was synced.
+        let options = Options { accept_loss: has_gap, ..uncached() };
         let end = if has_gap { 4 } else { 5 };
-        assert_eq!(read_all(&log(&open(copy.path(), uncached()), 1)), Vec::from_iter(0..end));
+        assert_eq!(read_all(&log(&open(copy.path(), options), 1)), Vec::from_iter(0..end));
     }
 }
 

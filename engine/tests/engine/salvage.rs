@@ -260,10 +260,10 @@ fn a_bucket_that_only_the_wal_knows_survives_the_loss_of_its_first_record() {
 
 /// The files of a killed engine, less the MANIFEST, with a gap in the WAL behind the file that has `label`.
 fn with_gap_after(label: &[u8], engine: Engine, dir: &Path) -> Files {
-    // The buckets of another retention class are flushed as they fill, each time with a new WAL file.
+    // The buckets of another retention class are flushed as they fill.
     let busy = engine.log(PartitionId(2), RetentionClass::from_retention_ms(60_000)).unwrap();
-    let tables = || files(dir).iter().filter(|file| is_of("family bucket", *file)).count();
-    for index in (0..).take_while(|index| index % 10 > 0 || tables() < 5) {
+    let segments = || files(dir).iter().filter(|file| is_of(".log", *file)).count();
+    for index in (0..).take_while(|index| index % 10 > 0 || segments() < 4) {
         append(&busy, vec![batch_entry(index, 1, 1, 7000)]);
     }
     // A copy that overlaps a flush is no state that a crash could leave.

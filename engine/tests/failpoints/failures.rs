@@ -158,26 +158,17 @@ fn what_is_not_written_yet_stays_readable_without_a_cache() {
     let (engine, _reports) = open_reporting(dir.path());
     let log = log(&engine, 1);
     append(&log, vec![batch_entry(0, 1, 1, 100)]);
-    let (at_write, arrivals) = mpsc::channel();
-    let (go, gate) = mpsc::channel::<()>();
-    let gate = std::sync::Mutex::new(gate);
-    fail::cfg_callback("engine-write-before", move || {
-        // Once the test has dropped its ends, nothing is held back any more.
-        let _ = at_write.send(());
-        let _ = gate.lock().unwrap().recv();
-    })
-    .unwrap();
-    crate::fixture::append_lazily(&log, vec![batch_entry(1, 1, 1, 100)]);
-    arrivals.recv().unwrap();
-    crate::fixture::append_lazily(&log, vec![batch_entry(2, 1, 1, 100)]);
-    go.send(()).unwrap();
-    arrivals.recv().unwrap();
-    // The first is written and has left the cache; the second waits at the write.
+    append(&log, vec![batch_entry(1, 1, 1, 100)]);
+    engine.set_node_value("barrier", b"").unwrap();
+    fail::cfg("engine-sync-before", "pause").unwrap();
+    log.set_relaxed(true);
+    append(&log, vec![batch_entry(2, 1, 1, 100)]);
+    // RocksDB has the first two, which have left the cache. The third is only in the journal.
     let entries = log.read(Offset(0), Offset(3), usize::MAX).unwrap();
     assert_eq!(crate::fixture::indexes(&entries), [0, 1, 2]);
     assert!(!log.is_cached(Offset(1)));
     assert!(log.is_cached(Offset(2)));
-    drop(go);
+    fail::remove("engine-sync-before");
     engine.close().unwrap();
     scenario.teardown();
 }
@@ -203,6 +194,7 @@ fn a_slow_flush_holds_the_writer_back_and_rocksdb_never_does() {
         assert!(!store.writes_stopped && store.delayed_write_rate == 0, "RocksDB stalls");
         assert!(stats.queued_bytes <= stats.queue_bytes_max);
     }
+    engine.set_node_value("barrier", b"").unwrap();
     let waited = engine.stats().flush_wait_nanos;
     assert!(waited > 0, "32 MB at 8 MB a second do not fit into 4 MB without waiting");
     drop((first, engine));
@@ -411,8 +403,11 @@ fn a_bucket_that_is_dropped_during_its_flush_leaves_no_file() {
     assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
     let has_no_table = |_| {
         std::thread::sleep(std::time::Duration::from_millis(10));
-        let mut files = std::fs::read_dir(dir.path().join("store")).unwrap();
-        files.all(|file| file.unwrap().path().extension().is_none_or(|it| it != "sst"))
+        let files = std::fs::read_dir(dir.path().join("store")).unwrap();
+        let tables =
+            files.filter(|file| file.as_ref().unwrap().path().extension() == Some("sst".as_ref()));
+        // The start has flushed one of `default`.
+        tables.count() == 1
     };
     assert!((0..2_000).any(has_no_table));
     drop((engine, expired));

@@ -14,6 +14,7 @@ mod failures;
 mod faults;
 mod frames;
 mod holes;
+mod power_failure;
 mod relaxed;
 mod salvage;
 mod table_failures;

@@ -62,6 +62,14 @@ pub(crate) fn payload_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
+/// The journal's segments in the data directory `dir`, oldest first.
+pub(crate) fn segments(dir: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(dir.join("store")).unwrap().map(|file| file.unwrap().path());
+    let mut files: Vec<_> = files.filter(|it| it.extension() == Some("log".as_ref())).collect();
+    files.sort();
+    files
+}
+
 fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).into_iter().flatten().map(|file| file.unwrap()) {

@@ -1,11 +1,11 @@
-//! Compresses a validated batch once, on the leader, so that the log and the followers get it compressed.
+//! Compresses a validated batch on the leader, if the disk is short or the topic has its own level. The log and the followers then get
+//! it compressed.
 //!
-//! What is left uncompressed here, the engine compresses after the sync.
+//! Otherwise nothing is compressed before the response: the engine does that when it flushes or rewrites the batch.
 //!
 //! Not here: the stored form (the engine's `at_rest.rs`), Kafka's `compression.type` (`admit.rs`).
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use jangbu_engine::at_rest::LARGE_BATCH_BYTES;
@@ -20,6 +20,8 @@ use jangbu_replication::partition::Partition;
 /// Up to this size and level, a batch is compressed on the connection's thread, in about 0.1 ms.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 const INLINE_LEVEL_MAX: i32 = 3;
+/// The level at which the engine compresses when it flushes.
+const FLUSH_LEVEL: i32 = 1;
 
 /// `batch` as it is to be stored: compressed if the topic and the effort allow it, every broker can read it, and it shrinks.
 pub(super) async fn stored_form(
@@ -31,7 +33,11 @@ pub(super) async fn stored_form(
     let Some(level) = topic.extra.at_rest_level else { return batch };
     let is_wanted = match *broker.effort.lock() {
         Effort::Deferred => false,
-        Effort::Normal => batch.len() >= LARGE_BATCH_BYTES && !partition.compressor.skips_next(),
+        Effort::Normal => {
+            level != FLUSH_LEVEL
+                && batch.len() >= LARGE_BATCH_BYTES
+                && !partition.compressor.skips_next()
+        }
         Effort::Full => true,
     };
     if !is_wanted
@@ -40,7 +46,6 @@ pub(super) async fn stored_form(
     {
         return batch;
     }
-    let begun = Instant::now();
     let compressed = if batch.len() <= INLINE_BYTES_MAX && level <= INLINE_LEVEL_MAX {
         // A request with many partitions must not keep other connections off this thread.
         tokio::task::consume_budget().await;
@@ -51,7 +56,6 @@ pub(super) async fn stored_form(
         let compress = move || partition.compressor.compress(&batch, level);
         spawn_blocking(compress).await.ok().flatten()
     };
-    broker.metrics.compression_nanos.add(u64::try_from(begun.elapsed().as_nanos()).unwrap_or(0));
     let Some(compressed) = compressed else { return batch };
     broker.metrics.compression_input_bytes.add(batch.len() as u64);
     broker.metrics.compression_output_bytes.add(compressed.len() as u64);

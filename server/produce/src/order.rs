@@ -9,7 +9,7 @@
 //!
 //! Not here: appending (`append.rs`), when fences are lifted (`server/kafka/src/connection.rs`).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ use jangbu_replication::partition::Round;
 const FENCES_MAX: usize = 4096;
 
 /// A partition as a request names it; it need not exist. A collision costs the connection a reconnect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target(u64);
 
 impl Target {
@@ -84,8 +84,8 @@ pub struct ProduceOrder {
 
 #[derive(Debug, Default)]
 struct State {
-    last: HashMap<Target, Arc<InFlight>>,
-    fenced: HashSet<Target>,
+    last: BTreeMap<Target, Arc<InFlight>>,
+    fenced: BTreeSet<Target>,
 }
 
 impl ProduceOrder {
@@ -130,7 +130,7 @@ impl ProduceOrder {
 
     /// The client has seen every error before it sends anything more.
     pub fn lift_fences(&self) {
-        self.state.lock().fenced = HashSet::new();
+        self.state.lock().fenced = BTreeSet::new();
     }
 
     /// The client has sent a request before an earlier Produce request was answered, or must be assumed to.

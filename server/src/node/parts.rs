@@ -90,7 +90,9 @@ pub(super) async fn open_engine(
         let needed = options.unwritten_bytes_max();
         Ballast::lend(&dir, needed, || Engine::open_salvaging(&dir, options, on_failure, has_peers))
     });
-    Ok(opening.await.map_err(|e| Error::Start(e.to_string()))??)
+    let engine = opening.await.map_err(|e| Error::Start(e.to_string()))??;
+    engine.complete_appends_early();
+    Ok(engine)
 }
 
 /// The address that is advertised by default: where the node listens, or loopback if that is every interface.

@@ -15,6 +15,7 @@ use crate::replication::{create, leader, topic, until};
 
 const SIZE: &str = "jangbu_topic_size_bytes{topic=\"t\"}";
 const COMPRESSED: &str = "jangbu_topic_compressed_size_bytes{topic=\"t\"}";
+const LEVEL: &str = "jangbu.storage.compression.level";
 const PAYLOADS: &str = "jangbu_payload_file_bytes";
 
 fn json_batch(records: usize) -> Bytes {
@@ -40,12 +41,13 @@ async fn is_served(client: &mut Client, offset: i64, sent: &Bytes) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn json_is_compressed_by_default_and_served_as_produced_also_after_a_restart() {
+async fn json_is_compressed_at_a_topics_own_level_and_served_as_produced_also_after_a_restart() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     upgraded(&node).await;
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
+    set(&mut client, TOPIC, "t", LEVEL, "3").await;
     let sent = [(0, json_batch(300)), (300, json_batch(10_000))];
     for (offset, batch) in &sent {
         assert_eq!(client.produce("t", 0, batch.clone()).await.base_offset, *offset);
@@ -67,7 +69,7 @@ async fn json_is_compressed_by_default_and_served_as_produced_also_after_a_resta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_batches_are_compressed_together_when_an_idle_node_flushes_them() {
+async fn by_default_batches_are_compressed_only_when_they_are_flushed() {
     let dir = tempdir().unwrap();
     let node = Node::start(Config { idle_ms: 2_000, ..config(dir.path()) }).await.unwrap();
     upgraded(&node).await;
@@ -77,10 +79,13 @@ async fn small_batches_are_compressed_together_when_an_idle_node_flushes_them() 
     for _ in 0..100 {
         assert_eq!(client.produce("t", 0, sent.clone()).await.error_code, 0);
     }
+    assert_eq!(client.produce("t", 0, json_batch(10_000)).await.error_code, 0);
     let size = metric(&node, SIZE).await;
     until("the flush", async || (metric(&node, COMPRESSED).await * 10 <= size * 4).then_some(()))
         .await;
     assert!(is_served(&mut client, 5_000, &sent).await);
+    assert_eq!(metric(&node, "jangbu_compression_input_bytes_total").await, 0);
+    assert_eq!(metric(&node, PAYLOADS).await, 0);
     node.shutdown().await;
 }
 
@@ -114,6 +119,7 @@ async fn followers_receive_batches_compressed_and_serve_the_original() {
     upgraded(&first).await;
     let sent = json_batch(10_000);
     let mut client = Client::connect(&first).await;
+    set(&mut client, TOPIC, "t", LEVEL, "3").await;
     let stored =
         async || (client.produce("t", 0, sent.clone()).await.error_code == 0).then_some(());
     until("an acknowledgement", stored).await;
@@ -136,6 +142,7 @@ async fn keys_in_a_batch_that_is_compressed_at_rest_are_indexed() {
     let node = start(dir.path()).await;
     upgraded(&node).await;
     assert_eq!(create(&node, compacted("t", 1, 1)).await.0, 0);
+    set(&mut Client::connect(&node).await, TOPIC, "t", LEVEL, "3").await;
     let value = "value ".repeat(5_000);
     let sent = keyed(&[(Some("k"), Some(&value), 1)], kafka_protocol::records::Compression::None);
     assert_eq!(Client::connect(&node).await.produce("t", 0, sent).await.error_code, 0);

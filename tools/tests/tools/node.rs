@@ -141,7 +141,8 @@ fn topic_describe_and_sizes_show_what_compression_at_rest_saves() {
     let (_data, node) = node();
     let lines: String =
         (0..5_000).map(|n| format!("{{\"flight\":{n},\"to\":\"EWR\"}}\n")).collect();
-    node.ok(&["topic", "create", "t"], "");
+    // At the default level, the batches would shrink only when they are flushed.
+    node.ok(&["topic", "create", "t", "--config", "jangbu.storage.compression.level=3"], "");
     node.ok(&["produce", "t", "--compression", "none"], &lines);
     let described: Value = node.ok(&["topic", "describe", "t", "--json"], "").parse().unwrap();
     assert!(described["compression_ratio"].as_f64().unwrap() > 2.5, "{described}");

@@ -34,7 +34,7 @@ pub(super) fn restore(db: &Db) -> Result<()> {
             other => other?,
         }
     }
-    db.flush_all(&[], true)
+    db.flush_all(&[])
 }
 
 fn restore_log(db: &Db, id: PartitionId) -> Result<()> {

@@ -44,7 +44,7 @@ pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<
             let written = ends.filter_map(|put| keys::bucket_id(put.key));
             written.filter(|id| affected.contains(id)).try_for_each(|id| restorer.frame(id, &puts))
         })?;
-        db.flush_all(&[file], true)?;
+        db.flush_all(&[file])?;
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ impl Restorer<'_> {
         });
         match read {
             Err(error) if !is_file_damage(&error) => Err(unusable(dir, &path)(error)),
-            _ => restored.and_then(|()| self.db.flush_all(&[bucket], true)),
+            _ => restored.and_then(|()| self.db.flush_all(&[bucket])),
         }
     }
 

@@ -70,22 +70,26 @@ fn prepare(dir: &Path) -> io::Result<()> {
 struct WalFile {
     number: u64,
     sequences: Range<u64>,
-    /// The number of the first of these files that has a readable entry, by column family.
-    buckets: BTreeMap<u64, u64>,
+    /// By column family: the number of the first of these files that has a readable entry, and the sequence number of the last
+    /// intact record that has one.
+    buckets: BTreeMap<u64, (u64, u64)>,
 }
 
 fn survey(all: &BTreeMap<u64, DirEntry>, store: &[u8]) -> io::Result<Vec<WalFile>> {
     let (mut files, mut buckets) = (Vec::new(), BTreeMap::new());
     for (&number, file) in all {
         let mut found = None;
-        let mut add = |put: Put<'_>| _ = buckets.entry(put.family).or_insert(number);
+        let mut add = |put: Put<'_>, sequence: u64| {
+            let (_, last) = buckets.entry(put.family).or_insert((number, 0));
+            *last = sequence.max(*last);
+        };
         log_file::scan(&file.path(), |record| {
             let Some(Range { start, end }) = sequences(&record, store) else {
-                return write_batch::carve(&record.bytes).for_each(|(_, put)| add(put));
+                return write_batch::carve(&record.bytes).for_each(|(_, put)| add(put, 0));
             };
             found.get_or_insert(start..end).end = end;
             let is_entry = |put: &Put<'_>| write_batch::entry(put.key, put.value).is_some();
-            write_batch::puts(&record.bytes).filter(is_entry).for_each(&mut add);
+            write_batch::puts(&record.bytes).filter(is_entry).for_each(|put| add(put, start));
         })?;
         if let Some(sequences) = found {
             files.push(WalFile { number, sequences, buckets: std::mem::take(&mut buckets) });
@@ -107,12 +111,13 @@ fn before_gap<'a>(files: &'a [WalFile], manifest: &Manifest) -> &'a [WalFile] {
     &files[..gap.map_or(0, |gap| gap + 1)]
 }
 
-/// The number of the first file that has unflushed entries, by column family. A flush starts a new file.
+/// The number of the first file that has unflushed entries, by column family.
 fn first_unflushed(files: &[WalFile], manifest: &Manifest) -> BTreeMap<u64, u64> {
     let mut first = BTreeMap::new();
     for file in files {
-        for (family, number) in &file.buckets {
-            if manifest.flushed.get(family).is_none_or(|flushed| *flushed < file.sequences.start) {
+        for (family, (number, last)) in &file.buckets {
+            let last = file.sequences.start.max(*last);
+            if manifest.flushed.get(family).is_none_or(|flushed| *flushed < last) {
                 first.entry(*family).or_insert(*number);
             }
         }

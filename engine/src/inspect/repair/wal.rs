@@ -58,10 +58,10 @@ pub(super) fn rewrite(dir: &Path, damage: &mut Damage) -> Result<()> {
     let mut manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
     manifest.forget_wal_sizes();
     manifest.write().map_err(unusable(dir, &store))?;
-    let ((id, synced), unflushed) = (marked(dir), manifest.last_sequence + 1);
-    let files = wal::live_files(dir)?;
-    let intact = wal::survey(&files, &id).map_err(unusable(dir, &store))?.sequences;
-    let ahead = intact.map(|intact| intact.start);
+    let ((id, synced), files) = (marked(dir), wal::live_files(dir)?);
+    let survey = wal::survey(&files, &id).map_err(unusable(dir, &store))?;
+    let unflushed = survey.needed.unwrap_or(u64::MAX).min(manifest.last_sequence + 1);
+    let ahead = survey.sequences.map(|intact| intact.start);
     let mut replay = Replay { damage, id, synced, next: unflushed, ahead, remains: Vec::new() };
     for path in files {
         let (number, mut contents) = (log_file::number(&path), Vec::new());

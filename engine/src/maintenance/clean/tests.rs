@@ -66,7 +66,9 @@ fn of_a_table_of_format_3_everything_may_have_been_truncated() {
         let mut row = rows::table(&log.partition.live().expect("it is there").table);
         row[0] = 1;
         row.truncate(1 + 14 * 8);
-        db.raw().put_cf(&db.meta(), keys::one(Tag::Table, ID), row).expect("it is written");
+        let mut batch = rocksdb::WriteBatch::default();
+        batch.put_cf(&db.meta(), keys::one(Tag::Table, ID), row);
+        db.write(batch).expect("it is written");
     }
     engine.close().expect("it closes");
     for _ in 0..2 {

@@ -42,7 +42,6 @@ impl Engine {
             let mut options = CompactOptions::default();
             options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
             db.raw().compact_range_cf_opt(&family, None::<&[u8]>, None::<&[u8]>, &options);
-            db.backlog.partial_flush();
         }
         Ok(())
     }

@@ -59,7 +59,7 @@ impl Step<'_> {
             return Ok(true);
         }
         self.engine.replace_manifest()?;
-        self.engine.wipe_wal()?;
+        self.engine.wipe_journal()?;
         if let Some(reason) = cycle.omission {
             tracing::warn!(reason, "some deleted records could not be erased; will retry");
             return Ok(false);

@@ -10,6 +10,7 @@ use rocksdb::{ReadOptions, ReadTier};
 use super::property::Property;
 use super::{Db, failed};
 use crate::encoding::keys::{self, BucketId};
+use crate::encoding::record::{self, Body};
 use crate::encoding::usage::UsageRow;
 use crate::error::Result;
 use crate::ids::{Index, PartitionId};
@@ -81,7 +82,6 @@ impl Db {
         let Some(family) = self.bucket(id).filter(|family| self.is_unflushed(family)) else {
             return Ok(());
         };
-        self.backlog.partial_flush();
         self.inner.flush_cf(&family).map_err(failed("flushing a bucket"))
     }
 
@@ -96,6 +96,18 @@ impl Db {
         self.bucket(bucket).filter(|_| start < end).map_or(0, |family| {
             self.inner.get_approximate_sizes_cf(&family, &[rocksdb::Range::new(&start, &end)])[0]
         })
+    }
+
+    /// Whether the first entry of a log from `index` on can be read, and is not a pointer to the payload file.
+    pub(crate) fn is_inline(&self, bucket: BucketId, id: PartitionId, index: Index) -> bool {
+        let (Some(family), Ok(_tables)) = (self.bucket(bucket), self.reserve_tables(bucket)) else {
+            return false;
+        };
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound(keys::data_end(id));
+        let mut rows = self.inner.raw_iterator_cf_opt(&family, options);
+        rows.seek(keys::data(id, index));
+        rows.value().is_some_and(|value| matches!(record::body(value), Body::Inline(_)))
     }
 
     /// The first entry of `range` in a bucket's memtables.

@@ -10,6 +10,30 @@ use ouroboros::self_referencing;
 use rocksdb::DB;
 
 use super::Family;
+use super::reopen::SHARED;
+use crate::encoding::keys::BucketId;
+
+/// Names a column family without a string, because every write group looks several up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Name {
+    /// An index into [`SHARED`].
+    Shared(usize),
+    Bucket(BucketId),
+}
+
+impl Name {
+    fn parse(name: &str) -> Option<Self> {
+        let shared = SHARED.iter().position(|shared| *shared == name).map(Self::Shared);
+        shared.or_else(|| BucketId::from_family(name).map(Self::Bucket))
+    }
+
+    fn text(self) -> String {
+        match self {
+            Self::Shared(at) => SHARED[at].to_owned(),
+            Self::Bucket(id) => id.family(),
+        }
+    }
+}
 
 #[self_referencing]
 pub(super) struct Families {
@@ -17,7 +41,7 @@ pub(super) struct Families {
     /// `None` while a family is being dropped.
     #[borrows(db)]
     #[not_covariant]
-    handles: RwLock<BTreeMap<String, Option<Family<'this>>>>,
+    handles: RwLock<BTreeMap<Name, Option<Family<'this>>>>,
 }
 
 impl std::ops::Deref for Families {
@@ -34,29 +58,33 @@ impl Families {
     }
 
     /// The handle of a family. Only the first call for a name can wait.
-    pub(super) fn handle(&self, name: &str) -> Option<Family<'_>> {
+    pub(super) fn get(&self, name: Name) -> Option<Family<'_>> {
         self.with(|this| {
-            if let Some(known) = this.handles.read().get(name) {
+            if let Some(known) = this.handles.read().get(&name) {
                 return known.clone();
             }
-            let found = this.db.cf_handle(name)?;
-            this.handles.write().entry(name.to_owned()).or_insert(Some(found)).clone()
+            let found = this.db.cf_handle(&name.text())?;
+            this.handles.write().entry(name).or_insert(Some(found)).clone()
         })
+    }
+
+    pub(super) fn handle(&self, name: &str) -> Option<Family<'_>> {
+        self.get(Name::parse(name)?)
     }
 
     pub(super) fn create(
         &self,
-        name: &str,
+        id: BucketId,
         options: &rocksdb::Options,
     ) -> Result<(), rocksdb::Error> {
-        self.create_cf(name, options).map(|()| drop(self.handle(name)))
+        self.create_cf(id.family(), options).map(|()| drop(self.get(Name::Bucket(id))))
     }
 
-    pub(super) fn remove(&self, name: &str) -> Result<(), rocksdb::Error> {
+    pub(super) fn remove(&self, id: BucketId) -> Result<(), rocksdb::Error> {
         self.with(|this| {
-            this.handles.write().insert(name.to_owned(), None);
-            let dropped = this.db.drop_cf(name);
-            this.handles.write().remove(name);
+            this.handles.write().insert(Name::Bucket(id), None);
+            let dropped = this.db.drop_cf(&id.family());
+            this.handles.write().remove(&Name::Bucket(id));
             dropped
         })
     }

@@ -16,10 +16,10 @@ use crate::store::format;
 use crate::store::read_error::is_file_damage;
 
 /// A reader skips zeros up to the end of a block.
-pub(super) const BLOCK_BYTES: usize = 32 << 10;
+pub(crate) const BLOCK_BYTES: usize = 32 << 10;
 const PAGE_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 7;
-const RECYCLABLE_HEADER_BYTES: usize = 11;
+pub(crate) const RECYCLABLE_HEADER_BYTES: usize = 11;
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
@@ -41,7 +41,7 @@ pub(crate) struct Record {
 }
 
 /// The path of the WAL file with this number.
-pub(super) fn wal_path(store: &Path, number: u64) -> PathBuf {
+pub(crate) fn wal_path(store: &Path, number: u64) -> PathBuf {
     store.join(format!("{number:06}.log"))
 }
 
@@ -225,6 +225,17 @@ pub(crate) fn append(file: &mut Vec<u8>, number: Option<[u8; 4]>, mut record: &[
         file.extend(covered);
         kinds = (MIDDLE, LAST);
     }
+}
+
+/// Fills in the header of a fragment of the WAL file with this number, whose contents are in place.
+pub(crate) fn seal(fragment: &mut [u8], number: u64, is_first: bool, is_last: bool) {
+    let length = (fragment.len() - RECYCLABLE_HEADER_BYTES).to_le_bytes();
+    fragment[4..6].copy_from_slice(&length[..2]);
+    fragment[6] =
+        LAST + [[MIDDLE, LAST], [FIRST, FULL]][usize::from(is_first)][usize::from(is_last)];
+    fragment[HEADER_BYTES..RECYCLABLE_HEADER_BYTES].copy_from_slice(&number.to_le_bytes()[..4]);
+    let crc = checksum(&fragment[HEADER_BYTES - 1..]);
+    fragment[..4].copy_from_slice(&crc);
 }
 
 fn checksum(bytes: &[u8]) -> [u8; 4] {

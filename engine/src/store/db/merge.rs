@@ -74,7 +74,6 @@ impl Db {
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.inner.compact_range_cf_opt(&family, start, end, &options);
-        self.backlog.partial_flush();
     }
 
     /// Whether a compaction runs or is due.

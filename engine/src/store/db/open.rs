@@ -5,10 +5,10 @@ use std::path::Path;
 use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
 
 use super::options::{Kinds, database_options, node_options};
+use super::reopen::SHARED;
 use super::trash::Trash;
 use super::{COMPACTED, Db, KEYS, failed, merge, preflight, tables};
-use crate::encoding::keys::{self, BucketId, META};
-use crate::encoding::rows;
+use crate::encoding::keys::{BucketId, META};
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::descriptors::{self, Budget};
@@ -18,18 +18,17 @@ use crate::store::payload::{self, Payloads};
 use crate::store::read_error::is_damage;
 use crate::store::watermark::{self, Stated, Watermark};
 
-/// The node value that every opening writes: the number of the last change it found.
-const OPENED: &str = "opened";
-
 impl Db {
-    /// Opens or creates RocksDB in the data directory `dir`; returns the buckets found too.
+    /// Opens or creates RocksDB in the data directory `dir`; returns the buckets found too. Unless it `compacts`, all
+    /// compactions are suspended.
     pub(crate) fn open(
         dir: &Path,
         options: &Options,
         budget: Budget,
+        compacts: bool,
     ) -> Result<(Self, Vec<BucketId>)> {
         preflight::admit(dir, options, budget)?;
-        let (db, buckets) = Self::open_as_it_is(dir, options, budget)?;
+        let (db, buckets) = Self::open_as_it_is(dir, options, budget, compacts)?;
         let is_wide = |id: &BucketId| db.bucket_tables(*id) > budget.readable_tables_max();
         let wide: Vec<_> = buckets.iter().copied().filter(is_wide).collect();
         if wide.is_empty() {
@@ -41,7 +40,7 @@ impl Db {
         if let Err(error) = merge::wide_buckets(dir, options, budget, &wide) {
             tracing::error!(%error, "failed to merge SST files; raise the open files limit");
         }
-        let (mut db, buckets) = Self::open_as_it_is(dir, options, budget)?;
+        let (mut db, buckets) = Self::open_as_it_is(dir, options, budget, compacts)?;
         db.lost_changes += lost_changes;
         Ok((db, buckets))
     }
@@ -50,10 +49,14 @@ impl Db {
         dir: &Path,
         options: &Options,
         budget: Budget,
+        compacts: bool,
     ) -> Result<(Self, Vec<BucketId>)> {
         let store = format::store(dir);
         let direct_io = options.direct_io && direct_io::is_supported(dir)?;
-        let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
+        let mut kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
+        if !compacts {
+            kinds.suspend_compactions();
+        }
         let memtables =
             WriteBufferManager::new_write_buffer_manager(options.memtables_bytes_max, false);
         let database_options = node_options(direct_io, options, budget, &memtables)
@@ -72,14 +75,16 @@ impl Db {
             .map_err(|error| refused(dir, error))?;
         fail::fail_point!("engine-open-after-store", |_| Err(Error::Closed));
         let payloads = Payloads::open(dir, direct_io)?;
-        payload::recovery::replay(&inner, &payloads, options.accept_loss)?;
-        let (watermark, lost_changes) = keep_watermark(dir, &inner, options.accept_loss)?;
+        let mut db = Self::new((inner, payloads), kinds, memtables, budget);
+        db.uncompacted.lock().extend(SHARED.map(str::to_owned).into_iter().filter(|_| !compacts));
+        db.start_journal(options)?;
+        payload::recovery::replay(&db, options.accept_loss)?;
+        let (watermark, lost_changes) = keep_watermark(dir, &db.inner, options.accept_loss)?;
         let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
             dir: dir.to_owned(),
             reason: format!("cannot start a thread: {error}"),
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
-        let db = Self::new((inner, payloads), kinds, memtables, budget);
         let opened_with = Some(options.clone());
         Ok((Self { watermark, trash, lost_changes, opened_with, ..db }, buckets))
     }
@@ -184,7 +189,8 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
         reason: format!("{}: {error}", watermark::path(dir).display()),
     };
     let identity = db.get_db_identity().map_err(failed("reading the store ID"))?;
-    let (store, latest) = (watermark::store_id(&identity), db.latest_sequence_number());
+    // Starting the journal has taken one.
+    let (store, latest) = (watermark::store_id(&identity), db.latest_sequence_number() - 1);
     let mut lost = 0;
     match watermark::read(dir).map_err(unusable)? {
         Stated::Mark(mark) => {
@@ -208,10 +214,6 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
         ),
         Stated::Nothing => {}
     }
-    // What recovery found in the log RocksDB has written to tables by now, and synced them; but a number whose change
-    // left nothing behind (a family that was dropped since) is remembered nowhere. A row that stays makes it last.
-    db.put(keys::node(OPENED), rows::opaque(&latest.to_be_bytes())).map_err(failed("writing"))?;
-    db.flush_wal(true).map_err(failed("syncing the write-ahead log"))?;
     let watermark = Watermark::start(dir, store, db.latest_sequence_number()).map_err(unusable)?;
     Ok((watermark, lost))
 }

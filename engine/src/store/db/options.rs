@@ -10,6 +10,7 @@ use rocksdb::{
 use super::{BLOCK_BYTES, COMPACTED, KEYS};
 use crate::encoding::keys::BucketId;
 use crate::options::Options;
+use crate::store::cores;
 use crate::store::descriptors::Budget;
 use crate::store::starts::Starts;
 
@@ -38,7 +39,9 @@ pub(super) fn node_options(
     budget: Budget,
     memtables: &WriteBufferManager,
 ) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
-    let mut out = database_options(direct_io, options, budget)?;
+    // A node writes no WAL, which RocksDB allows only without recycling. The journal has what is not flushed.
+    let mut out = database_options(direct_io, options, budget)?
+        .get_options_from_string("recycle_log_file_num=0;avoid_flush_during_shutdown=true")?;
     memtables.set_buffer_size(options.memtables_bytes_max);
     out.set_write_buffer_manager(memtables);
     Ok(out)
@@ -53,12 +56,14 @@ pub(super) fn database_options(
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
     // Tables are written in pieces of 128 KiB and read in pieces of 512 KiB: what the disk does is what a sync waits for.
     // No preallocation: each WAL file would take the space of a memtable, however little it holds.
-    let mut out = rocksdb::Options::default().get_options_from_string(
-        "max_background_flushes=2;max_background_compactions=1;strict_bytes_per_sync=true;\
+    let mut out = rocksdb::Options::default().get_options_from_string(format!(
+        "max_background_flushes={};max_background_compactions=1;strict_bytes_per_sync=true;\
          delayed_write_rate=68719476736;allow_fallocate=false;\
          writable_file_max_buffer_size=131072;compaction_readahead_size=524288;\
          enforce_write_buffer_manager_during_recovery=true",
-    )?;
+        // Each holds a descriptor, so there are more than two only where those are plentiful.
+        cores::scaled(2).min(2 + budget.tables / 64),
+    ))?;
     // RocksDB's repair writes SST files with these options.
     out.set_block_based_table_factory(&pinned_table());
     out.create_if_missing(true);
@@ -70,7 +75,7 @@ pub(super) fn database_options(
     out.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     out.set_track_and_verify_wals_in_manifest(true);
     // Makes a failed WAL write fatal. Otherwise RocksDB recovers from ENOSPC by flushing one column family at a time, and
-    // refuses to open the store if the process exits in between. `Db::write` flushes the buffer after every batch.
+    // refuses to open the store if the process exits in between. `Db::stage` flushes the buffer after every batch.
     out.set_manual_wal_flush(true);
     out.set_atomic_flush(false);
     out.set_paranoid_checks(true);
@@ -78,8 +83,8 @@ pub(super) fn database_options(
     // What a restart has to read again, at most; a family that is hardly written is flushed for it.
     let wal_bytes_max = options.memtables_bytes_max.saturating_mul(2);
     out.set_max_total_wal_size(wal_bytes_max as u64);
-    // As many as can become obsolete at once: a new file costs an allocation for each of its pages.
-    out.set_recycle_log_file_num(wal_bytes_max / options.memtable_bytes.max(1) + 2);
+    // Gives the WAL of a repair the record format that the journal has, and that `log_file.rs` reads.
+    out.set_recycle_log_file_num(1);
     out.set_bytes_per_sync(1 << 20);
     out.set_use_direct_io_for_flush_and_compaction(direct_io);
     // Reads use the page cache. The scrub and repair open the files themselves (`store/sst.rs`).

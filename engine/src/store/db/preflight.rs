@@ -154,7 +154,7 @@ pub(crate) fn examine(
         Err(Error::Storage { source, .. }) if is_damage(&source) => {
             findings.lost_rows = Some(source.to_string());
         }
-        Ok(live) => match check_complete(&db, &live, &survey, mark, store_id) {
+        Ok(live) => match check_complete(&db, &live, (&survey, &manifest), mark, store_id) {
             Err(error @ (Error::Lost { .. } | Error::Damaged { .. })) => {
                 findings.loss = Some(error)
             }
@@ -209,15 +209,18 @@ fn check_manifest_reaches_wal(dir: &Path, manifest: &Manifest, mark: Option<Mark
 fn check_complete(
     db: &Db,
     buckets: &[BucketId],
-    survey: &Survey,
+    (survey, manifest): (&Survey, &Manifest),
     mark: Option<Mark>,
     store: [u8; 36],
 ) -> Result<()> {
     let dir = db.payloads.data_dir();
     let pending = recovery::unreplayed_changes(db.raw(), &db.payloads)?;
-    let latest = db.raw().latest_sequence_number() + pending;
+    // One column family may be flushed beyond the end of a damaged journal. Whatever it has was durable.
+    let logged = survey.needed.and(survey.sequences.as_ref()).map(|all| all.end.saturating_sub(1));
+    let latest = db.raw().latest_sequence_number().min(logged.unwrap_or(u64::MAX)) + pending;
+    let synced = mark.map_or(0, |mark| mark.sequence).max(manifest.last_sequence);
     let reason = match mark.and_then(|mark| watermark::loss(&mark, store, latest)) {
-        None => synced_damage(db, survey, &store, mark.map_or(0, |mark| mark.sequence), latest)?,
+        None => synced_damage(db, survey, &store, synced, latest)?,
         reason => reason,
     };
     if let Some(reason) = reason {

@@ -76,7 +76,7 @@ mod tests {
     fn an_unknown_property_is_not_read_as_zero() {
         let dir = tempfile::tempdir().unwrap();
         format::prepare(dir.path()).unwrap();
-        let (db, _) = Db::open(dir.path(), &Options::default(), Budget::new(100)).unwrap();
+        let (db, _) = Db::open(dir.path(), &Options::default(), Budget::new(100), true).unwrap();
         assert_eq!(db.property(&db.meta(), Property::BackgroundErrors), 0);
         db.named_property(&db.meta(), "rocksdb.renamed");
     }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: the store comes back with every change that it had.
 
-use rocksdb::{DB, ErrorKind, LiveFile, WriteBatch};
+use rocksdb::{DB, ErrorKind, LiveFile};
 
 use super::families::Families;
 use super::open::refused;
@@ -27,7 +27,7 @@ impl Db {
             return None;
         }
         // Only a write returns the error.
-        let error = self.inner.write(WriteBatch::default()).err().filter(is_damage)?;
+        let error = self.write_error().filter(is_damage)?;
         // A file that could not be written is not live.
         let is_input = |file: &LiveFile| named(&file.name) == named(error.as_ref());
         let is_read =
@@ -48,7 +48,7 @@ impl Db {
         Ok(())
     }
 
-    /// Reopens it with other memtable sizes. The bounds of the WAL follow from them, and RocksDB's C API cannot change those.
+    /// Reopens it with other memtable sizes. RocksDB's C API cannot change them all.
     pub(crate) fn resize(mut self, options: &Options) -> Result<Self> {
         let suspended = self.uncompacted.lock().clone();
         self.opened_with = Some(options.clone());
@@ -73,14 +73,14 @@ impl Db {
         kinds.suspend_compactions();
         self.sync()?;
         self.inner.cancel_all_background_work(true);
-        let (files, sequence) = (self.shared_files()?, self.inner.latest_sequence_number());
+        let (files, sequence) = (self.shared_files()?, self.journal().last());
         let buckets = bucket_files(&self)?;
-        drop(self.inner);
+        drop((self.commits.take(), self.inner));
         while_closed(&files);
         // Read-only first: with a damaged MANIFEST or WAL, opening would delete what a salvage needs.
         let (view, _) = Self::view(&dir, &options, max_open_files(self.budget), true, |_| true)?;
         if view.inner.latest_sequence_number() < sequence || bucket_files(&view)? < buckets {
-            let reason = "the MANIFEST or the write-ahead log has lost changes".to_owned();
+            let reason = "the MANIFEST or the journal has lost changes".to_owned();
             return Err(Error::Damaged { dir, reason });
         }
         drop(view);
@@ -92,7 +92,7 @@ impl Db {
         self.uncompacted.lock().extend(SHARED.map(str::to_owned));
         self.created.lock().clear();
         self.compressing.lock().buckets.clear();
-        self.backlog.clear();
+        self.start_journal(&options)?;
         Ok(self)
     }
 }

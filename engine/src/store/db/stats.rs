@@ -22,7 +22,7 @@ pub(crate) fn store(db: &Db, buckets: &[BucketId]) -> Result<StoreStats> {
     stats.background_errors = db.background_errors();
     stats.delayed_write_rate = db.property(&db.node(), Property::DelayedWriteRate);
     stats.writes_stopped = db.property(&db.node(), Property::WritesStopped) != 0;
-    stats.wal_bytes = db.wal_files().unwrap_or_default().iter().map(|file| file.bytes).sum();
+    stats.wal_bytes = db.journal().bytes();
     Ok(stats)
 }
 

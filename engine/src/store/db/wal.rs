@@ -13,6 +13,7 @@ use super::manifest::Manifest;
 use super::stamp::Stamp;
 use crate::error::Result;
 use crate::store::format::{self, unusable};
+use crate::store::journal::marker;
 use crate::store::write_batch;
 
 /// What the intact records of some WAL files show.
@@ -24,6 +25,8 @@ pub(crate) struct Survey {
     pub(crate) first_missing: Option<u64>,
     /// The highest sequence number that any of them states as synced.
     pub(crate) synced: u64,
+    /// The first sequence number that replay needs, if they are segments of the journal.
+    pub(crate) needed: Option<u64>,
     /// The ids of the column families that they put rows into, except `default`.
     pub(super) families: BTreeSet<u64>,
 }
@@ -58,6 +61,7 @@ pub(crate) fn survey(files: &[PathBuf], store: &[u8]) -> io::Result<Survey> {
                 survey.first_missing.get_or_insert(all.end);
             }
             all.end = range.end;
+            survey.needed = survey.needed.max(marker::decode(&record.bytes));
             survey.families.extend(write_batch::puts(&record.bytes).map(|put| put.family));
             if let Some(stamp) = Stamp::of(&record.bytes, store) {
                 survey.synced = survey.synced.max(stamp.synced);
@@ -66,6 +70,10 @@ pub(crate) fn survey(files: &[PathBuf], store: &[u8]) -> io::Result<Survey> {
     }
     if files.first().is_some_and(|file| starts_with_zeros(file)) {
         survey.first_missing = survey.sequences.as_ref().map(|all| all.start.saturating_sub(1));
+    }
+    if survey.sequences.as_ref().zip(survey.needed).is_some_and(|(all, needed)| all.start > needed)
+    {
+        survey.first_missing = survey.needed;
     }
     Ok(survey)
 }

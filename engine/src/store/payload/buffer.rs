@@ -8,13 +8,15 @@ use std::io;
 use jangbu_panics::sync::{Condvar, Mutex};
 use memmap2::MmapMut;
 
+use crate::store::cores;
+
 /// The alignment of direct I/O, in memory and in the file.
 pub(crate) const BLOCK_BYTES: usize = 4 << 10;
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Reads up to this size use the heap, and never wait for a buffer.
 const HEAP_BYTES_MAX: usize = 64 << 10;
-/// Large reads in progress at the same time.
-const READ_BUFFERS_MAX: usize = 4;
+/// Large reads in progress at the same time, with few cores.
+const READ_BUFFERS: usize = 4;
 
 /// The first `bytes` of `memory` that start at a multiple of `alignment`.
 fn aligned(memory: &mut [u8], alignment: usize, bytes: usize) -> &mut [u8] {
@@ -80,7 +82,7 @@ impl Buffers {
             return read(aligned(&mut vec![0; bytes + BLOCK_BYTES], BLOCK_BYTES, bytes));
         }
         let mut pool = self.pool.lock();
-        self.returned.wait_while(&mut pool, |pool| pool.lent >= READ_BUFFERS_MAX);
+        self.returned.wait_while(&mut pool, |pool| pool.lent >= cores::scaled(READ_BUFFERS));
         pool.lent += 1;
         let mut loan = Loan { buffers: self, buffer: pool.idle.pop() };
         drop(pool);

@@ -1,4 +1,4 @@
-//! Payload files at startup: replaying the frames whose rows RocksDB lost with the unsynced end of its WAL.
+//! Payload files at startup: replaying the frames whose rows were lost with the unsynced end of the journal.
 //!
 //! Invariants:
 //! - Groups are replayed in order and without a gap, so the store is always a prefix of what was written.
@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use rocksdb::{DB, WriteBatch, WriteOptions};
+use rocksdb::{DB, WriteBatch};
 use rustix::fs::{SeekFrom, seek};
 
 use super::buffer::BLOCK_BYTES;
@@ -20,6 +20,7 @@ use crate::encoding::keys::{self, BucketId};
 use crate::encoding::record::Pointer;
 use crate::encoding::rows::{self, GroupRow};
 use crate::error::{Error, Result};
+use crate::store::db::Db;
 use crate::store::format;
 use crate::store::read_error::{is_damage, is_file_damage};
 
@@ -244,22 +245,17 @@ pub(crate) fn is_punched(file: &Reader<'_>, pointer: &Pointer) -> bool {
     blocks.is_ok_and(|blocks| !blocks.is_empty() && blocks.iter().all(|byte| *byte == 0))
 }
 
-/// Writes the rows of the frames that RocksDB lacks, without a sync: the frames stay valid until [`reopen`].
-pub(crate) fn replay(db: &DB, payloads: &Payloads, accept_loss: bool) -> Result<()> {
-    let frames = unreplayed(db, payloads, accept_loss)?;
+/// Writes the rows of the frames that RocksDB lacks; durable on return.
+pub(crate) fn replay(db: &Db, accept_loss: bool) -> Result<()> {
+    let frames = unreplayed(db.raw(), &db.payloads, accept_loss)?;
     if !frames.is_empty() {
         tracing::info!(frames = frames.len(), "replaying payload file frames");
     }
-    let mut options = WriteOptions::default();
-    // A repair may have lost a bucket. That is reported when the buckets are loaded.
-    options.set_ignore_missing_column_families(true);
     for frame in frames {
-        let operation = "replaying a payload file";
-        let written = db.write_opt(WriteBatch::from_data(&frame.rows), &options);
-        written.map_err(|source| Error::Storage { operation, source })?;
+        db.stage(WriteBatch::from_data(&frame.rows))?;
         fail::fail_point!("engine-replay-after-frame", |_| Err(Error::Closed));
     }
-    Ok(())
+    db.settle()
 }
 
 /// Sets whether the next start replays frames; durable on return.

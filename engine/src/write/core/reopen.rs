@@ -44,7 +44,7 @@ impl Core {
         Ok(true)
     }
 
-    /// The database for the next write group, reopened if a compaction has failed on a damaged file.
+    /// The database, reopened if a compaction has failed on a damaged file.
     pub(crate) fn writable(&self) -> Option<Reading<'_>> {
         let db = self.database()?;
         let Some(error) = db.failed_compaction().filter(|_| !self.is_failed()) else {

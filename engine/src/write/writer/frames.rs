@@ -1,9 +1,9 @@
-//! Commits a write group: through the WAL, or, if large batches make up most of it, as frames in payload files.
+//! Commits a write group: through the journal, or, if large batches make up most of it, as frames in payload files.
 //!
-//! A frame is written and synced, and only then are its rows given to RocksDB, unsynced. All of this happens within the turn.
+//! A frame is written and synced, and only then are its rows logged, unsynced. All of this happens within the turn.
 //!
 //! Invariant: a frame can be replayed only on top of every earlier group. So its commands are complete once it is synced and the
-//! WAL is synced up to the last group that has no frame.
+//! journal is synced up to the last group that has no frame.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -22,7 +22,9 @@ use crate::options::RetentionClass;
 use crate::state::command::{Command, Op, StoredRecord};
 use crate::state::partition::Partition;
 use crate::store::db::Family;
-use crate::store::journal::Journal;
+use crate::store::db::commit::Prefix;
+use crate::store::format;
+use crate::store::groups::{Changes, Groups};
 use crate::store::payload::buffer::Buffer;
 use crate::store::payload::frame::Frame;
 use crate::store::read_error::is_resource_shortage;
@@ -30,7 +32,10 @@ use crate::store::read_error::is_resource_shortage;
 /// Smaller batches stay inline, where a flush sorts them by partition: each would cost a read of its own in a payload file.
 /// Full batches of the Java client, which are just under 16 KiB by default, count as large.
 const BATCH_BYTES_MIN: usize = 8 << 10;
-/// A frame needs this many bytes of large batches. Its sync also commits file system metadata, which that of a recycled WAL does not.
+/// While the node is busy, batches from this size on go to payload files although they would shrink: a later rewrite compresses
+/// them for less than a flush would cost now.
+const BUSY_BATCH_BYTES_MIN: usize = 128 << 10;
+/// A frame needs this many bytes of large batches. Its sync also commits file system metadata, which that of the journal does not.
 const FRAME_BYTES_MIN: usize = 32 << 10;
 /// What the row that records a frame's end, and the stamp, add to a write batch, at most.
 const END_ROW_BYTES: usize = 64;
@@ -48,18 +53,22 @@ pub(super) struct Placement {
     /// The size of those batches.
     pub(super) bytes: usize,
     includes_relaxed: bool,
+    /// Whether compression is deferred.
+    is_busy: bool,
     frames: Vec<Frame>,
     /// What the group adds to each bucket.
     added: Vec<(BucketId, UsageRow)>,
     /// Whether it has rows of the cleaner or of a key index build, which contain records.
     has_table_rows: bool,
+    /// Whether it is the first to write to a bucket.
+    pub(super) opens_bucket: bool,
 }
 
 /// How a group became durable, or will.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
-    /// With the next sync of the WAL.
-    Wal,
+    /// With the next sync of the journal.
+    Journal,
     /// In a frame, which is synced.
     Frame,
 }
@@ -68,6 +77,12 @@ pub(super) enum Route {
 fn is_large(record: &StoredRecord) -> bool {
     record.value.len() >= BATCH_BYTES_MIN
         && record::stored_batch(&record.value).is_some_and(|stored| !batch::is_control(stored))
+}
+
+/// The batch of `record`, if it is uncompressed and its log allows compression.
+fn compressible<'r>(partition: &Partition, record: &'r StoredRecord) -> Option<&'r [u8]> {
+    record::stored_batch(&record.value)
+        .filter(|batch| at_rest::is_plain(batch) && partition.compression_level.lock().is_some())
 }
 
 fn records(command: &Command) -> &[StoredRecord] {
@@ -94,14 +109,21 @@ pub(super) fn may_need_format_5(command: &Command) -> bool {
 }
 
 impl Placement {
-    fn of(commands: &[Command], includes_relaxed: bool) -> Self {
+    fn of(commands: &[Command], includes_relaxed: bool, is_busy: bool) -> Self {
+        let placement = Self { includes_relaxed, is_busy, ..Self::default() };
         let mut large: Vec<(RetentionClass, usize)> = Vec::new();
         for command in commands.iter().filter(|command| includes_relaxed || !command.is_relaxed()) {
-            let sizes = records(command).iter().filter(|record| is_large(record));
-            let bytes: usize = sizes.map(|record| record.value.len()).sum();
-            let Some(partition) = command.partition.as_ref().filter(|_| bytes > 0) else {
+            let Some(partition) = &command.partition else { continue };
+            let mut bytes = 0;
+            for record in records(command).iter().filter(|record| is_large(record)) {
+                if let Some(batch) = compressible(partition, record) {
+                    partition.probe.add(batch);
+                }
+                bytes += if placement.suits(partition, record) { record.value.len() } else { 0 };
+            }
+            if bytes == 0 {
                 continue;
-            };
+            }
             match large.iter_mut().find(|(class, _)| *class == partition.class()) {
                 Some((_, sum)) => *sum += bytes,
                 None => large.push((partition.class(), bytes)),
@@ -116,7 +138,15 @@ impl Placement {
         let classes = large.into_iter().map(|(class, _)| class).collect();
         let has_table_rows =
             commands.iter().any(|command| matches!(command.op, Op::Rows(_) | Op::Truncate { .. }));
-        Self { classes, bytes, includes_relaxed, has_table_rows, ..Self::default() }
+        Self { classes, bytes, has_table_rows, ..placement }
+    }
+
+    /// Whether a batch belongs in a payload file. One that shrinks stays inline, where a flush compresses it with its neighbors.
+    fn suits(&self, partition: &Partition, record: &StoredRecord) -> bool {
+        is_large(record)
+            && ((self.is_busy && record.value.len() >= BUSY_BATCH_BYTES_MIN)
+                || !partition.probe.shrinks()
+                || compressible(partition, record).is_none())
     }
 
     /// Counts an entry that is stored in `bucket` as `row`.
@@ -141,30 +171,34 @@ impl Placement {
 impl Writer<'_> {
     /// Decides where the batches of the next group go, and upgrades the storage format if they need it.
     pub(super) fn place(&mut self, commands: &[Command]) -> Result<()> {
-        let mut journal = self.core.journal.lock();
+        let groups = self.core.groups.lock();
+        let until = groups.relaxed_inline_until;
+        let [has_frames, has_thinned] =
+            [format::PAYLOAD_FORMAT, format::FORMAT].map(|format| groups.has_format(format));
+        drop(groups);
         self.placement = match self.core.uses_payload_files.load(Ordering::Relaxed) {
-            true => {
-                let until = journal.relaxed_inline_until;
-                Placement::of(commands, until.is_none_or(|until| until <= Instant::now()))
-            }
+            true => Placement::of(
+                commands,
+                until.is_none_or(|until| until <= Instant::now()),
+                self.core.compression.is_deferred.load(Ordering::Relaxed),
+            ),
             false => Placement::default(),
         };
-        if journal.group.is_none()
-            && (!self.placement.classes.is_empty()
-                || commands.iter().flat_map(records).any(needs_upgrade))
-        {
-            let buckets = self.core.buckets.lock().ids();
+        let any = |test: fn(&StoredRecord) -> bool| commands.iter().flat_map(records).any(test);
+        if !has_frames && (!self.placement.classes.is_empty() || any(needs_upgrade)) {
             let _syncing = self.core.syncing.lock();
             // A sync that failed meanwhile must not be repeated.
-            self.core.failure().map_or_else(|| journal.upgrade(self.db, &buckets), Err)?;
+            self.core.failure().map_or_else(|| self.upgrade(format::PAYLOAD_FORMAT), Err)?;
         }
-        if !journal.admits_thinned && commands.iter().flat_map(records).any(is_thinned) {
-            journal.admit_thinned(self.db)?;
-        }
-        Ok(())
+        if !has_thinned && any(is_thinned) { self.upgrade(format::FORMAT) } else { Ok(()) }
     }
 
-    /// Puts an entry into `bucket`, as a pointer if it is large and `is_framed`.
+    fn upgrade(&self, format: u32) -> Result<()> {
+        let buckets = self.core.buckets.lock().ids();
+        self.core.groups.lock().upgrade(self.db, format, &buckets)
+    }
+
+    /// Puts an entry into `bucket`, as a pointer if it suits a payload file and `is_framed`.
     pub(super) fn put_entry(
         &mut self,
         (partition, record): (&Partition, &StoredRecord),
@@ -173,7 +207,8 @@ impl Writer<'_> {
         batch: &mut WriteBatch,
     ) -> Result<()> {
         let key = keys::data(partition.id, record.index);
-        let frame = if is_framed && is_large(record) { self.frame(bucket)? } else { None };
+        let is_framed = is_framed && self.placement.suits(partition, record);
+        let frame = if is_framed { self.frame(bucket)? } else { None };
         let pointer = frame.map(|frame| {
             let position = frame.push(record.value.slice(RECORD_HEADER_BYTES..));
             record::external(partition.id, record.index, &record.value, position)
@@ -200,48 +235,56 @@ impl Writer<'_> {
         Ok(frames.iter_mut().find(|frame| frame.bucket == bucket))
     }
 
-    /// Hands the group's rows to RocksDB, after its frames if it has any. `written` is called between the write and the sync of
+    /// Logs the group's rows, after its frames if it has any. `written` is called between the write and the sync of
     /// the last frame: from then on, the group survives a crash of the process.
     pub(super) fn commit(
         &mut self,
         mut batch: WriteBatch,
+        has_relaxed: bool,
         written: impl FnOnce(),
     ) -> Result<Route> {
-        let Placement { frames, added, has_table_rows, .. } = std::mem::take(&mut self.placement);
+        let Placement { frames, added, has_table_rows, opens_bucket, .. } =
+            std::mem::take(&mut self.placement);
+        let mut changes = std::mem::take(&mut self.bookkeeping);
         // The last frame keeps a copy of the rows, with the records of other buckets in them.
         let is_mixed = has_table_rows || added.len() > 1;
         for (id, mut added) in added {
             added.has_residue = is_mixed && frames.last().is_some_and(|frame| frame.bucket == id);
             let row = self.core.buckets.lock().change_usage(id, |usage| usage.add(&added));
-            batch.put_cf(&self.meta, keys::usage(id), row);
+            changes.set(&keys::usage(id), row);
         }
-        let mut journal = self.core.journal.lock();
-        if let Some(group) = journal.group.as_mut().filter(|_| !batch.is_empty()) {
+        let (mut groups, prefix) = (self.core.groups.lock(), Prefix::of(&batch));
+        let is_change = !batch.is_empty() || !changes.is_empty();
+        if let Some(group) = groups.last.as_mut().filter(|_| is_change) {
             group.number += 1;
-            batch.put_cf(&self.meta, keys::GROUP, rows::group(*group));
+            changes.set(&keys::GROUP, rows::group(*group));
         }
-        let Some(group) = journal.group.filter(|_| !frames.is_empty()) else {
-            let is_change = !batch.is_empty();
-            self.db.stamp(&mut batch, journal.framed);
-            self.db.write(batch)?;
-            self.core.has_unsynced_group.fetch_or(is_change, Ordering::AcqRel);
-            return Ok(Route::Wal);
+        groups.bookkeeping.add(changes, &self.meta, &mut batch);
+        let Some(group) = groups.last.filter(|_| !frames.is_empty()) else {
+            self.db.stamp(&mut batch, groups.framed);
+            return self.db.log(batch, prefix, false).map(|()| Route::Journal);
         };
         let mut ends = Vec::with_capacity(frames.len());
         for (at, frame) in frames.iter().enumerate() {
             let is_last = at + 1 == frames.len();
             let end = frame.end(if is_last { batch.size_in_bytes() + END_ROW_BYTES } else { 0 });
-            batch.put_cf(&self.meta, keys::payload_file(frame.bucket), rows::payload_file(end));
+            let mut changes = Changes::default();
+            changes.set(&keys::payload_file(frame.bucket), rows::payload_file(end));
+            groups.bookkeeping.add(changes, &self.meta, &mut batch);
             ends.push((frame, end));
         }
-        self.db.stamp(&mut batch, std::mem::replace(&mut journal.framed, group.number));
-        self.write_frames(&mut journal, (group, batch.data()), &ends, written)?;
-        self.db.write(batch)?;
+        self.db.stamp(&mut batch, std::mem::replace(&mut groups.framed, group.number));
+        if has_relaxed {
+            self.db.write_journal(true)?;
+        }
+        self.write_frames(&mut groups, (group, batch.data()), &ends, written)?;
+        // A start refuses a bucket that has entries and no row before it replays any frame.
+        self.db.log(batch, prefix, !opens_bucket)?;
         for (frame, end) in ends {
             self.core.unsynced.add_frame(end - frame.position);
             // RocksDB's repair keeps only column families that have an SST file, and pointers would take long to fill a memtable.
             if (frame.position..end).contains(&self.core.sizes.memtable_bytes()) {
-                self.db.flush_bucket(frame.bucket)?;
+                self.effects.flushes.push(frame.bucket);
             }
         }
         Ok(Route::Frame)
@@ -250,7 +293,7 @@ impl Writer<'_> {
     /// Writes and syncs `frames`, each up to its end, one after the other. The last one gets the rows.
     fn write_frames(
         &self,
-        journal: &mut Journal,
+        groups: &mut Groups,
         (group, rows): (GroupRow, &[u8]),
         frames: &[(&Frame, u64)],
         written: impl FnOnce(),
@@ -259,8 +302,8 @@ impl Writer<'_> {
         for (at, (frame, end)) in frames.iter().enumerate() {
             let (is_last, begun) = (at + 1 == frames.len(), Instant::now());
             let failed = |operation| move |error| payloads.failed(operation, frame.bucket, &error);
-            let buffer = journal.buffer.take().map_or_else(Buffer::new, Ok);
-            let buffer = journal.buffer.insert(buffer.map_err(failed("writing"))?);
+            let buffer = groups.buffer.take().map_or_else(Buffer::new, Ok);
+            let buffer = groups.buffer.insert(buffer.map_err(failed("writing"))?);
             let rows = if is_last { rows } else { &[] };
             frame.write(payloads, (group, rows), *end, buffer).map_err(failed("writing"))?;
             if let Some(written) = written.take_if(|_| is_last) {
@@ -271,7 +314,7 @@ impl Writer<'_> {
             let took = syncing.elapsed();
             if took >= SLOW_SYNC {
                 let pause = took.saturating_mul(SLOW_SYNC_FACTOR).min(RELAXED_INLINE_MAX);
-                journal.relaxed_inline_until = Some(syncing + pause);
+                groups.relaxed_inline_until = Some(syncing + pause);
             }
             self.core.counters.sync.observe_duration(begun.elapsed());
             self.core.read_gate.synced();

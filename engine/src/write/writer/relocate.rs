@@ -3,6 +3,8 @@
 //! Invariant: readers see the new place only once RocksDB has the entries there, and a read that began before
 //! starts over.
 
+use std::sync::atomic::Ordering;
+
 use rocksdb::WriteBatch;
 
 use super::Writer;
@@ -23,17 +25,15 @@ impl Writer<'_> {
         piece: &Piece,
         is_framed: bool,
     ) -> Result<Route> {
-        let Some(span) = piece.span() else { return Ok(Route::Wal) };
+        let Some(span) = piece.span() else { return Ok(Route::Journal) };
         let parts = partition.parts(span.entries.start, span.entries.end);
         let has_moved = |source| parts.iter().any(|(segment, ..)| segment.bucket != source);
         if parts.is_empty() || piece.source.is_some_and(has_moved) {
-            return Ok(Route::Wal);
+            return Ok(Route::Journal);
         }
         let mut batch = WriteBatch::default();
         let class = partition.class().relocated();
-        let target =
-            self.core.buckets.lock().target(class, piece.bytes() as u64, self.db, &mut batch);
-        let (bucket, closed) = target?;
+        let bucket = self.target(class, piece.bytes() as u64, &mut batch)?;
         let family = self.family(partition, bucket, span.entries.start)?;
         for record in &piece.records {
             self.put_entry((partition, record), (bucket, &family), is_framed, &mut batch)?;
@@ -45,15 +45,10 @@ impl Writer<'_> {
             self.put_faults(partition, &faults, &mut batch);
         }
         fail::fail_point!("engine-relocate-before", |_| Err(crate::error::Error::Closed));
-        let route = self.commit(batch, || ())?;
+        let route = self.commit(batch, false, || ())?;
         fail::fail_point!("engine-relocate-after", |_| Err(crate::error::Error::Closed));
-        self.bucket = None;
-        *partition.segments.lock() = segments;
-        let mut state = partition.state.lock();
-        state.generation += 1;
-        state.faults.remove(&span);
-        drop(state);
-        closed.map_or(Ok(()), |id| self.db.flush_bucket(id))?;
+        partition.is_relocating.store(true, Ordering::Release);
+        self.effects.relocated = Some((segments, span));
         Ok(route)
     }
 

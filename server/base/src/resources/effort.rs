@@ -1,8 +1,5 @@
 //! Chooses how much a node compresses at rest, by whether CPU time or the disk is short. No I/O and no clock.
 //!
-//! Compression before the sync also slows a client with few requests in flight while cores are idle. No utilization shows that, so
-//! the controller tries the other effort now and then, at growing intervals, and compares the rates.
-//!
 //! Not here: the measurements (`server/broker/src/tasks/compression.rs`).
 
 use std::time::Duration;
@@ -19,11 +16,7 @@ const SPARE_PERCENT: u64 = 50;
 const SYNCING_PERCENT: u64 = 70;
 const SYNC_BYTES_MIN: u64 = 256 << 10;
 const SLOW_DISK_RATE: u64 = 120_000_000;
-/// Compression before the sync may set the pace once it takes this share of the time.
-const SUSPECT_PERCENT: u64 = 12;
-/// It does if the rate without it is higher by this part.
-const GAIN_PART: u64 = 8;
-/// The bounds of the time between two trials.
+/// The bounds of the time for which a disk counts as short, before that is tried again.
 const HOLD_MIN: u32 = 16;
 const HOLD_MAX: u32 = 128;
 /// Catching up starts after CPU time could be spared for this long.
@@ -34,10 +27,10 @@ const CALM_MIN: u32 = 15;
 pub enum Effort {
     /// Nothing, until the load has passed.
     Deferred = 0,
-    /// Large batches before the sync, and small ones when they are flushed.
+    /// Batches when they are flushed.
     #[default]
     Normal = 1,
-    /// Small batches before the sync too, which shrinks the WAL.
+    /// Batches before the sync, which shrinks the journal too.
     Full = 2,
 }
 
@@ -48,8 +41,6 @@ pub struct Load {
     pub append_rate: u64,
     pub fetch_rate: u64,
     pub cpu_percent: u64,
-    /// The time for which batches waited for their compression.
-    pub compressing_percent: u64,
     pub syncing_percent: u64,
     /// What the syncs covered, and each on average.
     pub sync_rate: u64,
@@ -69,11 +60,7 @@ impl Load {
 pub struct Controller {
     cores: u64,
     effort: Effort,
-    /// Windows since the effort changed or the load began.
-    age: u32,
     last: Load,
-    /// The rate at which compression was last given up for a trial; `None` if CPU time was short.
-    rate_to_beat: Option<u64>,
     /// Windows until the next trial, and how many that were the last time.
     hold: u32,
     backoff: u32,
@@ -92,11 +79,9 @@ impl Controller {
 
     /// The effort for the next window.
     pub fn observe(&mut self, load: Load) -> Effort {
-        (self.age, self.hold) = (self.age.saturating_add(1), self.hold.saturating_sub(1));
+        self.hold = self.hold.saturating_sub(1);
         let effort = self.choose(&load);
-        if effort != self.effort {
-            (self.effort, self.age) = (effort, 0);
-        }
+        self.effort = effort;
         // Catching up uses CPU time itself.
         let limit = if self.catches_up() { SHORT_PERCENT } else { SPARE_PERCENT };
         let is_calm = load.append_rate + load.fetch_rate < LOW_RATE
@@ -117,7 +102,7 @@ impl Controller {
             return Effort::Full;
         }
         if rate < LOW_RATE {
-            (self.age, self.hold, self.backoff) = (0, 0, 0);
+            (self.hold, self.backoff) = (0, 0);
             return Effort::Normal;
         }
         if load.is_disk_short() && self.last.is_disk_short() {
@@ -126,27 +111,12 @@ impl Controller {
             }
             return Effort::Full;
         }
+        let compressing = 100 * rate / (CORE_RATE * self.cores);
         match self.effort {
-            Effort::Full if self.hold == 0 => Effort::Normal,
-            Effort::Normal if cpu >= SHORT_PERCENT => {
-                self.rate_to_beat = None;
-                Effort::Deferred
-            }
-            // Rates are compared over two whole windows.
-            effort if self.age < 2 => effort,
-            Effort::Normal if self.hold == 0 && load.compressing_percent >= SUSPECT_PERCENT => {
-                self.rate_to_beat = Some(rate.max(load.append_rate));
-                self.back_off();
-                Effort::Deferred
-            }
-            Effort::Deferred => {
-                let is_short = cpu + 100 * rate / (CORE_RATE * self.cores) >= SHORT_PERCENT;
-                let gains = self.rate_to_beat.map(|old| rate > old + old / GAIN_PART);
-                // A trial without a gain has shown that compression keeps up.
-                let stays = gains.map_or(is_short, |gains| gains && self.hold > 0);
-                if stays { Effort::Deferred } else { Effort::Normal }
-            }
-            effort => effort,
+            Effort::Full if self.hold > 0 => Effort::Full,
+            Effort::Normal if cpu >= SHORT_PERCENT => Effort::Deferred,
+            Effort::Deferred if cpu + compressing >= SHORT_PERCENT => Effort::Deferred,
+            _ => Effort::Normal,
         }
     }
 

@@ -134,8 +134,6 @@ pub struct Metrics {
     /// Bytes of batches before and after their compression at rest.
     pub compression_input_bytes: Counter,
     pub compression_output_bytes: Counter,
-    /// The time for which they waited for it.
-    pub compression_nanos: Counter,
     /// Batches that schema validation rejected.
     pub schema_rejected_batches: Counter,
     /// Reads of a partition served from memory.
@@ -189,7 +187,6 @@ impl Metrics {
             fetched_bytes: Counter::default(),
             compression_input_bytes: Counter::default(),
             compression_output_bytes: Counter::default(),
-            compression_nanos: Counter::default(),
             schema_rejected_batches: Counter::default(),
             cached_reads: Counter::default(),
             disk_reads: Counter::default(),

@@ -25,7 +25,6 @@ struct Counts {
     at: Instant,
     engine: EngineStats,
     fetched_bytes: u64,
-    compression_nanos: u64,
     /// Not read while there is no traffic.
     cpu: Option<CpuTimes>,
 }
@@ -37,8 +36,7 @@ impl Counts {
             (old.engine.appended_bytes, old.fetched_bytes) == (engine.appended_bytes, fetched_bytes)
         });
         let cpu = if is_idle { None } else { CpuTimes::read() };
-        let compression_nanos = broker.metrics.compression_nanos.get();
-        Self { at: Instant::now(), engine, fetched_bytes, compression_nanos, cpu }
+        Self { at: Instant::now(), engine, fetched_bytes, cpu }
     }
 
     fn since(&self, before: &Self, cores: u64) -> Load {
@@ -53,7 +51,6 @@ impl Counts {
                 .cpu
                 .zip(before.cpu)
                 .map_or(0, |(new, old)| new.busy_percent(old, cores)),
-            compressing_percent: percent(self.compression_nanos - before.compression_nanos),
             syncing_percent: percent(new.sync.sum - old.sync.sum),
             sync_rate: rate(synced),
             sync_bytes: synced / (new.syncs - old.syncs).max(1),

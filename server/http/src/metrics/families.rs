@@ -456,7 +456,7 @@ static FAMILIES: &[Family] = &[
     ),
     histogram(
         "jangbu_engine_sync_duration_seconds",
-        "Duration of one sync of the write-ahead log, or of one write and sync of a payload file.",
+        "Duration of one sync of the journal, or of one write and sync of a payload file.",
         |from, page| page.histogram(&[], &from.engine.sync, seconds),
     ),
     // What the engine holds.
@@ -559,7 +559,7 @@ static FAMILIES: &[Family] = &[
     }).labels(&["family", "level"]),
     gauge(
         "jangbu_engine_wal_bytes",
-        "Bytes of write-ahead log files, including files kept for reuse.",
+        "Bytes of journal files, including files kept for reuse.",
         |from, page| page.value(from.store.as_ref().map_or(0, |store| store.wal_bytes)),
     ),
     gauge("jangbu_engine_memtable_bytes", "Bytes in all memtables.", |from, page| {

@@ -32,7 +32,7 @@ static CONFIGS: &[ConfigDef] = rows! {
     "jangbu.key.index" Boolean "false" () rw "Whether the topic supports key lookups; compacted topics always do.";
     "jangbu.key.payload.validation" Boolean "false" () rw "Whether each record key must be valid under its schema; JSON and XML without a schema id are validated against the latest version of the subject.";
     "jangbu.storage.compression" String "zstd" (one "zstd" "none") rw "Codec with which uncompressed batches are stored and replicated; consumers receive them as they were produced.";
-    "jangbu.storage.compression.level" Int "1" (-7, 19) rw "zstd level for jangbu.storage.compression; lower is faster.";
+    "jangbu.storage.compression.level" Int "1" (-7, 19) rw "zstd level for jangbu.storage.compression; lower is faster. With any level but 1, the leader compresses large batches before it replicates them.";
     "jangbu.validate.compressed" Boolean "true" () rw "Whether each compressed batch is decompressed to validate its record count, offsets and timestamps; if false, a plausible batch header is trusted.";
     "jangbu.value.payload.validation" Boolean "false" () rw "Whether each record value must be valid under its schema; JSON and XML without a schema id are validated against the latest version of the subject.";
     "leader.replication.throttled.replicas" List "" (replicas) rw "Leader replicas whose replication is throttled: partition:broker pairs or *.";

@@ -22,12 +22,13 @@ impl Model {
     /// A byte takes 8 ns, and 4 ns more to be compressed to a quarter.
     fn load(self, effort: Effort, noise: &mut impl FnMut(u64) -> u64) -> Load {
         let (extra, ratio) = if effort == Effort::Deferred { (0, 1) } else { (4, 4) };
-        let limit = 1000 * self.cores.min(self.connections) / (8 + extra);
-        let rate = self.offered.min(limit).min(self.disk * ratio);
+        let (waited, synced) = if effort == Effort::Full { (extra, 1) } else { (0, ratio) };
+        let limit = (1000 * self.cores / (8 + extra)).min(1000 * self.connections / (8 + waited));
+        let rate = self.offered.min(limit).min(self.disk * ratio / synced);
+        let ratio = ratio / synced;
         Load {
             append_rate: noise(rate * MB),
             cpu_percent: noise(rate * (8 + extra) / 10 / self.cores),
-            compressing_percent: noise(rate * extra / 10),
             syncing_percent: noise(100 * rate / ratio / self.disk),
             sync_rate: rate * MB / ratio,
             sync_bytes: MB / ratio,
@@ -52,7 +53,7 @@ impl Model {
 
     fn peak(self) -> u64 {
         let rate = |effort| self.load(effort, &mut |value| value).append_rate / MB;
-        rate(Effort::Deferred).max(rate(Effort::Normal))
+        rate(Effort::Deferred).max(rate(Effort::Normal)).max(rate(Effort::Full))
     }
 }
 

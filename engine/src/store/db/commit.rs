@@ -1,0 +1,237 @@
+//! The way of a write batch into the store: it is *logged* in the journal, synced, and then *applied* to RocksDB's memtables.
+//!
+//! Invariant: batches are applied in order, and only once they are durable. RocksDB may flush any column family at any time, and a
+//! flush must not get ahead of what recovery replays.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{fs, io};
+
+use jangbu_panics::sync::Mutex;
+use rocksdb::{DB, WriteBatch, WriteOptions};
+
+use super::property::Property;
+use super::{Db, failed, log_file, wal_gaps};
+use crate::encoding::{keys, rows};
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::store::journal::{Boundary, Journal};
+
+/// The node value that every opening writes: the number of the last change it found.
+const OPENED: &str = "opened";
+/// Deletes the empty key of a column family that does not exist. It takes a sequence number, and costs almost nothing.
+const NO_OPERATION: [u8; 7] = [4, 0xff, 0xff, 0xff, 0xff, 7, 0];
+/// Leaving rows out copies the batch, which costs more than it saves with this many bytes for each.
+const COPIED_BYTES_PER_ROW_MAX: usize = 16 << 10;
+
+/// The part of a write batch that RocksDB needs at once. What follows is bookkeeping, which it gets at checkpoints.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Prefix {
+    bytes: usize,
+    count: usize,
+}
+
+impl Prefix {
+    /// All that `batch` holds now.
+    pub(crate) fn of(batch: &WriteBatch) -> Self {
+        Self { bytes: batch.size_in_bytes(), count: batch.len() }
+    }
+}
+
+struct Logged {
+    batch: WriteBatch,
+    prefix: Prefix,
+    last: u64,
+    /// Whether a synced frame has a copy. It is then durable as soon as all earlier batches are.
+    is_framed: bool,
+}
+
+/// The journal of a node's store, and the batches in it that RocksDB lacks.
+pub(super) struct Commits {
+    journal: Journal,
+    synced: AtomicU64,
+    logged: Mutex<VecDeque<Logged>>,
+    /// Held while a batch is applied. After an error, only reopening the store applies the rest.
+    failure: Mutex<Option<Error>>,
+}
+
+impl Logged {
+    fn into_rows(self) -> WriteBatch {
+        let left_out = self.batch.len() - self.prefix.count;
+        // Replay of frames starts from the bookkeeping rows, so those of a frame must not be flushed before the journal is synced.
+        if !self.is_framed && self.prefix.bytes >= left_out * COPIED_BYTES_PER_ROW_MAX {
+            return self.batch;
+        }
+        let mut rows = Vec::with_capacity(self.prefix.bytes + left_out * NO_OPERATION.len());
+        rows.extend_from_slice(&self.batch.data()[..self.prefix.bytes]);
+        (0..left_out).for_each(|_| rows.extend_from_slice(&NO_OPERATION));
+        WriteBatch::from_data(&rows)
+    }
+}
+
+fn write_without_wal(db: &DB, batch: WriteBatch) -> std::result::Result<(), rocksdb::Error> {
+    let mut options = WriteOptions::default();
+    options.disable_wal(true);
+    options.set_ignore_missing_column_families(true);
+    db.write_opt(batch, &options)
+}
+
+fn unusable(dir: &Path, operation: &str, error: &io::Error) -> Error {
+    Error::Directory { dir: dir.to_owned(), reason: format!("{operation} failed: {error}") }
+}
+
+impl Db {
+    /// Starts the journal of a store that RocksDB has just recovered. This takes one sequence number.
+    pub(super) fn start_journal(&mut self, options: &Options) -> Result<()> {
+        // A sequence number whose change left nothing behind is remembered nowhere, so a row that stays makes it last.
+        let (mut batch, found) = (WriteBatch::default(), self.inner.latest_sequence_number());
+        batch.put(keys::node(OPENED), rows::opaque(&found.to_be_bytes()));
+        write_without_wal(&self.inner, batch).map_err(failed("writing"))?;
+        // Recovery may have written to RocksDB's own WAL. A flush replaces it, and an empty one is never replaced.
+        self.inner.flush_cf(&self.node()).map_err(failed("flushing"))?;
+        let store = self.inner.path();
+        let own = wal_gaps::numbers(store).pop();
+        let start = || {
+            let own = own.ok_or(io::ErrorKind::NotFound)?;
+            fs::remove_file(log_file::wal_path(store, own))?;
+            Journal::start(store, (own + 1, found + 2), self.payloads.is_direct, options)
+        };
+        let journal = start().map_err(self.journal_error("starting the journal"))?;
+        let (synced, logged, failure) = ((found + 1).into(), Mutex::default(), Mutex::default());
+        self.commits = Some(Commits { journal, synced, logged, failure });
+        Ok(())
+    }
+
+    fn commits(&self) -> &Commits {
+        self.commits.as_ref().expect("the store was opened for a node")
+    }
+
+    pub(crate) fn journal(&self) -> &Journal {
+        &self.commits().journal
+    }
+
+    /// The engine's error for a failed operation on the journal's files.
+    pub(crate) fn journal_error(&self, operation: &'static str) -> impl FnOnce(io::Error) -> Error {
+        move |error| unusable(self.payloads.data_dir(), operation, &error)
+    }
+
+    /// Adds a batch to the journal's buffer, unless it is empty. Calls must not overlap.
+    pub(crate) fn log(&self, batch: WriteBatch, prefix: Prefix, is_framed: bool) -> Result<()> {
+        fail::fail_point!("engine-write-before", |_| Err(super::injected("writing")));
+        if !batch.is_empty() {
+            if let Some(watermark) = &self.watermark {
+                watermark.written(batch.size_in_bytes());
+            }
+            let last = self.journal().append(batch.data(), batch.len());
+            let last = last.map_err(self.journal_error("writing the journal"))?;
+            self.commits().logged.lock().push_back(Logged { batch, prefix, last, is_framed });
+        }
+        fail::fail_point!("engine-write-after", |_| Err(super::injected("writing")));
+        Ok(())
+    }
+
+    /// Lets everything that is logged survive the process, without a sync. See [`Journal::write`].
+    pub(crate) fn write_journal(&self, is_awaited: bool) -> Result<()> {
+        self.journal().write(is_awaited).map_err(self.journal_error("writing the journal"))
+    }
+
+    /// Whether a power failure would lose a batch that is logged.
+    pub(crate) fn needs_sync(&self) -> bool {
+        let (commits, logged) = (self.commits(), self.commits().logged.lock());
+        logged.iter().rev().any(|it| !commits.is_durable(it))
+    }
+
+    /// Makes everything that is logged or written durable.
+    pub(crate) fn sync(&self) -> Result<()> {
+        const OPERATION: &str = "syncing the journal";
+        fail::fail_point!("engine-sync-before", |_| Err(super::injected(OPERATION)));
+        let Some(commits) = &self.commits else {
+            return self.inner.flush_wal(true).map_err(failed(OPERATION));
+        };
+        let last = commits.journal.sync().map_err(self.journal_error(OPERATION))?;
+        commits.synced.fetch_max(last, Ordering::AcqRel);
+        if let Some(watermark) = &self.watermark {
+            watermark.synced(last);
+        }
+        fail::fail_point!("engine-sync-after", |_| Err(super::injected(OPERATION)));
+        Ok(())
+    }
+
+    /// Applies the logged batches that are durable, and calls `before_each`. Returns the last sequence number that RocksDB has.
+    pub(crate) fn apply(&self, mut before_each: impl FnMut()) -> Result<u64> {
+        let commits = self.commits();
+        let mut failure = commits.failure.lock();
+        while failure.is_none() {
+            let next = commits.logged.lock().pop_front_if(|next| commits.is_durable(next));
+            let Some(next) = next else { return Ok(self.inner.latest_sequence_number()) };
+            before_each();
+            let last = next.last;
+            match write_without_wal(&self.inner, next.into_rows()) {
+                Ok(()) => {
+                    assert_eq!(self.inner.latest_sequence_number(), last, "batches are in order")
+                }
+                Err(error) => *failure = Some(failed("writing")(error)),
+            }
+        }
+        Err(failure.clone().unwrap_or(Error::Closed))
+    }
+
+    /// Treats everything that is logged as durable, for a simulation that keeps the page cache.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn assume_synced(&self) -> Result<()> {
+        self.write_journal(true)?;
+        self.commits().synced.fetch_max(self.journal().last(), Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// Writes a batch outside the write groups. It is durable after [`Db::settle`], and may not be readable before.
+    pub(crate) fn stage(&self, batch: WriteBatch) -> Result<()> {
+        if self.commits.is_some() {
+            let prefix = Prefix::of(&batch);
+            return self.log(batch, prefix, false);
+        }
+        let mut options = WriteOptions::default();
+        // A repair may have lost a bucket. That is reported when the buckets are loaded.
+        options.set_ignore_missing_column_families(true);
+        self.inner.write_opt(batch, &options).map_err(failed("writing"))?;
+        self.inner.flush_wal(false).map_err(failed("writing"))
+    }
+
+    /// Makes everything that is staged durable and readable.
+    pub(crate) fn settle(&self) -> Result<()> {
+        if self.commits.is_none() {
+            return self.sync();
+        }
+        if self.needs_sync() {
+            self.sync()?;
+        }
+        self.apply(|| ()).map(drop)
+    }
+
+    /// Writes a batch outside the write groups, readable on return. In a node's store it is then durable too.
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<()> {
+        self.stage(batch)?;
+        if self.commits.is_some() { self.settle() } else { Ok(()) }
+    }
+
+    /// The error with which RocksDB refuses writes, if it does.
+    pub(super) fn write_error(&self) -> Option<rocksdb::Error> {
+        write_without_wal(&self.inner, WriteBatch::default()).err()
+    }
+
+    /// Gives up the journal's segments before `boundary`, which must be flushed.
+    pub(crate) fn release_journal(&self, boundary: Boundary, keeps_spares: bool) -> Result<()> {
+        let own = self.property(&self.node(), Property::OldestLiveWal);
+        assert!(own < boundary.number(), "RocksDB has started no WAL, so it replays the journal");
+        let released = self.journal().release(boundary, keeps_spares);
+        released.map_err(self.journal_error("releasing a journal segment"))
+    }
+}
+
+impl Commits {
+    /// Provided that all earlier batches are.
+    fn is_durable(&self, batch: &Logged) -> bool {
+        batch.is_framed || batch.last <= self.synced.load(Ordering::Acquire)
+    }
+}
