@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build console fmt lint docs reference bench-short bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-instructions bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build console fmt lint docs reference bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-instructions bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -68,6 +68,9 @@ reference: ## Regenerate docs/reference/generated from the code
 
 bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in 22 minutes
 	@$(BENCH) suites $(OPTIONS)
+
+bench-common: build ## Measure default clients, a backlog and the retention limit against Kafka with and without fsync, in 90 minutes
+	@$(BENCH) suites --parts common,retention --sides kafka,kafka-fsync,jangbu --minutes 0 $(OPTIONS)
 
 bench-schemas: build ## Measure schema enforcement and the registry in under four minutes
 	@$(BENCH) schemas $(OPTIONS)

@@ -1,6 +1,7 @@
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
@@ -19,11 +20,13 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  *
  * <pre>
  * produce BROKERS TOPIC SECONDS   at full speed, without keys
+ * keyed   BROKERS TOPIC SECONDS   at full speed, with keys, from eight producers
  * sweep   BROKERS TOPIC SECONDS   one batch to every partition, repeatedly
  * consume BROKERS TOPIC RECORDS   from the start
  * </pre>
  */
 public class JavaLoad {
+    private static final int KEYED_PRODUCERS = 8, KEYS = 100_000;
     private static List<byte[]> values;
     private long start, records, bytes;
 
@@ -35,6 +38,7 @@ public class JavaLoad {
             double amount = Double.parseDouble(words[3]);
             System.out.println(switch (words[0]) {
                 case "produce" -> new JavaLoad().produce(config, words[2], amount, false);
+                case "keyed" -> new JavaLoad().produceKeyed(config, words[2], amount);
                 case "sweep" -> new JavaLoad().produce(config, words[2], amount, true);
                 case "consume" -> new JavaLoad().consume(config, words[2], (long) amount);
                 default -> throw new IllegalArgumentException("unknown command " + words[0]);
@@ -59,6 +63,32 @@ public class JavaLoad {
             }
             producer.flush();
             return result();
+        }
+    }
+
+    private String produceKeyed(Map<String, Object> config, String topic, double seconds) throws Exception {
+        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
+        try {
+            while (producers.size() < KEYED_PRODUCERS) {
+                var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
+                producers.add(producer);
+                // As in `produce`, no second batch follows a first one that may be refused.
+                for (var partition : producer.partitionsFor(topic)) {
+                    producer.send(new ProducerRecord<>(topic, partition.partition(), null, values.get(0)), JavaLoad::check);
+                }
+                producer.flush();
+            }
+            for (start = System.nanoTime(); elapsed() < seconds; ) {
+                for (var producer : producers) {
+                    byte[] key = Long.toString(records % KEYS).getBytes(), value = values.get((int) (records++ % values.size()));
+                    bytes += value.length;
+                    producer.send(new ProducerRecord<>(topic, key, value), JavaLoad::check);
+                }
+            }
+            producers.forEach(KafkaProducer::flush);
+            return result();
+        } finally {
+            producers.forEach(KafkaProducer::close);
         }
     }
 

@@ -27,6 +27,7 @@ class Line(NamedTuple):
 
 RATE = Metric("mb_per_s", "MB/s", True)
 CPU = Metric("broker_cpu_us", "CPU, µs/record")
+TOTAL_CPU = Metric("total_cpu_us", "With deferred work")
 P50, P99 = Metric("p50_ms", "Produce p50, ms"), Metric("p99_ms", "Produce p99, ms")
 RSS = Metric("rss_mb", "RSS, MB")
 STORED = Metric("stored_per_byte", "Bytes stored per byte")
@@ -48,15 +49,36 @@ MEMORY = (
 )
 BATCHES = {"json-1k": "1 kB batches", "json-16k": "16 kB batches", "json-1m": "1 MB batches"}
 
-PRODUCE = [Line(f"Produce, {title}", load, (RATE, CPU)) for load, title in BATCHES.items()]
+PRODUCE = [Line(f"Produce, {title}", load, (RATE, CPU, TOTAL_CPU)) for load, title in BATCHES.items()]
 REPLAY = [Line(f"Three consumers replay {title}", f"replay-{load}", (RATE, CPU)) for load, title in BATCHES.items()]
 TAIL = Line("2,000 records/s, three consumers at the tail", "tail", (CPU, P50))
 RANDOM = Line("Produce, 1 MB batches of random bytes", "random", (RATE, CPU))
-JAVA = Line("Produce, Java client with default settings", "java", (RATE, CPU))
+JAVA = Line("Produce, Java client with default settings", "java", (RATE, CPU, TOTAL_CPU))
 CONNECTIONS = Line("1,000 records/s over 1,000 connections", "connections", (CPU, P50, P99, RSS))
 SLOW = [Line(f"Produce, {BATCHES[load]}, 2 ms syncs", f"slow-{load}", (RATE, CPU)) for load in ("json-1k", "json-16k")]
 
+TAILED = {
+    "tail-4": "20 MB/s from 4 producers",
+    "tail-50": "20 MB/s from 50 producers",
+    "tail-keyed": "5 MB/s with keys",
+    "tail-lz4": "20,000 JSON records/s with LZ4",
+    "slow-tail-4": "20 MB/s from 4 producers, 2 ms syncs",
+}
+FULL_SPEED = {
+    "eight-default": "Eight librdkafka producers",
+    "java-keyed": "Eight Java producers with keys",
+    "eight-1k": "Eight idempotent producers, 1 kB batches",
+    "eight-16k": "Eight idempotent producers, up to 16 kB",
+}
+RETENTION = (Metric("first_p99_ms", "p99 of the first quarter, ms"), Metric("p99_ms", "Of the last, ms"), CPU)
+
 TABLES = {
+    "common": [
+        *(Line(title, load, (CPU, P50, P99), "common") for load, title in TAILED.items()),
+        *(Line(title, load, (RATE, CPU, TOTAL_CPU), "common") for load, title in FULL_SPEED.items()),
+        Line("A cold backlog beside 20 MB/s", "drain", (Metric("drain_s", "Time to drain, s"), P99), "common"),
+        Line("20 MB/s at the retention limit", "retention", RETENTION, "retention"),
+    ],
     "throughput": [*PRODUCE, *REPLAY, TAIL, RANDOM],
     "other-clients": [JAVA, Line("One Java consumer replays it", "replay-java", (RATE, CPU)), CONNECTIONS],
     "slow-disk": [*SLOW, Line("Tail workload, 2 ms syncs", "slow-tail", (CPU, P50, P99))],
@@ -112,6 +134,7 @@ def comparison(by_side: dict[str, list[float]], other: str, metric: Metric) -> s
 
 def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
     results = [(line, metric, values(found, line, metric)) for line in lines for metric in line.metrics]
+    results = [each for each in results if each[2] or each[1] != TOTAL_CPU]
     sides = [side for side in NAMES if any(side in by_side for _, _, by_side in results)]
     if not sides:
         return NOT_MEASURED

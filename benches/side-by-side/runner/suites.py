@@ -18,10 +18,10 @@ from method.harness import FAILURES, Journal
 from reports import page
 from reports.stats import duration, failures
 from runner.values import UsageError
-from workloads.suites import replicated, traffic
+from workloads.suites import common, replicated, traffic
 
 # In this order.
-PARTS = {kind.part: kind for kind in (traffic.Traffic, replicated.Replicated)}
+PARTS = {kind.part: kind for kind in (common.Common, traffic.Traffic, replicated.Replicated, common.Retention)}
 SIDES = traffic.Traffic.brokers
 
 

@@ -1,10 +1,12 @@
-/* `load traffic`: idempotent producers and consumers of all partitions, each a librdkafka client of its own.
+/* `load traffic`: producers and consumers of all partitions, each a librdkafka client of its own.
  *
  *   producers=N   default 1. With 0, the consumers replay the topic from its start; otherwise they read the tail
  *   consumers=N   default 0
  *   rate=N        records per second of all producers together; default 0, full speed
  *   batch=BYTES   batch.size; 1 sends each record in a batch of its own
  *   linger=MS     default 5
+ *   defaults=1    librdkafka's own settings and partitioner, instead of idempotence and a partition for each run of records
+ *   keys=N        with defaults=1, records have one of N keys
  *   size=BYTES    of a random value, without payload=FILE
  *   pids=A,B,...  report the CPU time that these processes use while the clock runs
  *
@@ -24,7 +26,7 @@
 #define TICK_S 0.0005 /* records are due at multiples of this, which bounds the sender's wake-ups */
 #define RUN 64        /* most records per call */
 
-static long producers = 1, consumers, rate, batch = 1000000, linger = 5, size = 1024;
+static long producers = 1, consumers, rate, batch = 1000000, linger = 5, size = 1024, defaults, keys;
 static const char *pids = "";
 
 struct client {
@@ -48,7 +50,8 @@ int traffic_option(const char *option) {
         }
         return sscanf(option, "producers=%ld", &producers) > 0 || sscanf(option, "consumers=%ld", &consumers) > 0 ||
                sscanf(option, "rate=%ld", &rate) > 0 || sscanf(option, "batch=%ld", &batch) > 0 ||
-               sscanf(option, "linger=%ld", &linger) > 0 || sscanf(option, "size=%ld", &size) > 0;
+               sscanf(option, "linger=%ld", &linger) > 0 || sscanf(option, "size=%ld", &size) > 0 ||
+               sscanf(option, "defaults=%ld", &defaults) > 0 || sscanf(option, "keys=%ld", &keys) > 0;
 }
 
 static double broker_cpu(void) {
@@ -114,12 +117,13 @@ static long batch_records(void) {
 
 static void open_producer(struct client *c, const char *broker, const char *name) {
         rd_kafka_conf_t *conf = new_conf();
-        set(conf, "enable.idempotence", 1);
+        set(conf, "enable.idempotence", !defaults);
         set(conf, "linger.ms", linger);
         set(conf, batch == 1 ? "batch.num.messages" : "batch.size", batch);
         /* At full speed: enough to keep every batch full, and little enough to drain quickly. */
         long queued = 500 + (100 + 2 * partitions) * batch_records();
-        set(conf, "queue.buffering.max.messages", rate || queued > 200000 ? 200000 : queued);
+        if (!defaults)
+                set(conf, "queue.buffering.max.messages", rate || queued > 200000 ? 200000 : queued);
         set(conf, "delivery.report.only.error", !rate);
         rd_kafka_conf_set_dr_msg_cb(conf, on_delivery);
         open_client(c, RD_KAFKA_PRODUCER, conf, broker, name);
@@ -129,9 +133,14 @@ static void open_producer(struct client *c, const char *broker, const char *name
 /* Queues the next `count` values without copying them. */
 static void send_run(struct client *c, int partition, int count, double *latency) {
         rd_kafka_message_t run[RUN];
+        char names[RUN][24];
         for (int i = 0; i < count; i++) {
                 struct value value = payload_value(sent++);
                 run[i] = (rd_kafka_message_t){.payload = value.bytes, .len = value.size, ._private = latency};
+                if (keys) {
+                        run[i].key = names[i];
+                        run[i].key_len = snprintf(names[i], sizeof names[i], "%ld", sent % keys);
+                }
                 sent_bytes += value.size;
         }
         for (int at = 0; (at += rd_kafka_produce_batch(c->topic, partition, 0, run + at, count - at)) < count; usleep(2000))
@@ -156,7 +165,7 @@ static void send_all(struct client *writers, double seconds, double byte_limit) 
                         sleep_until(due(i));
                 long p = i % producers; /* each producer cycles through all partitions, from a different first one */
                 int partition = (i / producers + p * partitions / producers) % partitions;
-                send_run(&writers[p], partition, run, rate ? &acknowledged_after[i] : NULL);
+                send_run(&writers[p], defaults ? RD_KAFKA_PARTITION_UA : partition, run, rate ? &acknowledged_after[i] : NULL);
         }
         flush_all(writers);
 }
@@ -257,7 +266,7 @@ _Noreturn void traffic(const char *broker, const char *name, int partition_count
         first_offsets = calloc(partitions, sizeof *first_offsets);
         scheduled = rate * seconds;
         acknowledged_after = rate ? calloc(scheduled, sizeof(double)) : NULL;
-        consumed_after = rate && producers == 1 && consumers == 1 ? calloc(scheduled, sizeof(double)) : NULL;
+        consumed_after = rate && !defaults && producers == 1 && consumers == 1 ? calloc(scheduled, sizeof(double)) : NULL;
         if (producers)
                 payload_prepare(size, 0);
         for (long p = 0; p < producers; p++)

@@ -48,6 +48,8 @@ LATENCY = Workload("latency", 100, "rate=2000 linger=0")
 RANDOM = Workload("random", 12, is_json=False)
 COLD = Workload("cold", 100, is_json=False)
 JAVA = Workload("java", 12)
+JAVA_KEYED = Workload("java-keyed", 100)
+JAVA_VERBS = {JAVA: "produce", JAVA_KEYED: "keyed"}
 
 
 def is_compared(side: Side) -> bool:
@@ -108,8 +110,8 @@ class Traffic(Bench):
         topic = self.new_topic(side, workload.partitions)
         arguments = self.arguments(side, workload, share)
         self.settle()
-        if workload == JAVA:
-            return topic, self.jvm.call("produce", side, topic, self.duration * share)
+        if workload in JAVA_VERBS:
+            return topic, self.jvm.call(JAVA_VERBS[workload], side, topic, self.duration * share)
         return topic, self.call("traffic", side, topic, *arguments, *([f"rate={rate}"] if rate else []))
 
     def replay(self, side: Side, topic: str, workload: Workload, consumers: int = 3) -> Row:
@@ -130,9 +132,22 @@ class Traffic(Bench):
 
     def produce_and_replay(self, workload: Workload, side: Side) -> None:
         topic, produced = self.produce(side, workload, 2 if workload == SMALL else 1)  # or there is little to replay
-        self.report(workload.name, side, produced)
+        before = side.cpu()
         self.settle()
-        self.report(f"replay-{workload.name}", side, self.read_back(side, topic, workload, produced))
+        replayed = self.read_back(side, topic, workload, produced)
+        self.report_with_deferred(workload.name, side, produced, before + replayed["broker_cpu_s"])
+        self.report(f"replay-{workload.name}", side, replayed)
+
+    def report_with_deferred(self, name: str, side: Side, result: Row, cpu_counted_s: float) -> None:
+        """Also reports the CPU time with all that the broker uses beyond `cpu_counted_s` until it has caught up."""
+        if isinstance(side, Jangbu):
+            await_compression(side)
+        total = result["broker_cpu_s"] + side.cpu() - cpu_counted_s
+        self.report(name, side, {**result, "total_cpu_us": total / result["records"] * 1e6})
+
+    def full_speed(self, workload: Workload, side: Side) -> None:
+        _, result = self.produce(side, workload, 1)
+        self.report_with_deferred(workload.name, side, result, side.cpu())
 
     def slow_disk(self, workload: Workload, side: Side) -> None:
         topic = self.new_topic(side, workload.partitions)
