@@ -69,7 +69,7 @@ reference: ## Regenerate docs/reference/generated from the code
 bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in 22 minutes
 	@$(BENCH) suites $(OPTIONS)
 
-bench-common: build ## Measure default clients, a backlog and the retention limit against Kafka with and without fsync, in 90 minutes
+bench-common: build ## Measure default clients, a backlog and the retention limit against Kafka with and without fsync; takes over an hour
 	@$(BENCH) suites --parts common,retention --sides kafka,kafka-fsync,jangbu --minutes 0 $(OPTIONS)
 
 bench-schemas: build ## Measure schema enforcement and the registry in under four minutes

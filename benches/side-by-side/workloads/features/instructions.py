@@ -29,18 +29,20 @@ class Shape(NamedTuple):
     name: str
     partitions: int  # in each request
     records: int  # in each batch
-    compresses: bool = False  # at rest. Small batches are compressed later, by work that follows the clock
+    compresses: bool = False  # at rest, before the sync
 
 
 SHAPES = {
     "1k": Shape("a 1 kB batch", 1, 3),
     "16k": Shape("a 16 kB batch", 1, 52),
-    "zstd": Shape("a 16 kB batch, compressed at rest", 1, 52, compresses=True),
+    "zstd": Shape("a 16 kB batch, compressed before the sync", 1, 52, compresses=True),
     "keyed": Shape("18 batches of 1.2 kB", 18, 4),
 }
 WARM_UP = 20
 FETCH_BYTES = 1 << 20
 SETTLE_S = 3  # until the node has chosen how to compress a new bucket
+# At the default level, batches are compressed later, by work that follows the clock.
+BEFORE_SYNC = {"jangbu.storage.compression.level": "2"}
 UNCOMPRESSED = {"jangbu.storage.compression": "none"}
 
 
@@ -90,7 +92,7 @@ class Bench:
         return {"key": key, "what": what, "instructions": instructions, "requests": len(counted)}
 
     def shape(self, topic: str, shape: Shape) -> Iterator[Row]:
-        configs = {} if shape.compresses else UNCOMPRESSED
+        configs = BEFORE_SYNC if shape.compresses else UNCOMPRESSED
         kafka_load.create_topics(self.node.port, [topic], shape.partitions, 1, configs)
         producer, values = kafka_load.new_producer(self.node.port), events.stream()
         partitions, numbers = range(shape.partitions), range(WARM_UP + self.options.requests)

@@ -32,9 +32,9 @@ use crate::store::read_error::is_resource_shortage;
 /// Smaller batches stay inline, where a flush sorts them by partition: each would cost a read of its own in a payload file.
 /// Full batches of the Java client, which are just under 16 KiB by default, count as large.
 const BATCH_BYTES_MIN: usize = 8 << 10;
-/// While the node is busy, batches from this size on go to payload files although they would shrink: a later rewrite compresses
-/// them for less than a flush would cost now.
-const BUSY_BATCH_BYTES_MIN: usize = 128 << 10;
+/// While the node is busy, a group from this size on puts its large batches into payload files although they would shrink. No flush
+/// compresses them then, so inline they would only be written twice.
+const BUSY_GROUP_BYTES_MIN: usize = 128 << 10;
 /// A frame needs this many bytes of large batches. Its sync also commits file system metadata, which that of the journal does not.
 const FRAME_BYTES_MIN: usize = 32 << 10;
 /// What the row that records a frame's end, and the stamp, add to a write batch, at most.
@@ -53,7 +53,7 @@ pub(super) struct Placement {
     /// The size of those batches.
     pub(super) bytes: usize,
     includes_relaxed: bool,
-    /// Whether compression is deferred.
+    /// Whether compression is deferred, and the group is large.
     is_busy: bool,
     frames: Vec<Frame>,
     /// What the group adds to each bucket.
@@ -110,6 +110,7 @@ pub(super) fn may_need_format_5(command: &Command) -> bool {
 
 impl Placement {
     fn of(commands: &[Command], includes_relaxed: bool, is_busy: bool) -> Self {
+        let is_busy = is_busy && super::bytes_of(commands) >= BUSY_GROUP_BYTES_MIN;
         let placement = Self { includes_relaxed, is_busy, ..Self::default() };
         let mut large: Vec<(RetentionClass, usize)> = Vec::new();
         for command in commands.iter().filter(|command| includes_relaxed || !command.is_relaxed()) {
@@ -144,7 +145,7 @@ impl Placement {
     /// Whether a batch belongs in a payload file. One that shrinks stays inline, where a flush compresses it with its neighbors.
     fn suits(&self, partition: &Partition, record: &StoredRecord) -> bool {
         is_large(record)
-            && ((self.is_busy && record.value.len() >= BUSY_BATCH_BYTES_MIN)
+            && (self.is_busy
                 || !partition.probe.shrinks()
                 || compressible(partition, record).is_none())
     }
