@@ -50,6 +50,16 @@ pub(crate) fn files(dir: &Path) -> Files {
     paths.filter_map(read).filter(|(path, _)| !path.to_string_lossy().contains("/LO")).collect()
 }
 
+/// The files of a running engine at an instant when none changes. A copy that overlaps a flush is no state that a crash could leave.
+pub(crate) fn stable_files(engine: &Engine, dir: &Path) -> Files {
+    loop {
+        let copy = files(dir);
+        if engine.store_stats().unwrap().immutable_memtables == 0 && copy == files(dir) {
+            return copy;
+        }
+    }
+}
+
 pub(crate) fn directory(files: &Files) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for (path, bytes) in files {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use jangbu_engine::inspect::Store;
 use jangbu_engine::{Engine, Error, Offset, Options, PartitionId};
 
-use crate::damage::{Files, directory, files, is_of};
+use crate::damage::{Files, directory, files, is_of, stable_files};
 use crate::fixture::{append, batch_entry, indexes, log, open, segments, small};
 
 const BYTES: usize = 3000;
@@ -18,16 +18,6 @@ fn options() -> Options {
 
 fn write(engine: &Engine, range: std::ops::Range<u64>) {
     range.for_each(|index| append(&log(engine, 1), vec![batch_entry(index, 1, 1, BYTES)]));
-}
-
-/// The files of a running engine at an instant when none changes.
-fn killed(engine: &Engine, dir: &Path) -> Files {
-    loop {
-        let copy = files(dir);
-        if engine.store_stats().unwrap().immutable_memtables == 0 && copy == files(dir) {
-            return copy;
-        }
-    }
 }
 
 fn assert_whole(dir: &Path, count: u64) {
@@ -54,7 +44,7 @@ fn a_busy_journal_overwrites_its_files_and_stays_bounded() {
         let bytes = engine.store_stats().unwrap().wal_bytes;
         assert!(bytes <= 4 * options().memtables_bytes_max as u64, "{bytes} bytes");
     }
-    let mut files = killed(&engine, dir.path());
+    let mut files = stable_files(&engine, dir.path());
     let newest = files.iter().rfind(|file| is_of(".log", *file)).unwrap().1;
     assert!(newest.len() >= options().memtable_bytes / 8, "it was a spare");
     assert_whole(directory(&files).path(), 7000);
@@ -74,7 +64,7 @@ fn a_missing_segment_or_end_is_a_loss_although_a_bucket_is_flushed_beyond_it() {
     engine.flush().unwrap();
     let old_mark = fs::read(dir.path().join("jangbu-watermark")).unwrap();
     write(&engine, 1..500);
-    let mut intact = killed(&engine, dir.path());
+    let mut intact = stable_files(&engine, dir.path());
     assert_eq!(intact.iter().filter(|file| is_of("family bucket", *file)).count(), 2);
     // As after a power failure, so that only the journal itself can tell.
     intact.insert("jangbu-watermark".into(), old_mark);
@@ -92,7 +82,7 @@ fn a_torn_record_behind_the_last_synced_one_is_no_loss() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     write(&engine, 0..20);
-    let intact = killed(&engine, dir.path());
+    let intact = stable_files(&engine, dir.path());
     let changed = |change: fn(&mut Vec<u8>, usize)| {
         let mut files = intact.clone();
         let bytes = files.iter_mut().rfind(|(path, bytes)| is_of(".log", (path, bytes))).unwrap().1;
@@ -116,9 +106,9 @@ fn commit_positions_survive_checkpoints_and_go_with_their_log() {
     log(&engine, 2).save_committed("saved".into()).unwrap();
     engine.save_commit_positions().unwrap();
     engine.delete(PartitionId(3)).unwrap();
-    let before = killed(&engine, dir.path());
+    let before = stable_files(&engine, dir.path());
     engine.flush().unwrap();
-    for files in [before, killed(&engine, dir.path())] {
+    for files in [before, stable_files(&engine, dir.path())] {
         let copy = directory(&files);
         let engine = open(copy.path(), options());
         let found = [1, 2, 3].map(|id| log(&engine, id).committed());

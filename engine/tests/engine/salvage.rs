@@ -15,7 +15,9 @@ use jangbu_engine::{
 };
 use proptest::prelude::{Rng, RngExt};
 
-use crate::damage::{Files, directory, files, is_of, maintain, rng, seeds, served, write};
+use crate::damage::{
+    Files, directory, files, is_of, maintain, rng, seeds, served, stable_files, write,
+};
 use crate::fixture::{
     PowerCut, append, batch_entry, durable, indexes, log, open, payload_files, small,
 };
@@ -266,13 +268,7 @@ fn with_gap_after(label: &[u8], engine: Engine, dir: &Path) -> Files {
     for index in (0..).take_while(|index| index % 10 > 0 || segments() < 4) {
         append(&busy, vec![batch_entry(index, 1, 1, 7000)]);
     }
-    // A copy that overlaps a flush is no state that a crash could leave.
-    let mut files = loop {
-        let copy = files(dir);
-        if engine.store_stats().unwrap().immutable_memtables == 0 && copy == files(dir) {
-            break copy;
-        }
-    };
+    let mut files = stable_files(&engine, dir);
     files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
     wal_from(&mut files, label).nth(2).unwrap()[..64].fill(0xa5);
     files
