@@ -19,6 +19,8 @@ const SLOW_DISK_RATE: u64 = 120_000_000;
 /// The bounds of the time for which a disk counts as short, before that is tried again.
 const HOLD_MIN: u32 = 16;
 const HOLD_MAX: u32 = 128;
+/// Compression before the sync is judged after this long.
+const TRIAL: u32 = 2;
 /// Catching up starts after CPU time could be spared for this long.
 const CALM_MIN: u32 = 15;
 
@@ -64,6 +66,10 @@ pub struct Controller {
     /// Windows until the next trial, and how many that were the last time.
     hold: u32,
     backoff: u32,
+    /// The highest recent rate without compression before the sync.
+    plain_rate: u64,
+    /// Windows until that compression is tried again, after it has lowered the rate.
+    pause: u32,
     calm: u32,
 }
 
@@ -79,7 +85,7 @@ impl Controller {
 
     /// The effort for the next window.
     pub fn observe(&mut self, load: Load) -> Effort {
-        self.hold = self.hold.saturating_sub(1);
+        (self.hold, self.pause) = (self.hold.saturating_sub(1), self.pause.saturating_sub(1));
         let effort = self.choose(&load);
         self.effort = effort;
         // Catching up uses CPU time itself.
@@ -102,10 +108,15 @@ impl Controller {
             return Effort::Full;
         }
         if rate < LOW_RATE {
-            (self.hold, self.backoff) = (0, 0);
+            (self.hold, self.backoff, self.plain_rate, self.pause) = (0, 0, 0, 0);
             return Effort::Normal;
         }
-        if load.is_disk_short() && self.last.is_disk_short() {
+        if self.effort != Effort::Full {
+            self.plain_rate = rate.max(self.plain_rate - self.plain_rate / 32);
+        } else if self.has_slowed_down(load, rate) {
+            (self.hold, self.pause) = (0, self.backoff);
+        }
+        if self.pause == 0 && load.is_disk_short() && self.last.is_disk_short() {
             if self.hold == 0 || self.effort != Effort::Full {
                 self.back_off();
             }
@@ -118,6 +129,13 @@ impl Controller {
             Effort::Deferred if cpu + compressing >= SHORT_PERCENT => Effort::Deferred,
             _ => Effort::Normal,
         }
+    }
+
+    /// Compression before the sync is in series with it, and loses to a disk that is only a little short.
+    fn has_slowed_down(&self, load: &Load, rate: u64) -> bool {
+        self.hold + TRIAL <= self.backoff
+            && !load.is_disk_short()
+            && rate < self.plain_rate - self.plain_rate / 8
     }
 
     fn back_off(&mut self) {

@@ -17,6 +17,7 @@ struct Model {
 const CPU_BOUND: Model = Model { cores: 2, connections: 8, disk: 1000, offered: u64::MAX };
 const LATENCY_BOUND: Model = Model { cores: 16, connections: 1, ..CPU_BOUND };
 const DISK_BOUND: Model = Model { disk: 50, ..CPU_BOUND };
+const BARELY_DISK_BOUND: Model = Model { disk: 110, ..LATENCY_BOUND };
 
 impl Model {
     /// A byte takes 8 ns, and 4 ns more to be compressed to a quarter.
@@ -60,7 +61,8 @@ impl Model {
 #[test]
 fn the_peak_is_that_of_the_better_effort_and_half_of_it_is_compressed() {
     for seed in 0..50 {
-        for (at, model) in [CPU_BOUND, LATENCY_BOUND, DISK_BOUND].into_iter().enumerate() {
+        let models = [CPU_BOUND, LATENCY_BOUND, DISK_BOUND, BARELY_DISK_BOUND];
+        for (at, model) in models.into_iter().enumerate() {
             let mut controller = Controller::new(model.cores);
             for _ in 0..2 {
                 let (rate, _) = model.run(&mut controller, seed);
