@@ -229,6 +229,7 @@ impl Node {
         let cluster_id = controller.image().cluster_id.clone();
         let store = remote.attach(opened, &cluster_id).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
+        let cores = jangbu_base::platform::cores();
         let replicas = Replicas::new(
             controller.broker(),
             opened.engine.clone(),
@@ -236,9 +237,9 @@ impl Node {
             Arc::clone(&metrics),
             opened.cluster.network.clone(),
             RemoteReads::new(store.clone(), opened.sizes.remote_cache),
+            opened.sizes.prefetch(cores),
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
-        let cores = jangbu_base::platform::cores();
         let validators =
             Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
         let broker = Arc::new(Broker {

@@ -8,7 +8,7 @@
 //! - Reads begin in the order in which they came; a long one lets others go before each of its pieces.
 //! - Whoever has a place holds the database, and asks neither for it nor for another place.
 //!
-//! Not here: how long reads pause when they slow syncs down all the same (`read_pace.rs`).
+//! Not here: how many bytes that is on this disk, and how long reads pause if they still slow syncs down (`read_pace.rs`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,8 +20,6 @@ use jangbu_panics::sync::{Mutex, MutexGuard};
 use crate::metrics::histogram::nanos;
 use crate::store::read_pace::Pace;
 
-/// While something is written, the next read begins when fewer bytes than this are being read.
-const BESIDE_WRITES_BYTES: usize = 512 << 10;
 /// What one read takes before it lets others go.
 const PIECE_BYTES: usize = 4 << 20;
 /// A read reports its progress, and may pause, after this many bytes.
@@ -86,7 +84,8 @@ impl ReadGate {
         // Never true on a single thread, so a simulated node does not sleep.
         let is_reading = line.bytes > 0 && line.paused_until < Some(now);
         let overlaps_read = is_reading || line.read_at > Some(begun);
-        line.pace.synced(now.duration_since(begun), overlaps_read);
+        let is_window_full = is_reading && !line.waiting.is_empty();
+        line.pace.synced(now.duration_since(begun), overlaps_read, is_window_full);
     }
 
     /// Counts bytes that were read, and sleeps while reads are paused.
@@ -145,7 +144,7 @@ impl ReadGate {
     }
 
     fn has_room(&self, line: &Line) -> bool {
-        line.bytes < BESIDE_WRITES_BYTES || !self.is_written()
+        line.bytes < line.pace.window_bytes() || !self.is_written()
     }
 
     fn wake_next(&self, line: &Line) {
@@ -196,7 +195,7 @@ mod tests {
 
     use super::*;
 
-    const LARGE: usize = BESIDE_WRITES_BYTES;
+    const LARGE: usize = crate::store::read_pace::WINDOW_BYTES_MIN;
 
     /// A gate of a log that is always written to.
     fn written() -> ReadGate {

@@ -73,12 +73,14 @@ impl Replicas {
         metrics: Arc<Metrics>,
         network: Network,
         remote: Arc<RemoteReads>,
+        prefetch_bytes_max: usize,
     ) -> io::Result<Self> {
         let cores = jangbu_base::platform::cores();
         let disk = DiskReads {
             reads: Arc::new(Semaphore::new(4 * cores)),
             readers: Arc::new(Readers::new(4 * cores)?),
             loads: Arc::default(),
+            prefetch_bytes_max,
             quick: Arc::new(Quick::new(cores)),
             remote,
         };

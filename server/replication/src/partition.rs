@@ -215,6 +215,8 @@ pub struct DiskReads {
     pub readers: Arc<Readers>,
     /// The reads that are filling the read cache.
     pub loads: Arc<Loads>,
+    /// The bytes that are prefetched and not yet served.
+    pub prefetch_bytes_max: usize,
     /// Which are done on the spot.
     pub quick: Arc<Quick>,
     pub remote: Arc<RemoteReads>,

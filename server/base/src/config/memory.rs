@@ -103,6 +103,11 @@ impl Sizes {
         }
     }
 
+    /// Batches that are prefetched for consumers and not yet served.
+    pub fn prefetch(&self, cores: usize) -> usize {
+        (cores * 4 * MIB).min(self.memory / 16).max(16 * MIB)
+    }
+
     /// The engine's options.
     pub fn engine(&self) -> jangbu_engine::Options {
         jangbu_engine::Options {
@@ -183,6 +188,12 @@ mod tests {
         assert_eq!(default_memory(Some(512 * MIB)), 64 * MIB);
         assert_eq!(default_memory(Some(1 << 40)), 4 << 30);
         assert_eq!(default_memory(None), 256 * MIB);
+    }
+
+    #[test]
+    fn prefetching_grows_only_with_both_cores_and_memory() {
+        let mib = |memory: usize, cores| Sizes::share_out(memory << 20).prefetch(cores) >> 20;
+        assert_eq!([mib(64, 32), mib(4096, 2), mib(4096, 16), mib(512, 16)], [16, 16, 64, 32]);
     }
 
     #[test]

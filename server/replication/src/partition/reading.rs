@@ -13,8 +13,6 @@ use crate::retention::Limits;
 use jangbu_base::config::kafka::Durability;
 use jangbu_base::platform::spawn_blocking;
 
-/// The bytes that are prefetched and not yet served, over all partitions.
-const AHEAD_BYTES_MAX: usize = 16 << 20;
 /// How many loads of others a read waits for. They may fail, or be too short for it.
 const WAITS_MAX: usize = 2;
 
@@ -158,7 +156,9 @@ impl Partition {
             return true;
         }
         let Ok(load) = self.disk.loads.begin((self.id, from), bytes_max) else { return true };
-        if self.disk.loads.prefetch_bytes() + self.log.prefetched_bytes() > AHEAD_BYTES_MAX {
+        if self.disk.loads.prefetch_bytes() + self.log.prefetched_bytes()
+            > self.disk.prefetch_bytes_max
+        {
             return false;
         }
         let log = self.log.clone();

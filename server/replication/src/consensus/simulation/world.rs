@@ -264,6 +264,7 @@ impl World {
                 reads: Arc::new(Semaphore::new(1)),
                 readers: Arc::new(Readers::new(1).expect("no thread is started for it")),
                 loads: Arc::default(),
+                prefetch_bytes_max: 16 << 20,
                 quick: Arc::new(Quick::new(1)),
                 remote: crate::partition::RemoteReads::new(None, 0),
             },
