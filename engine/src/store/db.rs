@@ -242,17 +242,16 @@ impl Db {
     /// Flushes each family that holds anything, and waits for that. One after the other, because a second request for a family
     /// that is being written would leave a second, small file.
     pub(crate) fn flush_all(&self, buckets: &[BucketId]) -> Result<()> {
-        let flush = |family: &Family<'_>| match self.is_unflushed(family) {
-            true => self.inner.flush_cf(family).map_err(failed("flushing")),
-            false => Ok(()),
-        };
         for id in buckets {
-            let flushed = self.bucket(*id).map_or(Ok(()), |family| flush(&family));
             // It may have been dropped meanwhile.
-            flushed.or_else(|error| self.bucket(*id).map_or(Ok(()), |_| Err(error)))?;
+            self.finish_flush(*id)
+                .or_else(|error| self.bucket(*id).map_or(Ok(()), |_| Err(error)))?;
         }
         fail::fail_point!("engine-checkpoint-between-flushes", |_| Err(Error::Closed));
-        self.others().iter().try_for_each(flush)
+        for family in self.others().iter().filter(|family| self.is_unflushed(family)) {
+            self.inner.flush_cf(family).map_err(failed("flushing"))?;
+        }
+        Ok(())
     }
 
     fn is_unflushed(&self, family: &Family<'_>) -> bool {

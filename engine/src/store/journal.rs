@@ -19,6 +19,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use jangbu_panics::sync::Mutex;
 
@@ -46,6 +47,8 @@ pub(crate) struct Journal {
     /// Held for a whole sync.
     syncing: Mutex<()>,
     state: Mutex<State>,
+    /// The size of the files, for readers that must not wait for a write.
+    known_bytes: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -112,6 +115,7 @@ impl Journal {
             checkpoint_bytes: options.memtables_bytes_max as u64,
             syncing: Mutex::new(()),
             state: Mutex::new(state),
+            known_bytes: AtomicU64::new(0),
         };
         journal.sync()?;
         journal.sync_directory()?;
@@ -158,6 +162,7 @@ impl Journal {
         let _syncing = self.syncing.lock();
         let mut state = self.state.lock();
         state.tail.write()?;
+        self.known_bytes.store(state.bytes(), Ordering::Relaxed);
         state.syncs += 1;
         state.buffered_syncs_left = state.buffered_syncs_left.saturating_sub(1);
         state.tail.is_buffered = state.buffered_syncs_left > 0;
@@ -214,9 +219,10 @@ impl Journal {
                 return Ok(());
             };
             let path = wal_path(&self.store, number);
+            let total = self.state.lock().bytes();
             let spare = (keeps_spares
                 && (self.segment_bytes / 2..=2 * self.segment_bytes).contains(&bytes)
-                && self.bytes() <= 2 * self.checkpoint_bytes)
+                && total <= 2 * self.checkpoint_bytes)
                 .then(|| path.with_extension(SPARE));
             match &spare {
                 Some(spare) => fs::rename(&path, spare)?,
@@ -277,12 +283,12 @@ impl Journal {
         self.live_bytes() >= self.checkpoint_bytes
     }
 
-    /// The size of all its files.
+    /// The size of all its files. During a write, which may hang, it is the last known size.
     pub(crate) fn bytes(&self) -> u64 {
-        let state = self.state.lock();
-        let spares = state.spares.iter().map(|(_, bytes)| bytes);
-        spares.chain(state.closed.iter().map(|(_, bytes)| bytes)).sum::<u64>()
-            + state.tail.file_bytes()
+        if let Some(state) = self.state.try_lock() {
+            self.known_bytes.store(state.bytes(), Ordering::Relaxed);
+        }
+        self.known_bytes.load(Ordering::Relaxed)
     }
 
     /// Frees all space that holds no record. Nothing may be appended afterwards.
@@ -293,6 +299,12 @@ impl Journal {
 }
 
 impl State {
+    fn bytes(&self) -> u64 {
+        let spares = self.spares.iter().map(|(_, bytes)| bytes);
+        spares.chain(self.closed.iter().map(|(_, bytes)| bytes)).sum::<u64>()
+            + self.tail.file_bytes()
+    }
+
     fn roll(&mut self, segment: Segment) -> io::Result<()> {
         self.tail.write()?;
         let bytes = self.tail.file_bytes();

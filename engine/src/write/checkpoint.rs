@@ -85,7 +85,7 @@ pub(crate) fn take(core: &Core, purpose: Purpose) -> Result<()> {
     // Held throughout, because reopening the store starts a new journal.
     let db = database(core)?;
     if purpose == Purpose::Erasure {
-        db.journal().remove_spares().map_err(db.journal_error("deleting a journal segment"))?;
+        db.journal().remove_spares().map_err(db.file_error("deleting a journal segment"))?;
     }
     let Some(boundary) = begin(core, &db, purpose)? else { return Ok(()) };
     sync::now(core, &db)?;
@@ -95,9 +95,7 @@ pub(crate) fn take(core: &Core, purpose: Purpose) -> Result<()> {
     db.flush_all(&buckets)?;
     fail::fail_point!("engine-checkpoint-after-flush", |_| Err(Error::Closed));
     let marked = db.journal().mark_flushed(boundary);
-    marked
-        .map_err(db.journal_error("writing the journal"))
-        .inspect_err(|error| core.fail(error))?;
+    marked.map_err(db.file_error("writing the journal")).inspect_err(|error| core.fail(error))?;
     sync::now(core, &db)?;
     fail::fail_point!("engine-checkpoint-before-release", |_| Err(Error::Closed));
     db.release_journal(boundary, purpose != Purpose::Erasure).inspect_err(|error| core.fail(error))
@@ -111,9 +109,9 @@ fn begin(core: &Core, db: &Db, purpose: Purpose) -> Result<Option<Boundary>> {
     }
     let rolled = db
         .stage(groups.bookkeeping.take(&db.meta()))
-        .and_then(|()| db.journal().roll().map_err(db.journal_error("writing the journal")));
+        .and_then(|()| db.journal().roll().map_err(db.file_error("writing the journal")));
     let opened = rolled.inspect_err(|error| core.fail(error))?;
-    opened.map(Some).map_err(db.journal_error("starting a journal segment"))
+    opened.map(Some).map_err(db.file_error("starting a journal segment"))
 }
 
 /// Leaves the journal small. The engine's threads must have ended.
@@ -125,7 +123,7 @@ pub(crate) fn close(core: &Core) {
         if flushed >= db.journal().needed() {
             take(core, Purpose::Flush)?;
         }
-        db.journal().trim().map_err(db.journal_error("truncating the journal"))
+        db.journal().trim().map_err(db.file_error("truncating the journal"))
     };
     if let Err(error) = close() {
         tracing::debug!(%error, "failed to shorten the journal");

@@ -1,6 +1,8 @@
 //! The journal stays bounded, is reused, brings all column families to one point, and shows a missing part.
 
+use std::collections::HashMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -39,14 +41,20 @@ fn a_busy_journal_overwrites_its_files_and_stays_bounded() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     engine.complete_appends_early();
+    // The first name of each inode. Open files keep their inodes from being allocated again.
+    let (mut seen, mut is_reused) = (HashMap::new(), false);
     for round in 0..70 {
         write(&engine, round * 100..round * 100 + 100);
         let bytes = engine.store_stats().unwrap().wal_bytes;
         assert!(bytes <= 4 * options().memtables_bytes_max as u64, "{bytes} bytes");
+        for path in segments(dir.path()) {
+            let Ok(file) = fs::File::open(&path) else { continue };
+            let first = seen.entry(file.metadata().unwrap().ino()).or_insert((path.clone(), file));
+            is_reused |= first.0 != path;
+        }
     }
+    assert!(is_reused);
     let mut files = stable_files(&engine, dir.path());
-    let newest = files.iter().rfind(|file| is_of(".log", *file)).unwrap().1;
-    assert!(newest.len() >= options().memtable_bytes / 8, "it was a spare");
     assert_whole(directory(&files).path(), 7000);
     files.remove(Path::new("jangbu-watermark"));
     assert_whole(directory(&files).path(), 7000);

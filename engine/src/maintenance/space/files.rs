@@ -3,26 +3,21 @@
 use std::{fs, io};
 
 use crate::encoding::keys;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::log::logs::Engine;
 use crate::state::command::{Home, Op, RowChange};
-use crate::store::db::{Db, failed};
+use crate::store::db::failed;
 use crate::write::checkpoint::{self, Purpose};
 
 /// About ten rounds fill the MANIFEST.
 const MANIFEST_ROUNDS_MAX: usize = 256;
-
-fn unusable(db: &Db, operation: &str, error: &io::Error) -> Error {
-    let reason = format!("{operation} failed: {error}");
-    Error::Directory { dir: db.payloads.data_dir().to_owned(), reason }
-}
 
 impl Engine {
     /// Keeps the number of files in proportion to the data: merges small tables outside the buckets.
     /// Buckets are merged by [`Engine::relocate`]. Blocks.
     ///
     /// # Errors
-    /// [`Error::Storage`], [`Error::Directory`], [`Error::Closed`].
+    /// [`crate::Error::Storage`], [`crate::Error::Directory`], [`crate::Error::Closed`].
     pub fn merge_small_files(&self) -> Result<()> {
         let core = &self.handle.core;
         core.read()?.merge_small_tables(core.sizes.small_table_bytes())
@@ -48,8 +43,8 @@ impl Engine {
     /// started, and the keys of the key index contain record keys. Only its size makes RocksDB do that, so long keys are flushed.
     pub(super) fn replace_manifest(&self) -> Result<()> {
         let db = self.handle.core.read()?;
-        let unusable = |error| unusable(&db, "replacing the MANIFEST", &error);
-        let current = || fs::read(db.raw().path().join("CURRENT")).map_err(unusable);
+        let unusable = db.file_error("replacing the MANIFEST");
+        let current = || fs::read(db.raw().path().join("CURRENT")).map_err(&unusable);
         let old = current()?;
         let files = db.raw().live_files().map_err(failed("listing SST files"))?.len();
         for _ in 0..MANIFEST_ROUNDS_MAX {

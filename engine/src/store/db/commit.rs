@@ -4,7 +4,6 @@
 //! flush must not get ahead of what recovery replays.
 
 use std::collections::VecDeque;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
@@ -77,10 +76,6 @@ fn write_without_wal(db: &DB, batch: WriteBatch) -> std::result::Result<(), rock
     db.write_opt(batch, &options)
 }
 
-fn unusable(dir: &Path, operation: &str, error: &io::Error) -> Error {
-    Error::Directory { dir: dir.to_owned(), reason: format!("{operation} failed: {error}") }
-}
-
 impl Db {
     /// Starts the journal of a store that RocksDB has just recovered. This takes one sequence number.
     pub(super) fn start_journal(&mut self, options: &Options) -> Result<()> {
@@ -97,7 +92,7 @@ impl Db {
             fs::remove_file(log_file::wal_path(store, own))?;
             Journal::start(store, (own + 1, found + 2), self.payloads.is_direct, options)
         };
-        let journal = start().map_err(self.journal_error("starting the journal"))?;
+        let journal = start().map_err(self.file_error("starting the journal"))?;
         let (synced, logged, failure) = ((found + 1).into(), Mutex::default(), Mutex::default());
         self.commits = Some(Commits { journal, synced, logged, failure });
         Ok(())
@@ -111,9 +106,12 @@ impl Db {
         &self.commits().journal
     }
 
-    /// The engine's error for a failed operation on the journal's files.
-    pub(crate) fn journal_error(&self, operation: &'static str) -> impl FnOnce(io::Error) -> Error {
-        move |error| unusable(self.payloads.data_dir(), operation, &error)
+    /// The engine's error for a failed operation on files of the store, outside RocksDB.
+    pub(crate) fn file_error(&self, operation: &'static str) -> impl Fn(io::Error) -> Error {
+        move |error| {
+            let reason = format!("{operation} failed: {error}");
+            Error::Directory { dir: self.payloads.data_dir().to_owned(), reason }
+        }
     }
 
     /// Adds a batch to the journal's buffer, unless it is empty. Calls must not overlap.
@@ -124,7 +122,7 @@ impl Db {
                 watermark.written(batch.size_in_bytes());
             }
             let last = self.journal().append(batch.data(), batch.len());
-            let last = last.map_err(self.journal_error("writing the journal"))?;
+            let last = last.map_err(self.file_error("writing the journal"))?;
             self.commits().logged.lock().push_back(Logged { batch, prefix, last, is_framed });
         }
         fail::fail_point!("engine-write-after", |_| Err(super::injected("writing")));
@@ -133,7 +131,7 @@ impl Db {
 
     /// Lets everything that is logged survive the process, without a sync. See [`Journal::write`].
     pub(crate) fn write_journal(&self, is_awaited: bool) -> Result<()> {
-        self.journal().write(is_awaited).map_err(self.journal_error("writing the journal"))
+        self.journal().write(is_awaited).map_err(self.file_error("writing the journal"))
     }
 
     /// Whether a power failure would lose a batch that is logged.
@@ -149,7 +147,7 @@ impl Db {
         let Some(commits) = &self.commits else {
             return self.inner.flush_wal(true).map_err(failed(OPERATION));
         };
-        let last = commits.journal.sync().map_err(self.journal_error(OPERATION))?;
+        let last = commits.journal.sync().map_err(self.file_error(OPERATION))?;
         commits.synced.fetch_max(last, Ordering::AcqRel);
         if let Some(watermark) = &self.watermark {
             watermark.synced(last);
@@ -225,7 +223,7 @@ impl Db {
         let own = self.property(&self.node(), Property::OldestLiveWal);
         assert!(own < boundary.number(), "RocksDB has started no WAL, so it replays the journal");
         let released = self.journal().release(boundary, keeps_spares);
-        released.map_err(self.journal_error("releasing a journal segment"))
+        released.map_err(self.file_error("releasing a journal segment"))
     }
 }
 
