@@ -53,6 +53,22 @@ impl PartitionLog {
         })
     }
 
+    /// Removes the transactions with markers from `from` on, for a replay that adds them again. Lazy: durable with a later sync.
+    ///
+    /// # Errors
+    /// [`Error::Closed`], [`Error::Deleted`].
+    pub fn forget_aborted(&self, from: Offset) -> Result<()> {
+        self.handle.core.submit(&self.partition, 0, None, |state| {
+            let Some(delete) = state.truncate_aborted(self.id(), from) else { return Ok(None) };
+            Ok(Some(Change {
+                op: Op::Rows(vec![delete]),
+                seq: state.next_seq(),
+                cached: 0,
+                freed: 0,
+            }))
+        })
+    }
+
     /// The aborted transactions that begin below `until` and whose markers are at or above both `from` and the
     /// [floor](PartitionLog::aborted_floor), in the order of their markers. May read the disk.
     ///

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::{Engine, Options, PartitionId, RetentionClass};
+use jangbu_engine::{Aborted, Engine, Offset, Options, PartitionId, RetentionClass};
 use jangbu_server::recover::{Recovery, export};
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::BrokerId;
@@ -20,6 +20,7 @@ use super::ports::free_addresses;
 use super::replication::{
     create, described, leader, moving, produce, reassign, topic, until, values,
 };
+use super::transaction_client::{Producer, Protocol, committed, stable_end};
 
 const RECOVER: &str = "jangbu cluster recover";
 
@@ -208,6 +209,39 @@ async fn a_salvaged_node_keeps_its_logs() {
     assert_eq!(values(&nodes, "one").await[0], "one");
     stop_all(nodes).await;
     edit(plan.dir(3), |engine| assert!(engine.replica(PartitionId(2)) > Some(0)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvaged_replica_rebuilds_its_aborted_index_from_before_its_checkpoint() {
+    let (plan, mut nodes) = three().await;
+    place(&nodes, "t", &[3, 2]).await;
+    let mut producer = Producer::init(&nodes, "writer", Protocol::V2).await;
+    producer.send(&nodes, "t", 0, "aborted").await;
+    producer.abort(&nodes).await;
+    let first = Offset(producer.send(&nodes, "t", 0, "kept").await);
+    producer.commit(&nodes).await;
+    let stable = Offset(stable_end(&nodes, "t", 0).await);
+    nodes.remove(2).shutdown().await;
+    edit(plan.dir(3), |engine| {
+        let log = engine.log(PartitionId(1), RetentionClass::from_retention_ms(-1)).unwrap();
+        assert!(log.checkpoint().unwrap().is_some());
+        // What a repair derives if markers are lost: one row is missing, and another is wrong.
+        log.forget_aborted(Offset(0)).unwrap();
+        let marker = Offset(stable.0 - 1);
+        log.add_aborted(Aborted { producer_id: producer.id, first, marker, stable }).unwrap();
+        let is_derived = [1, 0, u64::MAX, u64::MAX].map(u64::to_be_bytes).concat();
+        engine.set_node_value("repaired.1.details", &[&[1], &is_derived[..]].concat()).unwrap();
+        engine.set_node_value("repaired.1", &[0]).unwrap();
+        let note = engine.rebuilt(log.id()).unwrap().unwrap();
+        assert!(note.is_derived && note.unproven_from.is_none());
+    });
+    mark_salvaged(plan.dir(3));
+    nodes.push(started(plan.start(3)).await);
+    in_sync(&nodes[2], "t", &[2, 3]).await;
+    assert_eq!(reassign(&nodes[0], "t", Some(&[3])).await, 0);
+    leader(&nodes[0], "t", 0, &[3]).await;
+    assert_eq!(committed(&nodes, "t", 0).await, ["t", "kept"]);
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

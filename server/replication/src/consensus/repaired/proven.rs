@@ -5,9 +5,12 @@
 //! - Only a log with derived metadata is cut, and its replica does not vote until it has caught up.
 //! - Entries leave a log only once the quarantine has them, from where they can still be donated.
 //! - No fault remains after the checkpoint: its entries may never have been committed, so no peer need have them.
+//! - The aborted-transaction index comes from a replay. A repair derives it from the entries that survive, so it may be wrong.
 
+use jangbu_base::protocol::proto;
 use jangbu_engine::inspect::Rebuilt;
 use jangbu_engine::{Engine, Index, LogId, Offset, PartitionLog, Result};
+use prost::Message;
 
 use crate::consensus::boundary::Memberships;
 use crate::consensus::codec::{self, Checkpoint};
@@ -27,9 +30,10 @@ pub(super) fn partition(
     if !rebuilt.is_derived {
         return Ok(log.clone());
     }
-    if usable_end(log, rebuilt, &checkpoint).is_none() {
+    if covers_transactions(&checkpoint) || usable_end(log, rebuilt, &checkpoint).is_none() {
         checkpoint = at_boundary(checkpoint);
     }
+    log.forget_aborted(Offset(checkpoint.next_offset))?;
     // A boundary is stored before the log is purged to it, so it confirms a guess.
     let boundary = checkpoint.boundary.map(|boundary| codec::engine_log_id(&boundary.id));
     let has_start = !rebuilt.is_start_guessed || boundary == log.state().purged;
@@ -72,6 +76,13 @@ fn usable_end(log: &PartitionLog, rebuilt: &Rebuilt, checkpoint: &Checkpoint) ->
         && applied.is_none_or(|applied| holds(log, applied))
         && log.settled().is_none_or(|settled| settled.upto.index < end);
     is_usable.then_some(end)
+}
+
+/// Whether the log has transactional batches between its boundary and the checkpoint.
+fn covers_transactions(checkpoint: &Checkpoint) -> bool {
+    let start = checkpoint.boundary.map_or(0, |boundary| boundary.next_offset.0);
+    proto::partition::Checkpoint::decode(&checkpoint.machine[..])
+        .is_ok_and(|machine| machine.transactional_end > start)
 }
 
 /// The snapshot that a leader with this checkpoint would send, or the empty state of a log that was never purged.
