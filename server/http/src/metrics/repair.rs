@@ -13,6 +13,11 @@ pub(super) static FAMILIES: &[Family] = &[
         "Damaged ranges on this node of which no replica has an intact copy.",
         |from, page| page.value(from.damage.lost),
     ),
+    gauge(
+        "jangbu_repair_pending_buckets",
+        "Buckets on this node that have a damaged file, and have yet to be emptied and deleted.",
+        |from, page| page.value(from.broker.engine.repair_stats().damaged_buckets as u64),
+    ),
     counter(
         "jangbu_repair_entries_total",
         "Damaged log entries that were restored.",

@@ -104,6 +104,9 @@ def run_trial(rig: Loopback, records: Records, seed: int, undo: contextlib.ExitS
     rig.create_topic("afterwards", [victim])
     records.write(rig, draw)
     records.consume(rig)
+    # The records are repaired by now, but `verify` also reads the file that they have left.
+    pending = "jangbu_repair_pending_buckets"
+    rig.until(lambda: f"{pending} is not 0" if victim.metric(pending) else None, "damaged buckets are deleted")
     victim.terminate()
     if problem := victim.verify() or next(iter(rig.panics()), None):
         raise Failed(problem)
