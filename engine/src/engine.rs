@@ -302,6 +302,16 @@ impl Engine {
         Ok(())
     }
 
+    /// Deletes the journal's prefilled files, which only speed up syncs. They return when the engine is busy again. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Storage`], [`Error::Directory`], [`Error::Closed`].
+    pub fn release_space(&self) -> Result<()> {
+        let core = &self.handle.core;
+        let is_prefilled = core.read()?.journal().is_prefilled();
+        if is_prefilled { checkpoint::take(core, Purpose::Erasure) } else { Ok(()) }
+    }
+
     /// Gives back memory that a quiet engine has no use for: flushes what lies in memtables, and drops
     /// the tail cache. May block.
     ///

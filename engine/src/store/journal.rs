@@ -29,7 +29,7 @@ use crate::store::db::log_file::wal_path;
 
 /// The extension of a segment file that waits for its reuse.
 const SPARE: &str = "spare";
-/// A store gets spares once it has been synced this often since the start.
+/// A store gets spares once it has been synced this often without any.
 const BUSY_SYNCS: u64 = 256;
 /// After a write that a caller has waited for, this many syncs write through the page cache, so that the next one waits for no disk.
 const BUFFERED_SYNCS: u32 = 1000;
@@ -236,9 +236,18 @@ impl Journal {
         }
     }
 
-    /// Deletes the spares, which may hold old records.
+    /// Whether there is a spare, or the active segment was one.
+    pub(crate) fn is_prefilled(&self) -> bool {
+        let state = self.state.lock();
+        !state.spares.is_empty() || state.tail.segment.prefilled_bytes > 0
+    }
+
+    /// Deletes the spares, which may hold old records. The next one is prefilled once the store is busy again.
     pub(crate) fn remove_spares(&self) -> io::Result<()> {
-        let spares = std::mem::take(&mut self.state.lock().spares);
+        let mut state = self.state.lock();
+        state.syncs = 0;
+        let spares = std::mem::take(&mut state.spares);
+        drop(state);
         spares.into_iter().try_for_each(|(path, _)| fs::remove_file(path))
     }
 

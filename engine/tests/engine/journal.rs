@@ -58,9 +58,14 @@ fn a_busy_journal_overwrites_its_files_and_stays_bounded() {
     assert_whole(directory(&files).path(), 7000);
     files.remove(Path::new("jangbu-watermark"));
     assert_whole(directory(&files).path(), 7000);
+    engine.release_space().unwrap();
+    let bytes = engine.store_stats().unwrap().wal_bytes;
+    assert!(bytes <= 8 << 10, "{bytes} bytes");
+    assert_whole(directory(&stable_files(&engine, dir.path())).path(), 7000);
+    write(&engine, 7000..7400);
     engine.close().unwrap();
     assert!(!self::files(dir.path()).iter().any(|file| is_of(".spare", file)));
-    assert_whole(dir.path(), 7000);
+    assert_whole(dir.path(), 7400);
 }
 
 #[test]

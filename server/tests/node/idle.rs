@@ -87,6 +87,24 @@ async fn a_quiet_node_gives_its_memory_back_while_it_looks_after_its_space() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_idle_node_deletes_its_prefilled_journal_files() {
+    let dir = tempdir().unwrap();
+    let node = Node::start(Config { idle_ms: 200, ..config(dir.path()) }).await.unwrap();
+    let mut client = Client::connect(&node).await;
+    client.create_topic("t", 1).await;
+    let is_prefilled = async || samples(&node).await["jangbu_engine_wal_bytes"] > 1e6;
+    until("a prefilled file", async || {
+        for _ in 0..100 {
+            client.produce("t", 0, batch(&["a"], NO_SEQUENCE)).await;
+        }
+        is_prefilled().await.then_some(())
+    })
+    .await;
+    until("its deletion", async || (!is_prefilled().await).then_some(())).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_long_poll_on_a_sleeping_partition_ends_with_the_write_that_wakes_it() {
     let dir = tempdir().unwrap();
     let node = sleepy(dir.path()).await;

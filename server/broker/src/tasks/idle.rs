@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jangbu_boxed::boxed;
-use jangbu_engine::clock;
+use jangbu_engine::{Engine, clock};
 
 use crate::{Broker, now_ms};
 use jangbu_base::platform::spawn_blocking;
@@ -24,13 +24,16 @@ const READ_CACHE_EVERY: Duration = Duration::from_secs(10);
 /// Partitions make checkpoints each time this much was appended over all of them: what a restart applies
 /// again, at most, beside what one second brings.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
+/// Disk space is released after this many idle periods, because the next burst has to prefill the journal again.
+const SPACE_PERIODS: u32 = 4;
 
 /// When the engine was last seen to change anything, and what has been done since.
 struct Seen {
     appended_bytes: u64,
     changes: u64,
     since: Instant,
-    rested: bool,
+    /// How many of the steps of `rest` are done.
+    released: usize,
 }
 
 /// Looks again and again until the node drains.
@@ -41,7 +44,7 @@ pub async fn run(broker: Arc<Broker>) {
     let since = Instant::now();
     let mut looked = clock::monotonic();
     let mut aged = since;
-    let mut seen = Seen { appended_bytes: 0, changes: 0, since, rested: true };
+    let mut seen = Seen { appended_bytes: 0, changes: 0, since, released: usize::MAX };
     loop {
         tokio::select! {
             () = broker.draining.cancelled() => return,
@@ -84,21 +87,27 @@ async fn save_checkpoints(broker: &Arc<Broker>, seen: &mut Seen) {
 }
 
 async fn rest(broker: &Arc<Broker>, seen: &mut Seen, idle: Duration) {
+    type Release = fn(&Engine) -> jangbu_engine::Result<()>;
+    const STEPS: [(u32, &str, Release); 2] = [
+        (1, "memory", Engine::release_memory),
+        (SPACE_PERIODS, "disk space", Engine::release_space),
+    ];
     let changes = broker.engine.stats().changes;
     if changes != seen.changes {
         seen.changes = changes;
-        (seen.since, seen.rested) = (Instant::now(), false);
+        (seen.since, seen.released) = (Instant::now(), 0);
     }
-    if seen.rested || seen.since.elapsed() < idle {
+    let Some(&(periods, what, release)) = STEPS.get(seen.released) else { return };
+    if seen.since.elapsed() < idle * periods {
         return;
     }
     let engine = broker.engine.clone();
-    match spawn_blocking(move || engine.release_memory()).await {
-        Ok(Ok(())) => jangbu_log::debug!("released storage engine memory while idle"),
-        Ok(Err(error)) => jangbu_log::debug!(%error, "failed to release storage engine memory"),
+    match spawn_blocking(move || release(&engine)).await {
+        Ok(Ok(())) => jangbu_log::debug!("released storage engine {what} while idle"),
+        Ok(Err(error)) => jangbu_log::debug!(%error, "failed to release storage engine {what}"),
         Err(error) => {
-            jangbu_log::warn!(%error, "the task that releases storage engine memory failed")
+            jangbu_log::warn!(%error, "the task that releases storage engine {what} failed")
         }
     }
-    seen.rested = true;
+    seen.released += 1;
 }
