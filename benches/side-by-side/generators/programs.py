@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from brokers.sides import Side
-from host.tools import shell
+from host.tools import ROOT, shell
 
 HERE = Path(__file__).resolve().parent
 TIMEOUT_S = 900
+LIBRDKAFKA_VERSION = "2.14.1"
 
 
 @dataclass(frozen=True)
@@ -52,11 +53,24 @@ def result(process: subprocess.Popen[str], side: Side | None, timeout_s: float =
 
 
 @cache
+def librdkafka_flags() -> tuple[str, ...]:
+    """Selects a current librdkafka from conda-forge, or the system's. Debian's 2.0.2 has Nagle's algorithm on."""
+    if prefix := shell('"$1" conda librdkafka "$2" || true', ROOT / "scripts/install-deps", LIBRDKAFKA_VERSION):
+        return f"-I{prefix}/include", f"{prefix}/lib/librdkafka.so", f"-Wl,-rpath,{prefix}/lib"
+    shell("[ -e /usr/include/librdkafka/rdkafka.h ] || packages librdkafka-dev")
+    return ("-lrdkafka",)
+
+
+@cache
 def librdkafka(work: str) -> Program:
-    shell("need gcc gcc libc6-dev; [ -e /usr/include/librdkafka/rdkafka.h ] || packages librdkafka-dev")
-    path = f"{work}/load"
-    subprocess.run(["gcc", "-O2", "-o", path, *sorted(HERE.glob("c/*.c")), "-lrdkafka", "-lpthread"], check=True)
+    shell("need gcc gcc libc6-dev")
+    path, sources = f"{work}/load", sorted(HERE.glob("c/*.c"))
+    subprocess.run(["gcc", "-O2", "-o", path, *sources, *librdkafka_flags(), "-lpthread"], check=True)
     return Program(path)
+
+
+def librdkafka_version(work: str) -> str:
+    return subprocess.check_output([librdkafka(work).path, "version"], text=True).strip()
 
 
 @cache

@@ -94,10 +94,15 @@ TABLES = {
     "replication": [
         Line("Produce, 1 kB batches", "json-1k", (RATE, CPU, CPU_FACTOR), "replicated"),
         Line("Tail workload", "tail", (CPU, CPU_FACTOR, P50), "replicated"),
+        Line(TAILED["tail-4"], "tail-4", (CPU, P50, P99), "replicated"),
         Line("10,000 partitions", "memory", MEMORY, "replicated"),
         Line("Leader killed", "leader gone by kill, 200/s", (Metric("longest_gap_s", "Pause, s"),), "replicated"),
     ],
 }
+README_COMMON = [
+    *(Line(title, load, (RATE, TOTAL_CPU._replace(title=CPU.title)), "common") for load, title in FULL_SPEED.items()),
+    *(Line(TAILED[load], load, (CPU, P99), "common") for load in ("tail-4", "tail-50")),
+]
 README = [*PRODUCE, *REPLAY, TAIL, CONNECTIONS, JAVA, SLOW[1], RANDOM]
 
 
@@ -134,7 +139,6 @@ def comparison(by_side: dict[str, list[float]], other: str, metric: Metric) -> s
 
 def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
     results = [(line, metric, values(found, line, metric)) for line in lines for metric in line.metrics]
-    results = [each for each in results if each[2] or each[1] != TOTAL_CPU]
     sides = [side for side in NAMES if any(side in by_side for _, _, by_side in results)]
     if not sides:
         return NOT_MEASURED
@@ -143,7 +147,7 @@ def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
         [
             line.title if metric == line.metrics[0] else "",
             metric.title,
-            *(cell(by_side.get(side), rounds) for side in sides),
+            *(cell(by_side.get(side), 1 if line.suite == "retention" else rounds) for side in sides),
             *(comparison(by_side, other, metric) for other in others),
         ]
         for line, metric, by_side in results
@@ -153,7 +157,7 @@ def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
 
 
 def readme(found: Figures, rounds: int) -> str:
-    """One row per workload, with its rate and CPU time side by side."""
+    """One row per workload, with its rate and CPU time side by side. The CPU time includes deferred work."""
 
     def cells(line: Line, metric: Metric) -> list[str]:
         if metric not in line.metrics:
@@ -165,7 +169,11 @@ def readme(found: Figures, rounds: int) -> str:
         ]
 
     columns = ["Kafka, MB/s", "jangbu, MB/s", "Ratio", "Kafka, CPU µs/record", "jangbu, CPU µs/record", "Ratio"]
-    return markdown(["One broker"], columns, [[line.title, *cells(line, RATE), *cells(line, CPU)] for line in README])
+    rows = [
+        [line.title, *cells(line, RATE), *cells(line, TOTAL_CPU if TOTAL_CPU in line.metrics else CPU)]
+        for line in README
+    ]
+    return markdown(["One broker"], columns, rows)
 
 
 def chart(found: Figures) -> str | None:

@@ -48,7 +48,9 @@ def publish(rows: list[Row], root: Path) -> None:
         raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
     rows = [row for row in rows if "header" in row or row["side"] != "baseline"]
     texts, charts = content(rows)
-    for name, marked in (("docs/benchmarks.md", texts), ("README.md", {"headline": headline.readme(figures(rows), rounds)})):
+    found = figures(rows)
+    readme = {"common": headline.table(headline.README_COMMON, found, rounds), "headline": headline.readme(found, rounds)}
+    for name, marked in (("docs/benchmarks.md", texts), ("README.md", readme)):
         (root / name).write_text(fill((root / name).read_text(), marked))
     write_charts(root / "docs/charts", charts)
     (root / "docs/charts/raw.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))

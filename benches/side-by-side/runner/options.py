@@ -58,7 +58,7 @@ SUITES = [
     Option("--sides", some_of(suites.SIDES), "kafka,jangbu", f"comma-separated: {', '.join(suites.SIDES)}", "jangbu"),
     Option("--rounds", count, 3, "repetitions of each workload", 1),
     Option("--seconds", positive, 4, "duration of a throughput workload", 0.5),
-    Option("--minutes", limit, 22, "start no step after this time, unless it is 0; a rerun measures the rest"),
+    Option("--minutes", limit, 30, "start no step after this time, unless it is 0; a rerun measures the rest"),
     Option("--retention-minutes", positive, 20, "duration of the `retention` suite on each broker", 0.05),
     Option("--baseline", executable, None, "a second jangbu binary to compare with, in the `random` workload"),
     Option("--raw", output_file, None, "JSON Lines file for raw results (default: in target/bench)"),

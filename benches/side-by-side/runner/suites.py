@@ -12,6 +12,7 @@ import traceback
 from pathlib import Path
 
 from brokers import kafka
+from generators import programs
 from host.machine import machine
 from host.tools import ROOT, progress, shell
 from method.harness import FAILURES, Journal
@@ -36,6 +37,7 @@ def head(options, work):
     java = shell("need_java >&2; java -version 2>&1 | head -1").split('"')[1]
     about = machine(work, options.seconds)
     versions = {"jangbu": f"{version} ({sha(options.jangbu)})", "Apache Kafka": f"{kafka.VERSION} on Java {java}"}
+    versions["librdkafka"] = programs.librdkafka_version(work)
     return {"header": {
         **about, "date": datetime.date.today().isoformat(), "rounds": options.rounds,
         "seconds": options.seconds, "versions": versions}}

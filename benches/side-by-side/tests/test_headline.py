@@ -18,7 +18,7 @@ class Headline(unittest.TestCase):
     def test_a_lower_rate_and_a_higher_cost_are_losses(self):
         for ours, rate, cpu in (([1, 2, 9], "**0.50**", "0.50"), ([7, 8, 9], "2.00", "**2.00**")):
             by_side = {"kafka": [3, 4, 5], "jangbu": ours}
-            found = {("traffic", "json-1k"): {"mb_per_s": by_side, "broker_cpu_us": by_side}}
+            found = {("traffic", "json-1k"): {"mb_per_s": by_side, "total_cpu_us": by_side}}
             cells = row(headline.readme(found, 3), "Produce, 1 kB")
             self.assertEqual((cells[0], cells[2], cells[5]), ("4 (3-5)", rate, cpu))
 

@@ -389,6 +389,8 @@ int main(int argc, char **argv) {
         setvbuf(stdout, NULL, _IOLBF, 0);
         if (!strcmp(verb, "create") && (argc == 5 || argc == 6))
                 code = admin(argv[2], argv[3], atoi(argv[4]), argc == 6 ? atoi(argv[5]) : 1);
+        else if (argc == 2 && !strcmp(argv[1], "version"))
+                code = puts(rd_kafka_version_str()) < 0;
         else if (!strcmp(verb, "delete") && argc == 4)
                 code = admin(argv[2], argv[3], 0, 0);
         else if (!strcmp(verb, "leader") && argc == 4)

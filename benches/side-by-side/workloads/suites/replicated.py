@@ -10,6 +10,7 @@ from brokers.cluster import ClusterSide
 from brokers.jangbu import Jangbu
 from brokers.sides import Side
 from method.harness import Load
+from workloads.suites.common import FEW
 from workloads.suites.traffic import SMALL, TAIL, Traffic, step
 
 PARTITIONS = 10_000
@@ -67,7 +68,7 @@ class Replicated(Traffic):
             self.record("memory", side, {**values, "rss_written_mb": nodes.rss_mb(), "batches_each": batches})
 
     def loads(self) -> Iterator[Load]:
-        for workload in (SMALL, TAIL):
+        for workload in (SMALL, TAIL, FEW):
             yield step(workload.name, partial(self.plain, workload, 1), workload)
         yield Load("memory", self.memory, fits=lambda side: side.name == "jangbu")
         yield step("gap-kill", self.gap)
