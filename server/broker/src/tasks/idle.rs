@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jangbu_boxed::boxed;
-use jangbu_engine::{Engine, clock};
+use jangbu_engine::clock;
 
 use crate::{Broker, now_ms};
 use jangbu_base::platform::spawn_blocking;
@@ -24,16 +24,19 @@ const READ_CACHE_EVERY: Duration = Duration::from_secs(10);
 /// Partitions make checkpoints each time this much was appended over all of them: what a restart applies
 /// again, at most, beside what one second brings.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
-/// Disk space is released after this many idle periods, because the next burst has to prefill the journal again.
-const SPACE_PERIODS: u32 = 4;
+/// The journal's prefilled files are deleted after this many idle periods with fewer than this many syncs. Background tasks cause a
+/// few even on an idle node.
+const QUIET_PERIODS: u32 = 2;
+const QUIET_SYNCS: u64 = 32;
 
 /// When the engine was last seen to change anything, and what has been done since.
 struct Seen {
     appended_bytes: u64,
     changes: u64,
     since: Instant,
-    /// How many of the steps of `rest` are done.
-    released: usize,
+    rested: bool,
+    /// The engine's syncs at the start of the current quiet period, and that time.
+    syncs: (u64, Instant),
 }
 
 /// Looks again and again until the node drains.
@@ -44,7 +47,7 @@ pub async fn run(broker: Arc<Broker>) {
     let since = Instant::now();
     let mut looked = clock::monotonic();
     let mut aged = since;
-    let mut seen = Seen { appended_bytes: 0, changes: 0, since, released: usize::MAX };
+    let mut seen = Seen { appended_bytes: 0, changes: 0, since, rested: true, syncs: (0, since) };
     loop {
         tokio::select! {
             () = broker.draining.cancelled() => return,
@@ -52,6 +55,7 @@ pub async fn run(broker: Arc<Broker>) {
         }
         save_checkpoints(&broker, &mut seen).await;
         rest(&broker, &mut seen, idle).await;
+        release_space(&broker, &mut seen, idle * QUIET_PERIODS).await;
         if aged.elapsed() >= READ_CACHE_EVERY {
             aged = Instant::now();
             let engine = broker.engine.clone();
@@ -87,27 +91,36 @@ async fn save_checkpoints(broker: &Arc<Broker>, seen: &mut Seen) {
 }
 
 async fn rest(broker: &Arc<Broker>, seen: &mut Seen, idle: Duration) {
-    type Release = fn(&Engine) -> jangbu_engine::Result<()>;
-    const STEPS: [(u32, &str, Release); 2] = [
-        (1, "memory", Engine::release_memory),
-        (SPACE_PERIODS, "disk space", Engine::release_space),
-    ];
     let changes = broker.engine.stats().changes;
     if changes != seen.changes {
         seen.changes = changes;
-        (seen.since, seen.released) = (Instant::now(), 0);
+        (seen.since, seen.rested) = (Instant::now(), false);
     }
-    let Some(&(periods, what, release)) = STEPS.get(seen.released) else { return };
-    if seen.since.elapsed() < idle * periods {
+    if seen.rested || seen.since.elapsed() < idle {
         return;
     }
     let engine = broker.engine.clone();
-    match spawn_blocking(move || release(&engine)).await {
-        Ok(Ok(())) => jangbu_log::debug!("released storage engine {what} while idle"),
-        Ok(Err(error)) => jangbu_log::debug!(%error, "failed to release storage engine {what}"),
+    match spawn_blocking(move || engine.release_memory()).await {
+        Ok(Ok(())) => jangbu_log::debug!("released storage engine memory while idle"),
+        Ok(Err(error)) => jangbu_log::debug!(%error, "failed to release storage engine memory"),
         Err(error) => {
-            jangbu_log::warn!(%error, "the task that releases storage engine {what} failed")
+            jangbu_log::warn!(%error, "the task that releases storage engine memory failed")
         }
     }
-    seen.released += 1;
+    seen.rested = true;
+}
+
+async fn release_space(broker: &Arc<Broker>, seen: &mut Seen, period: Duration) {
+    let (before, since) = seen.syncs;
+    if since.elapsed() < period {
+        return;
+    }
+    seen.syncs = (broker.engine.stats().syncs, Instant::now());
+    if seen.syncs.0 >= before + QUIET_SYNCS {
+        return;
+    }
+    let engine = broker.engine.clone();
+    if let Ok(Err(error)) = spawn_blocking(move || engine.release_space()).await {
+        jangbu_log::debug!(%error, "failed to delete the journal's prefilled files");
+    }
 }
