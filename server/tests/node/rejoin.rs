@@ -232,6 +232,7 @@ async fn a_salvaged_replica_rebuilds_its_aborted_index_from_before_its_checkpoin
         let is_derived = [1, 0, u64::MAX, u64::MAX].map(u64::to_be_bytes).concat();
         engine.set_node_value("repaired.1.details", &[&[1], &is_derived[..]].concat()).unwrap();
         engine.set_node_value("repaired.1", &[0]).unwrap();
+        engine.set_node_value("repaired", &[]).unwrap();
         let note = engine.rebuilt(log.id()).unwrap().unwrap();
         assert!(note.is_derived && note.unproven_from.is_none());
     });
