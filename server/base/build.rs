@@ -8,6 +8,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/consensus.proto",
         "proto/get.proto",
         "proto/health.proto",
+        "proto/links.proto",
         "proto/metadata.proto",
         "proto/partition.proto",
         "proto/peer.proto",

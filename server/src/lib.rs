@@ -21,3 +21,5 @@ pub use node::{scale, simulation};
 
 #[doc(hidden)]
 pub use jangbu_http::registry_checks;
+#[doc(hidden)]
+pub use jangbu_links::source as link_source;

@@ -59,6 +59,7 @@ use jangbu_http::v1;
 use jangbu_kafka::dispatch::APIS;
 use jangbu_kafka::starting::Starting;
 use jangbu_kafka::{Services, listener};
+use jangbu_links::Links;
 use jangbu_replication::partition::RemoteReads;
 pub use listeners::BoundListener;
 pub use local::Local;
@@ -334,7 +335,10 @@ impl Node {
         v1::spawn_tasks(broker, &coordinators, opened.status.services(), &tasks);
         let backups = Backups::start(broker, &coordinators, &tasks);
         opened.status.set_backups(&backups);
-        let services = Arc::new(Services::new(Arc::clone(&coordinators), backups));
+        let registry = Arc::new(jangbu_http::LinkRegistry(Arc::downgrade(&opened.status)));
+        let links = Links::start(broker, &coordinators, registry, &tasks);
+        opened.status.set_links(&links);
+        let services = Arc::new(Services::new(Arc::clone(&coordinators), backups, links));
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
         self.tasks.spawn(platform::task(security::complete(
             Arc::clone(broker),

@@ -8,6 +8,7 @@ mod backup;
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
 mod cpu;
 mod inspect;
+mod link_source;
 mod log_filter;
 mod recover;
 mod restore;
@@ -16,7 +17,7 @@ mod serve;
 use std::process::ExitCode;
 
 use clap::Parser;
-use jangbu_admin::{acl, cluster, config, group, init, topic, txn, user};
+use jangbu_admin::{acl, cluster, config, group, init, link, topic, txn, user};
 use jangbu_bench as bench;
 use jangbu_cli::{self as cli, pages};
 use jangbu_clusters::schema;
@@ -61,6 +62,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Cluster(ClusterCommand::Recover(args)) => recover::run(args, cli.json).await,
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Backup(command) => backup::run(command, cli.json).await,
+        Command::Link(command) => link::run(command, cli.json).await,
         Command::Restore(args) => restore::run(args, cli.json).await,
         Command::Group(GroupCommand::Redrive(args)) => redrive::run(args, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,
@@ -68,7 +70,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::User(command) => user::run(command, cli.json).await,
         Command::Acl(command) => acl::run(command, cli.json).await,
         Command::Schema(command) => schema::run(command, cli.json).await,
-        Command::Compare(args) => compare::run(args, cli).await,
+        Command::Compare(args) => compare::run(args, cli, schema::copy::differences).await,
         #[cfg(feature = "dashboard")]
         Command::Top(args) => jangbu_admin::top::run(args, cli.json).await,
         #[cfg(not(feature = "dashboard"))]

@@ -39,6 +39,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     // Only a build with test hooks has fail points. `FAILPOINTS` in the environment configures them.
     let _fail_points = fail::has_failpoints().then(fail::FailScenario::setup);
     let settings = configure(args)?;
+    crate::link_source::install();
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
     let Settings { node: config, security, http, .. } = &settings;
     let has_console = http.has_console();

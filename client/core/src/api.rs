@@ -21,9 +21,9 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
     ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
     ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
+    ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest, ShareAcknowledgeRequest,
+    ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
     TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,
 };
 
@@ -54,6 +54,7 @@ apis! {
     ProduceRequest, "Produce", 12, layouts::PRODUCE;
     FetchRequest, "Fetch", 12, layouts::FETCH;
     ListOffsetsRequest, "ListOffsets", 8, layouts::LIST_OFFSETS;
+    OffsetForLeaderEpochRequest, "OffsetForLeaderEpoch", 4, layouts::OFFSET_FOR_LEADER_EPOCH;
     InitProducerIdRequest, "InitProducerId", 4, layouts::INIT_PRODUCER_ID;
     CreateTopicsRequest, "CreateTopics", 7, layouts::CREATE_TOPICS;
     DeleteTopicsRequest, "DeleteTopics", 5, layouts::DELETE_TOPICS;
@@ -149,6 +150,7 @@ calls!(
     OffsetFetchRequest,
     OffsetCommitRequest,
     OffsetDeleteRequest,
+    OffsetForLeaderEpochRequest,
     ShareGroupDescribeRequest,
     AlterShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsRequest,

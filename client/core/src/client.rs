@@ -75,10 +75,14 @@ impl Client {
     /// # Errors
     /// As [`Client::connect`], and one with an [`Error::security_failure`] if a certificate or the login is rejected.
     pub async fn connect_with(config: Config, security: Security) -> Result<Self> {
-        let client = Self { cluster: Arc::new(Cluster::new(config).with_security(security)) };
+        let client = Self::unconnected(config, security);
         // The broker that is asked may be on its way down while the others are there.
         client.retry(|| "metadata", || client.cluster.refresh(Scope::All)).await?;
         Ok(client)
+    }
+
+    pub(crate) fn unconnected(config: Config, security: Security) -> Self {
+        Self { cluster: Arc::new(Cluster::new(config).with_security(security)) }
     }
 
     /// A client that knows no broker, and waits for none.

@@ -290,6 +290,18 @@ impl Cluster {
         if matches!(scope, Scope::All | Scope::Ids(_)) { Ok(()) } else { outcome }
     }
 
+    /// A broker's response as it is. Only its addresses are remembered.
+    pub(crate) async fn raw_metadata(&self, scope: Scope<'_>) -> Result<MetadataResponse> {
+        let mut response = self.any().await?.call(&metadata_request(scope)).await?;
+        let topics = std::mem::take(&mut response.topics);
+        self.remember(response.clone(), Scope::Ids(&[]))?;
+        let mut state = self.state();
+        if state.connections.values().any(|connection| connection.is_alive()) {
+            state.bootstrap = None;
+        }
+        Ok(response.with_topics(topics))
+    }
+
     /// All topics of the last [`Scope::All`] refresh, by name.
     pub(crate) fn topics(&self) -> Vec<Arc<Topic>> {
         let mut topics: Vec<_> = self.state().topics.values().cloned().collect();

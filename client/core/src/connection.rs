@@ -307,6 +307,11 @@ impl Connection {
         }
     }
 
+    /// Whether the broker knows this version of a request.
+    pub(crate) fn supports<R: Api>(&self, version: i16) -> bool {
+        self.versions.get(&R::KEY).is_some_and(|(low, high)| (*low..=*high).contains(&version))
+    }
+
     /// Whether the broker knows a request's version 0, the only one of jangbu's own.
     pub(crate) fn lists(&self, key: i16) -> bool {
         self.versions.get(&key).is_some_and(|(low, _)| *low == 0)
@@ -400,7 +405,7 @@ impl Connection {
         })
     }
 
-    fn submit_version<R: Request>(
+    pub(crate) fn submit_version<R: Request>(
         &self,
         request: &R,
         version: i16,

@@ -11,6 +11,7 @@ mod dead_letters;
 mod discard;
 mod fallback;
 mod fetch;
+mod links;
 mod partitions;
 mod quorum;
 mod space;
@@ -43,6 +44,7 @@ const CERTIFICATES: &str = "certificates";
 const BACKUP: &str = "backup";
 const DEAD_LETTERS: &str = "dead_letters";
 const CONFLICTS: &str = "conflicts";
+const LINKS: &str = "links";
 
 /// The state of a cluster at one moment.
 ///
@@ -185,6 +187,7 @@ impl ClusterHealth {
             HealthCheck { name: BACKUP, findings: backup::check(view) },
             HealthCheck { name: DEAD_LETTERS, findings: dead_letters::check(view) },
             HealthCheck { name: CONFLICTS, findings: conflicts::check(view) },
+            HealthCheck { name: LINKS, findings: links::check(view) },
         ]
     }
 
@@ -231,6 +234,7 @@ impl HealthCheck {
         BACKUP,
         DEAD_LETTERS,
         CONFLICTS,
+        LINKS,
     ];
 
     /// The status of its most serious finding.

@@ -52,6 +52,9 @@ mod health;
 pub mod in_process;
 #[cfg(feature = "key-lookup")]
 mod keys;
+#[cfg(feature = "admin")]
+#[doc(hidden)]
+pub mod links;
 mod logging;
 mod metrics;
 #[cfg(test)]

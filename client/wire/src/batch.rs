@@ -33,6 +33,7 @@ const CRC_START: usize = 21;
 const CODEC_MASK: i16 = 0x07;
 const LOG_APPEND_TIME: i16 = 0x08;
 const CONTROL: i16 = 0x20;
+const DELETE_HORIZON: i16 = 0x40;
 
 /// Why bytes are no record batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -302,7 +303,7 @@ impl Header {
         self.attributes & CONTROL != 0
     }
 
-    /// Whether the batch stands for records that were given up as lost.
+    /// Whether the batch only takes offsets: a [`placeholder`] or a [`gap`].
     #[must_use]
     #[inline]
     pub fn is_placeholder(&self) -> bool {
@@ -316,6 +317,12 @@ impl Header {
     #[inline]
     pub fn is_thinned(&self) -> bool {
         self.record_count <= self.last_offset_delta && !self.is_placeholder()
+    }
+
+    /// Whether no cleaner has rewritten the batch, so that every copy of it has the same CRC.
+    #[must_use]
+    pub fn is_original(&self) -> bool {
+        self.check_count().is_ok() && self.attributes & DELETE_HORIZON == 0
     }
 
     /// Whether the batch belongs to a transaction and is not its marker.
@@ -457,11 +464,20 @@ pub fn placeholder(offsets: i32) -> [u8; HEADER_BYTES] {
     Header { leader_epoch: 0, record_count: 0, ..Header::new(offsets, 0) }.seal(&[])
 }
 
-/// Whether `batch` is exactly one [`placeholder`].
+/// The timestamp by which a [`gap`] differs from a [`placeholder`].
+pub const GAP_TIMESTAMP: i64 = 1;
+
+/// Like a [`placeholder`], for offsets at which a mirror's source has no records. It stands for no loss.
+pub fn gap(offsets: i32) -> [u8; HEADER_BYTES] {
+    Header { leader_epoch: 0, record_count: 0, ..Header::new(offsets, GAP_TIMESTAMP) }.seal(&[])
+}
+
+/// Whether `batch` is exactly one [`placeholder`], which stands for records that were given up as lost.
 #[inline]
 pub fn is_placeholder(batch: &[u8]) -> bool {
     batch.len() == HEADER_BYTES
-        && Header::parse_stored(batch).is_ok_and(|header| header.is_placeholder())
+        && Header::parse_stored(batch)
+            .is_ok_and(|header| header.is_placeholder() && header.max_timestamp != GAP_TIMESTAMP)
 }
 
 /// A valid batch of one record, `bytes` long, for measurements; what the record holds is nobody's business.

@@ -12,6 +12,9 @@ pub mod get;
 #[allow(missing_docs, clippy::all, reason = "generated code")]
 #[rustfmt::skip]
 pub mod health;
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+#[rustfmt::skip]
+pub mod links;
 
 use bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -25,6 +28,14 @@ pub fn count(message: &[u8], paths: &[&[u32]]) -> Option<usize> {
 /// How many records and headers a [`get::GetResponse`] has; `None` if the bytes are not a message.
 pub fn count_keys(response: &[u8]) -> Option<usize> {
     count(response, &[&[4], &[4, 5]])
+}
+
+/// The offsets that a link's source has beyond the mirror's end, or beyond its cut once it is promoted.
+pub fn links_lag(partition: &links::PartitionStatus) -> Option<u64> {
+    let cut = partition.cut.as_ref();
+    let source_end = partition.source_end.or(cut.and_then(|cut| cut.source_end))?;
+    let end = cut.map(|cut| cut.offset).or(partition.end)?;
+    Some(u64::try_from(source_end.saturating_sub(end)).unwrap_or(0))
 }
 
 /// How many fields there are at a path; `None` when the bytes are no message.

@@ -302,6 +302,7 @@ impl Job<'_> {
             voters: placed.replicas(),
             term: self.seeder.term,
             keeps_producers: self.seeder.keeps_producers,
+            is_mirror: topic.is_mirror(),
         };
         let class = retention::class(&retention::local(&topic.settings, &topic.extra));
         let (engine, group, keyed) =
@@ -390,5 +391,7 @@ fn blank(gap: &Gap) -> Extent {
 
 /// Whether it holds only a placeholder, as after `jangbu backup accept-loss`.
 fn is_blank(leaf: &Extent) -> bool {
-    leaf.kind() == Kind::Segment && leaf.bytes == HEADER_BYTES as u64
+    leaf.kind() == Kind::Segment
+        && leaf.bytes == HEADER_BYTES as u64
+        && leaf.max_timestamp != jangbu_engine::batch::GAP_TIMESTAMP
 }

@@ -10,6 +10,8 @@ mod cluster;
 pub mod http;
 pub mod kafka;
 #[doc(hidden)]
+pub mod links;
+#[doc(hidden)]
 pub mod memory;
 mod object_store;
 pub mod security;
@@ -229,10 +231,7 @@ impl Config {
     /// # Errors
     /// [`Error::UnknownKey`], [`Error::Syntax`].
     pub fn from_toml(text: &str) -> Result<Self, Error> {
-        let table: toml::Table = toml::from_str(text).map_err(|e| Error::Syntax(e.to_string()))?;
-        if let Some(key) = table.keys().find(|key| !KEYS.contains(&key.as_str())) {
-            return Err(Error::UnknownKey { key: key.clone(), nearest: nearest_key(key, KEYS) });
-        }
+        check_keys(text, KEYS, &[])?;
         toml::from_str(text).map_err(|e| Error::Syntax(e.to_string()))
     }
 
@@ -348,6 +347,22 @@ fn check(
     bounds: &'static str,
 ) -> Result<(), Error> {
     if ok { Ok(()) } else { Err(Error::OutOfBounds { key, value: value.to_string(), bounds }) }
+}
+
+/// Refuses a file with other keys than these. An error never suggests an alias.
+fn check_keys(text: &str, keys: &[&'static str], aliases: &[&str]) -> Result<(), Error> {
+    let is_known = |key: &str| keys.contains(&key) || aliases.contains(&key);
+    let table = toml::from_str::<toml::Table>(text).map_err(|e| Error::Syntax(e.to_string()));
+    // A dotted key such as `node.id` makes a table.
+    let is_plain =
+        table.as_ref().is_ok_and(|all| all.iter().all(|(key, it)| is_known(key) && !it.is_table()));
+    if !is_plain && let Some(explained) = kafka::fate::explain_lines(text, is_known) {
+        return Err(Error::Syntax(explained));
+    }
+    match table?.keys().find(|key| !is_known(key)) {
+        Some(key) => Err(Error::UnknownKey { key: key.clone(), nearest: nearest_key(key, keys) }),
+        None => Ok(()),
+    }
 }
 
 fn nearest_key(key: &str, keys: &[&'static str]) -> &'static str {

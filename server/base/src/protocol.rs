@@ -8,6 +8,7 @@ pub mod frame;
 mod key;
 pub mod layouts;
 pub mod legacy;
+pub mod link_status;
 pub mod otlp;
 pub mod proto;
 pub mod version;

@@ -16,6 +16,7 @@ pub fn partition_code(error: &partition::Error) -> ResponseError {
         partition::Error::UnknownEpoch { .. } => ResponseError::UnknownLeaderEpoch,
         partition::Error::Refused(refused) => refused_code(refused),
         partition::Error::Log(error) => log_code(error),
+        partition::Error::Mirror => ResponseError::PolicyViolation,
         partition::Error::Timeout => ResponseError::RequestTimedOut,
         partition::Error::Members(_) => ResponseError::InvalidReplicaAssignment,
     }

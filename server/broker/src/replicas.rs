@@ -33,7 +33,7 @@ use jangbu_base::protocol::version;
 use jangbu_base::resources::journal::Cursor;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_controller::{Controller, TopicPartition, replica_id};
-use jangbu_replication::consensus::{self, Network, ReplicaId, repaired};
+use jangbu_replication::consensus::{self, Network, ReplicaId, force, repaired};
 use jangbu_replication::partition::{
     DiskReads, Partition, Quick, Readers, RemoteReads, Shared, Terms,
 };
@@ -192,6 +192,7 @@ impl Replicas {
         for id in &leftovers.unknown {
             jangbu_log::debug!(partition = %id, "the local metadata is older than the replica; deferring its start");
         }
+        self.stop_below_term_floor(&wanted).await;
         deferred.extend(self.follow_settings(&wanted).await);
         let is_settled = |id: &PartitionId| {
             self.get(*id).is_some() || self.is_fenced(*id) || leftovers.unknown.contains(id)
@@ -241,6 +242,15 @@ impl Replicas {
             joined(tasks.join_next().await)?;
         }
         Ok(())
+    }
+
+    /// A term can be raised only at the start of a replica.
+    async fn stop_below_term_floor(&self, wanted: &BTreeMap<PartitionId, Wanted>) {
+        for (id, wanted) in wanted {
+            if self.get(*id).is_some_and(|running| running.is_below_term(wanted.term_floor)) {
+                self.stop(*id).await;
+            }
+        }
     }
 
     /// Applies the topics' settings, and returns the partitions for which that failed.
@@ -303,8 +313,12 @@ impl Replicas {
             self.restart_alone(&log, wanted.replica).await.map_err(|e| failed(e.to_string()))?;
         }
         self.resume_outdated(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
+        if force::is_below(&log, wanted.term_floor) {
+            let raised = force::raise_term(&log, wanted.replica, wanted.term_floor);
+            raised.map_err(|e| failed(e.to_string()))?;
+        }
         if let Some(members) = self.first_members(&wanted.partition) {
-            let last = self.controller.image().last_term;
+            let last = self.controller.image().last_term.max(wanted.term_floor);
             let begun = consensus::begin(&log, wanted.replica, &members, last).await;
             begun.map_err(|e| failed(e.to_string()))?;
         }

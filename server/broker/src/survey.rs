@@ -16,7 +16,7 @@ mod readiness;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -32,6 +32,7 @@ pub use self::report::report;
 use crate::Broker;
 use crate::endpoints::ListenerView;
 use jangbu_base::protocol::proto::health::{Node, Partition, Snapshot, node::State};
+use jangbu_base::protocol::proto::links::Summary;
 use jangbu_base::protocol::proto::peer::quorum_state::Member;
 use jangbu_boxed::boxed;
 use jangbu_controller::Controller;
@@ -60,6 +61,19 @@ pub struct Surveys {
     probe: Arc<Semaphore>,
     readiness: readiness::Readiness,
     pub blocked_letters: letters::Blocked,
+    pub links: OnceLock<Weak<dyn LinkSummaries>>,
+}
+
+/// The node's cluster links, which run in a higher layer.
+pub trait LinkSummaries: Send + Sync {
+    fn summaries(&self) -> Vec<Summary>;
+}
+
+impl Surveys {
+    /// Each cluster link as this node sees it.
+    pub fn link_summaries(&self) -> Vec<Summary> {
+        self.links.get().and_then(Weak::upgrade).map(|links| links.summaries()).unwrap_or_default()
+    }
 }
 
 impl Default for Surveys {
@@ -68,6 +82,7 @@ impl Default for Surveys {
             turns: Semaphore::new(SURVEYS_MAX),
             probe: Arc::new(Semaphore::new(1)),
             blocked_letters: letters::Blocked::default(),
+            links: OnceLock::new(),
             readiness: readiness::Readiness::default(),
         }
     }

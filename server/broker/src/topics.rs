@@ -4,6 +4,7 @@ pub mod creation;
 pub mod deletion;
 pub mod factor;
 pub mod growth;
+pub mod mirror;
 pub mod movement;
 pub mod quota;
 
@@ -67,7 +68,8 @@ pub fn is_internal(topic: &str) -> bool {
     matches!(topic, OFFSETS_TOPIC | SCHEMAS_TOPIC | TRANSACTIONS_TOPIC)
 }
 
-/// Refuses new `configs` with which the schema registry or the transaction coordinator could lose records.
+/// Refuses new `configs` with which the schema registry or the transaction coordinator could lose records, or that a
+/// link would overwrite.
 ///
 /// # Errors
 /// POLICY_VIOLATION.
@@ -75,6 +77,7 @@ pub fn check_protected(
     topic: &jangbu_controller::Topic,
     configs: &BTreeMap<String, String>,
 ) -> Result<(), Refusal> {
+    mirror::check_configs(topic, configs)?;
     let is_changed = |name: &&str| configs.get(*name) != topic.configs.get(*name);
     match ["cleanup.policy", "jangbu.durability"].into_iter().find(is_changed) {
         Some(name) if matches!(topic.name.as_str(), SCHEMAS_TOPIC | TRANSACTIONS_TOPIC) => {
@@ -246,7 +249,7 @@ fn check_lists(
 }
 
 /// Refuses new partitions that could store nothing, because no majority of their replicas has disk space.
-fn check_space(broker: &Broker, topic: &str, partitions: &[Vec<i32>]) -> Result<(), Refusal> {
+pub fn check_space(broker: &Broker, topic: &str, partitions: &[Vec<i32>]) -> Result<(), Refusal> {
     for replicas in partitions {
         let full: Vec<_> = replicas.iter().filter(|node| broker.is_full(**node)).collect();
         if !full.is_empty() && 2 * full.len() >= replicas.len() {

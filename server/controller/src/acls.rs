@@ -72,12 +72,12 @@ pub(super) fn restore(data: &mut Data, stored: &[proto::Acl]) -> Option<()> {
     Some(())
 }
 
-fn parse(data: &Data, command: &proto::Acls) -> Result<BTreeSet<Acl>, outcome::Error> {
+pub(super) fn parse(data: &Data, command: &proto::Acls) -> Result<BTreeSet<Acl>, outcome::Error> {
     super::version::require_security(data)?;
     command.acls.iter().map(from_proto).collect::<Option<_>>().ok_or(outcome::Error::Stale)
 }
 
-fn list(acls: &[&Acl]) -> proto::Acls {
+pub(super) fn list(acls: &[&Acl]) -> proto::Acls {
     proto::Acls { acls: acls.iter().copied().map(to_proto).collect() }
 }
 
@@ -99,7 +99,7 @@ fn to_proto(acl: &Acl) -> proto::Acl {
     }
 }
 
-fn from_proto(acl: &proto::Acl) -> Option<Acl> {
+pub(super) fn from_proto(acl: &proto::Acl) -> Option<Acl> {
     let codes = Codes {
         resource_type: acl.resource_type.try_into().ok()?,
         name: acl.name.as_str(),

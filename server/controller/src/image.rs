@@ -103,13 +103,18 @@ pub struct Topic {
     pub extra: ExtraSettings,
     /// After a restore, no record expires or is compacted before this time. A change of the configs for either ends that.
     pub retention_paused_until_ms: i64,
+    /// Set if it is or was the mirror of a topic in another cluster.
+    pub mirror: Option<Arc<proto::Mirror>>,
     /// This node's counters. They are not metadata, but live here so that counting needs no lookup and they end with the topic.
     pub traffic: Arc<Traffic>,
 }
 
 impl Topic {
-    /// The settings that retention follows at `now_ms`.
+    /// The settings that retention follows at `now_ms`. A mirror follows its source's log start instead.
     pub fn retention_at(&self, now_ms: i64) -> TopicSettings {
+        if self.is_mirror() {
+            return TopicSettings { retention_ms: -1, retention_bytes: -1, ..self.settings };
+        }
         let is_paused = self.is_paused_at(now_ms);
         if is_paused { TopicSettings { retention_ms: -1, ..self.settings } } else { self.settings }
     }
@@ -144,6 +149,8 @@ pub struct Data {
     pub(super) outcomes: super::outcomes::Outcomes,
     pub(crate) next_group: u32,
     pub next_producer_id: i64,
+    /// Brokers discard their unused producer ids below this one.
+    pub(super) producer_id_floor: i64,
     pub brokers: BTreeMap<i32, Broker>,
     /// Configs set on brokers at run time; `None` is every broker.
     pub(super) broker_configs: BTreeMap<Option<i32>, BTreeMap<String, String>>,
@@ -178,6 +185,8 @@ pub struct Data {
     pub restores: super::restores::Restores,
     /// The policy and the writer of the backup.
     pub backup: proto::Backup,
+    /// The cluster links.
+    pub links: super::links::Links,
     /// The console sessions.
     pub sessions: super::SessionTable,
     /// Changes with topics, placements, configs, ACLs and users; not with leaders and liveness.
@@ -469,7 +478,7 @@ impl Data {
         let Some(topic) = self.names.remove(&id).and_then(|name| self.topics.remove(&name)) else {
             return false;
         };
-        self.last_term = self.last_term.max(last_term);
+        self.last_term = self.last_term.max(last_term).max(topic.term_floor());
         self.topic_changes.push(id);
         self.deletions += 1;
         self.dotted.remove(&(topic.name.replace('.', "_"), topic.name.clone()));

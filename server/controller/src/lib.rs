@@ -17,6 +17,7 @@ mod backup;
 mod endpoint;
 mod healing;
 mod image;
+pub mod links;
 mod machine;
 mod members;
 mod names;
@@ -426,7 +427,8 @@ impl Controller {
     #[boxed]
     pub async fn next_producer_id(&self) -> Result<i64, Error> {
         loop {
-            if let Some(id) = self.producer_ids.lock().next() {
+            let floor = self.image().producer_id_floor;
+            if let Some(id) = self.producer_ids.lock().find(|id| *id >= floor) {
                 return Ok(id);
             }
             let count = PRODUCER_ID_BLOCK;

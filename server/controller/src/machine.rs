@@ -113,7 +113,8 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
             data.metadata_version = data.metadata_version.max(c.version);
             Ok(())
         }
-        Command::CreateTopic(c) => create_topic(data, c),
+        Command::CreateTopic(c) => create_topic(data, c, None),
+        Command::ChangeLink(c) => super::links::apply(data, c),
         Command::RestoreTopic(c) => super::restores::apply(data, c),
         Command::ClaimManifest(c) => super::backup::claim(data, c),
         Command::SetBackupPolicy(c) => super::backup::set_policy(data, c),
@@ -167,7 +168,11 @@ fn init_cluster(data: &mut Data, command: proto::InitCluster) {
     data.last_broker = data.last_broker.max(command.last_broker);
 }
 
-fn create_topic(data: &mut Data, command: proto::CreateTopic) -> Result<(), outcome::Error> {
+pub(super) fn create_topic(
+    data: &mut Data,
+    command: proto::CreateTopic,
+    mirror: Option<Arc<proto::Mirror>>,
+) -> Result<(), outcome::Error> {
     let id = Uuid::from_slice(&command.id).map_err(|_| outcome::Error::Stale)?;
     match data.topic(&command.name) {
         Some(same) if same.id == id => return Ok(()),
@@ -184,6 +189,7 @@ fn create_topic(data: &mut Data, command: proto::CreateTopic) -> Result<(), outc
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
         retention_paused_until_ms: 0,
+        mirror,
         traffic: Arc::default(),
     });
     Ok(())

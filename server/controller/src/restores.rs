@@ -86,6 +86,7 @@ impl Data {
             settings: TopicSettings::defaults(),
             extra: ExtraSettings::defaults(),
             retention_paused_until_ms: restore.retention_paused_until_ms,
+            mirror: None,
             traffic: Arc::default(),
         };
         topic.resolve(self.own_configs());

@@ -66,6 +66,7 @@ pub fn plan(
         place_topic(&mut topic, required.replication_factor, &mut candidates, term);
         state.topics.push(topic);
     }
+    state.links.values_mut().for_each(|link| link.is_paused = true);
     state.broker_configs.retain(|configs| configs.broker.is_none());
     let state = proto::State {
         cluster_id: cluster_id.to_owned(),

@@ -19,6 +19,7 @@ pub mod catalogs;
 mod commit;
 pub mod consumer;
 mod coordinator;
+pub mod copies;
 mod driver;
 pub mod effects;
 mod embedded;

@@ -41,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::clients::{Clients, Source};
 use self::origin::Origins;
-pub use self::registry::local::call_registry;
+pub use self::registry::local::{LinkRegistry, call_registry};
 pub use self::registry::offline as registry_checks;
 use self::upload::Uploads;
 use crate::status::Status;

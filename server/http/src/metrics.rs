@@ -8,6 +8,7 @@ mod errors;
 mod families;
 mod groups;
 mod health;
+mod links;
 mod page;
 mod process;
 mod repair;
@@ -25,6 +26,7 @@ use tokio::task::JoinError;
 use clients::Clients;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::health::{Backup, Damage, Space};
+use jangbu_base::protocol::proto::links::Summary;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_broker::{Broker, survey};
 use jangbu_coordinator::Coordinators;
@@ -46,6 +48,7 @@ struct Sources<'a> {
     usage: Space,
     damage: Damage,
     backup: Backup,
+    links: Vec<Summary>,
     process: Process,
     /// The limit on the series of each of `topics`, `lag`, `shares`, `transactions` and `clients`.
     series_max: usize,
@@ -93,6 +96,7 @@ fn render(
         usage: broker.space(),
         damage: survey::damage(broker),
         backup: survey::backup(broker),
+        links: broker.surveys.link_summaries(),
         process: Process::read(),
         series_max,
         topics: Topics::read(broker, series_max),

@@ -12,6 +12,7 @@ use jangbu_base::config::http::HttpConfig;
 use jangbu_base::security::Security;
 use jangbu_broker::Broker;
 use jangbu_coordinator::Coordinators;
+use jangbu_links::Links;
 
 /// The log says again what the node still waits for.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
@@ -24,6 +25,7 @@ pub struct Status {
     broker: OnceLock<Arc<Broker>>,
     coordinators: OnceLock<Weak<Coordinators>>,
     backups: OnceLock<Weak<Backups>>,
+    links: OnceLock<Weak<Links>>,
     waiting: Mutex<Waiting>,
     held: Mutex<Option<&'static str>>,
 }
@@ -46,6 +48,7 @@ impl Status {
             broker: OnceLock::new(),
             coordinators: OnceLock::new(),
             backups: OnceLock::new(),
+            links: OnceLock::new(),
             waiting: Mutex::new(waiting),
             held: Mutex::default(),
         }
@@ -116,6 +119,15 @@ impl Status {
     /// The backup service, while it runs.
     pub fn backups(&self) -> Option<Arc<Backups>> {
         self.backups.get()?.upgrade()
+    }
+
+    pub fn set_links(&self, links: &Arc<Links>) {
+        self.links.get_or_init(|| Arc::downgrade(links));
+    }
+
+    /// The cluster links, while they run.
+    pub fn links(&self) -> Option<Arc<Links>> {
+        self.links.get()?.upgrade()
     }
 
     /// The coordinators, while they run.

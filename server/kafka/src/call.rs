@@ -23,6 +23,7 @@ use jangbu_base::security::principal::Caller;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_coordinator::{Coordinators, groups, schemas, share, transactions};
+use jangbu_links::Links;
 use jangbu_produce::order::ProduceOrder;
 
 /// What most answers fit into.
@@ -53,12 +54,13 @@ pub(super) struct Format {
 pub struct Services {
     pub coordinators: Arc<Coordinators>,
     pub backups: Arc<Backups>,
+    pub links: Arc<Links>,
     share_sessions: ShareSessions,
 }
 
 impl Services {
-    pub fn new(coordinators: Arc<Coordinators>, backups: Arc<Backups>) -> Self {
-        Self { coordinators, backups, share_sessions: ShareSessions::default() }
+    pub fn new(coordinators: Arc<Coordinators>, backups: Arc<Backups>, links: Arc<Links>) -> Self {
+        Self { coordinators, backups, links, share_sessions: ShareSessions::default() }
     }
 }
 
@@ -256,6 +258,11 @@ impl Call {
     /// The backup service of this node.
     pub fn backups(&self) -> &Arc<Backups> {
         &self.services.backups
+    }
+
+    /// The cluster links of this node.
+    pub fn links(&self) -> &Arc<Links> {
+        &self.services.links
     }
 
     /// The group coordinator of this node.

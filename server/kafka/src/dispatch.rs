@@ -212,6 +212,8 @@ pub static APIS: &[Api] = &[
         => raw handlers::manage_backup::handle),
     api!(own ManageConflict, 0..=0, Handler("Alter on the cluster; to read, also Read on the topic")
         => raw handlers::manage_conflict::handle),
+    api!(own ManageLinks, 0..=0, Handler("Describe on the cluster; to change a link, Alter on the cluster")
+        => raw handlers::manage_links::handle),
 ];
 
 /// Looks up the API and version that a request frame names.

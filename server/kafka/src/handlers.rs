@@ -56,6 +56,7 @@ pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 pub(crate) mod manage_backup;
 pub(crate) mod manage_conflict;
+pub(crate) mod manage_links;
 pub(crate) mod metadata;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;

@@ -24,7 +24,7 @@ const INLINE_LEVEL_MAX: i32 = 3;
 const FLUSH_LEVEL: i32 = 1;
 
 /// `batch` as it is to be stored: compressed if the topic and the effort allow it, every broker can read it, and it shrinks.
-pub(super) async fn stored_form(
+pub async fn stored_form(
     broker: &Broker,
     topic: &Topic,
     partition: &Arc<Partition>,

@@ -13,7 +13,7 @@
 
 mod admit;
 pub mod append;
-mod at_rest;
+pub mod at_rest;
 pub mod check;
 mod compression;
 pub mod order;
@@ -30,7 +30,7 @@ use self::admit::Admitted;
 use self::append::{Batch, Context, Proposal};
 use self::check::{Rejection, Rules};
 use self::order::Target;
-use jangbu_broker::topics::{Refusal, is_internal};
+use jangbu_broker::topics::{Refusal, is_internal, mirror};
 use jangbu_broker::{Broker, Lookup, now_ms};
 use jangbu_controller::Topic;
 use jangbu_coordinator::schemas::Registry;
@@ -61,6 +61,11 @@ pub fn check_writable(topic: &str) -> Result<(), Refusal> {
         return Err(Refusal::new(ResponseError::InvalidTopicException, text));
     }
     Ok(())
+}
+
+/// Refuses the broker's own topics, and mirrors.
+pub fn check_topic(topic: &Topic) -> Result<(), Refusal> {
+    check_writable(&topic.name).and_then(|()| mirror::check_writable(topic))
 }
 
 /// This node's replica of a partition.

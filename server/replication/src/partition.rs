@@ -17,6 +17,7 @@ mod keys;
 mod loads;
 mod machine;
 mod members;
+mod mirror;
 mod quick;
 mod readers;
 mod reading;
@@ -51,6 +52,7 @@ use jangbu_base::resources::metrics::Metrics;
 pub use keys::Wanted;
 pub(crate) use loads::Loads;
 use machine::{PartitionMachine, Progress};
+pub use mirror::{MirrorCommit, MirrorTail};
 pub use quick::Quick;
 pub use readers::Readers;
 pub use seed::{Seed, SeedPlan};
@@ -90,6 +92,9 @@ pub enum Error {
     /// The caller knows a newer leader epoch than this replica.
     #[error("leader epoch {given} is newer than the current epoch {current}")]
     UnknownEpoch { given: i32, current: i32 },
+    /// Only a cluster link may write here.
+    #[error("the partition is a mirror, which is read-only until it is promoted")]
+    Mirror,
     /// The producer's batch is not the next one.
     #[error(transparent)]
     Refused(#[from] Refused),
@@ -476,6 +481,9 @@ impl<L: Log> Partition<L> {
         if after.is_some_and(|after| after != round) {
             return Err(Error::Interrupted);
         }
+        if self.is_mirror() {
+            return Err(Error::Mirror);
+        }
         let follows_lost = || lost.is_some_and(|at| at.elapsed() < FOLLOWING);
         let judgement = match self.progress.judge(header, guard, round.term, follows_lost) {
             Ok(judgement) => judgement,
@@ -494,7 +502,8 @@ impl<L: Log> Partition<L> {
                 // It counts as in flight, so the producer's next batch would be stored behind a gap.
                 let _critical = Critical::enter();
                 fail::fail_point!("partition-propose-before");
-                let proposed = self.group.propose_in_turn(batch).await;
+                let proposed =
+                    self.group.propose_in_turn(round.term, EntryKind::Batch, batch).await;
                 Step::Proposed(proposed.inspect_err(|_| self.progress.doubt())?)
             }
             Judgement::Duplicate(seen) => Step::Known(seen),

@@ -321,6 +321,13 @@ impl Cluster {
         });
     }
 
+    fn links(self: &Arc<Self>, incoming: Incoming, request: bytes::Bytes) {
+        self.spawn(incoming, async move |cluster| {
+            let links = cluster.status.links().ok_or("the node is starting")?;
+            links.serve(request).await.map(Response::Links)
+        });
+    }
+
     /// Serves a request that came by a detour, or passes it on within the limit for its kind.
     fn detour(self: &Arc<Self>, incoming: Incoming, detour: Detour) {
         let envelope = match Envelope::open(incoming.from, detour) {
@@ -451,6 +458,7 @@ impl Service for Answers {
             Request::IdentifyEntry(request) => cluster.identify_entry(incoming, request),
             Request::Share(request) => cluster.share(incoming, request),
             Request::Backup(request) => cluster.backup(incoming, request),
+            Request::Links(request) => cluster.links(incoming, request),
             Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),

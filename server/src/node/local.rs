@@ -51,7 +51,8 @@ impl Local {
         let coordinators = self.status.coordinators().ok_or(io::ErrorKind::ConnectionRefused)?;
         let (broker, listener) = (Arc::clone(&self.broker), Arc::clone(&self.listener));
         let backups = self.status.backups().ok_or(io::ErrorKind::ConnectionRefused)?;
-        let services = Arc::new(jangbu_kafka::Services::new(coordinators, backups));
+        let links = self.status.links().ok_or(io::ErrorKind::ConnectionRefused)?;
+        let services = Arc::new(jangbu_kafka::Services::new(coordinators, backups, links));
         jangbu_kafka::connect_locally(broker, services, listener, &self.tasks).await
     }
 

@@ -56,6 +56,7 @@ pub(super) struct Opened {
     pub(super) has_peers: bool,
     /// Whether an object store is configured.
     pub(super) has_store: bool,
+    deletes_topics: bool,
     pub(super) tasks: TaskTracker,
     pub(super) draining: CancellationToken,
     pub(super) failed: CancellationToken,
@@ -189,6 +190,7 @@ impl Opened {
             http_addr,
             has_peers,
             has_store: false,
+            deletes_topics: storage.delete_topic_enable,
             tasks,
             draining,
             failed,
@@ -259,6 +261,9 @@ impl Opened {
             reported::broker_values(&self.config, settings, &self.kafka, self.http_addr, address);
         if self.has_store {
             started.set("remote.log.storage.system.enable", "true").expect("a boolean config");
+        }
+        if !self.deletes_topics {
+            started.set("delete.topic.enable", "false").expect("a boolean config");
         }
         let holder = Holder { broker: standing.node, started };
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };

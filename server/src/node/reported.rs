@@ -77,6 +77,10 @@ fn security_values(security: &SecurityConfig, kafka: &[Bound]) -> Vec<(&'static 
             has_own_names.then(|| joined(kafka, |one| format!("{}:{}", one.name, one.protocol))),
         ),
         ("authorizer.class.name", security.authorize.then(|| AUTHORIZER.to_owned())),
+        (
+            "allow.everyone.if.no.acl.found",
+            security.allow_everyone_if_no_acl.then(|| "true".into()),
+        ),
         ("security.inter.broker.protocol", security.has_peer_credentials().then(|| "SSL".into())),
         ("ssl.client.auth", ssl.map(|listener| listener.client_auth.to_string())),
         ("ssl.keystore.location", path(&security.tls_cert)),

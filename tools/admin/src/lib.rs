@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod config;
 pub mod group;
 pub mod init;
+pub mod link;
 #[cfg(feature = "dashboard")]
 pub mod top;
 pub mod topic;

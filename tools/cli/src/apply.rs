@@ -98,6 +98,7 @@ pub enum Kind {
     Quotas,
     Users,
     Schemas,
+    Links,
 }
 
 impl fmt::Display for Kind {

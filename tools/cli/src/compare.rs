@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exits with 0 only if the clusters agree, and with 1 if anything differs or cannot be checked. Offsets may differ.
-Stop the producers first. A NAME that ends in * is a prefix.
+The last line names what was not compared. Stop the producers first. A NAME that ends in * is a prefix.
 
 Examples:
   jangbu compare kafka.example:9092 jangbu.example:9092
@@ -25,7 +25,13 @@ pub struct CompareArgs {
     /// Kafka client.properties file with the TLS and SASL settings of the target
     #[arg(long, value_name = "FILE")]
     pub target_config: Option<PathBuf>,
-    /// Compare only these topics [default: all but the brokers' and MirrorMaker's own]
+    /// URLs of the source's schema registry [default: that of the named cluster, otherwise the one that the brokers serve]
+    #[arg(long, value_name = "URL")]
+    pub source_registry: Option<String>,
+    /// URLs of the target's schema registry [default: as for the source]
+    #[arg(long, value_name = "URL")]
+    pub target_registry: Option<String>,
+    /// Compare only these topics, with their ACLs and schemas [default: all but the brokers' and MirrorMaker's own]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub topic: Vec<String>,
     /// Leave out these topics
@@ -58,6 +64,9 @@ pub enum Check {
     Groups,
     GroupConfigs,
     Timestamps,
+    Acls,
+    Quotas,
+    Schemas,
 }
 
 impl CompareArgs {

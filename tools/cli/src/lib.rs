@@ -17,6 +17,7 @@ pub mod group;
 pub mod health;
 mod init;
 mod inspect;
+pub mod link;
 pub mod pages;
 mod produce;
 mod recover;
@@ -58,7 +59,7 @@ Exit codes:
   2  invalid command line
   3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
-  5  topic, partition, group, transaction, key, schema, user, ACL, broker, cluster or restore point not found
+  5  topic, partition, group, transaction, key, schema, user, ACL, broker, cluster, link or restore point not found
   6  timed out waiting for a response or acknowledgement, or a transaction timed out
 
 Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
@@ -121,6 +122,9 @@ pub enum Command {
     /// Write, list and verify restore points.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Mirror another cluster with the same offsets, to migrate from it or to keep a standby.
+    #[command(subcommand)]
+    Link(link::LinkCommand),
     /// Build a new cluster from a backup.
     Restore(Box<restore::RestoreArgs>),
     /// List, describe and delete consumer and share groups, and reset their offsets.
@@ -138,7 +142,7 @@ pub enum Command {
     /// List, register, check, delete, export and import schemas.
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
-    /// Check that two clusters have the same committed records, configs and group positions.
+    /// Check that two clusters have the same committed records, configs, group positions, ACLs, quotas and schemas.
     Compare(compare::CompareArgs),
     /// Monitor brokers, topics and groups in real time.
     Top(top::TopArgs),

@@ -3,7 +3,7 @@
 //! Text becomes a `document`, that a `file`, and its comparison with a `target` a `plan` with a `review`.
 //!
 //! Invariants:
-//! - Only Kafka's protocol and Confluent's registry API are used.
+//! - Only Kafka's protocol and Confluent's registry API are used, except for links.
 //! - Nothing is written before the whole file has passed every check, including the brokers' own.
 //! - No state is kept, so applying the file again completes an interrupted run.
 
@@ -12,6 +12,7 @@ mod configs;
 mod document;
 pub mod export;
 mod file;
+mod links;
 mod plan;
 mod quotas;
 mod replication;

@@ -4,6 +4,7 @@
 
 mod config;
 mod context;
+pub mod copy;
 mod delete;
 pub(crate) mod import;
 pub(crate) mod infer;

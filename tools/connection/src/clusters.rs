@@ -7,6 +7,7 @@
 
 pub mod import;
 mod jaas;
+pub mod link;
 mod properties;
 mod settings;
 
@@ -196,6 +197,14 @@ pub fn compared(name: &str, config: Option<&Path>) -> anyhow::Result<(String, Se
     let settings =
         config.map(read_properties).transpose()?.map_or(cluster.settings, |it| it.settings);
     Ok((cluster.brokers, settings.security(&format!(" on {name}"))?))
+}
+
+/// The registry of one side of a comparison, if its named cluster has one.
+///
+/// # Errors
+/// As [`meant`].
+pub fn compared_registry(name: &str) -> anyhow::Result<Option<String>> {
+    if name.contains(':') { Ok(None) } else { Ok(stored(Some(name))?.registry) }
 }
 
 /// `base` under the flags, and under the variables unless a flag chose it.

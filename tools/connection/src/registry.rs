@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures_util::StreamExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
 use jangbu_cli::{Brokers, RegistryArgs};
 use jangbu_client::schema::{self as api, Registry, RegistryConfig};
@@ -43,6 +43,28 @@ pub fn client<'a>(
 async fn find_client(args: &RegistryArgs, brokers: &Brokers) -> anyhow::Result<Registry> {
     let (urls, security) = locate(args, brokers).await?;
     Ok(Registry::with_security(RegistryConfig::for_urls(&urls), security)?)
+}
+
+/// A client for the registry at `urls`, or else for the one that the brokers of `client` serve, if they do.
+///
+/// # Errors
+/// As [`client`].
+pub fn of_cluster<'a>(
+    client: &'a Client,
+    urls: Option<&'a str>,
+    security: &'a Security,
+) -> BoxFuture<'a, anyhow::Result<Option<Registry>>> {
+    Box::pin(async move {
+        let urls = match urls {
+            Some(urls) => urls.to_owned(),
+            None => match advertised(client).await {
+                Err(error) if error.is::<NotServed>() => return Ok(None),
+                urls => urls.context("cannot find the schema registry")?,
+            },
+        };
+        let config = RegistryConfig::for_urls(&with_schemes(&urls, security.uses_tls()));
+        Ok(Some(Registry::with_security(config, security.clone())?))
+    })
 }
 
 /// The base URLs of the nodes that serve the registry of [`client`], and its credentials. If that registry is not

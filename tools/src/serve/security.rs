@@ -36,6 +36,7 @@ pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow
         (&mut config.peer_ca, &args.peer_ca),
         (&mut config.peer_ca_password_file, &args.peer_ca_password_file),
         (&mut config.peer_secret_file, &args.peer_secret_file),
+        (&mut config.link_credentials_dir, &args.link_credentials_dir),
     ];
     paths.into_iter().for_each(|(value, given)| replace(value, given.as_ref()));
     replace(&mut config.tls_principal_rules, args.tls_principal_rules.as_ref());

@@ -1,8 +1,25 @@
 //! Everything that is printed: results on standard output, errors and logs on standard error.
 
+use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
 
 use serde_json::{Value, json};
+
+thread_local! {
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a command's code inside a node, whose standard error is its log: this thread prints no notes and no progress.
+pub fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    let was_quiet = IS_QUIET.replace(true);
+    let result = work();
+    IS_QUIET.set(was_quiet);
+    result
+}
+
+pub(crate) fn is_quiet() -> bool {
+    IS_QUIET.get()
+}
 
 /// Prints a line.
 ///
@@ -68,8 +85,10 @@ pub fn table(header: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
 
 /// Prints something worth knowing on standard error.
 pub fn note(text: &str) {
-    // Nobody is left to tell if standard error is closed.
-    let _ = writeln!(io::stderr(), "{text}");
+    if !is_quiet() {
+        // Nobody is left to tell if standard error is closed.
+        let _ = writeln!(io::stderr(), "{text}");
+    }
 }
 
 /// Prints an error and what to do about it on standard error.

@@ -44,7 +44,8 @@ pub enum Unit {
 impl Progress {
     /// Starts at nothing of `total`; a total of 0 is unknown.
     pub fn new(total: u64, unit: Unit) -> Self {
-        let bar = std::io::stderr().is_terminal().then(|| bar(total, unit));
+        let bar =
+            (std::io::stderr().is_terminal() && !output::is_quiet()).then(|| bar(total, unit));
         let now = Instant::now();
         Self { bar, total, unit, started: now, last: now }
     }

@@ -39,12 +39,24 @@ impl Client {
     /// # Errors
     /// Those of the connection, and the code of a coordinator that refuses.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
+        self.committed_with(group, false).await
+    }
+
+    /// With `is_stable`, it fails while a transaction has offsets pending, if the broker supports that.
+    pub(crate) async fn committed_with(
+        &self,
+        group: &str,
+        is_stable: bool,
+    ) -> Result<BTreeMap<TopicPartition, Committed>> {
         let request =
             OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(None);
         let what = || About::from(format!("offsets of group {group}")).group(group);
         let answer = self
             .retry(what, async || {
-                let answer = self.coordinator(group).await?.1.call(&request).await?;
+                let (_, connection) = self.coordinator(group).await?;
+                let is_stable = is_stable && connection.version::<OffsetFetchRequest>()? >= 7;
+                let answer =
+                    connection.call(&request.clone().with_require_stable(is_stable)).await?;
                 Error::check(answer.error_code, None, what).map(|()| answer)
             })
             .await?;

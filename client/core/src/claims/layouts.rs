@@ -165,8 +165,11 @@ pub(crate) static FETCH: Response = response(
     ],
 );
 
-static FETCHED_TOPIC: Layout =
-    layout(&[field("topic", TEXT), field("partitions", Array(&Struct(&FETCHED_PARTITION)))]);
+static FETCHED_TOPIC: Layout = layout(&[
+    field("topic", TEXT).until(12),
+    field("topic_id", UUID).since(13),
+    field("partitions", Array(&Struct(&FETCHED_PARTITION))),
+]);
 
 static FETCHED_PARTITION: Layout = Layout {
     fields: &[
@@ -204,6 +207,19 @@ static LISTED_PARTITION: Layout = layout(&[
     field("timestamp", INT64),
     field("offset", INT64),
     field("leader_epoch", INT32).since(4),
+]);
+
+pub(crate) static OFFSET_FOR_LEADER_EPOCH: Response =
+    response(4, &[field("throttle_time_ms", INT32), field("topics", Array(&Struct(&EPOCH_TOPIC)))]);
+
+static EPOCH_TOPIC: Layout =
+    layout(&[field("topic", TEXT), field("partitions", Array(&Struct(&EPOCH_PARTITION)))]);
+
+static EPOCH_PARTITION: Layout = layout(&[
+    field("error_code", INT16),
+    field("partition", INT32),
+    field("leader_epoch", INT32),
+    field("end_offset", INT64),
 ]);
 
 pub(crate) static INIT_PRODUCER_ID: Response = response(

@@ -151,6 +151,9 @@ pub struct Vitals {
     pub conflict_count: u64,
     #[prost(bytes = "vec", tag = "21")]
     pub conflicts: ::prost::alloc::vec::Vec<u8>,
+    /// A length-delimited jangbu.links.Summary for each cluster link.
+    #[prost(bytes = "vec", tag = "22")]
+    pub links: ::prost::alloc::vec::Vec<u8>,
 }
 /// Records that one replica had in place of the partition's current ones, and has set aside.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

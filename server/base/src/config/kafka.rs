@@ -15,6 +15,8 @@ mod client_metrics;
 pub mod connections;
 mod describe;
 mod effective;
+#[doc(hidden)]
+pub mod fate;
 mod group;
 mod ignored;
 mod settings;

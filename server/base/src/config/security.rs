@@ -116,6 +116,9 @@ pub struct SecurityConfig {
     pub peer_secret_file: Option<PathBuf>,
     /// Whether other nodes must authenticate. Default: required once peer credentials are set.
     pub peer_auth: Option<PeerAuthMode>,
+    /// The directory of the files that cluster links may name as their credentials. Default: `link-credentials` in the data
+    /// directory.
+    pub link_credentials_dir: Option<PathBuf>,
 }
 
 impl SecurityConfig {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{Error, check, units};
 
-pub(super) const KEYS: &[&str] = &["erase_deadline_ms", "hold_version"];
+pub(super) const KEYS: &[&str] = &["delete_topic_enable", "erase_deadline_ms", "hold_version"];
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -15,6 +15,9 @@ const DAY_MS: u64 = 86_400_000;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct StorageConfig {
+    /// Whether this node accepts requests that delete a topic; set it on every node. Default true as in Kafka
+    /// (`delete.topic.enable`).
+    pub delete_topic_enable: bool,
     /// Records that were deleted, expired or compacted away are in no file of this node after this long, in ms; between
     /// 1 s and 3,650 days. A shorter deadline rewrites retained data more often. Default 7 days.
     #[serde(deserialize_with = "units::duration_ms")]
@@ -26,7 +29,7 @@ pub struct StorageConfig {
 
 impl Default for StorageConfig {
     fn default() -> Self {
-        Self { erase_deadline_ms: 7 * DAY_MS, hold_version: false }
+        Self { delete_topic_enable: true, erase_deadline_ms: 7 * DAY_MS, hold_version: false }
     }
 }
 

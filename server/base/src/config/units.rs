@@ -5,48 +5,77 @@ use std::fmt;
 use serde::de::{self, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// A number of bytes: `268435456`, or with a unit: `256MiB`, `2 GiB`, `512K`. Units are powers of 1024.
+/// A number of bytes: `268435456`, or with a unit: `256MiB`, `1.5 GiB`, `10Gi`, `512K`. `kB`, `MB`, `GB` and `TB` are powers of
+/// 1000, and the other units powers of 1024.
 ///
 /// # Errors
 /// What is wrong with the text.
 pub fn parse_bytes(text: &str) -> Result<usize, String> {
-    let (digits, unit) = split(text);
-    let shift = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kib" => 10,
-        "m" | "mib" => 20,
-        "g" | "gib" => 30,
-        _ => return Err(format!("unknown size unit `{unit}`; use KiB, MiB or GiB")),
+    let invalid = || format!("`{text}` is not a valid size");
+    let Some((number, unit, "")) = split(text) else { return Err(invalid()) };
+    let lower = unit.to_ascii_lowercase();
+    let power = |letter| "kmgt".find(letter).and_then(|at| u32::try_from(at + 1).ok());
+    let factor = match (lower.chars().next().and_then(power), lower.get(1..)) {
+        _ if matches!(lower.as_str(), "" | "b") => 1,
+        (Some(power), Some("" | "i" | "ib")) => 1024_u64.pow(power),
+        (Some(power), Some("b")) => 1000_u64.pow(power),
+        _ => {
+            return Err(format!(
+                "unknown size unit `{unit}`; use KiB, MiB, GiB or TiB, or kB, MB, GB or TB"
+            ));
+        }
     };
-    let number: usize = digits.parse().map_err(|_| format!("`{text}` is not a valid size"))?;
-    number.checked_mul(1 << shift).ok_or_else(|| format!("`{text}` is too large"))
+    let bytes = scale(number, factor).ok_or_else(invalid)?;
+    usize::try_from(bytes).map_err(|_| format!("`{text}` is too large"))
 }
 
-/// A duration in ms: a number with a unit (`500ms`, `30s`, `10m`, `2h`, `1d`), or `0`.
+/// A duration in ms: numbers with units (`500ms`, `30s`, `10m`, `1.5h`, `1d`, `1w`, `1h30m`), or `0`.
 ///
 /// # Errors
 /// What is wrong with the text.
 pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
-    let (digits, unit) = split(text);
-    let number: u64 = digits.parse().map_err(|_| format!("`{text}` is not a valid duration"))?;
-    let factor = match unit {
-        "" if number == 0 => 1,
-        "" => return Err(format!("`{text}` has no unit; use ms, s, m, h or d")),
-        "ms" => 1,
-        "s" => 1_000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(format!("unknown time unit `{unit}`; use ms, s, m, h or d")),
-    };
-    number.checked_mul(factor).ok_or_else(|| format!("`{text}` is too large"))
+    const UNITS: &str = "use ms, s, m, h, d or w";
+    let invalid = || format!("`{text}` is not a valid duration");
+    let (mut rest, mut sum, mut previous) = (text, 0, u64::MAX);
+    loop {
+        let (number, unit, after) = split(rest).ok_or_else(invalid)?;
+        let factor = match unit {
+            "" if rest == text && scale(number, 1) == Some(0) => 1,
+            "" => return Err(format!("`{text}` has no unit; {UNITS}")),
+            "ms" => 1,
+            "s" => 1_000,
+            "m" | "min" => 60_000,
+            "h" => 3_600_000,
+            "d" => 86_400_000,
+            "w" => 604_800_000,
+            _ => return Err(format!("unknown time unit `{unit}`; {UNITS}")),
+        };
+        sum += scale(number, factor).filter(|_| factor < previous).ok_or_else(invalid)?;
+        if after.is_empty() {
+            return u64::try_from(sum).map_err(|_| format!("`{text}` is too large"));
+        }
+        (rest, previous) = (after, factor);
+    }
 }
 
-/// The number and the unit behind it.
-fn split(text: &str) -> (&str, &str) {
+/// The first number, its unit, and the rest.
+fn split(text: &str) -> Option<(&str, &str, &str)> {
     let text = text.trim();
-    let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
-    (digits, text[digits.len()..].trim())
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let (number, rest) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+    let rest = rest.trim_start();
+    let (unit, rest) = rest.split_at(rest.find(|c: char| !c.is_alphabetic()).unwrap_or(rest.len()));
+    let continues = rest.trim_start().chars().next().is_none_or(|c| c.is_ascii_digit());
+    (!number.is_empty() && continues).then(|| (number, unit, rest.trim_start()))
+}
+
+/// A decimal number times `factor`, rounded down. A fraction must not be rounded to nothing, since 0 often turns a feature off.
+fn scale(number: &str, factor: u64) -> Option<u128> {
+    let times = |digits: &str| Some(u128::from(digits.parse::<u64>().ok()?) * u128::from(factor));
+    let Some((whole, fraction)) = number.split_once('.') else { return times(number) };
+    let divisor = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    Some(times(whole)? + times(fraction)? / divisor).filter(|scaled| *scaled > 0 && factor > 1)
 }
 
 /// Reads a bare number, or a string that `parse` accepts.
@@ -131,10 +160,10 @@ mod tests {
     #[test]
     fn an_invalid_value_in_the_file_names_its_line_and_the_valid_forms() {
         for (line, remedy) in [
-            ("memory = '1GB'", "use KiB, MiB or GiB"),
+            ("memory = '1Gbit'", "use KiB, MiB, GiB or TiB"),
             ("memory = -1", "a number of bytes"),
             ("cache_bytes = 1.5", "\"512MiB\""),
-            ("idle_ms = '10'", "use ms, s, m, h or d"),
+            ("idle_ms = '10'", "use ms, s, m, h, d or w"),
             ("sasl_reauth_ms = true", "a number of milliseconds"),
         ] {
             let error = from_toml(&format!("node = 1\n{line}")).unwrap_err().to_string();
@@ -158,7 +187,28 @@ mod tests {
         assert_eq!(parse_bytes("33554432"), Ok(32 << 20));
         assert_eq!(parse_bytes("2GiB"), Ok(2 << 30));
         assert_eq!(parse_bytes(" 64 m "), Ok(64 << 20));
-        for wrong in ["", "GiB", "1.5GiB", "1 GB", "-1", "99999999999GiB"] {
+        for (text, bytes) in [
+            ("1TiB", 1 << 40),
+            ("1GB", 1_000_000_000),
+            ("10Gi", 10 << 30),
+            ("1.5GiB", 3 << 29),
+            ("0.1kB", 100),
+        ] {
+            assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
+        }
+        for wrong in [
+            "",
+            "GiB",
+            "1.5",
+            "1.GiB",
+            "1,5GiB",
+            "1.2.3G",
+            "0.0001K",
+            "1G1M",
+            "1é",
+            "-1",
+            "99999999999GiB",
+        ] {
             assert!(parse_bytes(wrong).is_err(), "{wrong}");
         }
     }
@@ -170,7 +220,25 @@ mod tests {
         assert_eq!(parse_duration_ms(" 3 s"), Ok(3_000));
         assert_eq!(parse_duration_ms("10m"), parse_duration_ms("600s"));
         assert_eq!(parse_duration_ms("1d"), parse_duration_ms("24h"));
-        for wrong in ["", "10", "s", "-1s", "1.5h", "1 week", "99999999999999999999d"] {
+        for (text, same) in
+            [("1w", "7d"), ("1h30m", "90m"), ("1.5h", "90m"), ("1d 2h 0.5s", "93600500ms")]
+        {
+            assert_eq!(parse_duration_ms(text), Ok(parse_duration_ms(same).unwrap()), "{text}");
+        }
+        for wrong in [
+            "",
+            "10",
+            "s",
+            "-1s",
+            "1h30",
+            "1h0",
+            "1m1h",
+            "1h1h",
+            "1h-5m",
+            "0.5ms",
+            "1 week",
+            "99999999999999999999d",
+        ] {
             assert!(parse_duration_ms(wrong).is_err(), "{wrong}");
         }
     }

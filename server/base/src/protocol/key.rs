@@ -14,6 +14,8 @@ const DISCARD_LOST: i16 = 10_002;
 const MANAGE_BACKUP: i16 = 10_003;
 /// The number of [`Key::ManageConflict`].
 const MANAGE_CONFLICT: i16 = 10_004;
+/// The number of [`Key::ManageLinks`].
+const MANAGE_LINKS: i16 = 10_005;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub enum Key {
     ManageBackup,
     /// Reads or discards records that were set aside; every version is flexible.
     ManageConflict,
+    /// Describes and changes cluster links; every version is flexible.
+    ManageLinks,
 }
 
 impl Key {
@@ -41,6 +45,7 @@ impl Key {
             DISCARD_LOST => Some(Self::DiscardLost),
             MANAGE_BACKUP => Some(Self::ManageBackup),
             MANAGE_CONFLICT => Some(Self::ManageConflict),
+            MANAGE_LINKS => Some(Self::ManageLinks),
             number => ApiKey::try_from(number).ok().map(Self::Kafka),
         }
     }
@@ -54,6 +59,7 @@ impl Key {
             Self::DiscardLost => DISCARD_LOST,
             Self::ManageBackup => MANAGE_BACKUP,
             Self::ManageConflict => MANAGE_CONFLICT,
+            Self::ManageLinks => MANAGE_LINKS,
         }
     }
 
@@ -89,6 +95,7 @@ impl fmt::Debug for Key {
             Self::DiscardLost => f.write_str("DiscardLost"),
             Self::ManageBackup => f.write_str("ManageBackup"),
             Self::ManageConflict => f.write_str("ManageConflict"),
+            Self::ManageLinks => f.write_str("ManageLinks"),
         }
     }
 }

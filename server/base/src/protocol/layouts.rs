@@ -31,7 +31,8 @@ pub fn check(key: impl Into<Key>, version: i16, body: &[u8]) -> Result<(), Malfo
         | Key::DescribeHealth
         | Key::DiscardLost
         | Key::ManageBackup
-        | Key::ManageConflict => None,
+        | Key::ManageConflict
+        | Key::ManageLinks => None,
     };
     let request = found.ok_or(Malformed {
         message: Message::Request,

@@ -55,7 +55,7 @@ impl std::fmt::Debug for metadata::Credential {
     }
 }
 
-pub use jangbu_wire::protobuf::{admin, get, health};
+pub use jangbu_wire::protobuf::{admin, get, health, links};
 
 #[cfg(test)]
 mod tests {
@@ -67,6 +67,7 @@ mod tests {
             ("admin", include_str!("../../../../client/wire/src/protobuf/admin.rs")),
             ("get", include_str!("../../../../client/wire/src/protobuf/get.rs")),
             ("health", include_str!("../../../../client/wire/src/protobuf/health.rs")),
+            ("links", include_str!("../../../../client/wire/src/protobuf/links.rs")),
         ] {
             let generated = format!("{}/jangbu.{name}.rs", env!("OUT_DIR"));
             let (_header, code) = committed.split_once("\n\n").unwrap();

@@ -16,6 +16,7 @@
 //! | 9 | Backups, topic restores and tiered storage |
 //! | 10 | Share groups: their records in `__consumer_offsets`, their configs and their peer requests |
 //! | 11 | The backup's policy and writer in the metadata; topic restores with gaps and producer state |
+//! | 12 | Cluster links: their metadata, partition commands and peer requests; thinned batches in Raft entries (storage format 6) |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -23,7 +24,7 @@
 /// The oldest version that this release can run with.
 pub const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub const CURRENT: u32 = 11;
+pub const CURRENT: u32 = 12;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub const OPERATIONS: u32 = 2;
@@ -64,6 +65,8 @@ pub const OBJECT_STORE: u32 = 9;
 pub const SHARE_GROUPS: u32 = 10;
 /// The first version with the backup's policy and writer in the metadata.
 pub const BACKUP_POLICY: u32 = 11;
+/// The first version with cluster links.
+pub const LINKS: u32 = 12;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jangbu_engine::{Engine, PartitionId, RetentionClass};
+use jangbu_engine::{Engine, PartitionId, RetentionClass, Term};
 
 use super::seeding::SEEDING;
 use jangbu_base::config::kafka::Durability;
@@ -40,6 +40,8 @@ pub struct Wanted {
     pub durability: Durability,
     pub at_rest_level: Option<i32>,
     pub keyed: bool,
+    /// Leaders must have later terms.
+    pub term_floor: Term,
 }
 
 /// What is to be done with what is on disk.
@@ -123,6 +125,7 @@ pub(super) fn wanted(image: &Data, broker: i32, id: PartitionId) -> Option<Wante
     Some(Wanted {
         replica: partition.replica_of(broker)?,
         partition: partition.clone(),
+        term_floor: topic.term_floor(),
         class: retention::class(&retention::local(&topic.settings, &topic.extra)),
         durability: topic.settings.durability,
         at_rest_level: topic.extra.at_rest_level,

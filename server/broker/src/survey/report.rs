@@ -174,7 +174,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         let (names, bytes): (Vec<_>, Vec<_>) = largest(sizes).unzip();
         (space.largest_topics, space.largest_topic_bytes) = (Some(names.join(",")), bytes);
     }
-    let scrub = broker.scrub.summary();
+    let (scrub, links) = (broker.scrub.summary(), broker.surveys.link_summaries());
     let expiring = broker.security.expiries().min_by_key(|(_, expiry)| *expiry);
     Vitals {
         disk_free_bytes: broker.disk.free_bytes(),
@@ -198,5 +198,6 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         blocked_letters: broker.surveys.blocked_letters.encode(),
         conflict_count: broker.conflicts.count(),
         conflicts: broker.conflicts.encode(),
+        links: links.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect(),
     }
 }

@@ -50,7 +50,7 @@ pub fn find(
 /// Deletes and audits a topic for which [`authorize`] has allowed Delete.
 ///
 /// # Errors
-/// POLICY_VIOLATION for a protected topic, THROTTLING_QUOTA_EXCEEDED, or the controller's error.
+/// TOPIC_DELETION_DISABLED, POLICY_VIOLATION for a protected topic, THROTTLING_QUOTA_EXCEEDED, or the controller's error.
 #[boxed]
 pub async fn delete(
     broker: &Broker,
@@ -58,6 +58,10 @@ pub async fn delete(
     topic: &Topic,
     quota: &mut MutationQuota<'_>,
 ) -> Result<(), Refusal> {
+    if !broker.storage.delete_topic_enable {
+        let text = "topic deletion is disabled by the node setting delete_topic_enable";
+        return Err(Refusal::new(ResponseError::TopicDeletionDisabled, text));
+    }
     let protected = match topic.name.as_str() {
         SCHEMAS_TOPIC => Some("this topic stores the schema registry and cannot be deleted"),
         TRANSACTIONS_TOPIC => Some("this topic stores transaction state and cannot be deleted"),

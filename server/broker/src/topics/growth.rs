@@ -39,6 +39,7 @@ pub async fn add_partitions(
         Refusal::new(code, format!("topic {} does not exist", asked.name))
     };
     let topic = broker.topic(asked.name).ok_or_else(missing)?;
+    topics::mirror::check_writable(&topic)?;
     let existing = topic.partitions.len();
     let partitions = new_partitions(broker, &topic, asked)?;
     if validate_only {

@@ -28,6 +28,7 @@ pub(crate) fn cluster(brokers: i32, dead: &[i32], partitions: &[Vec<i32>]) -> Da
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
         retention_paused_until_ms: 0,
+        mirror: None,
         traffic: Default::default(),
     });
     data

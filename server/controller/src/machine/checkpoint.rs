@@ -49,6 +49,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         partitions: t.partitions.iter().map(partition).collect(),
         configs: t.configs.clone(),
         retention_paused_until_ms: t.retention_paused_until_ms,
+        mirror: t.mirror.as_deref().cloned(),
     };
     let configs = |(broker, configs): (&Option<i32>, &BTreeMap<String, String>)| {
         proto::BrokerConfigs { broker: *broker, configs: configs.clone() }
@@ -78,6 +79,8 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         restores: data.restores.pending.clone(),
         failed_restores: data.restores.failed.clone(),
         backup: Some(data.backup.clone()).filter(|backup| *backup != proto::Backup::default()),
+        links: data.links.clone(),
+        producer_id_floor: data.producer_id_floor,
         sessions: data.sessions.to_vec(),
         outcomes: data.outcomes.to_proto(),
     }
@@ -117,6 +120,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.users = Arc::new(users::decode(stored.users).ok_or("a user has no credential")?);
     (data.restores.pending, data.restores.failed) = (stored.restores, stored.failed_restores);
     data.backup = stored.backup.unwrap_or_default();
+    (data.links, data.producer_id_floor) = (stored.links, stored.producer_id_floor);
     data.sessions = SessionTable::restore(stored.sessions);
     for topic in stored.topics {
         insert_topic(&mut data, topic)?;
@@ -141,6 +145,7 @@ fn insert_topic(data: &mut Data, topic: proto::Topic) -> Result<(), String> {
         settings: TopicSettings::defaults(),
         extra: ExtraSettings::defaults(),
         retention_paused_until_ms: topic.retention_paused_until_ms,
+        mirror: topic.mirror.map(Arc::new),
         traffic: Arc::default(),
     });
     for p in told {

@@ -28,6 +28,7 @@ fn metadata(index: u64, partitions: &[TopicPartition]) -> Metadata {
             settings: TopicSettings::defaults(),
             extra: ExtraSettings::defaults(),
             retention_paused_until_ms: 0,
+            mirror: None,
             traffic: Default::default(),
         });
     });

@@ -205,7 +205,7 @@ fn authorize_change(access: &Access, change: &Change) -> Result<(), Error> {
             require(access, Operation::Delete, subject)
         }
         // An import chooses ids and GUIDs, which all subjects share.
-        Change::SetMode { mode: Mode::Import, .. } => {
+        Change::SetMode { mode: Mode::Import, .. } | Change::SkipIds => {
             require(access, Operation::AlterConfigs, GLOBAL)
         }
         // The topic's records are then validated against the target, and rejections describe its schemas.
@@ -240,6 +240,7 @@ fn event(change: &Change) -> (&'static str, String, String) {
         Change::DeleteConfig { subject } => ("delete_subject_config", subject, String::new()),
         Change::SetMode { subject, mode, .. } => ("set_subject_mode", subject, format!("{mode:?}")),
         Change::DeleteMode { subject } => ("delete_subject_mode", subject, String::new()),
+        Change::SkipIds => return ("skip_schema_ids", "(global)".to_owned(), String::new()),
     };
     (action, if subject == GLOBAL { "(global)".to_owned() } else { subject.clone() }, detail)
 }

@@ -55,6 +55,7 @@ pub(super) fn plan(table: &Table, change: &Change) -> Result<Plan, Error> {
             }
             Ok(Plan::one(Record::Mode(subject.clone(), Some(*mode)), json!({"mode": mode})))
         }
+        Change::SkipIds => Ok(Plan::one(table.after_restore(), Value::Null)),
         Change::DeleteMode { subject } => match table.own_mode(subject) {
             Some(mode) => Ok(Plan::one(Record::Mode(subject.clone(), None), json!({"mode": mode}))),
             None if subject == GLOBAL => {

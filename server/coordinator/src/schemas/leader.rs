@@ -49,8 +49,11 @@ impl Registry {
             }
             Request::Register { subject, candidate } => {
                 let older = self.broker.lacking(version::CONTRACTS);
-                self.write(store, move |store| register::plan(store, &subject, &candidate, older))
-                    .await
+                let link = self.broker.controller.image().schema_link().map(str::to_owned);
+                let plan = move |store: &Store| {
+                    register::plan(store, &subject, &candidate, older, link.as_deref())
+                };
+                self.write(store, plan).await
             }
             Request::Change(change) => {
                 self.write(store, move |store| store.read(|t| changes::plan(t, &change))).await

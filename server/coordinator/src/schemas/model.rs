@@ -1,6 +1,6 @@
 //! What the registry stores: schemas, their references, compatibility settings and modes.
 
-use jangbu_schemas::SchemaType;
+use jangbu_schemas::{InlineAvro, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
@@ -29,6 +29,11 @@ impl Stored {
     /// Whether it has a resolved form that differs from its text.
     pub(super) fn is_resolvable(&self) -> bool {
         self.schema_type == SchemaType::Avro && !self.references.is_empty()
+    }
+
+    /// Equal for Avro schemas that Java prints alike, which may have different digests.
+    pub(super) fn outline(&self) -> Option<u64> {
+        (self.schema_type == SchemaType::Avro).then(|| InlineAvro::outline(&self.text))
     }
 
     /// The JSON of its metadata and its rules.

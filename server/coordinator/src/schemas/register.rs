@@ -148,18 +148,24 @@ fn compare(
 
 /// Plans a registration. The table must not change until the plan is committed.
 ///
-/// `older` is a broker that may still have the strict parser.
+/// `older` is a broker that may still have the strict parser. `link` is one whose source assigns the ids.
 pub(super) fn plan(
     store: &Store,
     subject: &str,
     candidate: &Candidate,
     older: Option<i32>,
+    link: Option<&str>,
 ) -> Result<Plan, Error> {
-    let mode = store.read(|table| Ok(table.mode(subject)))?;
+    let mode = store.read(|table| Ok(mode_for(table, subject, candidate)))?;
     let visibility = if mode == Mode::Import { Visibility::All } else { Visibility::Live };
     let submission = Submission::new(store, subject, candidate, visibility)?;
     if let Some(response) = existing(store, subject, candidate, &submission, mode)? {
         return Ok(Plan { batches: Vec::new(), response });
+    }
+    if let Some(link) = link.filter(|_| !candidate.is_copy) {
+        return Err(Code::NotPermitted.error(format!(
+            "The registry follows the source of link {link}; register the schema there, or promote the link"
+        )));
     }
     let number = store.read(|table| next_number(table, subject, candidate))?;
     let imported = candidate.id.filter(|_| mode == Mode::Import);
@@ -188,6 +194,10 @@ pub(super) fn plan(
     let entry = Entry { number, version: Version { id, deleted: false }, stored };
     records.push(Record::Version(subject.to_owned(), number, Some(entry.version)));
     Ok(Plan { batches: vec![records], response: registered(&entry, candidate, &submission) })
+}
+
+fn mode_for(table: &Table, subject: &str, candidate: &Candidate) -> Mode {
+    if candidate.is_copy { Mode::Import } else { table.mode(subject) }
 }
 
 /// The checks that an import skips.
@@ -289,7 +299,10 @@ fn identify(
         (None, Some(id)) => Err(Code::NotPermitted.error(format!(
             "Overwrite new schema with id {id} is not permitted: another schema has this id"
         ))),
-        (None, None) => Ok((last_id.checked_add(1).ok_or_else(|| exhausted("schema id"))?, None)),
+        (None, None) => match submission.find_spelling(store, contract)? {
+            Some((id, stored)) => Ok((id, Some(stored))),
+            None => Ok((last_id.checked_add(1).ok_or_else(|| exhausted("schema id"))?, None)),
+        },
     }
 }
 
@@ -300,10 +313,12 @@ fn exhausted(what: &str) -> Error {
 /// The number of a new version, if the subject's mode allows it.
 fn next_number(table: &Table, subject: &str, candidate: &Candidate) -> Result<i32, Error> {
     let refuse = |text: String| Err(Code::NotPermitted.error(text));
-    table.check_writable(subject)?;
+    if !candidate.is_copy {
+        table.check_writable(subject)?;
+    }
     let last = table.versions(subject, Visibility::All).next_back().map_or(0, |last| last.0);
     let next = last.checked_add(1).ok_or_else(|| exhausted("version number"));
-    match (table.mode(subject), candidate.id) {
+    match (mode_for(table, subject, candidate), candidate.id) {
         (Mode::Import, None) => {
             refuse(format!("Subject {subject} is not in read-write mode: an import needs an id"))
         }

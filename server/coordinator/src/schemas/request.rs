@@ -135,6 +135,8 @@ pub enum Change {
     DeleteMode {
         subject: String,
     },
+    /// After a link's failover: the source may have assigned more ids. Needs `version::LINKS`.
+    SkipIds,
 }
 
 /// A schema as a client submits it.
@@ -151,6 +153,9 @@ pub struct Candidate {
     pub id: Option<i32>,
     pub version: Option<i32>,
     pub guid: Option<Uuid>,
+    /// It comes from a link, and is imported in any mode.
+    #[serde(default)]
+    pub is_copy: bool,
 }
 
 /// Names a version of a subject.
@@ -274,7 +279,8 @@ impl Request {
     pub(super) fn needs_topic(&self) -> bool {
         matches!(
             self,
-            Self::Register { .. } | Self::Change(Change::SetConfig { .. } | Change::SetMode { .. })
+            Self::Register { .. }
+                | Self::Change(Change::SetConfig { .. } | Change::SetMode { .. } | Change::SkipIds)
         )
     }
 

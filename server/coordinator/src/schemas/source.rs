@@ -31,9 +31,7 @@ impl Source {
 
     /// Its self-contained form, if it is Avro.
     pub(super) fn inline(&self) -> Result<InlineAvro, Error> {
-        let imports =
-            self.imports.0.iter().map(|(name, stored)| Import { name, text: &stored.text });
-        Ok(InlineAvro::new(&self.stored.text, &imports.collect::<Vec<_>>())?)
+        self.imports.inline(&self.stored.text)
     }
 
     /// The subjects that it refers to, directly or not.
@@ -92,6 +90,11 @@ impl Imports {
         Ok(Self(
             found.into_iter().map(|(name, stored)| (name.to_owned(), Arc::clone(stored))).collect(),
         ))
+    }
+
+    pub(super) fn inline(&self, text: &str) -> Result<InlineAvro, Error> {
+        let imports = self.0.iter().map(|(name, stored)| Import { name, text: &stored.text });
+        Ok(InlineAvro::new(text, &imports.collect::<Vec<_>>())?)
     }
 
     pub(super) fn parse(&self, kind: SchemaType, text: &str) -> Result<Schema, Error> {

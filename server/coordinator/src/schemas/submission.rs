@@ -22,6 +22,9 @@ use super::records::json;
 use super::request::{Candidate, Visibility};
 use super::source::{Imports, Source, pin};
 
+/// The schemas with the same names that a registration parses, in search of another spelling of itself.
+const SPELLINGS_MAX: usize = 32;
+
 /// A version of a subject with its schema.
 pub(super) struct Entry {
     pub(super) number: i32,
@@ -62,6 +65,9 @@ pub(super) struct Submission {
     identity: Vec<u8>,
     /// The digest for every contract without rules.
     plain_digest: OnceCell<Uuid>,
+    imports: Imports,
+    /// Only of Avro.
+    outline: Option<u64>,
     inline_identity: OnceCell<Option<Vec<u8>>>,
 }
 
@@ -106,6 +112,8 @@ impl Submission {
             given: given.trimmed(),
             identity: schema.identity(),
             plain_digest: OnceCell::new(),
+            imports,
+            outline: (kind == SchemaType::Avro).then(|| InlineAvro::outline(schema.text())),
             inline_identity: OnceCell::new(),
             schema,
             references,
@@ -184,7 +192,7 @@ impl Submission {
                 return Ok(Some(entry));
             }
             for entry in alike() {
-                if self.is_inline_form_of(store, entry)? {
+                if self.prints_as(store, entry.version.id, &entry.stored)? {
                     return Ok(Some(entry));
                 }
             }
@@ -192,15 +200,44 @@ impl Submission {
         Ok(None)
     }
 
-    fn is_inline_form_of(&self, store: &Store, entry: &Entry) -> Result<bool, Error> {
-        let is_inline = self.schema.kind() == SchemaType::Avro && self.references.is_empty();
-        if !is_inline || !entry.stored.is_resolvable() {
+    /// A schema of any subject that has this contract and these references, and that Java prints as it prints this one.
+    pub(super) fn find_spelling(
+        &self,
+        store: &Store,
+        contract: &Contract,
+    ) -> Result<Option<(i32, Arc<Stored>)>, Error> {
+        let alike = store.read(|table| {
+            let ids = self
+                .outline
+                .into_iter()
+                .flat_map(|it| table.ids_by_outline(it))
+                .take(SPELLINGS_MAX);
+            ids.map(|id| Ok((id, Arc::clone(table.schema(id)?)))).collect::<Result<Vec<_>, Error>>()
+        })?;
+        let contract = contract.clone().canonical();
+        for (id, stored) in alike {
+            let is_alike = stored.references == self.references
+                && Contract::new(stored.contract()).canonical() == contract;
+            if is_alike && self.prints_as(store, id, &stored)? {
+                return Ok(Some((id, stored)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether Avro's Java library prints both alike. Digests do not show that, and must stay as earlier releases wrote them.
+    fn prints_as(&self, store: &Store, id: i32, stored: &Stored) -> Result<bool, Error> {
+        let may_be_equal = match stored.references == self.references {
+            true => stored.outline() == self.outline,
+            false => self.references.is_empty() && stored.is_resolvable(),
+        };
+        if self.outline.is_none() || !may_be_equal {
             return Ok(false);
         }
-        let own = self.inline_identity.get_or_init(|| {
-            InlineAvro::new(self.schema.text(), &[]).ok().map(InlineAvro::identity)
-        });
-        let source = store.read(|table| Source::of(table, entry.version.id))?;
+        let own = self
+            .inline_identity
+            .get_or_init(|| self.imports.inline(self.schema.text()).ok().map(InlineAvro::identity));
+        let source = store.read(|table| Source::of(table, id))?;
         Ok(source.inline().is_ok_and(|other| Some(other.identity()) == *own))
     }
 }

@@ -30,6 +30,7 @@ pub struct Table {
     last_id: i32,
     by_digest: BTreeSet<(Uuid, i32)>,
     by_guid: BTreeSet<(Uuid, i32)>,
+    by_outline: BTreeSet<(Option<u64>, i32)>,
     /// Id, subject and version.
     uses: BTreeSet<(i32, String, i32)>,
     /// Subject, version, and the id of a schema that refers to it.
@@ -68,6 +69,7 @@ impl Table {
             self.bytes -= old.bytes() + ENTRY_BYTES;
             self.by_digest.remove(&(old.digest, id));
             self.by_guid.remove(&(old.guid, id));
+            self.by_outline.remove(&(old.outline(), id));
             for reference in &old.references {
                 self.referrers.remove(&(reference.subject.clone(), reference.version, id));
             }
@@ -76,6 +78,7 @@ impl Table {
         self.bytes += new.bytes() + ENTRY_BYTES;
         self.by_digest.insert((new.digest, id));
         self.by_guid.insert((new.guid, id));
+        self.by_outline.insert((new.outline(), id));
         self.referrers.extend(new.references.iter().map(|r| (r.subject.clone(), r.version, id)));
         self.schemas.insert(id, new);
     }
@@ -118,6 +121,14 @@ impl Table {
     /// The ids of a schema. There are several if they were imported or differ in metadata.
     pub(super) fn ids_by_digest(&self, digest: Uuid) -> impl Iterator<Item = i32> {
         self.by_digest.range((digest, i32::MIN)..=(digest, i32::MAX)).map(|(_, id)| *id)
+    }
+
+    /// Newest first.
+    pub(super) fn ids_by_outline(&self, outline: u64) -> impl Iterator<Item = i32> {
+        self.by_outline
+            .range((Some(outline), i32::MIN)..=(Some(outline), i32::MAX))
+            .rev()
+            .map(|(_, id)| *id)
     }
 
     pub(super) fn ids_by_guid(&self, guid: Uuid) -> impl Iterator<Item = i32> {

@@ -4,8 +4,8 @@
 
 use super::page::{Kind, Page, plain, seconds};
 use super::{
-    Sources, backup, clients, errors, groups, health, repair, security, shares, space, topics,
-    transactions,
+    Sources, backup, clients, errors, groups, health, links, repair, security, shares, space,
+    topics, transactions,
 };
 use jangbu_base::resources::metrics::{LookupResult, index};
 use jangbu_base::resources::quotas::Kind as Quota;
@@ -42,6 +42,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         space::FAMILIES,
         repair::FAMILIES,
         backup::FAMILIES,
+        links::FAMILIES,
     ];
     lists.into_iter().flatten()
 }

@@ -182,6 +182,7 @@ pub(super) fn candidate(body: &[u8]) -> Result<Candidate, Error> {
         id: body.id.filter(|id| *id >= 0),
         version: body.version.filter(|version| *version > 0),
         guid: body.guid.and_then(|guid| guid.parse().ok()),
+        is_copy: false,
     })
 }
 

@@ -1,20 +1,43 @@
 //! Registry requests from the node's own process, which acts as a super user and needs no port.
 
 use std::net::Ipv4Addr;
+use std::sync::Weak;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use serde_json::json;
 
 use super::routes::{self, Route};
 use crate::status::Status;
 use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_boxed::boxed;
-use jangbu_coordinator::schemas::{Code, Error};
+use jangbu_coordinator::schemas::{Code, Error, Request};
 
 /// The status and body of the response to a request for a URL under `/registry`.
 #[boxed]
 pub async fn call_registry(node: &Status, method: &str, url: &str, body: Bytes) -> (u16, Bytes) {
-    match respond(node, method, url, body).await {
+    call(node, (method, url, body), false).await
+}
+
+/// The registry as a cluster link writes to it: its registrations are imports.
+pub struct LinkRegistry(pub Weak<Status>);
+
+impl jangbu_links::source::Registry for LinkRegistry {
+    fn call<'a>(
+        &'a self,
+        method: &'a str,
+        url: &'a str,
+        body: Bytes,
+    ) -> BoxFuture<'a, (u16, Bytes)> {
+        Box::pin(async move {
+            let Some(node) = self.0.upgrade() else { return (503, Bytes::new()) };
+            call(&node, (method, url, body), true).await
+        })
+    }
+}
+
+async fn call(node: &Status, request: (&str, &str, Bytes), is_link: bool) -> (u16, Bytes) {
+    match respond(node, request, is_link).await {
         Ok(body) => (200, body),
         Err(error) => {
             let body = json!({"error_code": error.code, "message": error.message});
@@ -23,7 +46,11 @@ pub async fn call_registry(node: &Status, method: &str, url: &str, body: Bytes) 
     }
 }
 
-async fn respond(node: &Status, method: &str, url: &str, body: Bytes) -> Result<Bytes, Error> {
+async fn respond(
+    node: &Status,
+    (method, url, body): (&str, &str, Bytes),
+    is_link: bool,
+) -> Result<Bytes, Error> {
     let (Ok(method), Ok(url)) = (method.parse(), url.parse()) else {
         return Err(Code::BadRequest.error("invalid method or URL"));
     };
@@ -32,7 +59,10 @@ async fn respond(node: &Status, method: &str, url: &str, body: Bytes) -> Result<
     };
     let caller = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
     match routes::route(&method, &url, &body)? {
-        Route::Call(request) => {
+        Route::Call(mut request) => {
+            if let Request::Register { candidate, .. } = &mut *request {
+                candidate.is_copy = is_link;
+            }
             coordinators.schemas.call_as(&broker.access(&caller), *request).await
         }
         Route::ClusterId => Ok(super::cluster_id(broker).into()),

@@ -5,6 +5,7 @@
 mod backup;
 pub mod brokers;
 mod health;
+mod links;
 pub(super) mod liveness;
 pub(crate) mod reassignments;
 pub(crate) mod series;
@@ -26,6 +27,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(get_cluster))
         .routes(routes!(health::get_health))
         .routes(routes!(backup::get_backup))
+        .routes(routes!(links::get_links))
         .routes(routes!(series::get_metrics))
         .routes(routes!(brokers::list_brokers))
         .routes(routes!(brokers::get_broker))

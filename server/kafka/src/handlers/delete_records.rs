@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::error_codes::partition_code;
-use jangbu_broker::topics::is_internal;
+use jangbu_broker::topics::{is_internal, mirror};
 use jangbu_broker::{Broker, Lookup};
 use jangbu_controller::Topic;
 
@@ -71,6 +71,7 @@ async fn delete(
     if is_internal(&topic.name) {
         return Err(ResponseError::InvalidTopicException);
     }
+    mirror::check_writable(topic).map_err(|refusal| refusal.code)?;
     let partition = match broker.partition(topic, asked.partition_index) {
         Lookup::Here(partition) => partition,
         Lookup::Fenced => return Err(ResponseError::KafkaStorageError),

@@ -1,5 +1,5 @@
 //! OffsetForLeaderEpoch (23), versions 2 to 4: where an epoch ends, so that a client notices that
-//! records it has read were replaced (KIP-101, KIP-320).
+//! records it has read were replaced (KIP-101, KIP-320). A mirror also knows the epochs of its source.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -13,6 +13,8 @@ use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::{Broker, Lookup};
 use jangbu_controller::Topic;
+use jangbu_controller::links::Mirror;
+use jangbu_engine::Offset;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -61,7 +63,17 @@ fn answer(
     if let Err(error) = partition.check_leader(asked.current_leader_epoch) {
         return result.with_error_code(partition_code(&error).code());
     }
-    match partition.epoch_end(asked.leader_epoch) {
+    let mirror = topic.ok().and_then(|topic| topic.mirror.as_deref());
+    let is_of_source =
+        |mirror: &&Mirror| u64::try_from(asked.leader_epoch).is_ok_and(|it| it < mirror.term);
+    let end = match mirror.filter(is_of_source) {
+        Some(mirror) => {
+            let cut = usize::try_from(asked.partition).ok().and_then(|at| mirror.cuts.get(at));
+            partition.source_epoch_end(asked.leader_epoch, cut.map(|cut| Offset(cut.offset)))
+        }
+        None => partition.epoch_end(asked.leader_epoch),
+    };
+    match end {
         Some(end) => result.with_leader_epoch(end.epoch).with_end_offset(end.end_offset.0),
         None => result,
     }

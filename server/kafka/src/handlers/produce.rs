@@ -193,7 +193,7 @@ async fn begin_partition(
     records: Bytes,
     verdicts: &Verdicts,
 ) -> Result<Proposed, Rejection> {
-    jangbu_produce::check_writable(&topic.name)?;
+    jangbu_produce::check_topic(topic)?;
     let partition = jangbu_produce::find_partition(context.broker, topic, index)?;
     let guard = verdicts.of(&partition)?;
     let to = Destination { topic, index, partition, target, guard };

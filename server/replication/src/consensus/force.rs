@@ -86,6 +86,12 @@ pub fn raise_term(log: &PartitionLog, replica: ReplicaId, term: Term) -> io::Res
     log.save_vote(vote, Box::new(|_| {})).map_err(to_io)
 }
 
+/// Whether a log has begun, and its replica could still lead in a term below `term`.
+pub fn is_below(log: &PartitionLog, term: Term) -> bool {
+    let own = || log.vote().and_then(|vote| vote_term(&vote).ok());
+    term > Term(0) && log.state().last.is_some() && own().is_none_or(|own| own < term)
+}
+
 /// Appends the entry that makes `voters` the members of a partition's group.
 ///
 /// # Errors

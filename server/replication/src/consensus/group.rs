@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_boxed::boxed;
-use jangbu_engine::{EntryKind, Index, LogId, PartitionLog};
+use jangbu_engine::{EntryKind, Index, LogId, PartitionLog, Term};
 use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -280,14 +280,19 @@ impl<L: Log> Group<L> {
         }
     }
 
-    /// Hands a batch to the group, right after [`Group::renew_lease`]. When one comes to nothing, so do all behind it,
+    /// Hands an entry to the group in `term`, right after [`Group::renew_lease`]. When one comes to nothing, so do all behind it,
     /// until [`Group::begin_turns`]. One call at a time.
     ///
     /// # Errors
     /// [`Error::Stopped`]. That another replica leads is told by the proposal itself.
-    pub(crate) async fn propose_in_turn(&self, batch: Bytes) -> Result<Proposal, Error> {
-        let turn = Some(self.switch.turns.take());
-        self.write(Payload { turn, ..Payload::new(EntryKind::Batch, batch) }).await
+    pub(crate) async fn propose_in_turn(
+        &self,
+        term: Term,
+        kind: EntryKind,
+        payload: Bytes,
+    ) -> Result<Proposal, Error> {
+        let turn = Some(self.switch.turns.take(term));
+        self.write(Payload { turn, ..Payload::new(kind, payload) }).await
     }
 
     /// Lets batches in again behind one that came to nothing. None may be on its way: see [`Group::settle`].

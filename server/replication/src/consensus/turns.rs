@@ -4,13 +4,24 @@
 //! of members, and takes the next one. A producer's batches would then have a gap. So each such proposal has a turn, and
 //! one that comes to the log out of turn is put there as a blank entry, which does nothing.
 //!
-//! Invariant: what is taken in turn stands in the log in the order of [`Turns::take`], without a gap.
+//! Invariant: what is taken in turn stands in the log in the order of [`Turns::take`], without a gap, and in the term for
+//! which it was proposed.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use jangbu_engine::Term;
 use openraft::EntryPayload;
 
+use super::codec::engine_log_id;
 use super::types::Entry;
+
+/// The place of one proposal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Turn {
+    number: u64,
+    /// A later leader, even on this replica, may have dropped the proposals before it.
+    term: Term,
+}
 
 /// The turns of one replica's proposals.
 #[derive(Debug, Default)]
@@ -23,8 +34,8 @@ pub(super) struct Turns {
 
 impl Turns {
     /// The turn of a proposal. To be called in the order in which they are proposed.
-    pub(super) fn take(&self) -> u64 {
-        self.next.fetch_add(1, Ordering::AcqRel)
+    pub(super) fn take(&self, term: Term) -> Turn {
+        Turn { number: self.next.fetch_add(1, Ordering::AcqRel), term }
     }
 
     /// Lets the next proposal in, whatever came before it. None may be on its way.
@@ -35,11 +46,12 @@ impl Turns {
     /// An entry as it goes to the log.
     pub(super) fn admit(&self, mut entry: Entry) -> Entry {
         if let EntryPayload::Normal(payload) = &entry.payload
-            && let Some(turn) = payload.turn
+            && let Some(Turn { number, term }) = payload.turn
         {
-            let due =
-                self.due.compare_exchange(turn, turn + 1, Ordering::AcqRel, Ordering::Acquire);
-            if due.is_err() {
+            let is_due = || {
+                self.due.compare_exchange(number, number + 1, Ordering::AcqRel, Ordering::Acquire)
+            };
+            if engine_log_id(&entry.log_id).term != term || is_due().is_err() {
                 entry.payload = EntryPayload::Blank;
             }
         }
@@ -55,7 +67,7 @@ mod tests {
     use super::*;
     use crate::consensus::types::{LogId, Payload};
 
-    fn is_admitted(turns: &Turns, turn: Option<u64>) -> bool {
+    fn is_admitted(turns: &Turns, turn: Option<Turn>) -> bool {
         let payload = Payload { turn, ..Payload::new(EntryKind::Batch, Bytes::new()) };
         let log_id = LogId::new_term_index(1, 1);
         let entry = turns.admit(Entry { log_id, payload: EntryPayload::Normal(payload) });
@@ -63,17 +75,23 @@ mod tests {
     }
 
     #[test]
+    fn a_proposal_of_another_term_is_refused() {
+        let turns = Turns::default();
+        assert!(!is_admitted(&turns, Some(turns.take(Term(0)))));
+    }
+
+    #[test]
     fn nothing_gets_past_a_proposal_that_was_refused() {
         let turns = Turns::default();
-        let [first, _refused, third] = [(); 3].map(|()| Some(turns.take()));
+        let [first, _refused, third] = [(); 3].map(|()| Some(turns.take(Term(1))));
         assert!(is_admitted(&turns, first));
         assert!(!is_admitted(&turns, third), "the second one never came");
         assert!(is_admitted(&turns, None), "what has no turn waits for none");
         assert!(
-            !is_admitted(&turns, Some(turns.take())),
+            !is_admitted(&turns, Some(turns.take(Term(1)))),
             "it was judged as if the second one were there"
         );
         turns.begin_anew();
-        assert!(is_admitted(&turns, Some(turns.take())));
+        assert!(is_admitted(&turns, Some(turns.take(Term(1)))));
     }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Payload {
     pub(crate) base_offset: Offset,
     pub(crate) next_offset: Offset,
     /// On the replica that proposed it, which proposals it must not overtake (`turns.rs`).
-    pub(crate) turn: Option<u64>,
+    pub(crate) turn: Option<super::turns::Turn>,
 }
 
 impl Payload {

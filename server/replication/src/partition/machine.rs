@@ -1,5 +1,5 @@
 //! A partition's state machine: committed batches move the high watermark, the last stable offset (LSO) and the producers'
-//! state; commands move the log start and set the remote tier.
+//! state; commands move the log start, and set the remote tier and the state of a mirror.
 //!
 //! Invariants:
 //! - An aborted transaction is in the log's aborted index before the LSO passes its first offset.
@@ -19,6 +19,7 @@ use prost::Message;
 
 use super::Terms;
 use super::guards::Guard;
+use super::mirror::state::MirrorState;
 use super::tables::{Judgement, Tables};
 use super::tier::Tier;
 use super::waiters::Waiters;
@@ -45,6 +46,7 @@ pub(super) struct Progress {
     restored: AtomicU64,
     pub(super) waiters: Waiters,
     pub(super) tier: Tier,
+    pub(super) mirror: MirrorState,
 }
 
 impl Progress {
@@ -215,6 +217,12 @@ impl<L: Log> PartitionMachine<L> {
             Ok(Some(proto::command::Command::ForgetProducers(_))) => {
                 self.progress.tables.lock().forget_silent(next_offset, i64::MAX);
             }
+            Ok(Some(proto::command::Command::Mirror(step))) => {
+                if matches!(step.step, Some(proto::mirror_step::Step::Release(_))) {
+                    self.progress.tables.lock().forget_silent(next_offset, i64::MAX);
+                }
+                self.progress.mirror.apply(step);
+            }
             Ok(None) => jangbu_log::warn!("skipping a command from a newer version"),
             Err(error) => jangbu_log::error!(%error, "cannot decode a committed command"),
         }
@@ -354,6 +362,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             newest_term: self.newest_term.0,
             newest_end: self.restored_end.max(position).0,
             tier: self.progress.tier.checkpoint(),
+            mirror: self.progress.mirror.checkpoint(),
         };
         drop(tables);
         checkpoint.encode_to_vec().into()
@@ -376,6 +385,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             OpenTransactions::default()
         };
         self.progress.tier.merge(stored.tier.unwrap_or_default());
+        self.progress.mirror.restore(stored.mirror.unwrap_or_default());
         self.owe_start(Offset(stored.log_start), next_offset);
         self.first_open = open.first();
         (self.newest_term, self.restored_end) =

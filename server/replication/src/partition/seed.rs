@@ -39,6 +39,8 @@ pub struct SeedPlan {
     pub term: Term,
     /// Whether a retry of a producer's last batches is a duplicate. Not in a topic of another name.
     pub keeps_producers: bool,
+    /// The offsets after the chain are those of a link's source, which also ends the open transactions.
+    pub is_mirror: bool,
 }
 
 /// A replica that is being built.
@@ -149,7 +151,8 @@ impl Seed {
             return Ok(());
         }
         let commits = |id| point.committing.iter().any(|one| one.producer_id == id);
-        let markers = self.markers(point.time_ms, |open| Some(commits(open.producer_id)));
+        let ends = !self.plan.is_mirror;
+        let markers = self.markers(point.time_ms, |open| ends.then(|| commits(open.producer_id)));
         let how = proto::ForgetProducers { keeps_batches: self.plan.keeps_producers };
         let writer = self.writer(end)?;
         if log.state().end_offset.0 != end {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use jangbu_boxed::boxed;
 use jangbu_engine::batch::{Header, Marker};
-use jangbu_engine::{Aborted, Entry, Offset};
+use jangbu_engine::{Aborted, Entry, EntryKind, Offset};
 
 use super::{Appending, Error, Guard, OpenTransaction, Partition, Step};
 use crate::consensus::Log;
@@ -113,6 +113,14 @@ impl<L: Log> Partition<L> {
         Ending { marker, is_v2, time }: Ending,
     ) -> Result<Option<Appending<L>>, Error> {
         let (order, round) = self.take_order(-1).await?;
+        if self.is_mirror() {
+            // The source ends a mirror's transactions, and a local coordinator must not wait for that.
+            return if matches!(time, MarkerTime::Decided(_)) {
+                Ok(None)
+            } else {
+                Err(Error::Mirror)
+            };
+        }
         let judged = {
             let mut tables = self.progress.tables.lock();
             if !tables.enter(round.term) {
@@ -131,7 +139,8 @@ impl<L: Log> Partition<L> {
             self.group.linearize().await?;
             return Err(refused.into());
         }
-        let proposed = self.group.propose_in_turn(time.encode(&marker)).await;
+        let proposed =
+            self.group.propose_in_turn(round.term, EntryKind::Batch, time.encode(&marker)).await;
         let step = Step::Proposed(proposed.inspect_err(|_| self.progress.doubt())?);
         Ok(Some(Appending { partition: Arc::clone(self), step, round }))
     }

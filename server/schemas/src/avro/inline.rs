@@ -3,6 +3,7 @@
 //! Invariant: each definition is written once, so the size is linear in that of the schema and its imports.
 
 use std::collections::HashSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde_json::{Map, Value};
 
@@ -28,6 +29,14 @@ impl InlineAvro {
         parse::compile_with(text, imports, |_, schema, definitions| {
             Writer { definitions, written: HashSet::new() }.schema(schema, "", 0).map(Self)
         })
+    }
+
+    /// A hash of the simple names in a stored text. It needs no parsing, and is equal for spellings with the same references.
+    pub fn outline(text: &str) -> u64 {
+        let names = text.split(r#""name":""#).skip(1).filter_map(|rest| rest.split('"').next());
+        let hash =
+            |name| BuildHasherDefault::<DefaultHasher>::default().hash_one(split_name(name).1);
+        names.map(hash).fold(0, u64::wrapping_add)
     }
 
     /// Its compact JSON.
@@ -66,12 +75,16 @@ impl Writer<'_> {
         }
         let keyword = schema.as_str().or(schema["type"].as_str()).unwrap_or_default();
         let (name, within) = match (schema.as_object(), keyword) {
-            (Some(object), "array") => return self.around(object, "items", namespace, depth),
-            (Some(object), "map") => return self.around(object, "values", namespace, depth),
+            (Some(object), "array") => {
+                return self.around(object, "items", namespace, depth).map(unnamed);
+            }
+            (Some(object), "map") => {
+                return self.around(object, "values", namespace, depth).map(unnamed);
+            }
             (Some(_), "record" | "error" | "enum" | "fixed") => {
                 (schema["name"].as_str().unwrap_or_default(), schema["namespace"].as_str())
             }
-            _ if primitive(keyword).is_some() => return Ok(schema.clone()),
+            _ if primitive(keyword).is_some() => return Ok(unnamed(schema.clone())),
             _ => (keyword, None),
         };
         let (definitions, full) = (self.definitions, qualify(name, within.unwrap_or(namespace)));
@@ -94,8 +107,11 @@ impl Writer<'_> {
     ) -> Result<Value, InvalidSchema> {
         let mut copy = Object::new();
         for (name, value) in attributes(object) {
-            let value =
-                if name == key { self.schema(value, namespace, depth + 1)? } else { value.clone() };
+            let value = match (name.as_str(), value) {
+                _ if name == key => self.schema(value, namespace, depth + 1)?,
+                ("order", Value::String(order)) => order.to_ascii_lowercase().into(),
+                _ => value.clone(),
+            };
             copy.insert(name.clone(), value);
         }
         Ok(copy.into())
@@ -128,6 +144,14 @@ impl Writer<'_> {
         }
         Ok(copy.into())
     }
+}
+
+/// Java drops the attributes of named types from a type without a name.
+fn unnamed(mut schema: Value) -> Value {
+    if let Value::Object(object) = &mut schema {
+        object.retain(|name, _| !["aliases", "doc", "name", "namespace"].contains(&name.as_str()));
+    }
+    schema
 }
 
 /// Without those that only state the default, which Java omits.

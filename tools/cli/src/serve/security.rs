@@ -129,6 +129,9 @@ pub struct NodeSecurityArgs {
     /// File with a secret that all nodes share, instead of certificates; or set JANGBU_PEER_SECRET
     #[arg(long, env = "JANGBU_PEER_SECRET_FILE", value_name = "FILE")]
     pub peer_secret_file: Option<PathBuf>,
+    /// Directory of the files that `jangbu link create --credentials` may name [default: DATA/link-credentials]
+    #[arg(long, env = "JANGBU_LINK_CREDENTIALS_DIR", value_name = "DIR")]
+    pub link_credentials_dir: Option<PathBuf>,
     /// Whether other nodes must authenticate: required, or optional during a rolling change [default: required with
     /// peer credentials]
     #[arg(long, env = "JANGBU_PEER_AUTH", value_name = "MODE", value_parser = str::parse::<PeerAuthMode>)]

@@ -8,7 +8,8 @@ use jangbu_base::config::kafka::{Kind as Type, broker_config, topic_config};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 
-use super::file::Configs;
+use super::document::{Checked, mistake};
+use super::file::{At, Configs};
 use super::review::{Field, Review};
 use super::target::{Target, for_all};
 
@@ -93,6 +94,22 @@ impl Current {
         }
         fields
     }
+}
+
+/// Replaces the broker configs in larger units, which no running broker takes, with Kafka's precedence.
+pub(super) fn in_milliseconds(mut configs: Configs) -> Checked<Configs> {
+    for (name, synonym, factor) in UNITS {
+        let Some(At { line, value }) = configs.remove(synonym) else { continue };
+        let wrong = |_| {
+            mistake(
+                line,
+                format!("{synonym} must be an integer; {name} takes a duration such as 36h"),
+            )
+        };
+        let ms = value.parse::<i64>().map_err(wrong)?.saturating_mul(factor).max(-1);
+        configs.entry(name.to_owned()).or_insert(At { line, value: ms.to_string() });
+    }
+    Ok(configs)
 }
 
 /// The broker config that a topic config inherits from.

@@ -5,11 +5,15 @@
 //! - The file holds no secret, and no setting that jangbu refuses. What is left out is listed at its top.
 //! - The same cluster gives the same bytes.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use anyhow::Context;
 use futures_util::future::LocalBoxFuture;
-use jangbu_base::config::kafka::{Change, Scope, broker_config, is_dynamic, topic_config};
+use jangbu_base::config::Config;
+use jangbu_base::config::kafka::fate::{self, Fate};
+use jangbu_base::config::kafka::{
+    Change, LEADER_RATE, Scope, broker_config, is_dynamic, topic_config,
+};
 use jangbu_cli::apply::{ExportArgs, Kind, Syntax};
 use jangbu_client::schema::Registry;
 use jangbu_client::{
@@ -27,21 +31,24 @@ use super::file::access::{DEFAULT_ENTITY, RESOURCES};
 use super::file::is_internal;
 use super::file::schemas::check_setting;
 use super::target::Target;
-use super::{acls, replication, source};
+use super::{acls, links, replication, source};
 use crate::schema::refusals::check_name;
 use crate::schema::snapshot::{self, Snapshot};
 use crate::schema::text;
 
 /// Every topic gets these, whatever their source.
 const RETENTION: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
-/// Static broker configs that clients notice, and that jangbu takes only at startup.
-const NODE_SETTINGS: [&str; 2] = ["auto.create.topics.enable", "num.partitions"];
+/// The node settings that say which node it is, and so have no value for a whole cluster.
+const OWN_SETTINGS: [&str; 9] =
+    ["advertise", "cluster", "data", "http", "join", "listen", "node", "peer_listen", "rack"];
 
 #[derive(Default)]
 struct Export {
     sections: Map<String, Value>,
     /// What is left out, and whose it is.
     omitted: BTreeMap<String, Vec<String>>,
+    /// Topics that an exported link creates.
+    mirrors: BTreeSet<String>,
 }
 
 /// Runs `jangbu cluster export`.
@@ -52,8 +59,15 @@ pub fn run(args: &ExportArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<(
 async fn execute(args: &ExportArgs, json: bool) -> anyhow::Result<()> {
     let target = Target::new(connect(&args.brokers).await?, None, &args.brokers).await?;
     let mut export = Export::default();
-    for kind in [Kind::Configs, Kind::Topics, Kind::Users, Kind::Acls, Kind::Quotas, Kind::Schemas]
-    {
+    for kind in [
+        Kind::Configs,
+        Kind::Links,
+        Kind::Topics,
+        Kind::Users,
+        Kind::Acls,
+        Kind::Quotas,
+        Kind::Schemas,
+    ] {
         if !args.skip.contains(&kind) {
             let read = export.read(kind, &target, args).await;
             read.with_context(|| {
@@ -93,6 +107,7 @@ impl Export {
                 self.broker_configs(target).await?;
                 return self.groups(client).await;
             }
+            Kind::Links => self.links(client).await?,
             Kind::Topics => Some(self.topics(client).await?),
             Kind::Users => Some(users(client).await?),
             Kind::Acls => rules(client).await?,
@@ -150,17 +165,31 @@ impl Export {
 
     async fn broker_configs(&mut self, target: &Target) -> anyhow::Result<()> {
         let (has, owner) = (Current::of_brokers(target).await?, "the brokers");
-        let is_tuned = |it: &ConfigEntry| {
-            it.source == ConfigSource::Static
-                && differs(it, broker_config(&it.name).and_then(|it| it.default))
-        };
+        let mut needless = Vec::new();
         for entry @ ConfigEntry { name, source, .. } in has.0.values() {
-            if *source == ConfigSource::Other {
-                self.omit(owner, format!("{name}, which is set for a single broker"));
-            } else if is_tuned(entry) && NODE_SETTINGS.contains(&name.as_str()) {
-                let value = has.value(name).unwrap_or_default();
-                self.omit(owner, format!("{name}={value}, which is a node setting in jangbu"));
+            let setting = entry
+                .value
+                .as_ref()
+                .map_or_else(|| name.clone(), |value| format!("{name}={value:.100}"));
+            match fate::of(name) {
+                _ if *source == ConfigSource::Other => {
+                    self.omit(owner, format!("{name}, which is set for a single broker"))
+                }
+                _ if !is_tuned(entry) || name == "process.roles" => {}
+                Some(Fate::Setting(key)) if OWN_SETTINGS.contains(&key) => {}
+                _ if is_sizing(name) && is_dynamic(name) => {
+                    self.omit(owner, format!("{setting}, which depends on the source's machines"))
+                }
+                _ if is_dynamic(name) => {}
+                // `Current` has converted it.
+                Some(Fate::Config(_)) => {}
+                Some(Fate::Harmless(_)) => needless.push(name.as_str()),
+                Some(fate) => self.omit(owner, format!("{setting}, which {fate}")),
+                None => self.omit(owner, format!("{name}, which is not a config of Kafka 4.4")),
             }
+        }
+        if !needless.is_empty() {
+            self.omit(owner, format!("tuning that jangbu does not need: {}", needless.join(", ")));
         }
         let configs = self.configs(owner, Scope::Broker, &has, |it| {
             it.source == ConfigSource::Own
@@ -168,6 +197,17 @@ impl Export {
         });
         self.sections.insert("broker_configs".to_owned(), configs);
         Ok(())
+    }
+
+    /// `None` without any, so that the file also suits Kafka.
+    async fn links(&mut self, client: &Client) -> anyhow::Result<Option<Vec<Value>>> {
+        let mut all = links::existing(client).await?.unwrap_or_default();
+        all.retain(|link| !link.is_ended);
+        self.mirrors = links::mirrors(&all);
+        let entries = all
+            .iter()
+            .filter_map(|link| Some(links::entry(&link.name, link.spec.as_ref()?, link.is_paused)));
+        Ok((!all.is_empty()).then(|| entries.collect()))
     }
 
     async fn groups(&mut self, client: &Client) -> anyhow::Result<()> {
@@ -191,7 +231,7 @@ impl Export {
 
     async fn topics(&mut self, client: &Client) -> anyhow::Result<Vec<Value>> {
         let mut all = client.list_topics_at_controller().await?;
-        all.retain(|topic| !is_internal(topic));
+        all.retain(|topic| !is_internal(topic) && !self.mirrors.contains(&topic.name));
         let resources: Vec<_> =
             all.iter().map(|it| ConfigResource::Topic(it.name.clone())).collect();
         let entries =
@@ -266,6 +306,21 @@ fn differs(entry: &ConfigEntry, default: Option<&str>) -> bool {
         .value
         .as_deref()
         .is_some_and(|value| default.is_none_or(|it| !is_same(&entry.name, it, value)))
+}
+
+/// Whether the source was started with another value than a jangbu node has by default. A secret has no value.
+fn is_tuned(entry: &ConfigEntry) -> bool {
+    let node = Config::default();
+    let default = match entry.name.as_str() {
+        "default.replication.factor" => Some(node.default_replication_factor.to_string()),
+        "jangbu.heal.after.ms" => Some(node.heal_after_ms.to_string()),
+        "log.retention.check.interval.ms" => Some(node.retention_check_ms.to_string()),
+        "max.connections" => Some(node.connections_max.to_string()),
+        LEADER_RATE => Some(node.catch_up_rate_bytes.to_string()),
+        name => broker_config(name).and_then(|it| it.default).map(str::to_owned),
+    };
+    entry.source == ConfigSource::Static
+        && (differs(entry, default.as_deref()) || entry.value.is_none() && !is_dynamic(&entry.name))
 }
 
 /// Whether a static config follows from the number and size of the source's machines.

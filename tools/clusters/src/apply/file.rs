@@ -17,10 +17,21 @@ use jangbu_cli::apply::Kind;
 
 use self::access::{Quota, Rule, User};
 use self::schemas::{Scope, Version};
+use super::configs::in_milliseconds;
 use super::document::{self, Checked, Mistake, Node, Value};
+use super::links::{self, Link};
 
-const SECTIONS: [&str; 8] =
-    ["broker_configs", "topics", "groups", "users", "acls", "quotas", "registry", "schemas"];
+const SECTIONS: [&str; 9] = [
+    "broker_configs",
+    "topics",
+    "groups",
+    "users",
+    "acls",
+    "quotas",
+    "registry",
+    "schemas",
+    "links",
+];
 /// Topics that the brokers manage, whether or not their metadata says so.
 const INTERNAL_TOPICS: [&str; 6] = [
     "__cluster_metadata",
@@ -43,6 +54,7 @@ pub(super) struct ClusterFile {
     pub quotas: Option<Vec<Quota>>,
     pub registry: Option<Scope>,
     pub schemas: Option<Vec<(Scope, Option<Version>)>>,
+    pub links: Option<Vec<Link>>,
 }
 
 /// A value and its line.
@@ -83,7 +95,8 @@ impl ClusterFile {
             Reader { mistakes: Vec::from_iter(root.allow(&SECTIONS).err()), root: &root, skip };
         let mut file = Self {
             digest: Vec::new(),
-            broker_configs: reader.table("broker_configs", Kind::Configs, configs),
+            broker_configs: reader
+                .table("broker_configs", Kind::Configs, |it| configs(it).and_then(in_milliseconds)),
             // Kafka treats names that differ only in `.` and `_` as one.
             topics: reader
                 .list("topics", Kind::Topics, topic, |it| Some(it.name.value.replace('.', "_"))),
@@ -99,6 +112,7 @@ impl ClusterFile {
                 .list("quotas", Kind::Quotas, access::quota, |it| Some(format!("{:?}", it.entity))),
             registry: reader.table("registry", Kind::Schemas, schemas::registry),
             schemas: reader.list("schemas", Kind::Schemas, |it| schemas::entry(it, dir), |_| None),
+            links: reader.list("links", Kind::Links, links::read, |it| Some(it.name.clone())),
         };
         reader
             .mistakes
@@ -122,6 +136,7 @@ impl ClusterFile {
             Kind::Quotas => self.quotas.is_some(),
             Kind::Users => self.users.is_some(),
             Kind::Schemas => self.schemas.is_some(),
+            Kind::Links => self.links.is_some(),
         }
     }
 
@@ -137,6 +152,9 @@ impl ClusterFile {
             }
         };
         self.broker_configs.iter_mut().for_each(cap);
+        for Link { spec, .. } in self.links.iter_mut().flatten() {
+            spec.replication_factor = spec.replication_factor.min(brokers.unsigned_abs().into());
+        }
         for topic in self.topics.iter_mut().flatten() {
             cap(&mut topic.configs);
             if let Some(factor) = &mut topic.replication_factor {

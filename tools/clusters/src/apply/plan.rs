@@ -1,17 +1,18 @@
 //! Compares a whole file with a cluster, and makes the changes in a safe order.
 //!
-//! Schemas are first, since topics may enforce them. Quotas, users and ACLs are last, since they may restrict the caller.
+//! Schemas are first, since topics may enforce them. Links follow topics. Quotas, users and ACLs are last, since they may restrict the caller.
 
 use super::file::ClusterFile;
 use super::review::Review;
 use super::target::Target;
-use super::{acls, quotas, schemas, topics, users};
+use super::{acls, links, quotas, schemas, topics, users};
 
 pub(super) struct Plan<'a> {
     pub review: Review,
     target: &'a Target,
     schemas: Option<schemas::Plan<'a>>,
     topics: topics::Plan,
+    links: links::Plan,
     quotas: quotas::Plan,
     users: users::Plan<'a>,
     acls: acls::Plan,
@@ -33,7 +34,8 @@ impl<'a> Plan<'a> {
             Some(registry) => Some(schemas::Plan::new(file, registry, &mut review).await?),
             None => None,
         };
-        let topics = topics::Plan::new(file, target, &mut review).await?;
+        let links = links::Plan::new(file, client, &mut review).await?;
+        let topics = topics::Plan::new(file, target, &links.mirrors, &mut review).await?;
         let quotas = quotas::Plan::new(file.quotas.as_deref(), client, &mut review).await?;
         let validated = review.changes.len();
         let users = users::Plan::new(file.users.as_deref(), client, &mut review).await?;
@@ -41,7 +43,7 @@ impl<'a> Plan<'a> {
         if review.changes.len() > validated && !client.may_alter_cluster().await? {
             review.refuse(0, "changing users and ACLs needs Alter on the cluster");
         }
-        Ok(Self { review, target, schemas, topics, quotas, users, acls })
+        Ok(Self { review, target, schemas, topics, links, quotas, users, acls })
     }
 
     /// Returns false if `stop` ended it. An import watches for signals itself, because it must restore the registry's mode.
@@ -56,6 +58,7 @@ impl<'a> Plan<'a> {
                 schemas.execute().await?;
             }
             self.topics.execute(self.target).await?;
+            self.links.execute(client).await?;
             self.quotas.execute(client).await?;
             // A new administrator must exist before the old one goes.
             self.users.set(client).await?;

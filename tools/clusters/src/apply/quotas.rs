@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, Execution, QuotaChanges, QuotaEntity};
 
+use super::acls::slip_in_name;
 use super::file::access::Quota;
 use super::review::{Action, Field, Review};
 use super::target::{for_all, in_steps};
@@ -40,6 +41,18 @@ impl Plan {
                 (_, None) => Action::Delete,
                 _ => Action::Update,
             };
+            for (kind, name) in
+                entity.0.iter().filter_map(|(kind, name)| Some((kind, name.as_deref()?)))
+            {
+                let slip = if name == "*" {
+                    Some("matches only itself; <default> stands for all")
+                } else {
+                    slip_in_name(name)
+                };
+                if let Some((slip, quota)) = slip.zip(listed.get(entity)) {
+                    review.warn(quota.line, format!("{kind} {name:?} {slip}"));
+                }
+            }
             let fields = changes.iter().map(|(key, new)| Field::new(key, old(key), *new));
             review.change(action, "quota", entity, fields.collect());
             plan.push((entity.clone(), changes));

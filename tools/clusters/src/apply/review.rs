@@ -95,7 +95,11 @@ impl Review {
     }
 
     pub(super) fn warn(&mut self, line: usize, message: impl ToString) {
-        self.warnings.push(mistake(line, message));
+        let warning = mistake(line, message);
+        // An entry with several operations is several ACLs.
+        if !self.warnings.iter().rev().take_while(|it| it.line == line).any(|it| *it == warning) {
+            self.warnings.push(warning);
+        }
     }
 
     /// Reports a valid setting that the cluster's state rules out. The caller leaves it out of the plan.

@@ -3,11 +3,12 @@
 //! Invariant: a topic's retention goes from the old values to the new ones in one step. So a topic is changed before the
 //! defaults, and holds a new default as an override until the brokers have it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jangbu_admin::config::ignored::is_jangbu;
-use jangbu_base::config::kafka::{Scope, ignored_warning};
+use jangbu_base::config::kafka::fate::{self, Fate};
+use jangbu_base::config::kafka::{DRAINING, Scope, ignored_warning, is_dynamic};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, ConfigResource, Error, ErrorCode, Execution, NewTopic};
 
@@ -39,6 +40,7 @@ impl Plan {
     pub(super) async fn new(
         file: &ClusterFile,
         target: &Target,
+        mirrors: &BTreeSet<String>,
         review: &mut Review,
     ) -> anyhow::Result<Self> {
         let (mut plan, client) = (Self::default(), &target.client);
@@ -51,7 +53,10 @@ impl Plan {
             if is_internal(topic) || listed.contains_key(topic.name.as_str()) {
                 return !is_internal(topic);
             }
-            if file.topics.is_some() && review.prunes(Kind::Topics) {
+            if file.topics.is_some()
+                && !mirrors.contains(&topic.name)
+                && review.prunes(Kind::Topics)
+            {
                 plan.delete.push(topic.name.clone());
                 return false;
             }
@@ -327,6 +332,15 @@ async fn defaults(
     let mut changes = changes.unwrap_or_default();
     changes.retain(|change| {
         let (name, line) = (&change.name, line(file, change));
+        if let Some(fate) =
+            fate::of(name).filter(|_| current.0.contains_key(DRAINING) && !is_dynamic(name))
+        {
+            match fate {
+                Fate::Harmless(_) => review.warn(line, format!("{name} {fate}")),
+                _ => review.refuse(line, format!("{name} {fate}")),
+            }
+            return false;
+        }
         // Kafka stores any name.
         if !current.0.contains_key(name) {
             review.refuse(line, format!("unknown broker config {name}"));

@@ -114,7 +114,7 @@ async fn write<'a>(
     Ok(())
 }
 
-async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
+pub(super) async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
     match *step {
         Step::Add(stored) => {
             let add = async {

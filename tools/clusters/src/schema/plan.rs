@@ -191,7 +191,11 @@ async fn id_conflicts(source: &Snapshot, target: &Registry) -> anyhow::Result<Ve
 }
 
 /// Registries store one schema in different spellings, so texts that differ are compared parsed.
-async fn is_same(target: &Registry, has: &Definition, wanted: &Definition) -> anyhow::Result<bool> {
+pub(super) async fn is_same(
+    target: &Registry,
+    has: &Definition,
+    wanted: &Definition,
+) -> anyhow::Result<bool> {
     let [own, other] = [has, wanted].map(|it| it.references.iter().collect::<HashSet<_>>());
     if has.schema_type != wanted.schema_type
         || own != other

@@ -19,6 +19,9 @@ use super::settings::{Settings, Source};
 pub(super) struct Properties {
     pub brokers: Option<String>,
     pub settings: Settings,
+    pub registry: Option<String>,
+    /// `USER:PASSWORD` for the registry.
+    pub registry_login: Option<Source>,
     /// Settings that do not take effect.
     pub warnings: Vec<&'static str>,
 }
@@ -38,7 +41,10 @@ fn parse(text: &str) -> anyhow::Result<Properties> {
         })?;
     let values = Values(values);
     let brokers = values.any(&["bootstrap.servers", "metadata.broker.list"]).map(addresses);
-    let mut properties = Properties { brokers, ..Properties::default() };
+    let registry = values.get("schema.registry.url").map(str::to_owned);
+    let registry_login =
+        values.text(&["basic.auth.user.info", "schema.registry.basic.auth.user.info"]);
+    let mut properties = Properties { brokers, registry, registry_login, ..Properties::default() };
     let protocol = values.get("security.protocol").map(str::to_ascii_uppercase);
     let (has_tls, has_sasl) = match protocol.as_deref() {
         None if values.0.keys().any(|key| key.starts_with("sasl.") || key.starts_with("ssl.")) => {

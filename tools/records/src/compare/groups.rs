@@ -1,11 +1,11 @@
-//! Compares the committed offsets of groups by the records that they point to, and sets them with `--sync-groups`.
+//! Compares the committed offsets of groups, and the start offsets of share groups, by the records that they point to, and sets them with `--sync-groups`.
 //!
 //! A partition whose records differ has no translation. It is already reported, so its positions are not.
 
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
-use jangbu_client::TopicPartition;
+use jangbu_client::{Client, TopicPartition};
 use jangbu_terminal::progress::read_each;
 
 use super::positions::Translation;
@@ -18,7 +18,7 @@ pub(super) type Commits = BTreeMap<TopicPartition, BTreeMap<String, [Option<i64>
 impl Comparison<'_> {
     pub(super) async fn commits(&mut self, groups: &[String]) -> anyhow::Result<Commits> {
         let read = read_each(groups, "groups read", async |group| {
-            Ok(self.both(async |client| Ok(client.committed(group).await?)).await)
+            Ok(self.both(async |client| self.offsets(client, group).await).await)
         });
         let (read, mut commits) = (read.await?, Commits::new());
         for (group, sides) in groups.iter().zip(read) {
@@ -27,7 +27,7 @@ impl Comparison<'_> {
             for (side, committed) in sides.into_iter().flatten().enumerate() {
                 for (place, at) in committed {
                     commits.entry(place).or_default().entry(group.clone()).or_default()[side] =
-                        Some(at.offset);
+                        Some(at);
                 }
             }
         }
@@ -85,15 +85,34 @@ impl Comparison<'_> {
                 !client.describe_group(group).await?.is_live(),
                 "it has members on the {name}; stop them"
             );
-            let now = client.committed(group).await?;
+            let now = self.offsets(client, group).await?;
             ensure!(
-                offsets
-                    .keys()
-                    .all(|at| now.get(at).map(|it| it.offset) == commits[at][group][side]),
+                offsets.keys().all(|at| now.get(at).copied() == commits[at][group][side]),
                 "it committed on the {name} during the comparison"
             );
         }
-        Ok(self.clients[TARGET].commit_offsets(group, offsets).await?)
+        match self.share_groups.contains(group) {
+            true => Ok(self.clients[TARGET].reset_share_offsets(group, offsets).await?),
+            false => Ok(self.clients[TARGET].commit_offsets(group, offsets).await?),
+        }
+    }
+
+    async fn offsets(
+        &self,
+        client: &Client,
+        group: &str,
+    ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+        Ok(match self.share_groups.contains(group) {
+            true => client
+                .share_offsets(group)
+                .await?
+                .into_iter()
+                .map(|(at, it)| (at, it.start))
+                .collect(),
+            false => {
+                client.committed(group).await?.into_iter().map(|(at, it)| (at, it.offset)).collect()
+            }
+        })
     }
 }
 

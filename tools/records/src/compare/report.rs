@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use anyhow::ensure;
+use jangbu_cli::compare::{Check, CompareArgs};
 use jangbu_terminal::output::{self, counted};
 use serde::Serialize;
 use serde_json::json;
@@ -16,6 +17,9 @@ pub(super) enum Kind {
     Records,
     OpenTransaction,
     Position,
+    Acl,
+    Quota,
+    Schema,
     Unchecked,
 }
 
@@ -33,6 +37,12 @@ pub(super) struct Report {
     /// Committed records on the source.
     pub records: usize,
     pub positions: usize,
+    /// These three count the source's.
+    pub acls: usize,
+    pub quotas: usize,
+    pub schemas: usize,
+    /// What was left out, so that nothing is known about it.
+    pub skipped: Vec<String>,
     /// Positions that were committed on the target.
     pub synced: usize,
     pub warnings: Vec<String>,
@@ -40,6 +50,31 @@ pub(super) struct Report {
 }
 
 impl Report {
+    /// Starts with what the flags leave out.
+    pub(super) fn new(args: &CompareArgs) -> Self {
+        let checks = args.skip.iter().map(|check| match check {
+            Check::Configs => "configs",
+            Check::Groups => "groups",
+            Check::GroupConfigs => "group configs",
+            Check::Timestamps => "timestamps",
+            Check::Acls => "ACLs",
+            Check::Quotas => "quotas",
+            Check::Schemas => "schemas",
+        });
+        let filters = [
+            ("topics other than", &args.topic),
+            ("topics", &args.exclude_topic),
+            ("groups other than", &args.group),
+            ("groups", &args.exclude_group),
+            ("configs", &args.exclude_config),
+        ];
+        let filters = filters
+            .iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(what, names)| format!("{what} {}", names.join(", ")));
+        Self { skipped: checks.map(str::to_owned).chain(filters).collect(), ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, kind: Kind, resource: impl Display, message: impl Display) {
         let (resource, message) = (resource.to_string(), format!("{message:#}"));
         self.differences.push(Difference { kind, resource, message });
@@ -75,13 +110,28 @@ impl Report {
                 counted(self.synced, "group position")
             ))?;
         }
-        output::line(&format!(
-            "{} {}, {}, {} and {}",
-            if self.differences.is_empty() { "the clusters agree on" } else { "compared" },
+        let mut counts = vec![
             counted(self.topics, "topic"),
             counted(self.partitions, "partition"),
             counted(self.records, "record"),
+        ];
+        let optional =
+            [(self.acls, "ACL"), (self.quotas, "quota"), (self.schemas, "schema version")];
+        counts.extend(
+            optional
+                .iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, noun)| counted(*count, noun)),
+        );
+        let skipped = match self.skipped.is_empty() {
+            true => String::new(),
+            false => format!("; not compared: {}", self.skipped.join("; ")),
+        };
+        output::line(&output::visible(&format!(
+            "{} {} and {}{skipped}",
+            if self.differences.is_empty() { "the clusters agree on" } else { "compared" },
+            counts.join(", "),
             counted(self.positions, "group position"),
-        ))
+        )))
     }
 }

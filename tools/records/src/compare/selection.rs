@@ -3,17 +3,19 @@
 //! A listing silently omits what the principal may not describe, but a request by name is denied even if nothing has that
 //! name. So one name is requested for each pattern of the selection and of the ACLs.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use jangbu_client::{
-    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, GroupListing,
-    SecurityFailure, Topic,
+    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, GroupListing, Position,
+    SecurityFailure, Topic, TopicPartition,
 };
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::progress::read_each;
 
+use super::log::{Log, Reader};
 use super::report::Kind;
 use super::{Comparison, SIDES};
 
@@ -42,11 +44,29 @@ fn is_mirror_state(name: &str) -> bool {
         || name.ends_with(".checkpoints.internal")
 }
 
-fn is_heartbeats(topic: &Topic) -> bool {
-    topic.name.rsplit('.').next() == Some("heartbeats") && topic.partitions.len() == 1
+/// Whether a topic has the name of MirrorMaker's heartbeats, and begins with one or is empty. Applications use such names too.
+async fn is_heartbeats(client: &Client, topic: &Topic) -> bool {
+    if topic.name.rsplit('.').next() != Some("heartbeats") || topic.partitions.len() != 1 {
+        return false;
+    }
+    let first = async {
+        let (place, progress) = (TopicPartition::new(topic.name.as_str(), 0), Cell::new(0));
+        let offsets = client.offset(&topic.name, 0, Position::Earliest).await?
+            ..client.stable_offset(&topic.name, 0).await?;
+        let mut reader = Reader::new("", client, &place, offsets, &progress);
+        reader.rewind();
+        reader.next().await
+    };
+    // A version of 0 and a timestamp.
+    let is_heartbeat = |value: &[u8]| value.len() == 10 && value.starts_with(&[0; 4]);
+    first.await.is_ok_and(|first| {
+        first.is_none_or(|it| {
+            it.record.key.is_some() && it.record.value.as_deref().is_some_and(is_heartbeat)
+        })
+    })
 }
 
-fn is_denied(error: &Error) -> bool {
+pub(super) fn is_denied(error: &Error) -> bool {
     error.security_failure() == Some(SecurityFailure::Authorization)
 }
 
@@ -58,21 +78,23 @@ impl<'a> Comparison<'a> {
         let names: BTreeSet<_> = listed.iter().flatten().map(|it| it.name.clone()).collect();
         self.check_listing(AclResourceType::Topic, selection, &names).await?;
         let is_mirrored = names.iter().any(|name| is_mirror_state(name));
-        let (mut counts, mut mirrors) = (BTreeMap::<_, [usize; 2]>::new(), BTreeSet::new());
+        let (mut counts, mut own) = (BTreeMap::<_, [usize; 2]>::new(), BTreeSet::new());
         for (side, topics) in listed.iter().enumerate() {
             for topic in topics.iter().filter(|topic| selection.has(&topic.name)) {
-                let is_mirror =
-                    is_mirror_state(&topic.name) || (is_mirrored && is_heartbeats(topic));
-                if selection.include.contains(&topic.name) || !(topic.internal || is_mirror) {
+                let is_named = selection.include.contains(&topic.name);
+                if is_named || !topic.internal {
                     counts.entry(&topic.name).or_default()[side] = topic.partitions.len();
-                } else if is_mirror {
-                    mirrors.insert(topic.name.as_str());
+                    let is_mirror = is_mirror_state(&topic.name)
+                        || (is_mirrored && is_heartbeats(&self.clients[side], topic).await);
+                    own.extend((is_named || !is_mirror).then_some(&topic.name));
                 }
             }
         }
+        let mirrors = Vec::from_iter(
+            counts.extract_if(.., |name, _| !own.contains(name)).map(|(name, _)| name.as_str()),
+        );
         if !mirrors.is_empty() {
-            let names = Vec::from_iter(mirrors).join(", ");
-            self.report.warnings.push(format!("left out as MirrorMaker's own topics: {names}"));
+            self.report.skipped.push(format!("MirrorMaker's own topics {}", mirrors.join(", ")));
         }
         let mut shared = Vec::new();
         for (name, counts @ [source, target]) in counts {
@@ -103,10 +125,19 @@ impl<'a> Comparison<'a> {
         let listed = self.both(async |client| all_groups(client).await).await?;
         let mut names: BTreeSet<_> = listed.iter().flatten().map(|it| it.id.clone()).collect();
         self.check_listing(AclResourceType::Group, selection, &names).await?;
-        for group in listed.iter().flatten().filter(|it| it.protocol_type == "share") {
-            if names.remove(&group.id) && selection.has(&group.id) {
-                self.report.unchecked(format!("group {}", group.id), "it is a share group");
-            }
+        let (shares, others): (Vec<_>, Vec<_>) =
+            listed.iter().flatten().partition(|it| it.protocol_type == "share");
+        self.share_groups = shares.into_iter().map(|it| it.id.clone()).collect();
+        for group in others
+            .into_iter()
+            .filter(|it| self.share_groups.contains(&it.id) && selection.has(&it.id))
+        {
+            names.remove(&group.id);
+            self.report.add(
+                Kind::Position,
+                format!("group {}", group.id),
+                "it is a share group on one side only",
+            );
         }
         Ok(names.into_iter().filter(|name| selection.has(name)).collect())
     }

@@ -18,6 +18,11 @@ fn ignored() -> impl Iterator<Item = (&'static ConfigDef, &'static str)> {
         .map(|(def, policy)| (def, policy.reason))
 }
 
+/// Why the broker config with this name has no effect, if it is the default of an ignored topic config.
+pub(super) fn ignored_default(name: &str) -> Option<&'static str> {
+    ignored().find(|(def, _)| def.broker_synonym == Some(name)).map(|(_, reason)| reason)
+}
+
 /// Why jangbu accepts this value without effect. `None` if it takes effect, is refused, or only restates the default.
 pub fn ignored_reason(scope: Scope, name: &str, value: &str) -> Option<&'static str> {
     let (def, reason) = ignored().find(|(def, _)| match scope {

@@ -32,8 +32,9 @@ const BROKER_DIFFERS: [&str; 9] = [
     "sasl.oauthbearer.jwt.validator.class",
 ];
 
-/// Kafka knows the first two, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 9] = [
+/// Kafka knows the first three, and describes them only where they are set; the others are jangbu's.
+const BROKER_MORE: [&str; 10] = [
+    "allow.everyone.if.no.acl.found",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "jangbu.draining",

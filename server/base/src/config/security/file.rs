@@ -45,6 +45,7 @@ pub(super) const KEYS: &[&str] = &[
     "peer_names",
     "peer_secret_file",
     "peer_auth",
+    "link_credentials_dir",
 ];
 /// Kafka's name for `listener_protocol`.
 const ALIAS: &str = "listener_security_protocol_map";
@@ -64,12 +65,7 @@ pub(in crate::config) fn from_toml_except(
 ) -> Result<(Config, SecurityConfig), Error> {
     let is_node = |key: &str| config::KEYS.contains(&key);
     let is_security = |key: &str| key == ALIAS || KEYS.contains(&key);
-    let table: toml::Table = toml::from_str(text).map_err(|e| Error::Syntax(e.to_string()))?;
-    let is_known = |key: &str| is_security(key) || is_node(key) || others.contains(&key);
-    if let Some(key) = table.keys().find(|key| !is_known(key)) {
-        let nearest = config::nearest_key(key, &[config::KEYS, KEYS, others].concat());
-        return Err(Error::UnknownKey { key: key.clone(), nearest });
-    }
+    config::check_keys(text, &[config::KEYS, KEYS, others].concat(), &[ALIAS])?;
     Ok((read_keys(text, |key| is_node(key) && !is_security(key))?, read_keys(text, is_security)?))
 }
 

@@ -146,6 +146,7 @@ mod tests {
             extra: ExtraSettings::new(&configs, &broker).unwrap(),
             configs,
             retention_paused_until_ms: 0,
+            mirror: None,
             traffic: Default::default(),
         });
         (ms, bytes)

@@ -177,7 +177,7 @@ pub(super) async fn here(
         Err(ResponseError::UnknownTopicId) => return Err(behind()),
         found => found?,
     };
-    jangbu_produce::check_writable(&topic.name)?;
+    jangbu_produce::check_topic(&topic)?;
     let bytes = batches.iter().map(|(_, bytes)| bytes.len()).sum();
     let admission = match broker.admission.admit_now(bytes) {
         Ok(permit) => permit,

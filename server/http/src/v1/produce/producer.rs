@@ -29,7 +29,7 @@ use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::Topic;
 use jangbu_coordinator::auto_create::auto_create_missing;
-use jangbu_produce::check_writable;
+use jangbu_produce::{check_topic, check_writable};
 
 /// Up to this size, work runs on the connection's thread and memory is not counted.
 const SMALL_BYTES: usize = 64 << 10;
@@ -219,7 +219,9 @@ async fn admit<F>(
     format: Result<F, ApiError>,
 ) -> Result<F, ApiError> {
     require(&context.access, Operation::Write, Resource::Topic(name))?;
-    check_writable(name).map_err(|refusal| ApiError::forbidden(refusal.message))?;
+    let writable =
+        context.broker.topic(name).map_or_else(|| check_writable(name), |it| check_topic(&it));
+    writable.map_err(|refusal| ApiError::forbidden(refusal.message))?;
     let format = format?;
     context.services.produce.throttle.admit(context, bytes).await?;
     Ok(format)

@@ -124,7 +124,18 @@ async fn what_was_written_asleep_is_applied_in_order_before_an_instance_starts()
         let term = alone.group.leadership().term;
         let mut proposed = Vec::new();
         for count in 1..5 {
-            proposed.push((offset, alone.group.propose_in_turn(batch(count, 7)).await.unwrap()));
+            proposed.push((
+                offset,
+                alone
+                    .group
+                    .propose_in_turn(
+                        alone.group.leadership().term,
+                        jangbu_engine::EntryKind::Batch,
+                        batch(count, 7),
+                    )
+                    .await
+                    .unwrap(),
+            ));
             offset += i64::from(count);
         }
         assert!(alone.group.is_asleep(), "batches need no instance");
@@ -141,7 +152,18 @@ async fn what_was_written_asleep_is_applied_in_order_before_an_instance_starts()
         assert_eq!(alone.group.applied_index(), alone.log.state().last.map(|last| last.index));
     }
     alone.group.shutdown().await;
-    assert_eq!(alone.group.propose_in_turn(batch(1, 7)).await.err(), Some(Error::Stopped));
+    assert_eq!(
+        alone
+            .group
+            .propose_in_turn(
+                alone.group.leadership().term,
+                jangbu_engine::EntryKind::Batch,
+                batch(1, 7)
+            )
+            .await
+            .err(),
+        Some(Error::Stopped)
+    );
 }
 
 #[tokio::test]

@@ -47,7 +47,18 @@ async fn a_thinned_batch_takes_its_offsets_on_every_replica() {
         // Followers get several of them in one append.
         for fill in 0..50 {
             let payload = thinned(&batch(2, fill), 5);
-            proposals.push(cluster.node(1).group().propose_in_turn(payload).await.unwrap());
+            proposals.push(
+                cluster
+                    .node(1)
+                    .group()
+                    .propose_in_turn(
+                        cluster.node(1).group().leadership().term,
+                        jangbu_engine::EntryKind::Batch,
+                        payload,
+                    )
+                    .await
+                    .unwrap(),
+            );
         }
         for (proposal, number) in proposals.into_iter().zip(0..) {
             assert_eq!(proposal.await.unwrap().base_offset, Offset(before + 7 * number));
@@ -73,7 +84,16 @@ async fn proposals_complete_in_order_across_transitions() {
     let before = group.leadership();
     for round in 0..30 {
         for _ in 0..20 {
-            proposals.push(group.propose_in_turn(batch(1, 7)).await.unwrap());
+            proposals.push(
+                group
+                    .propose_in_turn(
+                        group.leadership().term,
+                        jangbu_engine::EntryKind::Batch,
+                        batch(1, 7),
+                    )
+                    .await
+                    .unwrap(),
+            );
         }
         let changed = cluster.node(1 + round % 3).group();
         if changed.is_asleep() {

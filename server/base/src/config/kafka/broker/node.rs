@@ -11,6 +11,7 @@ use crate::config::kafka::value::{ConfigDef, Kind, Valid};
 pub(super) const SERIES_MAX: &str = "jangbu.metrics.max.series";
 
 pub(super) static ROWS: &[ConfigDef] = rows! {
+    "allow.everyone.if.no.acl.found" Boolean "false" () ro "Whether a resource without any ACL is open to everyone.";
     "alter.log.dirs.replication.quota.window.num" Int "11" (min 1) ro "Number of samples retained to compute the directory move quota.";
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" (min 1) ro "Duration of one sample of the directory move quota, in s.";
     "auto.create.topics.enable" Boolean "true" () ro "Whether topics are created automatically when a client first requests them.";

@@ -1,0 +1,69 @@
+//! The check for cluster links that lag, have failed mirrors, or whose source is written after a promotion.
+
+use std::collections::BTreeMap;
+
+use jangbu_wire::protobuf::links::Summary;
+use prost::Message;
+
+use super::HealthFinding;
+use super::HealthStatus::{Notice, Warning};
+use super::brokers::unchecked;
+use super::view::View;
+
+const LINKS_MAX: usize = 32;
+const NOTICE_LAG_MS: u64 = 10_000;
+const WARNING_LAG_MS: u64 = 300_000;
+
+pub(super) fn check(view: &View) -> Vec<HealthFinding> {
+    let mut links = BTreeMap::<String, Summary>::new();
+    for vitals in view.snapshot.nodes.iter().filter_map(|node| node.vitals.as_ref()) {
+        let mut encoded = &vitals.links[..];
+        for one in std::iter::from_fn(|| Summary::decode_length_delimited(&mut encoded).ok())
+            .take(LINKS_MAX)
+        {
+            let Some(sum) = links.get_mut(&one.name) else {
+                links.insert(one.name.clone(), one);
+                continue;
+            };
+            sum.lag_records = sum.lag_records.saturating_add(one.lag_records);
+            sum.stranded_records = sum.stranded_records.saturating_add(one.stranded_records);
+            sum.lag_ms = sum.lag_ms.max(one.lag_ms);
+            if sum.problem.is_empty() {
+                sum.problem = one.problem;
+            }
+        }
+    }
+    let mut findings: Vec<_> = links.values().take(LINKS_MAX).flat_map(findings).collect();
+    findings.extend(unchecked(view));
+    findings
+}
+
+fn findings(link: &Summary) -> Vec<HealthFinding> {
+    let Summary { failed, failure, problem, warning, lag_records, stranded_records, .. } = link;
+    let (name, mut found) = (format!("{:.64}", link.name), Vec::new());
+    let see = format!("see `jangbu link status {name}`");
+    let mut add = |status, reason: String, remedy: &str| {
+        found.push(HealthFinding::new(status, format!("link {name} {reason:.600}"), remedy, &[]));
+    };
+    let lag = format!("lags by {lag_records} records and {} s", link.lag_ms / 1000);
+    if *failed > 0 {
+        add(Warning, format!("has failed for {failed} of its topics; {failure}"), &see);
+    }
+    if !problem.is_empty() {
+        add(Warning, format!("cannot follow its source: {problem}"), &see);
+    }
+    if !warning.is_empty() {
+        add(Warning, format!("is incomplete: {warning}"), &see);
+    }
+    if *stranded_records > 0 {
+        let reason =
+            format!("is promoted, but its source has received {stranded_records} more records");
+        add(Warning, reason, "move the source's remaining producers, and copy these records");
+    }
+    if link.is_paused && !link.is_ended {
+        add(Notice, format!("is paused, and {lag}"), &format!("`jangbu link resume {name}`"));
+    } else if link.lag_ms >= NOTICE_LAG_MS {
+        add(if link.lag_ms >= WARNING_LAG_MS { Warning } else { Notice }, lag, &see);
+    }
+    found
+}

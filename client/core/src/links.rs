@@ -1,0 +1,142 @@
+//! Cluster links: ManageLinks, and the undecoded requests with which a node reads a link's source.
+//!
+//! For the `jangbu` binary; not part of the stable API.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use jangbu_wire::protobuf::{self, links};
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
+use prost::Message;
+
+use crate::cluster::Scope;
+use crate::connection::Connection;
+use crate::{BrokerId, Client, Committed, Config, Error, Result, Security, TopicPartition};
+
+const KEY: i16 = 10_005;
+const NAME: &str = "ManageLinks";
+/// Links, topics, partitions, transactions and texts in a response.
+const ELEMENTS_MAX: usize = 1 << 20;
+/// The first version of Fetch that names topics by id, so that a new topic is not taken for a deleted one.
+const FETCH_BY_ID: i16 = 13;
+
+/// A client that has not connected yet, so that its first request reports a wrong address without retries.
+pub fn client(config: Config, security: Security) -> Client {
+    Client::unconnected(config, security)
+}
+
+/// Sends one request to any broker.
+///
+/// # Errors
+/// [`Error::Broker`] with the reason, [`Error::Unsupported`], and those of the connection.
+pub fn manage<'a>(
+    client: &'a Client,
+    request: &'a links::Request,
+) -> BoxFuture<'a, Result<links::Response>> {
+    Box::pin(async move {
+        let connection = client.cluster().any().await?;
+        let body = connection.call_own(KEY, NAME, &request.encode_to_vec()).await?;
+        let malformed = |reason: String| Error::malformed("the ManageLinks response", reason);
+        let paths: [&[u32]; 6] = [&[3], &[4], &[3, 6], &[3, 7], &[3, 7, 8], &[3, 7, 8, 8, 4]];
+        if protobuf::count(&body, &paths).is_none_or(|count| count > ELEMENTS_MAX) {
+            return Err(malformed("invalid message, or too many elements".to_owned()));
+        }
+        let response =
+            links::Response::decode(body).map_err(|error| malformed(error.to_string()))?;
+        let code = i16::try_from(response.error_code).unwrap_or(-1);
+        let about = || {
+            if request.name.is_empty() {
+                "links".to_owned()
+            } else {
+                format!("link {}", request.name)
+            }
+        };
+        Error::check(code, response.error_message.as_deref(), about).map(|()| response)
+    })
+}
+
+/// The metadata of all topics or of one, without retries.
+///
+/// # Errors
+/// Those of the connection.
+pub fn metadata<'a>(
+    client: &'a Client,
+    topic: Option<&'a str>,
+) -> BoxFuture<'a, Result<MetadataResponse>> {
+    Box::pin(client.cluster().raw_metadata(topic.map_or(Scope::All, Scope::Existing)))
+}
+
+/// Sends ListOffsets once.
+///
+/// # Errors
+/// Those of the connection.
+pub fn list_offsets<'a>(
+    client: &'a Client,
+    broker: BrokerId,
+    request: &'a ListOffsetsRequest,
+) -> BoxFuture<'a, Result<ListOffsetsResponse>> {
+    Box::pin(async move { client.cluster().connection(broker).await?.call(request).await })
+}
+
+/// Sends OffsetForLeaderEpoch once.
+///
+/// # Errors
+/// Those of the connection.
+pub fn epoch_ends<'a>(
+    client: &'a Client,
+    broker: BrokerId,
+    request: &'a OffsetForLeaderEpochRequest,
+) -> BoxFuture<'a, Result<OffsetForLeaderEpochResponse>> {
+    Box::pin(async move { client.cluster().connection(broker).await?.call(request).await })
+}
+
+/// As [`Client::committed`]. With `is_stable`, it fails while a transaction has offsets pending.
+///
+/// # Errors
+/// As [`Client::committed`].
+pub fn committed<'a>(
+    client: &'a Client,
+    group: &'a str,
+    is_stable: bool,
+) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, Committed>>> {
+    Box::pin(client.committed_with(group, is_stable))
+}
+
+/// An unshared connection for Fetch.
+#[derive(Debug)]
+pub struct Fetching {
+    connection: Connection,
+    timeout: Duration,
+}
+
+impl Fetching {
+    /// Connects and logs in.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub fn open(client: &Client, broker: BrokerId) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let connection = client.cluster().open_broker(broker).await?;
+            Ok(Self { connection, timeout: client.cluster().config.request_timeout })
+        })
+    }
+
+    /// Sends a request that has both the name and the id of each topic.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse>> {
+        Box::pin(async move {
+            let has_ids = request.topics.iter().all(|topic| !topic.topic_id.is_nil());
+            let version = match has_ids && self.connection.supports::<FetchRequest>(FETCH_BY_ID) {
+                true => FETCH_BY_ID,
+                false => self.connection.version::<FetchRequest>()?,
+            };
+            self.connection.submit_version(&request, version, self.timeout)?.answer().await
+        })
+    }
+}

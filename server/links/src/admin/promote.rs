@@ -1,0 +1,307 @@
+//! Promotion and failover: the checks, and the decision. Partition leaders and the controller carry it out.
+//!
+//! Invariant: a promotion is decided only if, from before the mirrors were found complete until after the last group was copied, the
+//! source's partitions had the same ends and no open transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_base::protocol::proto::links::peer_request::Kind;
+use jangbu_base::protocol::proto::links::{Request, State};
+use jangbu_base::security::principal::{Caller, Principal};
+use jangbu_broker::topics::Refusal;
+use jangbu_controller::Topic;
+use jangbu_controller::links::{Mirror, Step};
+use jangbu_coordinator::schemas;
+use kafka_protocol::ResponseError;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{not_yet, of_controller, refuse};
+use crate::follow::{Part, topics};
+use crate::layout::{Bound, Place};
+use crate::peer;
+use crate::runner::{Runner, replacement, state_of};
+
+/// How long the source must have stood still.
+const QUIET: Duration = Duration::from_secs(2);
+/// How long one request waits for the mirrors to catch up, and for the cuts.
+const WAIT: Duration = Duration::from_secs(8);
+const POLL: Duration = Duration::from_millis(100);
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(120);
+
+type Ends = BTreeMap<Place, i64>;
+
+impl Runner {
+    /// `names` are topics of the link, or none for all of it. Returns warnings.
+    pub(super) async fn promote(
+        &self,
+        names: &[String],
+        decided: impl Fn(),
+    ) -> Result<Vec<String>, Refusal> {
+        let is_open =
+            |topic: &Arc<Topic>| !matches!(state_of(topic), State::Promoting | State::Promoted);
+        let ends_link = names.is_empty() && !self.is_ended();
+        let is_decided = self.check_names(names).is_ok() && !self.named(names).iter().any(is_open);
+        let mut warnings = Vec::new();
+        if ends_link || !is_decided {
+            let checked;
+            (checked, warnings) = self.prepare(names).await?;
+            self.decide(checked, ends_link, false).await?;
+            decided();
+        }
+        self.wait_until_promoted(names).await?;
+        Ok(warnings)
+    }
+
+    pub(super) async fn fail_over(
+        &self,
+        names: &[String],
+        decided: impl Fn(),
+    ) -> Result<Vec<String>, Refusal> {
+        self.check_names(names)?;
+        let ends_link = names.is_empty() && !self.is_ended();
+        if ends_link && self.read(|link| link.has_schemas) == Some(true) {
+            let skip = schemas::Request::Change(schemas::Change::SkipIds);
+            let node = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
+            let skipped =
+                self.node.coordinators.schemas.call_as(&self.broker().access(&node), skip).await;
+            skipped
+                .map_err(|error| not_yet(format!("cannot skip schema ids: {}", error.message)))?;
+        }
+        if ends_link {
+            // First, so that no topic is added behind the list.
+            self.change(Step::End(true)).await.map_err(of_controller)?;
+        }
+        self.decide(self.named(names), false, true).await?;
+        decided();
+        self.wait_until_promoted(names).await?;
+        let warnings = self
+            .named(names)
+            .into_iter()
+            .filter_map(|it| Some(it.mirror.as_ref()?.warning.clone()));
+        Ok(warnings.filter(|warning| !warning.is_empty()).collect())
+    }
+
+    fn check_names(&self, names: &[String]) -> Result<(), Refusal> {
+        let is_foreign =
+            |name: &&String| !self.broker().topic(name).is_some_and(|it| self.owns(&it));
+        names.iter().find(is_foreign).map_or(Ok(()), |name| {
+            let text = format!("topic {name:.249} is not a mirror of this link");
+            Err(Refusal::new(ResponseError::ResourceNotFound, text))
+        })
+    }
+
+    /// Copies everything once more. Returns the mirrors that lack nothing, and warnings.
+    async fn prepare(&self, names: &[String]) -> Result<(Vec<Arc<Topic>>, Vec<String>), Refusal> {
+        if self.is_paused() {
+            return Err(refuse("the link is paused; resume it first"));
+        }
+        let mirrors = self.current_mirrors(names).await?;
+        let (ends, quiet_at) = (self.source_ends(&mirrors).await?, Instant::now() + QUIET);
+        let mirrored: Vec<_> = mirrors.iter().map(|topic| topic.name.clone()).collect();
+        let caught_up = self.wait_until_caught_up(&mirrored, &ends).await;
+        sleep_until(quiet_at).await;
+        self.check_unchanged(names, &ends).await?;
+        caught_up?;
+        let mut warnings = self.follow_configs().await.map_err(refuse)?;
+        let advise = |what| {
+            move |reason| {
+                refuse(format!("{reason}; resolve that, or define the link with --skip {what}"))
+            }
+        };
+        self.follow_part(Part::Acls).await.map_err(advise("acls"))?;
+        self.follow_part(Part::Schemas).await.map_err(advise("schemas"))?;
+        if !mirrors.is_empty() {
+            warnings.extend(self.copy_groups_everywhere(&mirrored).await.map_err(not_yet)?);
+        }
+        warnings.extend(self.access_warnings(&mirrored).await);
+        let mirrors = self.check_unchanged(names, &ends).await?;
+        let own = mirrors.iter().filter_map(|topic| Some(topic.mirror.as_ref()?.warning.clone()));
+        warnings.extend(own.filter(|warning| !warning.is_empty()));
+        Ok((mirrors, warnings))
+    }
+
+    /// The mirrors among `names`, with all of the source's topics and partitions.
+    async fn current_mirrors(&self, names: &[String]) -> Result<Vec<Arc<Topic>>, Refusal> {
+        let unreachable =
+            |reason| refuse(format!("{reason}; without the source, use `jangbu link failover`"));
+        let mut obstacles = self.follow_topics().await.map_err(unreachable)?;
+        obstacles.retain(|name, _| names.is_empty() || names.contains(name));
+        topics::describe(&obstacles).map_err(refuse)?;
+        self.check_names(names)?;
+        let mut mirrors = self.named(names);
+        for topic in &mirrors {
+            let (name, reason) = (&topic.name, topic.mirror.as_ref().map_or("", |it| &it.reason));
+            match state_of(topic) {
+                State::Adopting => {
+                    return Err(not_yet(format!("topic {name} is not mirroring yet")));
+                }
+                State::Failed => {
+                    return Err(refuse(format!(
+                        "the mirror {name} has failed: {reason}; delete it, or fail it over with --topic"
+                    )));
+                }
+                State::Mirroring | State::Promoting | State::Promoted => {}
+            }
+        }
+        mirrors.retain(|topic| state_of(topic) == State::Mirroring);
+        Ok(mirrors)
+    }
+
+    async fn source_ends(&self, mirrors: &[Arc<Topic>]) -> Result<Ends, Refusal> {
+        let layout = self.layout(Instant::now()).await.map_err(not_yet)?;
+        let (source, mut places) = (self.source().await.map_err(not_yet)?, Vec::new());
+        for topic in mirrors {
+            let missing = || not_yet(format!("the source does not have topic {}", topic.name));
+            let leaders = &layout.source_of(topic).ok_or_else(missing)?.leaders;
+            places.extend((0..).zip(leaders).map(|(index, _)| (topic.name.clone(), index)));
+        }
+        let read = async |bound| {
+            let offsets = layout.offsets(&*source, &places, bound).await.into_iter();
+            offsets
+                .map(|(place, offset)| Ok((place, offset.map_err(not_yet)?)))
+                .collect::<Result<Ends, Refusal>>()
+        };
+        // In this order, records that arrive in between do not look like a transaction.
+        let (ends, stable) = (read(Bound::End).await?, read(Bound::Stable).await?);
+        match stable.iter().find(|(place, stable)| ends.get(*place) > Some(stable)) {
+            Some(((name, index), first)) => Err(refuse(format!(
+                "{name}-{index} has an open transaction on the source, from offset {first}; stop its producer, and wait until it ends"
+            ))),
+            None => Ok(ends),
+        }
+    }
+
+    async fn check_unchanged(
+        &self,
+        names: &[String],
+        before: &Ends,
+    ) -> Result<Vec<Arc<Topic>>, Refusal> {
+        let mirrors = self.current_mirrors(names).await?;
+        let ends = self.source_ends(&mirrors).await?;
+        match ends.iter().find(|(place, end)| before.get(*place) != Some(end)) {
+            Some(((name, index), _)) => Err(refuse(format!(
+                "{name}-{index} is still being written on the source; stop its producers first"
+            ))),
+            None => Ok(mirrors),
+        }
+    }
+
+    async fn wait_until_caught_up(&self, names: &[String], ends: &Ends) -> Result<(), Refusal> {
+        let deadline = Instant::now() + WAIT;
+        loop {
+            let (mut lag, mut first) = (0, None);
+            for topic in self.status(names).await.topics {
+                for partition in topic.partitions {
+                    let place = (topic.name.clone(), partition.index);
+                    let Some(end) = ends.get(&place) else { continue };
+                    // One that is further is caught by the next look at the source.
+                    if !partition.is_verified || partition.end < Some(*end) {
+                        lag += end.saturating_sub(partition.end.unwrap_or(0)).max(0);
+                        first = first
+                            .filter(|(_, error): &(_, String)| !error.is_empty())
+                            .or(Some((place, partition.error)));
+                    }
+                }
+            }
+            let Some(((name, index), error)) = first else { return Ok(()) };
+            if Instant::now() >= deadline {
+                let cause = if error.is_empty() { String::new() } else { format!(": {error}") };
+                return Err(not_yet(format!(
+                    "the mirrors lag by {lag} records; {name}-{index} is not complete{cause}"
+                )));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// Returns warnings.
+    async fn copy_groups_everywhere(&self, topics: &[String]) -> Result<Vec<String>, String> {
+        let mut left: BTreeSet<_> =
+            self.selected_groups().await?.into_iter().map(|it| it.id).collect();
+        let (deadline, mut warnings) = (Instant::now() + WAIT, BTreeSet::new());
+        while let Some(group) = left.first().cloned() {
+            let asked = Request {
+                name: self.link.name.clone(),
+                topics: topics.to_vec(),
+                ..Request::default()
+            };
+            let others = peer::call_others(self.broker(), Kind::CopyGroups(asked), GROUPS_TIMEOUT);
+            let (own, others) = tokio::join!(self.copy_final_positions(topics), others);
+            let mut failure = format!("group {group} has no coordinator in this cluster");
+            for response in others.into_iter().chain([own]) {
+                match response {
+                    Ok(response) => {
+                        response.groups.iter().for_each(|group| _ = left.remove(group));
+                        warnings.extend(response.warnings);
+                    }
+                    Err(reason) => failure = reason,
+                }
+            }
+            if !left.is_empty() {
+                if Instant::now() >= deadline {
+                    return Err(failure);
+                }
+                sleep(2 * POLL).await;
+            }
+        }
+        Ok(warnings.into_iter().collect())
+    }
+
+    /// Records the decision, unless one of `topics` has changed since it was read.
+    async fn decide(
+        &self,
+        topics: Vec<Arc<Topic>>,
+        ends_link: bool,
+        is_failover: bool,
+    ) -> Result<(), Refusal> {
+        let undecided =
+            topics.iter().filter(|it| !matches!(state_of(it), State::Promoting | State::Promoted));
+        let changes = undecided.filter_map(|topic| {
+            let mirror = Mirror::clone(topic.mirror.as_ref()?);
+            // Until its adoption is complete, nothing is known of a topic's records.
+            let has_diverged = mirror.has_diverged || mirror.state() == State::Adopting;
+            let state = State::Promoting.into();
+            Some(replacement(
+                topic,
+                Mirror { state, is_failover, has_diverged, cuts: Vec::new(), ..mirror },
+            ))
+        });
+        self.set_mirrors(changes.collect()).await.map_err(of_controller)?;
+        if ends_link {
+            self.change(Step::End(true)).await.map_err(of_controller)?;
+        }
+        Ok(())
+    }
+
+    async fn wait_until_promoted(&self, names: &[String]) -> Result<(), Refusal> {
+        let waiting = || self.named(names).into_iter().find(|topic| topic.is_mirror());
+        let mut changes = self.broker().controller.changes();
+        let promoted = async { while waiting().is_some() && changes.changed().await.is_ok() {} };
+        let _ = timeout(WAIT, promoted).await;
+        if let Some(topic) = waiting() {
+            return Err(not_yet(format!(
+                "topic {} is not writable yet: each of its partitions needs a leader",
+                topic.name
+            )));
+        }
+        // A leader rejects writes until it has applied the change too. Only then does its report count.
+        let is_known = async || {
+            self.status(names)
+                .await
+                .topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .all(|it| it.end.is_some())
+        };
+        let _ = timeout(QUIET, async {
+            while !is_known().await {
+                sleep(POLL).await
+            }
+        })
+        .await;
+        Ok(())
+    }
+}

@@ -1,0 +1,230 @@
+//! One connection and one fetch session to one broker of the source, shared by the partitions that it leads there.
+//!
+//! A partition is in the session only while it waits for records, so a slow one does not hold up the others.
+//!
+//! Bound: one response is in memory beside those that the node's request budget has admitted.
+
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use jangbu_base::resources::admission::Admission;
+use jangbu_panics::sync::Mutex;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{FetchRequest, TopicName};
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::time::{Instant, sleep_until, timeout};
+use uuid::Uuid;
+
+use self::session::{Key, Session};
+use crate::progress::Contact;
+use crate::source::{Connection, Result, Source};
+
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// How long the source may hold a fetch, which is also how long a partition may wait to join it.
+const WAIT_MS: i32 = 500;
+/// The same while a partition is about to return.
+const BRIEF_WAIT_MS: i32 = 10;
+/// How long a request waits for the partitions that are still appending the last response.
+const LINGER: Duration = Duration::from_millis(5);
+/// A connection without partitions is closed after this.
+const IDLE: Duration = Duration::from_secs(30);
+
+/// A partition of the source.
+#[derive(Debug, Clone)]
+pub(crate) struct Target {
+    pub(crate) name: TopicName,
+    pub(crate) id: Uuid,
+    pub(crate) index: i32,
+    pub(crate) leader_epoch: i32,
+}
+
+/// A partition's part of a response.
+#[derive(Debug, Default)]
+pub(crate) struct Fetched {
+    pub(crate) error_code: i16,
+    pub(crate) records: Bytes,
+    pub(crate) high_watermark: i64,
+    pub(crate) log_start: i64,
+    pub(crate) _memory: Option<Arc<OwnedSemaphorePermit>>,
+}
+
+/// What the fetchers of one link share.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    pub(crate) admission: Admission,
+    /// Bytes per second; 0 is unlimited.
+    pub(crate) rate: u64,
+    /// No request is sent before this.
+    pub(crate) next_request: Mutex<Instant>,
+    pub(crate) fetched_bytes: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Want {
+    target: Target,
+    offset: i64,
+    /// Tells this request from later ones for the partition.
+    ticket: u64,
+    /// It gets a reply even if nothing has changed.
+    is_first: bool,
+    reply: oneshot::Sender<Result<Fetched>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    wants: BTreeMap<Key, Want>,
+    /// Partitions whose want has changed since the last request.
+    changed: BTreeSet<Key>,
+    /// Partitions that have had a reply, and will want more.
+    returning: BTreeSet<Key>,
+    tickets: u64,
+    /// Why it has ended.
+    failure: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Fetcher {
+    state: Mutex<State>,
+    wanted: Notify,
+    pub(crate) contact: Contact,
+}
+
+/// One partition's use of a fetcher.
+pub(crate) struct Slot {
+    pub(crate) fetcher: Arc<Fetcher>,
+    target: Target,
+    /// Of its last request.
+    ticket: Option<u64>,
+}
+
+impl Slot {
+    pub(crate) fn new(fetcher: Arc<Fetcher>, target: Target) -> Self {
+        Self { fetcher, target, ticket: None }
+    }
+
+    fn key(&self) -> Key {
+        (self.target.name.clone(), self.target.index)
+    }
+
+    /// Waits until the source has records at `offset`, other bounds or an error. The first call does not wait for that.
+    pub(crate) async fn fetch(&mut self, offset: i64) -> Result<Fetched> {
+        let ((reply, replied), key) = (oneshot::channel(), self.key());
+        {
+            let mut state = self.fetcher.state.lock();
+            if let Some(failure) = &state.failure {
+                return Err(failure.clone());
+            }
+            state.tickets += 1;
+            let (ticket, target) = (state.tickets, self.target.clone());
+            let is_first = self.ticket.replace(ticket).is_none();
+            state.returning.remove(&key);
+            state.changed.insert(key.clone());
+            state.wants.insert(key, Want { target, offset, ticket, is_first, reply });
+        }
+        self.fetcher.wanted.notify_one();
+        replied.await.unwrap_or_else(|_| Err("the fetch was cancelled".to_owned()))
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let (key, mut state) = (self.key(), self.fetcher.state.lock());
+        if state.wants.get(&key).is_some_and(|want| Some(want.ticket) == self.ticket) {
+            state.wants.remove(&key);
+        }
+        state.returning.remove(&key);
+        state.changed.insert(key);
+    }
+}
+
+impl Fetcher {
+    pub(crate) fn new() -> Self {
+        let contact = Arc::new(Mutex::new(Instant::now()));
+        Self { state: Mutex::default(), wanted: Notify::new(), contact }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.state.lock().failure.is_some()
+    }
+
+    /// Runs until the connection or the session fails. The source may have restarted then, so every partition gets the error.
+    pub(crate) async fn run(&self, source: &dyn Source, broker: i32, budget: &Budget) {
+        let served = async { self.serve(&*source.open(broker).await?, budget).await };
+        let failure = served.await.err().unwrap_or_else(|| "the connection was idle".to_owned());
+        let mut state = self.state.lock();
+        for want in std::mem::take(&mut state.wants).into_values() {
+            let _ = want.reply.send(Err(failure.clone()));
+        }
+        state.failure = Some(failure);
+    }
+
+    async fn serve(&self, connection: &dyn Connection, budget: &Budget) -> Result<()> {
+        let mut session = Session::default();
+        loop {
+            if timeout(IDLE, self.until(|state| !state.wants.is_empty())).await.is_err() {
+                return Ok(());
+            }
+            let _ = timeout(LINGER, self.until(|state| state.returning.is_empty())).await;
+            let next_request = *budget.next_request.lock();
+            if next_request > Instant::now() {
+                sleep_until(next_request).await;
+            }
+            let request = self.request(&mut session, budget);
+            let response = connection.fetch(request).await?;
+            if let Some(error) = ResponseError::try_from_code(response.error_code) {
+                return Err(format!("the source ended the fetch session with {error}"));
+            }
+            *self.contact.lock() = Instant::now();
+            let replies = session.read(response);
+            let bytes = replies.iter().map(|(.., fetched)| fetched.records.len()).sum();
+            let memory = budget.take(bytes).await;
+            let mut state = self.state.lock();
+            for (key, ticket, fetched) in replies {
+                if state.wants.get(&key).is_some_and(|want| want.ticket == ticket)
+                    && let Some(want) = state.wants.remove(&key)
+                {
+                    let _ = want.reply.send(Ok(Fetched { _memory: memory.clone(), ..fetched }));
+                    state.returning.insert(key.clone());
+                    state.changed.insert(key);
+                }
+            }
+        }
+    }
+
+    async fn until(&self, holds: impl Fn(&State) -> bool) {
+        while !holds(&self.state.lock()) {
+            self.wanted.notified().await;
+        }
+    }
+
+    fn request(&self, session: &mut Session, budget: &Budget) -> FetchRequest {
+        let mut state = self.state.lock();
+        let changed = std::mem::take(&mut state.changed);
+        let bytes_max = budget.response_bytes_max();
+        let request = session.request(&state.wants, changed, bytes_max);
+        let is_brief = !state.returning.is_empty() || session.has_new();
+        request.with_max_wait_ms(if is_brief { BRIEF_WAIT_MS } else { WAIT_MS })
+    }
+}
+
+impl Budget {
+    fn response_bytes_max(&self) -> i32 {
+        let by_rate = usize::try_from(self.rate / 2).ok().filter(|_| self.rate > 0);
+        let bytes = (self.admission.bytes_max() / 4).min(by_rate.unwrap_or(usize::MAX));
+        i32::try_from(bytes.clamp(1, RESPONSE_BYTES_MAX)).unwrap_or(i32::MAX)
+    }
+
+    async fn take(&self, bytes: usize) -> Option<Arc<OwnedSemaphorePermit>> {
+        self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        if let Some(micros) = (bytes as u64 * 1_000_000).checked_div(self.rate) {
+            let mut next = self.next_request.lock();
+            *next = Instant::now().max(*next) + Duration::from_micros(micros);
+        }
+        self.admission.admit(bytes).await.map(Arc::new)
+    }
+}

@@ -1,0 +1,87 @@
+//! Requests about links between nodes. A node serves its own without the network.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use jangbu_base::protocol::proto::links::peer_request::Kind;
+use jangbu_base::protocol::proto::links::{PeerRequest, PeerResponse, Spec};
+use jangbu_boxed::boxed;
+use jangbu_broker::Broker;
+use jangbu_replication::peer;
+use prost::Message;
+use tokio::time::timeout;
+
+use crate::Links;
+use crate::layout::Layout;
+use crate::source::{self, Result, Source};
+
+/// Enough for the status of 200,000 partitions.
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(12);
+
+impl Links {
+    /// Serves an encoded request of another node.
+    #[boxed]
+    pub async fn serve(self: Arc<Self>, request: Bytes) -> Result<Bytes> {
+        let kind = decode::<PeerRequest>(request)?.kind.ok_or("unknown link request")?;
+        let runner = |name| self.runner(name).ok_or("the node does not know the link yet");
+        let response = match &kind {
+            Kind::Report(asked) => runner(&asked.name)?.report(&asked.topics),
+            Kind::Check(spec) => {
+                check(&self.node.broker, spec).await.map(|_| PeerResponse::default())?
+            }
+            Kind::CopyGroups(asked) => {
+                runner(&asked.name)?.copy_final_positions(&asked.topics).await?
+            }
+        };
+        Ok(response.encode_to_vec().into())
+    }
+}
+
+/// Sends a request to the other live nodes. An error names its node.
+pub(crate) async fn call_others(
+    broker: &Broker,
+    kind: Kind,
+    limit: Duration,
+) -> Vec<Result<PeerResponse>> {
+    let request = Bytes::from(PeerRequest { kind: Some(kind) }.encode_to_vec());
+    let call = async |node: i32| {
+        let sent = broker.peers.forward(node, peer::Request::Links(request.clone()), limit).await;
+        let response = match sent {
+            Ok(peer::Response::Links(response)) => decode(response),
+            Ok(_) => Err("unexpected response".to_owned()),
+            Err(peer::ForwardError::Refused(reason)) => Err(reason.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        response.map_err(|reason| format!("node {node}: {reason}"))
+    };
+    let others = broker.live_brokers().into_iter().map(|it| it.id).filter(|id| *id != broker.id());
+    join_all(others.map(call)).await
+}
+
+/// Connects to every broker of a source, and to its registry.
+pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<(Arc<dyn Source>, Layout)> {
+    let checking = async {
+        let source = source::connect(broker, spec).await?;
+        let layout = Layout::from(source.metadata(None).await?);
+        let opened = join_all(layout.brokers.iter().map(|id| source.open(*id))).await;
+        for (id, opened) in layout.brokers.iter().zip(opened) {
+            opened.map_err(|reason| {
+                format!("cannot reach broker {id} at its advertised address: {reason}")
+            })?;
+        }
+        source.check_registry().await?;
+        Ok((source, layout))
+    };
+    let silent = || format!("{} did not respond within {CHECK_TIMEOUT:?}", spec.source);
+    timeout(CHECK_TIMEOUT, checking).await.unwrap_or_else(|_| Err(silent()))
+}
+
+fn decode<M: Message + Default>(bytes: Bytes) -> Result<M> {
+    if bytes.len() > MESSAGE_BYTES_MAX {
+        return Err(format!("a link message exceeds {MESSAGE_BYTES_MAX} bytes"));
+    }
+    M::decode(bytes).map_err(|error| error.to_string())
+}

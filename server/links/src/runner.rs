@@ -1,0 +1,320 @@
+//! One link on one node: its connections to the source, and a copier for each mirrored partition that the node leads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_base::platform;
+use jangbu_base::protocol::proto::links::{Spec, State};
+use jangbu_broker::Broker;
+use jangbu_controller::links::{Link, Mirror, One, SetMirrors, Step};
+use jangbu_controller::{Error, Topic};
+use jangbu_engine::PartitionId;
+use jangbu_panics::sync::Mutex;
+use jangbu_replication::partition::Partition;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::Node;
+use crate::copier::Copier;
+use crate::fetcher::{Budget, Fetcher};
+use crate::follow::Following;
+use crate::layout::Layout;
+use crate::progress::Progress;
+use crate::source::{self, Result, Source};
+
+/// The least time between two requests for the source's metadata, and between two scans of the mirrors.
+const SPACING: Duration = Duration::from_millis(100);
+/// A leadership can end without a new term.
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+const CHANGE_ATTEMPTS: usize = 8;
+
+/// What a runner is started for.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Definition {
+    pub(crate) name: String,
+    pub(crate) id: u64,
+    pub(crate) spec: Spec,
+    pub(crate) source_cluster_id: String,
+}
+
+impl Definition {
+    pub(crate) fn of(name: &str, link: &Link) -> Self {
+        let (spec, source_cluster_id) =
+            (link.spec.clone().unwrap_or_default(), link.source_cluster_id.clone());
+        Self { name: name.to_owned(), id: link.id, spec, source_cluster_id }
+    }
+}
+
+/// A partition of the link that this node leads.
+pub(crate) struct Led {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) index: i32,
+    pub(crate) partition: Arc<Partition>,
+    pub(crate) progress: Arc<Mutex<Progress>>,
+    /// With the leader epoch and the generation that it was started in.
+    pub(crate) copier: Option<((i32, u32), DropGuard)>,
+}
+
+pub(crate) struct Runner {
+    pub(crate) node: Node,
+    pub(crate) link: Definition,
+    pub(crate) budget: Budget,
+    pub(crate) led: Mutex<BTreeMap<PartitionId, Led>>,
+    pub(crate) following: Following,
+    source: tokio::sync::Mutex<Option<Arc<dyn Source>>>,
+    /// With the time at which it was requested.
+    layout: tokio::sync::Mutex<Option<(Instant, Result<Arc<Layout>>)>>,
+    fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
+    stop: CancellationToken,
+}
+
+impl Runner {
+    pub(crate) fn start(node: Node, link: Definition) -> (Arc<Self>, DropGuard) {
+        let budget = Budget {
+            admission: node.broker.admission.clone(),
+            rate: link.spec.rate_bytes,
+            next_request: Mutex::new(Instant::now()),
+            fetched_bytes: Default::default(),
+        };
+        let runner = Arc::new(Self {
+            stop: node.broker.draining.child_token(),
+            node,
+            link,
+            budget,
+            led: Mutex::default(),
+            following: Following::default(),
+            source: Default::default(),
+            layout: Default::default(),
+            fetchers: Mutex::default(),
+        });
+        let running = Arc::clone(&runner);
+        runner.spawn(runner.stop.clone(), async move {
+            tokio::join!(running.keep_copiers(), running.follow());
+        });
+        let guard = runner.stop.clone().drop_guard();
+        (runner, guard)
+    }
+
+    fn spawn(&self, stop: CancellationToken, work: impl Future<Output = ()> + Send + 'static) {
+        let work = Box::pin(work);
+        self.node.tasks.spawn(platform::task(async move { stop.run_until_cancelled(work).await }));
+    }
+
+    pub(crate) fn broker(&self) -> &Broker {
+        &self.node.broker
+    }
+
+    /// Reads the link's current state, unless it is deleted.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Link) -> T) -> Option<T> {
+        let image = self.broker().controller.image();
+        image.links.get(&self.link.name).filter(|link| link.id == self.link.id).map(read)
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.read(|link| link.is_paused).unwrap_or(true)
+    }
+
+    pub(crate) fn is_ended(&self) -> bool {
+        self.read(|link| link.is_ended).unwrap_or(true)
+    }
+
+    /// The link's topics in any of these states; all of them without any.
+    pub(crate) fn topics(&self, states: &[State]) -> Vec<Arc<Topic>> {
+        let image = self.broker().controller.image();
+        let is_wanted =
+            |topic: &&Arc<Topic>| states.is_empty() || states.contains(&state_of(topic));
+        image.mirrors_of(&self.link.name).filter(is_wanted).cloned().collect()
+    }
+
+    pub(crate) async fn source(&self) -> Result<Arc<dyn Source>> {
+        let mut source = self.source.lock().await;
+        if let Some(source) = &*source {
+            return Ok(Arc::clone(source));
+        }
+        Ok(Arc::clone(source.insert(source::connect(self.broker(), &self.link.spec).await?)))
+    }
+
+    /// The source's layout as of `since` or later.
+    pub(crate) async fn layout(&self, since: Instant) -> Result<Arc<Layout>> {
+        let layout = self.layout_of_any_cluster(since).await?;
+        self.check_cluster(&layout).map(|()| layout)
+    }
+
+    pub(crate) fn check_cluster(&self, layout: &Layout) -> Result<()> {
+        let (found, expected) = (&layout.cluster_id, &self.link.source_cluster_id);
+        if found == expected {
+            return Ok(());
+        }
+        Err(format!("{} now has cluster id {found}, not {expected}", self.link.spec.source))
+    }
+
+    /// Callers share requests and their errors.
+    pub(crate) async fn layout_of_any_cluster(&self, since: Instant) -> Result<Arc<Layout>> {
+        let mut known = self.layout.lock().await;
+        match &*known {
+            Some((at, layout)) if *at >= since => return layout.clone(),
+            Some((at, _)) => sleep_until(*at + SPACING).await,
+            None => {}
+        }
+        let at = Instant::now();
+        let layout =
+            async { Ok(Arc::new(self.source().await?.metadata(None).await?.into())) }.await;
+        if layout.is_err() {
+            // The next attempt reads the credentials again, and starts from the bootstrap brokers.
+            self.source.lock().await.take();
+        }
+        known.insert((at, layout)).1.clone()
+    }
+
+    pub(crate) async fn fetcher(self: &Arc<Self>, broker: i32) -> Result<Arc<Fetcher>> {
+        let source = self.source().await?;
+        let mut fetchers = self.fetchers.lock();
+        fetchers.retain(|_, fetcher| !fetcher.has_ended());
+        let start = || {
+            let (fetcher, runner) = (Arc::new(Fetcher::new()), Arc::clone(self));
+            let running = Arc::clone(&fetcher);
+            self.spawn(self.stop.clone(), async move {
+                running.run(&*source, broker, &runner.budget).await
+            });
+            fetcher
+        };
+        Ok(Arc::clone(fetchers.entry(broker).or_insert_with(start)))
+    }
+
+    async fn keep_copiers(self: &Arc<Self>) {
+        let mut metadata = self.broker().controller.changes();
+        let mut terms = self.broker().replicas.terms().subscribe();
+        loop {
+            self.scan();
+            sleep(SPACING).await;
+            tokio::select! {
+                biased;
+                Ok(()) = metadata.changed() => {}
+                Ok(()) = terms.changed() => {}
+                () = sleep(SCAN_INTERVAL) => {}
+            }
+        }
+    }
+
+    fn scan(self: &Arc<Self>) {
+        let (topics, is_paused) = (self.topics(&[]), self.is_paused());
+        let mut led = self.led.lock();
+        let mut before = std::mem::take(&mut *led);
+        for topic in topics {
+            let generation = topic.mirror.as_ref().map_or(0, |mirror| mirror.generation);
+            let copies = !is_paused && state_of(&topic) == State::Mirroring;
+            for (index, partition) in self.led_partitions(&topic) {
+                let old = before
+                    .remove(&partition.id())
+                    .filter(|old| Arc::ptr_eq(&old.partition, &partition));
+                let (progress, copier) = old.map_or_else(
+                    || {
+                        (
+                            Arc::new(Mutex::new(Progress::new(partition.end().0, Instant::now()))),
+                            None,
+                        )
+                    },
+                    |old| (old.progress, old.copier),
+                );
+                let wanted = copies.then(|| (partition.epoch(), generation));
+                let mut one = Led { topic: Arc::clone(&topic), index, partition, progress, copier };
+                if one.copier.as_ref().map(|(started_for, _)| *started_for) != wanted {
+                    one.copier = None;
+                    one.progress.lock().disconnect(String::new());
+                    one.copier = wanted.map(|wanted| (wanted, self.start_copier(&one, generation)));
+                }
+                led.insert(one.partition.id(), one);
+            }
+        }
+    }
+
+    pub(crate) fn led_partitions<'a>(
+        &'a self,
+        topic: &'a Topic,
+    ) -> impl Iterator<Item = (i32, Arc<Partition>)> {
+        let running = |(index, placed): (i32, &jangbu_controller::TopicPartition)| {
+            Some((index, self.broker().replicas.get(placed.group).filter(|it| it.leads())?))
+        };
+        (0..).zip(&topic.partitions).filter_map(running)
+    }
+
+    fn start_copier(self: &Arc<Self>, led: &Led, generation: u32) -> DropGuard {
+        let copier = Copier {
+            runner: Arc::clone(self),
+            topic: Arc::clone(&led.topic),
+            generation,
+            place: (led.topic.name.clone(), led.index),
+            partition: Arc::clone(&led.partition),
+            progress: Arc::clone(&led.progress),
+        };
+        let stop = self.stop.child_token();
+        self.spawn(stop.clone(), copier.run());
+        stop.drop_guard()
+    }
+
+    pub(crate) async fn change(&self, step: Step) -> std::result::Result<(), Error> {
+        self.broker().controller.change_link(&self.link.name, self.link.id, step).await
+    }
+
+    /// Changes a mirror unless `change` returns `None`, or the topic has become another one. Returns whether it did.
+    pub(crate) async fn change_mirror(
+        &self,
+        topic: &Topic,
+        change: impl Fn(&mut Mirror) -> Option<()>,
+    ) -> Result<bool> {
+        let identity = |topic: &Topic| {
+            (
+                topic.partitions.first().map(|it| it.group),
+                topic.mirror.as_ref().map(|it| it.generation),
+            )
+        };
+        for _ in 0..CHANGE_ATTEMPTS {
+            let current =
+                self.broker().topic_by_id(topic.id).filter(|it| identity(it) == identity(topic));
+            let changed = current.and_then(|current| {
+                let mut mirror = Mirror::clone(current.mirror.as_ref()?);
+                change(&mut mirror).map(|()| replacement(&current, mirror))
+            });
+            let Some(one) = changed else { return Ok(false) };
+            match self.change(Step::SetMirrors(SetMirrors { topics: vec![one] })).await {
+                Err(Error::Stale) => {}
+                changed => return changed.map(|()| true).map_err(|error| error.to_string()),
+            }
+        }
+        Err(Error::Stale.to_string())
+    }
+
+    /// Stops mirroring a topic, and keeps its records. If that cannot be recorded now, the caller meets the cause again.
+    pub(crate) async fn fail(&self, topic: &Topic, reason: &str, has_diverged: bool) {
+        let fail = |mirror: &mut Mirror| {
+            matches!(mirror.state(), State::Mirroring | State::Adopting).then(|| {
+                mirror.set_state(State::Failed);
+                (mirror.reason, mirror.has_diverged) = (format!("{reason:.500}"), has_diverged);
+                mirror.cuts.clear();
+            })
+        };
+        if self.change_mirror(topic, fail).await == Ok(true) {
+            jangbu_log::error!(
+                link = self.link.name,
+                topic = topic.name,
+                reason,
+                "the mirror has failed; its records are kept"
+            );
+        }
+    }
+}
+
+pub(crate) fn state_of(topic: &Topic) -> State {
+    topic.mirror.as_ref().map_or(State::Promoted, |mirror| mirror.state())
+}
+
+/// Gives `topic` this mirror, if it has not changed meanwhile.
+pub(crate) fn replacement(topic: &Topic, mirror: Mirror) -> One {
+    One {
+        id: topic.id.as_bytes().to_vec(),
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        seen: topic.mirror.as_deref().cloned(),
+        mirror: Some(mirror),
+    }
+}

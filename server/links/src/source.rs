@@ -1,0 +1,122 @@
+//! What a link needs of its source. The binary implements it with the client crate, and the simulation with a model.
+//!
+//! An error is a text for the operator, and holds no secret.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+pub use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+pub use jangbu_base::protocol::proto::links::Spec;
+pub use jangbu_base::security::acl::{Acl, Codes};
+use jangbu_broker::Broker;
+pub use jangbu_coordinator::groups::copies::Positions;
+pub use kafka_protocol::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
+
+pub type Result<T> = std::result::Result<T, String>;
+
+/// The directory in the data directory that holds credentials unless `link_credentials_dir` is set.
+const CREDENTIALS_DIR: &str = "link-credentials";
+
+static CONNECTOR: OnceLock<Box<dyn Connector>> = OnceLock::new();
+
+#[async_trait]
+pub trait Connector: Send + Sync {
+    /// `credentials` is the path of a Kafka `client.properties`.
+    async fn connect(&self, spec: &Spec, credentials: Option<&Path>) -> Result<Arc<dyn Source>>;
+}
+
+/// Another cluster. Brokers are those of the last [`Source::metadata`].
+#[async_trait]
+pub trait Source: Send + Sync {
+    /// Of all topics, or of one, which is not created.
+    async fn metadata(&self, topic: Option<&str>) -> Result<MetadataResponse>;
+
+    async fn list_offsets(
+        &self,
+        broker: i32,
+        request: &ListOffsetsRequest,
+    ) -> Result<ListOffsetsResponse>;
+
+    async fn epoch_ends(
+        &self,
+        broker: i32,
+        request: &OffsetForLeaderEpochRequest,
+    ) -> Result<OffsetForLeaderEpochResponse>;
+
+    async fn open(&self, broker: i32) -> Result<Box<dyn Connection>>;
+
+    /// The configs in effect, for each topic.
+    async fn topic_configs(&self, topics: &[String]) -> Result<Vec<Result<Vec<Config>>>>;
+
+    async fn groups(&self) -> Result<Vec<Group>>;
+
+    /// Committed offsets, or the start offsets of a share group. With `is_final`, it fails while a transaction has some pending.
+    async fn positions(&self, group: &Group, is_final: bool) -> Result<Positions>;
+
+    /// What is set for groups, by group.
+    async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>>;
+
+    /// `None` without an authorizer.
+    async fn acls(&self) -> Result<Option<Vec<Acl>>>;
+
+    /// The names of its SCRAM users.
+    async fn users(&self) -> Result<Vec<String>>;
+
+    /// Checks that its registry responds, if it has one.
+    async fn check_registry(&self) -> Result<()>;
+
+    /// Adds what `target` lacks of its registry, or nothing if anything conflicts. Returns whether it has any schema.
+    async fn copy_schemas(&self, target: Arc<dyn Registry>) -> Result<bool>;
+}
+
+/// A connection for Fetch, which is not opened again once it fails.
+#[async_trait]
+pub trait Connection: Send + Sync {
+    /// The request has each topic's name and id. The response has either.
+    async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse>;
+}
+
+/// This cluster's schema registry.
+pub trait Registry: Send + Sync {
+    /// The status and body of the response to a request for a URL under `/registry`.
+    fn call<'a>(
+        &'a self,
+        method: &'a str,
+        url: &'a str,
+        body: Bytes,
+    ) -> BoxFuture<'a, (u16, Bytes)>;
+}
+
+#[derive(Debug, Clone)]
+pub struct Config {
+    pub name: String,
+    pub value: String,
+    /// It is set on the topic, not inherited.
+    pub is_own: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Group {
+    pub id: String,
+    pub is_share: bool,
+    pub has_members: bool,
+}
+
+/// Sets how the links of this process connect. Only the first call counts.
+pub fn install(connector: Box<dyn Connector>) {
+    CONNECTOR.get_or_init(|| connector);
+}
+
+pub(crate) async fn connect(broker: &Broker, spec: &Spec) -> Result<Arc<dyn Source>> {
+    let connector = CONNECTOR.get().ok_or("links need nodes that run as `jangbu serve`")?;
+    let dir = broker.security.config.link_credentials_dir.clone();
+    let dir = dir.unwrap_or_else(|| broker.config.data.join(CREDENTIALS_DIR));
+    let file = (!spec.credentials.is_empty()).then(|| dir.join(&spec.credentials));
+    connector.connect(spec, file.as_deref()).await
+}

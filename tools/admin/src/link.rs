@@ -1,0 +1,214 @@
+//! `jangbu link`: creates, promotes and reverses cluster links. The nodes do the work, so every command can be repeated.
+
+mod show;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use futures_util::future::LocalBoxFuture;
+use jangbu_base::config::links::check;
+use jangbu_cli::link::{CreateArgs, CutArgs, LinkCommand, Named, Part, ReverseArgs};
+use jangbu_client::{Client, Config, Error, ErrorCode, links};
+use jangbu_connection::{clusters, connect};
+use jangbu_terminal::explain::{BadInput, Late, NotFound};
+use jangbu_terminal::output::{self, counted, say};
+use jangbu_wire::protobuf::links::request::Action;
+use jangbu_wire::protobuf::links::{Request, Response, Spec, Status};
+use serde_json::json;
+
+/// How long a command without `--timeout` repeats its request.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Runs one of the link commands.
+pub fn run(command: &LinkCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(execute(command, json))
+}
+
+async fn execute(command: &LinkCommand, json: bool) -> anyhow::Result<()> {
+    match command {
+        LinkCommand::Create(args) => create(args, json).await,
+        LinkCommand::Status { name, partitions, brokers } => {
+            let asked = request(Action::Describe, name.as_deref().unwrap_or_default());
+            let links = send(&connect(brokers).await?, &asked, PATIENCE, json).await?.links;
+            Ok(show::status(&links, name.is_some(), *partitions, json)?)
+        }
+        LinkCommand::Pause(link) => switch(link, Action::Pause, "paused", json).await,
+        LinkCommand::Resume(link) => switch(link, Action::Resume, "resumed", json).await,
+        LinkCommand::Promote(args) => cut(args, Action::Promote, json).await,
+        LinkCommand::Failover(args) => cut(args, Action::FailOver, json).await,
+        LinkCommand::Reverse(args) => reverse(args, json).await,
+        LinkCommand::Delete { link: Named { name, brokers }, force } => {
+            let client = connect(brokers).await?;
+            if *force {
+                send(&client, &request(Action::FailOver, name), PATIENCE, json).await?;
+            }
+            send(&client, &request(Action::Delete, name), PATIENCE, json).await?;
+            say(
+                json,
+                &format!("deleted link {name}; its topics are kept"),
+                json!({ "deleted": name }),
+            )
+        }
+    }
+}
+
+/// A request about one link.
+pub fn request(action: Action, name: &str) -> Request {
+    Request { action: action.into(), name: name.to_owned(), ..Request::default() }
+}
+
+/// Repeats a request while it may still succeed, and prints why, and its warnings.
+///
+/// # Errors
+/// The broker's refusal, or its last reason once `patience` has passed.
+pub async fn send(
+    client: &Client,
+    request: &Request,
+    patience: Duration,
+    json: bool,
+) -> anyhow::Result<Response> {
+    let (started, mut shown) = (Instant::now(), String::new());
+    loop {
+        let error = match links::manage(client, request).await {
+            Ok(response) => {
+                response
+                    .warnings
+                    .iter()
+                    .for_each(|it| output::labelled("warning", &output::visible(it), json));
+                return Ok(response);
+            }
+            Err(error) => error,
+        };
+        let reason = output::visible(&match &error {
+            Error::Broker { message: Some(message), .. } => message.clone(),
+            error => error.to_string(),
+        });
+        match error.code() {
+            Some(ErrorCode::ResourceNotFound) => bail!(NotFound(reason)),
+            Some(ErrorCode::PolicyViolation) => {
+                bail!("link {}: {reason}", output::visible(&request.name))
+            }
+            _ if !error.is_retriable() => return Err(error.into()),
+            _ if started.elapsed() >= patience => {
+                bail!(Late(format!("{reason}; run the command again to continue")))
+            }
+            _ if reason != shown => output::labelled("waiting", &reason, json),
+            _ => {}
+        }
+        shown = reason;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn only(response: Response) -> anyhow::Result<Status> {
+    response.links.into_iter().next().context("the broker returned no link")
+}
+
+async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
+    let Named { name, brokers } = &args.link;
+    let spec = Spec {
+        source: args.source.clone(),
+        credentials: args.credentials.clone().unwrap_or_default(),
+        topics: args.topic.clone(),
+        exclude_topics: args.exclude_topic.clone(),
+        groups: args.group.clone(),
+        exclude_groups: args.exclude_group.clone(),
+        skips_groups: args.skip.contains(&Part::Groups),
+        skips_acls: args.skip.contains(&Part::Acls),
+        skips_schemas: args.skip.contains(&Part::Schemas),
+        registry: args.registry.clone().unwrap_or_default(),
+        rate_bytes: args.rate.unwrap_or(0) as u64,
+        replication_factor: args.replication_factor.unwrap_or(0).into(),
+    };
+    // Before it is sent, because a wrong address may hold a password.
+    check(name, &spec).map_err(BadInput)?;
+    let action = if args.replace { Action::Replace } else { Action::Create };
+    let asked = Request { spec: Some(spec), ..request(action, name) };
+    let link = only(send(&connect(brokers).await?, &asked, PATIENCE, json).await?)?;
+    let topics = counted(link.topics.len(), "topic");
+    say(
+        json,
+        &format!(
+            "link {name} mirrors {topics} of {}; see `jangbu link status {name}`",
+            args.source
+        ),
+        show::json(&link),
+    )
+}
+
+async fn switch(
+    Named { name, brokers }: &Named,
+    action: Action,
+    done: &str,
+    json: bool,
+) -> anyhow::Result<()> {
+    let link = only(send(&connect(brokers).await?, &request(action, name), PATIENCE, json).await?)?;
+    say(json, &format!("{done} link {name}"), show::json(&link))
+}
+
+async fn cut(args: &CutArgs, action: Action, json: bool) -> anyhow::Result<()> {
+    let asked = Request { topics: args.topic.clone(), ..request(action, &args.link.name) };
+    let (client, patience) =
+        (connect(&args.link.brokers).await?, Duration::from_millis(args.timeout));
+    let link = only(send(&client, &asked, patience, json).await?)?;
+    Ok(show::cuts(&link, action == Action::FailOver, json)?)
+}
+
+async fn reverse(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
+    let (name, patience) = (&args.link.name, Duration::from_millis(args.timeout));
+    let own = connect(&args.link.brokers).await?;
+    let link = only(send(&own, &request(Action::Describe, name), patience, json).await?)?;
+    let old = link.spec.unwrap_or_default();
+    let former = former_source(args, &old.source, &link.source_cluster_id)
+        .await
+        .context("on the former source")?;
+    let advertised = own.describe_cluster().await?.brokers.into_iter().map(|broker| broker.address);
+    let spec = Spec {
+        source: args.address.clone().unwrap_or_else(|| Vec::from_iter(advertised).join(",")),
+        credentials: args.credentials.clone().unwrap_or_default(),
+        registry: String::new(),
+        replication_factor: 0,
+        ..old.clone()
+    };
+    check(name, &spec).map_err(BadInput)?;
+    let mut asked =
+        Request { spec: Some(spec), validates_only: true, ..request(Action::Replace, name) };
+    // Nothing changes here unless the former source can follow.
+    send(&former, &asked, patience, json).await.context("on the former source")?;
+    asked.adoptions =
+        only(send(&own, &request(Action::Promote, name), patience, json).await?)?.topics;
+    (asked.validates_only, asked.discards_diverged) = (false, args.discard_diverged);
+    let reversed =
+        only(send(&former, &asked, patience, json).await.context("on the former source")?)?;
+    send(&own, &request(Action::Delete, name), patience, json).await?;
+    let (source, topics) = (output::visible(&old.source), counted(reversed.topics.len(), "topic"));
+    say(
+        json,
+        &format!("{source} now mirrors {topics} of this cluster, through its link {name}"),
+        show::json(&reversed),
+    )
+}
+
+async fn former_source(
+    args: &ReverseArgs,
+    source: &str,
+    cluster_id: &str,
+) -> anyhow::Result<Client> {
+    let named = args.source_cluster.as_deref().unwrap_or(source);
+    let (brokers, security) = clusters::compared(named, args.source_config.as_deref())?;
+    let client =
+        Client::connect_with(Config::for_brokers(&brokers).with_client_id("jangbu"), security)
+            .await?;
+    if client.describe_cluster().await?.cluster_id != cluster_id {
+        bail!(
+            "it is another cluster than the link's source; delete this link, and create one there"
+        );
+    }
+    match links::manage(&client, &request(Action::Describe, "")).await {
+        Err(Error::Unsupported { .. }) => {
+            bail!("it has no links: only a link between jangbu clusters can be reversed")
+        }
+        described => Ok(described.map(|_| client)?),
+    }
+}

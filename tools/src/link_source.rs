@@ -1,0 +1,271 @@
+//! The source of a cluster link, read through the client crate, which the server may not depend on.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jangbu_client::in_process::{self, Halves, InProcess, Reply};
+use jangbu_client::schema::{Registry, RegistryConfig};
+use jangbu_client::{
+    AclFilter, BrokerId, Client, Config, ConfigEntry, ConfigResource, ConfigSource, Error,
+    ErrorCode, SecurityFailure, links,
+};
+use jangbu_clusters::schema::copy;
+use jangbu_connection::clusters::link::{Access, access};
+use jangbu_connection::registry;
+use jangbu_server::link_source::{
+    self as link, Acl, Codes, FetchRequest, FetchResponse, Group, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse, Positions, Result, Spec, async_trait,
+};
+use jangbu_terminal::output;
+use tokio::runtime::Handle;
+use tokio::sync::{OnceCell, oneshot};
+
+/// Lets the nodes of this process run links.
+pub(crate) fn install() {
+    link::install(Box::new(Connector));
+}
+
+struct Connector;
+
+struct Source {
+    client: Client,
+    access: Access,
+    skips_schemas: bool,
+    registry: OnceCell<Option<Registry>>,
+}
+
+struct Connection(links::Fetching);
+
+/// This cluster's registry, as the client crate sees it.
+struct Own(Arc<dyn link::Registry>);
+
+/// Adds what to change in the link's credentials.
+fn explain(error: Error) -> String {
+    let advice = match (error.security_failure(), &error) {
+        (Some(SecurityFailure::Tls), _) => {
+            "; check security.protocol and the trust store in the link's credentials"
+        }
+        (Some(SecurityFailure::Authentication), _) => "; check the login in the link's credentials",
+        (Some(_), _) => "; the link's user needs that permission on the source",
+        (None, Error::Disconnected { .. }) => {
+            "; if the source requires TLS or SASL, give the link --credentials"
+        }
+        _ => "",
+    };
+    format!("{error}{advice}")
+}
+
+fn chain(error: anyhow::Error) -> String {
+    format!("{error:#}")
+}
+
+#[async_trait]
+impl link::Connector for Connector {
+    async fn connect(
+        &self,
+        spec: &Spec,
+        credentials: Option<&Path>,
+    ) -> Result<Arc<dyn link::Source>> {
+        let (owned, file) = (spec.clone(), credentials.map(Path::to_owned));
+        let read = tokio::task::spawn_blocking(move || {
+            access(&owned.source, &owned.registry, file.as_deref())
+        });
+        let access = read.await.map_err(|error| error.to_string())?.map_err(chain)?;
+        let config = Config::for_brokers(&spec.source).with_client_id("jangbu-link");
+        let client = links::client(config, access.security.clone());
+        Ok(Arc::new(Source {
+            client,
+            access,
+            skips_schemas: spec.skips_schemas,
+            registry: OnceCell::new(),
+        }))
+    }
+}
+
+impl Source {
+    async fn registry(&self) -> Result<Option<&Registry>> {
+        let (urls, security) = match &self.access.registry {
+            Some((urls, security)) => (Some(urls.as_str()), security),
+            None => (None, &self.access.security),
+        };
+        let found =
+            self.registry.get_or_try_init(|| registry::of_cluster(&self.client, urls, security));
+        Ok(found.await.map_err(chain)?.as_ref())
+    }
+
+    async fn configs(&self, of: &[ConfigResource]) -> Result<Vec<Result<Vec<link::Config>>>> {
+        let config = |ConfigEntry { name, value, source, .. }| {
+            Some(link::Config { name, value: value?, is_own: source == ConfigSource::Own })
+        };
+        let found = self.client.configs_of(of).await.map_err(explain)?.into_iter();
+        Ok(found
+            .map(|it| Ok(it.map_err(explain)?.into_iter().filter_map(config).collect()))
+            .collect())
+    }
+}
+
+#[async_trait]
+impl link::Source for Source {
+    async fn metadata(&self, topic: Option<&str>) -> Result<MetadataResponse> {
+        links::metadata(&self.client, topic).await.map_err(explain)
+    }
+
+    async fn list_offsets(
+        &self,
+        broker: i32,
+        request: &ListOffsetsRequest,
+    ) -> Result<ListOffsetsResponse> {
+        links::list_offsets(&self.client, BrokerId(broker), request).await.map_err(explain)
+    }
+
+    async fn epoch_ends(
+        &self,
+        broker: i32,
+        request: &OffsetForLeaderEpochRequest,
+    ) -> Result<OffsetForLeaderEpochResponse> {
+        links::epoch_ends(&self.client, BrokerId(broker), request).await.map_err(explain)
+    }
+
+    async fn open(&self, broker: i32) -> Result<Box<dyn link::Connection>> {
+        let opened = links::Fetching::open(&self.client, BrokerId(broker)).await;
+        Ok(Box::new(Connection(opened.map_err(explain)?)))
+    }
+
+    async fn topic_configs(&self, topics: &[String]) -> Result<Vec<Result<Vec<link::Config>>>> {
+        self.configs(&Vec::from_iter(topics.iter().cloned().map(ConfigResource::Topic))).await
+    }
+
+    async fn groups(&self) -> Result<Vec<Group>> {
+        let groups =
+            self.client.list_groups().await.map_err(explain)?.into_iter().map(|group| Group {
+                is_share: group.protocol_type == "share",
+                has_members: group.state.is_some_and(|state| state != "Empty" && state != "Dead"),
+                id: group.id,
+            });
+        Ok(groups.collect())
+    }
+
+    async fn positions(&self, group: &Group, is_final: bool) -> Result<Positions> {
+        if group.is_share {
+            let found = self.client.share_offsets(&group.id).await.map_err(explain)?.into_iter();
+            return Ok(found
+                .map(|(at, it)| ((at.topic.to_string(), at.partition), (it.start, String::new())))
+                .collect());
+        }
+        let found =
+            links::committed(&self.client, &group.id, is_final).await.map_err(explain)?.into_iter();
+        Ok(found
+            .map(|(at, it)| ((at.topic.to_string(), at.partition), (it.offset, it.metadata)))
+            .collect())
+    }
+
+    async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
+        let groups = match self.client.configured_groups().await {
+            Err(Error::Unsupported { .. }) => Vec::new(),
+            listed => listed.map_err(explain)?,
+        };
+        let found = self
+            .configs(&Vec::from_iter(groups.iter().cloned().map(ConfigResource::Group)))
+            .await?;
+        let own = |all: Vec<link::Config>| {
+            all.into_iter().filter(|it| it.is_own).map(|it| (it.name, it.value)).collect()
+        };
+        groups.into_iter().zip(found).map(|(group, found)| Ok((group, own(found?)))).collect()
+    }
+
+    async fn acls(&self) -> Result<Option<Vec<Acl>>> {
+        let found = match self.client.describe_acls(&AclFilter::default()).await {
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => return Ok(None),
+            found => found.map_err(explain)?,
+        };
+        let stored = found.iter().map(|acl| {
+            let codes = Codes {
+                resource_type: acl.resource.kind.code(),
+                name: &*acl.resource.name,
+                pattern_type: acl.resource.pattern.code(),
+                principal: &*acl.principal,
+                host: &*acl.host,
+                operation: acl.operation.code(),
+                permission: acl.permission.code(),
+            };
+            Acl::new(codes).map_err(|reason| format!("{acl} is not valid here: {reason}"))
+        });
+        stored.collect::<Result<_>>().map(Some)
+    }
+
+    async fn users(&self) -> Result<Vec<String>> {
+        Ok(self
+            .client
+            .list_users()
+            .await
+            .map_err(explain)?
+            .into_iter()
+            .map(|user| user.name)
+            .collect())
+    }
+
+    async fn check_registry(&self) -> Result<()> {
+        let checked = async {
+            let Some(registry) = self.registry().await? else { return Ok(()) };
+            registry.settings(None).await.map(drop).map_err(|error| error.to_string())
+        };
+        match self.skips_schemas {
+            true => Ok(()),
+            false => checked.await.map_err(|reason| {
+                format!("{reason}; name the registry with --registry, or use --skip schemas")
+            }),
+        }
+    }
+
+    async fn copy_schemas(&self, target: Arc<dyn link::Registry>) -> Result<bool> {
+        let Some(source) = self.registry().await?.cloned() else { return Ok(false) };
+        let security = in_process::security(Arc::new(Own(target)));
+        let target = Registry::with_security(
+            RegistryConfig::for_urls("http://localhost/registry"),
+            security,
+        );
+        let target = target.map_err(|error| error.to_string())?;
+        let ((mut sender, copied), runtime) = (oneshot::channel(), Handle::current());
+        // The future parses schemas and is not `Send`, so it gets a thread, until the caller stops waiting.
+        tokio::task::spawn_blocking(move || {
+            let copying = async {
+                tokio::select! {
+                    copied = copy::follow(&source, &target) => drop(sender.send(copied.map_err(chain))),
+                    () = sender.closed() => {}
+                }
+            };
+            output::quietly(|| runtime.block_on(copying));
+        });
+        copied.await.map_err(|_| "the node is stopping")?
+    }
+}
+
+#[async_trait]
+impl link::Connection for Connection {
+    async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse> {
+        self.0.fetch(request).await.map_err(explain)
+    }
+}
+
+impl InProcess for Own {
+    fn connect(&self) -> Reply<'_, io::Result<Halves>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
+    fn registry<'a>(
+        &'a self,
+        method: &'a str,
+        url: &'a str,
+        body: Bytes,
+    ) -> Reply<'a, (u16, Bytes)> {
+        self.0.call(method, url, body)
+    }
+
+    fn verify_password<'a>(&'a self, _: &'a str, _: &'a str) -> Reply<'a, Option<bool>> {
+        Box::pin(async { None })
+    }
+}
