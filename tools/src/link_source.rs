@@ -14,7 +14,7 @@ use jangbu_client::{
 };
 use jangbu_clusters::schema::copy;
 use jangbu_connection::clusters::link::{Access, access};
-use jangbu_connection::registry;
+use jangbu_connection::{queues, registry};
 use jangbu_server::link_source::{
     self as link, Acl, Codes, FetchRequest, FetchResponse, Group, ListOffsetsRequest,
     ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochRequest,
@@ -151,9 +151,10 @@ impl link::Source for Source {
 
     async fn positions(&self, group: &Group, is_final: bool) -> Result<Positions> {
         if group.is_share {
-            let found = self.client.share_offsets(&group.id).await.map_err(explain)?.into_iter();
+            let found =
+                queues::finished(&self.client, &group.id).await.map_err(explain)?.into_iter();
             return Ok(found
-                .map(|(at, it)| ((at.topic.to_string(), at.partition), (it.start, String::new())))
+                .map(|(at, it)| ((at.topic.to_string(), at.partition), (it, String::new())))
                 .collect());
         }
         let found =

@@ -27,7 +27,7 @@ from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
 
 VERSION_METRIC = "jangbu_metadata_version"
 # Release 0.1.0 has the first version, and does not export the metric.
-FIRST_VERSION, NEW_VERSION = 1, 11
+FIRST_VERSION, NEW_VERSION = 1, 12
 # How long an old binary is watched for taking part. An accepted one is ready within a few seconds.
 REFUSAL_SECONDS = 20
 

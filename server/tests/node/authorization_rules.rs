@@ -22,6 +22,7 @@ const OPEN: [i16; 6] = [17, 18, 36, 60, 71, 72];
 const DESCRIBE_HEALTH: i16 = 10_001;
 const DISCARD_LOST: i16 = 10_002;
 const MANAGE_CONFLICT: i16 = 10_004;
+const MANAGE_LINKS: i16 = 10_005;
 const MANAGE_BACKUP: i16 = 10_003;
 const ALL: RangeInclusive<i16> = 0..=i16::MAX;
 
@@ -218,7 +219,20 @@ async fn a_user_without_acls_is_denied_every_api_that_is_not_open() {
     assert_eq!(ask_raw(&mut node.alice, DISCARD_LOST, 0, &[]).await, [1 << 3, 31]);
     assert_eq!(ask_raw(&mut node.alice, MANAGE_BACKUP, 0, &[]).await, [1 << 3, 31]);
     assert_eq!(ask_raw(&mut node.alice, MANAGE_CONFLICT, 0, &[]).await, [1 << 3, 31]);
-    covered.extend([GET_KEYS, DESCRIBE_HEALTH, DISCARD_LOST, MANAGE_BACKUP, MANAGE_CONFLICT]);
+    for action in 0..8 {
+        assert_eq!(
+            ask_raw(&mut node.alice, MANAGE_LINKS, 0, &[1 << 3, action]).await[..2],
+            [1 << 3, 31]
+        );
+    }
+    covered.extend([
+        GET_KEYS,
+        DESCRIBE_HEALTH,
+        DISCARD_LOST,
+        MANAGE_BACKUP,
+        MANAGE_CONFLICT,
+        MANAGE_LINKS,
+    ]);
     assert_eq!(covered, advertised.into_keys().chain(OPEN).collect::<BTreeSet<_>>());
     assert_eq!(node.topic_id("t").await, Some(id));
     node.stop().await;

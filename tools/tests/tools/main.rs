@@ -26,6 +26,7 @@ mod everyday;
 mod full_disk;
 mod healing;
 mod init;
+mod link;
 mod missing_features;
 mod node;
 mod recover;

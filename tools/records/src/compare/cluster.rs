@@ -152,6 +152,7 @@ impl Comparison<'_> {
             Err(error) => return self.unreadable("schemas", "schemas", &error),
         };
         let is_whole = self.is_whole();
+        let is_named = self.args.source_registry.is_some() || self.args.target_registry.is_some();
         let selects = |subject: &str| {
             let topic = subject.strip_suffix("-key").or(subject.strip_suffix("-value"));
             is_whole || topics.iter().any(|(name, _)| topic == Some(name))
@@ -165,6 +166,10 @@ impl Comparison<'_> {
                 self.report
                     .skipped
                     .extend((!is_whole).then(|| "the schemas of other subjects".to_owned()));
+            }
+            // Access to the brokers does not imply access to the HTTP port that they advertise.
+            Err(error) if !is_named && error.chain().any(is_unreachable) => {
+                self.report.skipped.push(format!("schemas ({error:#})"));
             }
             Err(error) => self.unreadable("schemas", "schemas", &error),
         }
@@ -188,6 +193,13 @@ impl Comparison<'_> {
         };
         found.with_context(|| format!("on the {}", SIDES[side]))
     }
+}
+
+fn is_unreachable(cause: &(dyn std::error::Error + 'static)) -> bool {
+    matches!(
+        cause.downcast_ref(),
+        Some(schema::Error::Unreachable { .. } | schema::Error::Timeout { .. })
+    )
 }
 
 fn covers(Acl { resource, .. }: &Acl, topic: &str) -> bool {

@@ -103,12 +103,7 @@ impl Comparison<'_> {
         group: &str,
     ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
         Ok(match self.share_groups.contains(group) {
-            true => client
-                .share_offsets(group)
-                .await?
-                .into_iter()
-                .map(|(at, it)| (at, it.start))
-                .collect(),
+            true => jangbu_connection::queues::finished(client, group).await?,
             false => {
                 client.committed(group).await?.into_iter().map(|(at, it)| (at, it.offset)).collect()
             }

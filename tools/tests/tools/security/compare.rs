@@ -29,4 +29,5 @@ fn nothing_that_the_principal_may_not_read_passes_a_comparison() {
     allow("--cluster-resource --operation describe --operation describe-configs");
     compare("").ends(1, "topic sec*: not checked");
     compare("--exclude-topic sec*").prints("agree on 1 topic,");
+    compare("--exclude-topic sec*").prints("not compared: topics sec*; schemas (");
 }

@@ -322,7 +322,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 359);
+    assert_eq!(rows.len(), 360);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();
