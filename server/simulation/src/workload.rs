@@ -12,6 +12,7 @@ mod groups;
 mod http_produce;
 mod idle;
 mod incidents;
+mod links;
 mod liveness;
 mod lookups;
 mod metadata;
@@ -100,6 +101,9 @@ async fn phases(run: &Rc<Run>) -> Checked {
     }
     if queues::is_in(run.context.seed) {
         stage(run, "liveness/setup", queues::start(run)).await??;
+    }
+    if links::is_in(run.context.seed) && !is_alone {
+        stage(run, "liveness/setup", links::start(run)).await?;
     }
     let scenario = Scenario::of(run.context.seed);
     if scenario != Scenario::Intact {

@@ -1,9 +1,11 @@
-//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, DescribeHealth and ManageBackup.
+//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, DescribeHealth, ManageBackup
+//! and ManageLinks.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome};
+use jangbu_base::protocol::proto::links;
 use jangbu_client::{ClusterHealth, HealthCheck};
 use prost::Message;
 
@@ -83,6 +85,25 @@ impl Client {
             }
             request.job = response.job;
         }
+    }
+
+    pub(crate) async fn manage_links(
+        &mut self,
+        request: &links::Request,
+    ) -> Result<links::Response, Error> {
+        let trail = self.trail.clone();
+        let decode = |body: Bytes| {
+            let mut response = links::Response::decode(body).expect("brokers send valid responses");
+            if let Some(message) = response.error_message.take() {
+                trail.error(message);
+            }
+            Error::check(i16::try_from(response.error_code).unwrap_or(-1)).map(|()| response)
+        };
+        let frame = Frame {
+            timeout: Duration::from_secs(20),
+            ..frame("ManageLinks", 10_005, request.encode_to_vec())
+        };
+        self.call_frame(&Route::Any, frame, decode).await
     }
 
     /// Whether `jangbu cluster health` would report a healthy cluster.
