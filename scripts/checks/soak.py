@@ -103,6 +103,7 @@ def compatibility() -> list[Step]:
         part("Kafka Streams, exactly once", again(f"{CLUSTER} streams --rounds 3"), 2),
         part("Flink, exactly once", again(f"{CLUSTER} flink --rounds 3"), 2),
         part("responses compared with a live Kafka", f'{CLIENTS}/responses.sh "$JANGBU" --live'),
+        part("cluster links from Kafka", f'{CLIENTS}/links.sh "$JANGBU"'),
         part("the migration guide, from a secured Kafka", f'{CLIENTS}/migration.sh "$JANGBU"'),
         replace(part("Rust client and CLI against Kafka", against_kafka, build=BUILD), has_tests=True),
         part("HTTP API against its OpenAPI document", 'scripts/test-openapi "$JANGBU"'),

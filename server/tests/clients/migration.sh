@@ -6,5 +6,4 @@ source "$(dirname "$0")/env.sh"
 jangbu="$(realpath "${1:?usage: migration.sh JANGBU}")"
 need openssl openssl
 venv crash "$HERE/crash-requirements.txt"
-jars migration_guide
-exec env -C "$HERE" "$CLIENTS_DIR/venv-crash/bin/python" -m migration_guide "$jangbu" "$CLIENTS_DIR/migration_guide/jars"
+exec env -C "$HERE" "$CLIENTS_DIR/venv-crash/bin/python" -m migration_guide "$jangbu"

@@ -39,6 +39,7 @@ ELSEWHERE = {
     10002: "`jangbu cluster discard-lost`",
     10003: "`jangbu backup`",
     10004: "`jangbu cluster conflicts`",
+    10005: "`jangbu link`",
 }
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 

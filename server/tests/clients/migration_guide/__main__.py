@@ -1,4 +1,4 @@
-"""Usage: python -m migration_guide JANGBU MIRROR_MAKER_JARS. Only the guide's two example addresses are replaced."""
+"""Usage: python -m migration_guide JANGBU. Only the guide's example addresses are replaced."""
 
 import sys
 import tempfile
@@ -9,27 +9,22 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from .site import SECONDS, Site, wait_until
-from .workload import MONTH_AGO_MS, Workload, log_start, read, table
+from .workload import MONTH_AGO_MS, Workload, read, table
 
 
 def migrate(site: Site) -> None:
     workload = Workload(site)
-    for heading in ("Prepare", "Copy the settings", "Copy the schemas"):
-        site.follow(heading)
-    assert "only the source has the records" in site.jangbu("compare old new", code=1)
-    site.follow("Copy the records")
-    wait_until(lambda: read(site.new, "trimmed"), "MirrorMaker copies")
+    site.follow("Prepare")
+    assert "not found on the target" in site.jangbu("compare old new", code=1)
+    site.follow("Mirror")
+    wait_until(lambda: read(site.new, "trimmed"), "the link copies")
     workload.write(int(time.time() * 1000))
     workload.trim(200)
     workload.register("late-value", scale=3)
-    # Once jangbu has expired the old clicks, it would have expired old orders too.
-    wait_until(lambda: log_start(site.new, "clicks") > 0, "retention has run")
     positions = workload.commit()
     site.follow("Cut over")
     check_copy(site, workload, positions)
-    workload.write_schema(scale=4)
-    assert "decimal" in site.jangbu("schema register orders-value order.avsc --cluster new", code=1)
-    site.follow("A changed decimal scale")
+    site.follow("Finish")
     assert not site.sections, "the guide has sections that were not run"
     check_application(site)
 

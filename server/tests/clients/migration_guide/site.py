@@ -4,9 +4,11 @@ import json
 import os
 import re
 import select
+import shutil
 import signal
 import subprocess
 import time
+import tomllib
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -46,14 +48,9 @@ def end(process: subprocess.Popen) -> None:
 
 
 class Site:
-    def __init__(self, stack: ExitStack, home: Path, jangbu: str, jars: str) -> None:
+    def __init__(self, stack: ExitStack, home: Path, jangbu: str) -> None:
         self.stack, self.home = stack, home
         (home / "jangbu").symlink_to(jangbu)
-        # Maven has Kafka's classes, but not its scripts.
-        launcher = home / "connect-mirror-maker.sh"
-        java = "java -Xmx512m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-        launcher.write_text(f'#!/bin/sh\nexec {java} -cp "{jars}/*" org.apache.kafka.connect.mirror.MirrorMaker "$@"\n')
-        launcher.chmod(0o755)
         self.env = {name: value for name, value in os.environ.items() if not name.startswith("JANGBU_")}
         self.env |= {"PATH": f"{home}:{os.environ['PATH']}", "JANGBU_CLUSTERS": str(home / "clusters.toml")}
         self.env |= {f"JANGBU_{name}_PASSWORD": PASSWORD for name in ("NEW", "USER_BILLING", "USER_READER")}
@@ -61,7 +58,7 @@ class Site:
         self.start_jangbu()
         self.shell = self.spawn("shell", "bash -eu")
         text = GUIDE.read_text().replace("https://registry.example:8081", self.registry)
-        text = text.replace("jangbu.example:9600", self.http)
+        text = text.replace("jangbu.example:9600", self.http).replace("kafka.example:9093", self.secured)
         self.sections = [section.split("\n", 1) for section in text.split("\n## ")[1:]]
 
     def spawn(self, name: str, line: str) -> subprocess.Popen:
@@ -112,6 +109,7 @@ class Site:
         env = {**os.environ, "KAFKA_LISTENER": f"SASL_SSL://{address}"}
         self.stack.callback(subprocess.run, [script, "kill", directory])
         self.kafka = subprocess.check_output([script, "start", directory, *settings], env=env, text=True).strip()
+        self.secured = address
         self.old = {"bootstrap.servers": self.kafka}
         (self.home / "kafka.properties").write_text(
             f"bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"
@@ -129,6 +127,11 @@ class Site:
         registry = self.spawn("registry", f"{serve} --data registry --listen 127.0.0.1:0 --http 127.0.0.1:0")
         for node in nodes:
             self.line_of(node)
+        for number in (1, 2, 3):
+            config = secure / f"node-{number}/jangbu.toml"
+            credentials = self.home / tomllib.loads(config.read_text())["data"] / "link-credentials"
+            credentials.mkdir()
+            shutil.copy(self.home / "kafka.properties", credentials)
         self.registry = f"http://{json.loads(self.line_of(registry))['http']}/registry"
         self.http, address = f"127.0.0.1:{ports['http-port'][0]}", f"127.0.0.1:{ports['port'][0]}"
         self.new = login(address, secure / "ca.pem", "admin", (secure / "admin.password").read_text().strip())

@@ -41,11 +41,6 @@ def read(cluster: dict, topic: str, partition: int = 0, group: str | None = None
     return records
 
 
-def log_start(cluster: dict, topic: str) -> int:
-    with Consumer({**cluster, "group.id": "check"}) as consumer:
-        return consumer.get_watermark_offsets(TopicPartition(topic, 0), SECONDS)[0]
-
-
 def table(records: list[tuple]) -> dict:
     latest = {record[0]: record for record in records}
     return {key: record for key, record in latest.items() if record[1] is not None}

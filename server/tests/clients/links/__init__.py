@@ -1,0 +1,1 @@
+"""Cluster links with a real Kafka as their source."""
