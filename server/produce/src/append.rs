@@ -83,7 +83,7 @@ impl Context<'_> {
     ) -> Result<Proposal, Rejection> {
         while self.check_in_sync(batch, topic, index).is_err() {
             // Stalled followers count as out of sync, though they may be back before the request times out.
-            if self.broker.hears_majority(&batch.partition) || !self.may_wait(batch) {
+            if !self.is_stalled(&batch.partition) || !self.may_wait(batch) {
                 // They may have returned since the first check.
                 self.check_in_sync(batch, topic, index)?;
                 break;
@@ -212,6 +212,14 @@ impl Context<'_> {
             && Instant::now() >= self.deadline
             && may_regain_majority(self.broker, &batch.partition);
         if has_overtime { self.deadline + OVERTIME } else { self.deadline }
+    }
+
+    /// Whether a majority is silent, or a voter has returned from that and is still marked as dead.
+    fn is_stalled(self, partition: &Partition) -> bool {
+        let is_returning =
+            |id| self.broker.peers.is_direct(id) && !self.broker.controller.image().lives(id);
+        !self.broker.hears_majority(partition)
+            || partition.members().voters.iter().any(|voter| is_returning(voter.broker()))
     }
 
     /// Whether a batch that cannot be proposed now waits, instead of being refused.

@@ -37,12 +37,7 @@ pub(crate) async fn run(
         if leads {
             let seen = states.borrow_and_update().clone();
             changes.mark_unchanged();
-            // A broker behind a broken link gets the metadata by a detour, and can serve clients.
-            let mut served = BTreeMap::clone(&seen);
-            for (id, state) in served.iter_mut().filter(|(_, state)| !state.alive) {
-                state.alive = cluster.peers.is_within_two_hops(*id);
-            }
-            tell_liveness(controller, &served, started.elapsed() >= GRACE).await;
+            tell_liveness(&cluster, controller, started.elapsed() >= GRACE).await;
             if let Err(error) = controller.raise_version().await {
                 jangbu_log::debug!(%error, "failed to raise the metadata version; will retry");
             }
@@ -71,19 +66,18 @@ pub(crate) async fn run(
     }
 }
 
-async fn tell_liveness(
-    controller: &Controller,
-    seen: &BTreeMap<i32, PeerState>,
-    may_tell_dead: bool,
-) {
-    let changed = {
-        let image = controller.image();
-        changed(image.brokers.values(), seen, controller.broker())
-    };
-    for (broker, dead) in changed {
-        if dead && !may_tell_dead {
-            continue;
+/// Each change is decided just before it is proposed: the one before may have waited for the same brokers to return.
+async fn tell_liveness(cluster: &Cluster, controller: &Controller, may_tell_dead: bool) {
+    let count = controller.image().brokers.len();
+    for _ in 0..count {
+        let mut seen = BTreeMap::clone(&cluster.peers.states().borrow());
+        // A broker behind a broken link gets the metadata by a detour, and can serve clients.
+        for (id, state) in seen.iter_mut().filter(|(_, state)| !state.alive) {
+            state.alive = cluster.peers.is_within_two_hops(*id);
         }
+        let changed = changed(controller.image().brokers.values(), &seen, controller.broker());
+        let allowed = changed.into_iter().filter(|(_, dead)| may_tell_dead || !dead);
+        let Some((broker, dead)) = allowed.min_by_key(|(_, dead)| *dead) else { return };
         match controller.set_liveness(broker, dead).await {
             Ok(()) if dead => jangbu_log::warn!(broker, "broker is not responding; marked as dead"),
             Ok(()) => jangbu_log::info!(broker, "broker is responding again; marked as alive"),
