@@ -40,7 +40,8 @@ impl Runner {
             TopicStatus { partitions: partitions.collect(), ..topic_status(&topic) }
         });
         let status = Status {
-            problems: self.following.problems(),
+            // A round that began before the end may still be waiting for a lost source.
+            problems: if self.is_ended() { Vec::new() } else { self.following.problems() },
             topics: topics.collect(),
             ..Status::default()
         };

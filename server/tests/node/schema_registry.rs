@@ -321,3 +321,26 @@ async fn a_chain_of_references_has_a_limit() {
     assert!(code == 42201 && message.contains("deeper than 64"), "{code} {message}");
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_avro_file_is_found_by_what_the_java_library_prints_for_it() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let api = Api::of(&node);
+    let spellings = [
+        ("order", json!("ascending")),
+        ("aliases", json!([])),
+        ("doc", json!(null)),
+        ("type", json!({"type": "long", "doc": "Java drops this"})),
+    ];
+    for (name, value) in spellings {
+        let field = json!({"name": "id", "type": "long"});
+        let (file, printed) = (with(field.clone(), name, value), record(name, json!([field])));
+        let id = api.register(name, record(name, json!([file]))).await;
+        assert_eq!(api.send(&format!("POST /subjects/{name}"), printed.clone()).await["id"], id);
+        assert_eq!(api.register(&format!("other-{name}"), printed).await, id, "{name}");
+        let descending = record(name, json!([with(field, "order", json!("descending"))]));
+        assert_eq!(api.code(&format!("POST /subjects/{name}"), descending).await, 40403);
+    }
+    node.shutdown().await;
+}

@@ -311,3 +311,31 @@ fn any_broker_takes_a_file_and_exports_one_that_jangbu_takes() {
     assert!(site.apply(&exported, "").contains(&format!("+ topic {name}: partitions=2")));
     assert_eq!(site.apply(&exported, ""), "no changes\n");
 }
+
+#[test]
+fn useless_acls_and_node_settings_get_a_warning_and_deletion_can_be_disabled() {
+    let mut site = Site::new();
+    site.write("node.toml", "delete_topic_enable = false\nconnection_idle_ms = '1h30m'");
+    site.start("--config node.toml --allow-everyone-if-no-acl");
+    let warns = |principal: &str, topic: &str| {
+        let acl = json!({"principal": principal, "topic": topic, "operations": ["read"]});
+        site.write("file", &json!({"acls": [acl]}).to_string());
+        let output = site.run_as("admin", "apply file --dry-run");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap().contains("warning")
+    };
+    assert!(!warns("User:admin", "t"));
+    for (principal, topic) in [("user:admin", "t"), ("User: admin", "t"), ("User:admin", "t ")] {
+        assert!(warns(principal, topic), "{principal:?} {topic:?}");
+    }
+    let exported = site.ok("cluster export --skip schemas");
+    for name in ["allow.everyone.if.no.acl", "connections.max.idle.ms", "delete.topic.enable"] {
+        assert!(exported.contains(name), "{name}: {exported}");
+    }
+    site.ok("topic create ledger");
+    let refused = site.run_as("admin", "topic delete ledger");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("delete_topic_enable"),
+        "{refused:?}"
+    );
+    assert!(site.ok("topic list").contains("ledger"));
+}

@@ -230,3 +230,20 @@ async fn a_trimmed_start_is_accepted_only_on_request_and_never_for_retained_reco
         source.agrees(&target, "--allow-trimmed --skip configs,groups");
     }
 }
+
+#[tokio::test]
+async fn queues_and_quotas_are_compared_and_what_is_skipped_is_named() {
+    let (source, target) = pair("delete", "a=1 b=2 c=3", "a=1 b=2 c=3").await;
+    let start = BTreeMap::from([(TopicPartition::new("t", 0), 1)]);
+    source.client.reset_share_offsets("workers", &start).await.unwrap();
+    let file = tempfile::NamedTempFile::with_suffix(".yaml").unwrap();
+    std::fs::write(&file, "quotas: [{client_id: app, producer_byte_rate: 1000}]").unwrap();
+    source.run(&format!("apply {}", file.path().display()));
+    source.differs(&target, "", &["workers", "producer_byte_rate is 1000 on the source"]);
+    source.agrees(&target, "--skip quotas --sync-groups");
+    let synced = target.client.share_offsets("workers").await.unwrap();
+    assert_eq!(Vec::from_iter(synced.values().map(|it| it.start)), [1]);
+    let output = source.command(&target, "--skip quotas").output().unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!((&report["agree"], &report["skipped"][0]), (&true.into(), &"quotas".into()));
+}

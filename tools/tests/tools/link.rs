@@ -174,6 +174,7 @@ async fn a_failover_aborts_transactions_and_a_reversal_copies_the_difference() {
         "{reversed}"
     );
     assert_eq!(new.ok("link status --json"), "");
+    assert!(old.ok("link status --json").contains(r#""problems":[]"#));
     for topic in ["clean", "open"] {
         old.shows(topic, "a\nb\n");
     }

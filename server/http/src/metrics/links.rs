@@ -7,49 +7,47 @@ use super::families::{Family, counter, gauge};
 use super::page::{Page, seconds};
 use jangbu_base::protocol::proto::links::Summary;
 
-const LINK: &[&str] = &["link"];
-
 pub(super) static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_link_lag_records",
         "Offsets that the source has beyond the mirrored partitions that this node leads.",
         |from, page| each(from, page, |link| link.lag_records),
     )
-    .labels(LINK),
+    .labels(&["link"]),
     gauge(
         "jangbu_link_lag_seconds",
         "The longest time since one of those partitions had everything that the source had.",
         |from, page| each(from, page, |link| seconds(link.lag_ms.saturating_mul(1_000_000))),
     )
-    .labels(LINK),
+    .labels(&["link"]),
     gauge("jangbu_link_mirrors", "Topics of the link that are not promoted.", |from, page| {
         each(from, page, |link| link.mirrors);
     })
-    .labels(LINK),
+    .labels(&["link"]),
     gauge("jangbu_link_failed_mirrors", "Topics of the link that have failed.", |from, page| {
         each(from, page, |link| link.failed);
     })
-    .labels(LINK),
+    .labels(&["link"]),
     gauge("jangbu_link_paused", "1 if the link is paused, otherwise 0.", |from, page| {
         each(from, page, |link| u8::from(link.is_paused));
     })
-    .labels(LINK),
+    .labels(&["link"]),
     gauge(
         "jangbu_link_incomplete",
         "1 if this node cannot copy something, or a mirror differs from its source, otherwise 0.",
         |from, page| each(from, page, |link| u8::from(!link.problem.is_empty() || !link.warning.is_empty())),
     )
-    .labels(LINK),
+    .labels(&["link"]),
     gauge(
         "jangbu_link_stranded_records",
         "Offsets that the source has received since the promotion of the partitions that this node leads.",
         |from, page| each(from, page, |link| link.stranded_records),
     )
-    .labels(LINK),
+    .labels(&["link"]),
     counter("jangbu_link_fetched_bytes_total", "Bytes of records fetched from the source.", |from, page| {
         each(from, page, |link| link.fetched_bytes);
     })
-    .labels(LINK),
+    .labels(&["link"]),
 ];
 
 fn each<T: Display>(from: &Sources<'_>, page: &mut Page, value: impl Fn(&Summary) -> T) {

@@ -75,9 +75,11 @@ impl Links {
             return Ok(warnings);
         }
         let detail = format!("source={}, credentials={}", spec.source, spec.credentials);
+        // Until its topics are adopted, the link would report them as conflicts.
+        let is_reversal = !request.adoptions.is_empty();
         let stored = match existing {
             Some(existing) => existing.change(Step::Define(spec)).await,
-            None => self.store(name, spec, &layout).await,
+            None => self.store(name, spec, &layout, is_reversal).await,
         };
         stored.map_err(|error| match error {
             Error::Exhausted => refuse(format!("a cluster can have at most {LINKS_MAX} links")),
@@ -92,6 +94,9 @@ impl Links {
             deletion::delete(broker, access, &topic, &mut quota).await?;
             warnings
                 .push(format!("deleted topic {}, which is copied again: {difference}", topic.name));
+        }
+        if is_reversal {
+            runner.change(Step::Pause(false)).await.map_err(of_controller)?;
         }
         if !runner.is_paused() {
             let _ = timeout(FIRST_ROUND, first_round(&runner, &mut warnings)).await;
@@ -120,10 +125,17 @@ impl Links {
         Ok(layout)
     }
 
-    async fn store(&self, name: &str, spec: Spec, layout: &Layout) -> Result<(), Error> {
+    async fn store(
+        &self,
+        name: &str,
+        spec: Spec,
+        layout: &Layout,
+        is_paused: bool,
+    ) -> Result<(), Error> {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         let source_cluster_id = layout.cluster_id.clone();
-        let link = Link { id: high, spec: Some(spec), source_cluster_id, ..Link::default() };
+        let link =
+            Link { id: high, spec: Some(spec), source_cluster_id, is_paused, ..Link::default() };
         let producer_gap = ((16 + low % 4096) << 32).cast_signed();
         let step = Step::Create(Create { link: Some(link), producer_gap });
         self.node.broker.controller.change_link(name, high, step).await

@@ -139,6 +139,16 @@ def migrate(kafka, jangbu):
     check_mirrors(kafka, jangbu)
     print("ok they follow after a crash on each side", flush=True)
 
+    jangbu.run("backup now")
+    restored = Jangbu(jangbu.stack, jangbu.home, jangbu.program, 1, restore_from=jangbu.flags[1])
+    assert restored.link()["state"] == "paused"
+    write(kafka, "thinned", rows(50))
+    restored.run("link resume old")
+    check_mirrors(kafka, restored)
+    restored.run("link promote old")
+    write(restored, "thinned", rows(5))
+    print("ok a restored cluster has the mirrors, and continues them", flush=True)
+
     jangbu.run("link promote old")
     assert consume(jangbu, 5) == [133, 134, 135, 136, 137]
     jangbu.run("produce jobs", text="32\n")
@@ -196,6 +206,9 @@ def lose_source(kafka, jangbu):
 
 
 with directory() as (stack, home):
-    sides = Kafka(stack, home, sys.argv[1]), Jangbu(stack, home, sys.argv[1], 3)
+    sides = (
+        Kafka(stack, home, sys.argv[1]),
+        Jangbu(stack, home, sys.argv[1], 3, ["--object-store", f"file://{home}/store"]),
+    )
     for stage in (prepare, migrate, lose_source):
         stage(*sides)

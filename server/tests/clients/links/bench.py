@@ -1,6 +1,7 @@
 """Usage: python -m links.bench JANGBU MIRROR_MAKER_JARS [--json]. One Kafka broker is copied into one jangbu node."""
 
 import json
+import multiprocessing
 import os
 import random
 import statistics
@@ -65,10 +66,14 @@ def ends(side, topic):
     return read
 
 
+def payloads():
+    draw = random.Random(1)
+    return [draw.randbytes(RECORD_BYTES) for _ in range(20_000)]
+
+
 def fill(kafka):
     kafka.run(f"topic create backlog --partitions {PARTITIONS}")
-    producer, draw = Producer(kafka.config | {"linger.ms": 20}), random.Random(1)
-    values = [draw.randbytes(RECORD_BYTES) for _ in range(20_000)]
+    producer, values = Producer(kafka.config | {"linger.ms": 20}), payloads()
     for number in range(RECORDS):
         producer.produce("backlog", values[number % len(values)], partition=number % PARTITIONS)
         assert number % 50_000 or producer.flush(SECONDS) == 0
@@ -104,22 +109,39 @@ def catch_up(kafka, home, with_link):
     return result
 
 
+def load(kafka, rate, stop):
+    """Writes `rate` records a second to the topic `live`, or as many as it can, until `stop` is set."""
+    producer, values = Producer(kafka.config | {"linger.ms": 5, "queue.buffering.max.kbytes": 32 << 10}), payloads()
+    began, sent = time.monotonic(), 0
+    while not stop.is_set():
+        try:
+            for _ in range(100):
+                producer.produce("live", values[sent % len(values)], partition=sent % PARTITIONS)
+                sent += 1
+        except BufferError:
+            producer.poll(0.005)
+        producer.poll(0)
+        time.sleep(max(0, began + sent / rate - time.monotonic()) if rate else 0)
+    assert producer.flush(SECONDS) == 0
+
+
 def lag(kafka, jangbu, rate, seconds):
     """Loads the source, and times how long the mirror takes to reach its ends. Returns those times, and the MB/s copied."""
-    source, mirror, times = ends(kafka, "live"), ends(jangbu, "live"), []
-    flags = f"--topic live --partitions {PARTITIONS} --record-bytes {RECORD_BYTES} --seconds {seconds + 5}"
-    command = f"{PROGRAM} bench produce --brokers {kafka.address} {flags} {f'--rate {rate}' if rate else ''}"
-    with subprocess.Popen(command.split(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
-        time.sleep(3)
-        first, began = sum(mirror()), time.monotonic()
-        while (asked := time.monotonic()) < began + seconds:
-            wanted = source()
-            while any(has < end for has, end in zip(mirror(), wanted, strict=True)):
-                time.sleep(0.005)
-            times.append(time.monotonic() - asked)
-            time.sleep(0.02)
-        copied = (sum(mirror()) - first) * RECORD_BYTES / 1e6 / (time.monotonic() - began)
-    assert load.returncode == 0
+    source, mirror, times, stop = ends(kafka, "live"), ends(jangbu, "live"), [], multiprocessing.Event()
+    writer = multiprocessing.Process(target=load, args=(kafka, rate, stop), daemon=True)
+    writer.start()
+    time.sleep(3)
+    first, began = sum(mirror()), time.monotonic()
+    while (asked := time.monotonic()) < began + seconds:
+        wanted = source()
+        while any(has < end for has, end in zip(mirror(), wanted, strict=True)):
+            time.sleep(0.005)
+        times.append(time.monotonic() - asked)
+        time.sleep(0.02)
+    copied = (sum(mirror()) - first) * RECORD_BYTES / 1e6 / (time.monotonic() - began)
+    stop.set()
+    writer.join()
+    assert writer.exitcode == 0
     until(lambda: mirror() == source(), "the mirror has caught up")
     return times, copied
 
@@ -149,7 +171,11 @@ def idle(kafka, home):
         time.sleep(30)
         mirrored, ordinary = ((cpu_seconds(pid) - used) / 30 for pid, used in zip(pids, before, strict=True))
         sockets = subprocess.check_output(["ss", "-Htnp", "dst", kafka.address], text=True)
-        return {"mirrored % of a core": 100 * mirrored, "ordinary": 100 * ordinary, "connections": sockets.count(f"pid={pids[0]},")}
+        return {
+            "mirrored % of a core": 100 * mirrored,
+            "ordinary": 100 * ordinary,
+            "connections": sockets.count(f"pid={pids[0]},"),
+        }
 
 
 with directory() as (stack, home):

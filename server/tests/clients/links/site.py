@@ -62,26 +62,34 @@ class Kafka(Side):
 
 
 class Jangbu(Side):
-    def __init__(self, stack, home, program, count):
-        self.stack, self.home, self.program = stack, Path(tempfile.mkdtemp(dir=home)), program
+    def __init__(self, stack, home, program, count, flags=(), restore_from=None):
+        self.stack, self.home, self.program, self.flags = stack, Path(tempfile.mkdtemp(dir=home)), program, flags
         self.ports = free_ports(count)
         self.peers = ",".join(f"{at + 1}@127.0.0.1:{port}" for at, port in enumerate(free_ports(count)))
         super().__init__(program, ",".join(f"127.0.0.1:{port}" for port in self.ports))
+        for at in range(count if restore_from else 0):
+            self.offline(f"restore --from {restore_from} --node {at + 1} --cluster {self.peers} --data", at)
         self.nodes = [self.spawn(at) for at in range(count)]
         for node in self.nodes:
             assert node.stdout.readline(), "a node did not start"
+
+    def offline(self, line, at):
+        """Runs a command on the directory of a stopped node."""
+        done = subprocess.run([self.program, *line.split(), self.home / str(at)], capture_output=True, text=True)
+        assert done.returncode == 0, done
 
     def spawn(self, at):
         flags = f"--node {at + 1} --cluster {self.peers} --listen 127.0.0.1:{self.ports[at]} --http 127.0.0.1:0"
         command = [self.program, "serve", "--json", "--memory", "256MiB", "--data", self.home / str(at), *flags.split()]
         with (self.home / f"node-{at + 1}.log").open("a") as log:
-            node = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log)
+            node = subprocess.Popen([*command, *self.flags], stdout=subprocess.PIPE, stderr=log)
         self.stack.callback(lambda: (node.kill(), node.wait()))
         return node
 
     def crash(self, at):
         self.nodes[at].kill()
         self.nodes[at].wait()
+        self.offline("inspect verify", at)
         self.nodes[at] = self.spawn(at)
         assert self.nodes[at].stdout.readline(), "a node did not restart"
 
