@@ -172,6 +172,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/cluster/links": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the cluster links.
+         * @description Needs Describe on the cluster.
+         */
+        get: operations["get_links"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/cluster/metrics": {
         parameters: {
             query?: never;
@@ -834,6 +854,31 @@ export interface components {
             /** @description The release of the responding node. */
             version: string;
         };
+        /** @description A link, according to the nodes that respond. */
+        ClusterLink: {
+            /**
+             * Format: int64
+             * @description Of the partition that is furthest behind.
+             */
+            lag_ms: number;
+            /**
+             * Format: int64
+             * @description Over the topics that are neither failed nor promoted; null while the end of a partition is unknown.
+             */
+            lag_records: number | null;
+            name: string;
+            /** @description What currently cannot be copied, and why. */
+            problems: string[];
+            /** @description The bootstrap brokers of the source. */
+            source: string;
+            /** @description `mirroring`, `paused`, `promoting` or `promoted`. */
+            state: string;
+            topics: components["schemas"]["MirrorTopic"][];
+        };
+        /** @description The cluster's links. */
+        ClusterLinks: {
+            links: components["schemas"]["ClusterLink"][];
+        };
         /** @description Changes that are applied together or not at all. */
         ConfigChanges: {
             /** @description New values by name; null removes the override. */
@@ -1026,6 +1071,19 @@ export interface components {
             id: string;
             /** @description The `group.instance.id` of a static member. */
             instance_id: string | null;
+        };
+        /** @description A topic of a link. */
+        MirrorTopic: {
+            /** Format: int64 */
+            lag_ms: number;
+            /** Format: int64 */
+            lag_records: number | null;
+            name: string;
+            partitions: number;
+            /** @description Why it has failed, or what keeps it from following its source. */
+            problem: string | null;
+            /** @description As for the link, or `adopting` or `failed`. */
+            state: string;
         };
         /** @description A record header. */
         NewHeader: {
@@ -1693,6 +1751,8 @@ export type BrokerSpace = components['schemas']['BrokerSpace'];
 export type BrokerState = components['schemas']['BrokerState'];
 export type BrokerSummary = components['schemas']['BrokerSummary'];
 export type Cluster = components['schemas']['Cluster'];
+export type ClusterLink = components['schemas']['ClusterLink'];
+export type ClusterLinks = components['schemas']['ClusterLinks'];
 export type ConfigChanges = components['schemas']['ConfigChanges'];
 export type ConfigEntry = components['schemas']['ConfigEntry'];
 export type ConfigSource = components['schemas']['ConfigSource'];
@@ -1712,6 +1772,7 @@ export type History = components['schemas']['History'];
 export type LagSample = components['schemas']['LagSample'];
 export type Login = components['schemas']['Login'];
 export type Member = components['schemas']['Member'];
+export type MirrorTopic = components['schemas']['MirrorTopic'];
 export type NewHeader = components['schemas']['NewHeader'];
 export type NewOffset = components['schemas']['NewOffset'];
 export type NewPayload = components['schemas']['NewPayload'];
@@ -2060,6 +2121,28 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Health"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    get_links: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The links */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClusterLinks"];
                 };
             };
             "4XX": components["responses"]["ClientError"];

@@ -7,6 +7,7 @@ import { BrokersPage } from '../pages/brokers/BrokersPage';
 import { ConsumersTab } from '../pages/groups/ConsumersTab';
 import { GroupPage } from '../pages/groups/GroupPage';
 import { GroupsPage } from '../pages/groups/GroupsPage';
+import { LinksPage } from '../pages/links/LinksPage';
 import { OverviewPage } from '../pages/overview/OverviewPage';
 import { RecordsTab } from '../pages/records/RecordsTab';
 import { SubjectPage } from '../pages/schemas/SubjectPage';
@@ -52,6 +53,7 @@ export function AppRoutes() {
         <Route path="schemas" element={<SubjectsPage />} />
         <Route path="schemas/:subject" element={<SubjectPage />} />
         <Route path="transactions" element={<TransactionsPage />} />
+        <Route path="links" element={<LinksPage />} />
         <Route path="users" element={<UsersPage />} />
         <Route path="acls" element={<AclsPage />} />
         <Route path="login" element={<Navigate to={links.overview} replace />} />

@@ -17,6 +17,7 @@ const SECTIONS: [string, string, IconName][] = [
   ['Consumer groups', links.groups, 'group'],
   ['Schemas', links.schemas, 'schema'],
   ['Transactions', links.transactions, 'transaction'],
+  ['Cluster links', links.clusterLinks, 'copy'],
   ['Users', links.users, 'user'],
   ['ACLs', links.acls, 'shield'],
 ];

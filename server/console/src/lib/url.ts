@@ -17,6 +17,7 @@ export const links = {
   schemas: '/ui/schemas',
   subject: (name: string) => path`/ui/schemas/${name}`,
   transactions: '/ui/transactions',
+  clusterLinks: '/ui/links',
   users: '/ui/users',
   acls: '/ui/acls',
   login: '/ui/login',

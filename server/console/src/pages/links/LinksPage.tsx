@@ -1,0 +1,104 @@
+// Cluster links, with the state and lag of each mirror.
+import { Link } from 'react-router';
+import { useApi } from '../../api/hooks';
+import type { ClusterLink, ClusterLinks, MirrorTopic } from '../../api/types';
+import {
+  Alert,
+  Badge,
+  Card,
+  Empty,
+  Loaded,
+  LocalTable,
+  Name,
+  PageHeader,
+  Stat,
+  Stats,
+  Visible,
+  type Column,
+  type Tone,
+} from '../../components';
+import { formatDuration, formatLabel, formatNumber, sentence } from '../../lib/format';
+import { links } from '../../lib/url';
+
+const TONES: Record<string, Tone> = {
+  mirroring: 'ok',
+  paused: 'warning',
+  failed: 'danger',
+  adopting: 'info',
+  promoting: 'info',
+};
+
+const COLUMNS: Column<MirrorTopic>[] = [
+  {
+    header: 'Topic',
+    sort: 'name',
+    value: (row) => row.name,
+    cell: ({ name }) => (
+      <Link to={links.topic(name)}>
+        <Name text={name} />
+      </Link>
+    ),
+  },
+  {
+    header: 'State',
+    sort: 'state',
+    value: (row) => row.state,
+    cell: ({ state }) => <Badge tone={TONES[state]}>{formatLabel(state)}</Badge>,
+  },
+  { header: 'Partitions', numeric: true, optional: true, cell: (row) => row.partitions },
+  {
+    header: 'Lag',
+    numeric: true,
+    sort: 'lag',
+    value: (row) => row.lag_records,
+    cell: (row) => formatNumber(row.lag_records),
+  },
+  { header: 'Behind by', numeric: true, optional: true, cell: (row) => formatDuration(row.lag_ms) },
+  { header: 'Problem', cell: (row) => <Visible text={sentence(row.problem ?? '')} /> },
+];
+
+function LinkCard({ link }: { link: ClusterLink }) {
+  return (
+    <Card title={link.name} actions={<Visible text={link.source} />}>
+      <div className="stack">
+        <Stats>
+          <Stat label="State" value={formatLabel(link.state)} tone={TONES[link.state]} />
+          <Stat label="Lag in records" value={formatNumber(link.lag_records)} />
+          <Stat label="Behind by" value={formatDuration(link.lag_ms)} />
+        </Stats>
+        {link.problems.map((problem) => (
+          <Alert key={problem} tone="warning">
+            <Visible text={sentence(problem)} />
+          </Alert>
+        ))}
+        <LocalTable
+          label={`Topics of ${link.name}`}
+          columns={COLUMNS}
+          rows={link.topics}
+          rowKey={({ name }) => name}
+          empty={<Empty icon="topic" title="The link mirrors no topic yet" />}
+        />
+      </div>
+    </Card>
+  );
+}
+
+export function LinksPage() {
+  const empty = (
+    <Card>
+      <Empty icon="copy" title="No cluster links">
+        <code>jangbu link create</code> mirrors another cluster with the same offsets.
+      </Empty>
+    </Card>
+  );
+  return (
+    <>
+      <PageHeader title="Cluster links" />
+      <Loaded query={useApi<ClusterLinks>('/cluster/links')}>
+        {({ links: all }) =>
+          all.length === 0 ? empty : all.map((link) => <LinkCard key={link.name} link={link} />)
+        }
+      </Loaded>
+    </>
+  );
+}
