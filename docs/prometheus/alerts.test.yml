@@ -336,6 +336,37 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="JangbuSeriesLimitReached", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuLinkLagging
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_link_lag_seconds{job="jangbu", instance="ok", link="old"}', values: '900+0x60' }
+      - { series: 'jangbu_link_paused{job="jangbu", instance="ok", link="old"}', values: '1+0x60' }
+      - { series: 'jangbu_link_lag_seconds{job="jangbu", instance="bad", link="old"}', values: '900+0x60' }
+      - { series: 'jangbu_link_paused{job="jangbu", instance="bad", link="old"}', values: '0+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuLinkLagging", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuLinkIncomplete
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_link_failed_mirrors{job="jangbu", instance="ok", link="old"}', values: '0+0x60' }
+      - { series: 'jangbu_link_incomplete{job="jangbu", instance="ok", link="old"}', values: '0+0x60' }
+      - { series: 'jangbu_link_failed_mirrors{job="jangbu", instance="bad", link="old"}', values: '1+0x60' }
+      - { series: 'jangbu_link_incomplete{job="jangbu", instance="bad", link="old"}', values: '0+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuLinkIncomplete", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuLinkSourceStillWritten
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_link_stranded_records{job="jangbu", instance="ok", link="old"}', values: '0+0x60' }
+      - { series: 'jangbu_link_stranded_records{job="jangbu", instance="bad", link="old"}', values: '3+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuLinkSourceStillWritten", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: JangbuBackupOverdue
     interval: 1m
     input_series:

@@ -279,6 +279,30 @@ groups:
         annotations:
           summary: "A shorter backup window or a clock step is about to delete {{ $value }} restore points."
           description: "jangbu backup status says when. To keep them, correct the clock or run jangbu backup configure --retention."
+      - alert: JangbuLinkLagging
+        expr: jangbu_link_lag_seconds > 300 unless jangbu_link_paused == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Link {{ $labels.link }} on {{ $labels.instance }} lags by {{ $value | humanizeDuration }}."
+          description: "A failover would lose that much. jangbu link status shows the lag and the last error of each topic."
+      - alert: JangbuLinkIncomplete
+        expr: jangbu_link_failed_mirrors + jangbu_link_incomplete > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Link {{ $labels.link }} on {{ $labels.instance }} does not copy everything."
+          description: "jangbu link status names the failed mirrors and what cannot be copied."
+      - alert: JangbuLinkSourceStillWritten
+        expr: jangbu_link_stranded_records > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The source of link {{ $labels.link }} has received {{ $value }} records since the promotion."
+          description: "Move its remaining producers to this cluster, and copy these records."
       - alert: JangbuCertificateExpiringSoon
         expr: jangbu_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 86400
         for: 15m

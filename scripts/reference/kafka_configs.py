@@ -6,6 +6,7 @@ The node says which broker configs are dynamic and which reflect its settings.
 import json
 import re
 from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from typing import Any
 
 from reference.inputs import MismatchError, http, source
@@ -13,6 +14,13 @@ from reference.markdown import code, page, prose, sentences, table
 
 ROW = r'"(\S+)" (\w+) (_|"[^"]*") \((.*?)\) r[ow] "(.*?)"(?: => "(\S+)")?;'
 POLICY = r'"(\S+)" (\w+) Accept::(?:Any|Only\(&\[(.*)\]\)), "(.*)";'
+FATE = r'^    \((\w+)\("([^"]*)"\), "([^"]*)"\),$'
+FATES = {
+    "Setting": "Use the node setting `{}`.",
+    "Config": "Use `{}`.",
+    "Harmless": "Not needed: {}.",
+    "Unsupported": "Not supported: {}.",
+}
 
 
 @dataclass(frozen=True)
@@ -88,6 +96,14 @@ def topic_sections() -> list[str]:
     ]
 
 
+def fate(name: str) -> str:
+    """What the table of config/kafka/fate.rs says of a read-only config."""
+    for kind, text, patterns in re.findall(FATE, source("base/src/config/kafka/fate.rs"), re.M):
+        if any(fnmatchcase(name, pattern) for pattern in patterns.split()):
+            return FATES[kind].format(text)
+    raise MismatchError(f"{name} has no fate")
+
+
 def broker_sections() -> list[str]:
     configs = declared(source("base/src/config/kafka/broker/*.rs"))
     node_id = json.loads(http("/api/v1/cluster"))["node_id"]
@@ -97,10 +113,12 @@ def broker_sections() -> list[str]:
         is_static = entries[config.name]["source"] == "static"
         if not entries[config.name]["read_only"]:
             dynamic.append(replace(config, default="a node setting") if is_static else config)
-        elif is_static:
-            static.append(replace(config, default="", allowed=""))
+            continue
+        explained = replace(config, allowed="", description=sentences(config.description, fate(config.name)))
+        if is_static:
+            static.append(replace(explained, default=""))
         else:
-            other.append(replace(config, allowed=""))
+            other.append(explained)
     notes = "../configuration.md#broker-configs"
     return [
         section(
@@ -114,7 +132,7 @@ def broker_sections() -> list[str]:
         ),
         section(
             "Other broker configs",
-            f"These are read-only and [have no effect]({notes}). The descriptions give their meaning in Kafka.",
+            "These are read-only. Each description gives the meaning in Kafka, and then what applies in jangbu.",
             other,
         ),
     ]
