@@ -150,6 +150,7 @@ async fn a_failover_aborts_transactions_and_a_reversal_copies_the_difference() {
     until("the mirror has the transaction", || {
         (new.mirror("open")["partitions"][0]["end_offset"] == 2).then_some(())
     });
+    new.shows("clean", "a\n");
     old.0.kill(0);
     new.refuses("link promote old", 1, "link failover");
 

@@ -293,17 +293,26 @@ impl Link {
                 "{partition} has the wrong outcome for offset {offset}"
             );
         }
-        let (copy, source) =
-            (Offset::new(GROUP, partition).read(client).await, log.committed.unwrap_or(-1));
-        let is_right =
-            if topic.is_failover { copy <= source.min(cut.offset) } else { copy == source };
-        ensure!(
-            is_right,
-            "safety/committed-offset",
-            "the group is at {copy} in {partition}, but at {source} on the source"
-        );
-        Ok(())
+        audit_position(client, topic, partition, &log, cut.offset).await
     }
+}
+
+async fn audit_position(
+    client: &mut Client,
+    topic: &TopicStatus,
+    partition: &Partition,
+    log: &Log,
+    cut: i64,
+) -> Checked {
+    let (copy, source) =
+        (Offset::new(GROUP, partition).read(client).await, log.committed.unwrap_or(-1));
+    let is_right = if topic.is_failover { copy <= source.min(cut) } else { copy == source };
+    ensure!(
+        is_right,
+        "safety/committed-offset",
+        "the group is at {copy} in {partition}, but at {source} on the source"
+    );
+    Ok(())
 }
 
 async fn write_locally(client: &mut Client, partition: &Partition) -> Result<i64, Error> {

@@ -326,11 +326,14 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();
-    taken.extend(
-        BROKER_MORE.iter().filter(|name| {
-            !matches!(**name, "jangbu.heal.after.ms" | "jangbu.schema.registry.url")
-        }),
-    );
+    taken.extend(BROKER_MORE.iter().filter(|name| {
+        !matches!(
+            **name,
+            "allow.everyone.if.no.acl.found"
+                | "jangbu.heal.after.ms"
+                | "jangbu.schema.registry.url"
+        )
+    }));
     taken.extend(["log.cleaner.backoff.ms", "log.cleaner.io.max.bytes.per.second"]);
     taken.insert("producer.id.expiration.ms");
     taken.extend(DYNAMIC);
