@@ -132,6 +132,10 @@ impl Copier {
             let commit = self.commit(cursor.tail.commit(), cursor.tail.next(), appended.take());
             let fetch = async { Ok(slot.fetch(cursor.position.0).await?) };
             let (mut fetched, ()) = tokio::try_join!(fetch, commit)?;
+            if self.runner.is_paused() {
+                // The runner stops its copiers only a moment later.
+                return Err(Stop::Retry("the link is paused".to_owned()));
+            }
             if fetched.error_code == ResponseError::OffsetOutOfRange.code() {
                 cursor.position = self.start_of_source(&layout, &cursor).await?;
                 continue;
