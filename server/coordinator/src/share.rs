@@ -2,7 +2,7 @@
 //!
 //! A share partition (`partition.rs`) is one group's view of one partition, for one leader epoch. Fetches acquire records
 //! (`acquire.rs`) from its window (`window.rs`). Its task stores the window at the group's coordinator (`persist.rs`,
-//! `store.rs`), ends locks and closes it when it is idle (`upkeep.rs`).
+//! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones also make room for others (`parked.rs`).
 //!
 //! Not here: members and stored state (`groups`), share sessions (the handlers).
 
@@ -10,6 +10,7 @@ mod acquire;
 pub mod backlog;
 mod chunk;
 pub mod dead_letters;
+mod parked;
 mod partition;
 mod persist;
 mod selection;
@@ -40,6 +41,7 @@ use uuid::Uuid;
 use crate::groups;
 pub use acquire::{Claim, Delivery};
 use dead_letters::DeadLetters;
+use parked::Parked;
 use partition::Demand;
 pub use partition::{SharePartition, Ticket, Waiter};
 pub use selection::{Acquired, Wanted};
@@ -65,6 +67,8 @@ pub struct Deliveries {
     /// Each is owned by its task.
     open: RwLock<BTreeMap<Name, Weak<SharePartition>>>,
     open_max: usize,
+    /// Locked after `open`.
+    parked: Mutex<Parked>,
     /// Whether reaching `open_max` has been logged.
     was_full: AtomicBool,
     window_bytes: AtomicUsize,
@@ -97,6 +101,7 @@ impl Deliveries {
             broker: Arc::clone(broker),
             open: RwLock::default(),
             open_max: sizes.memory / MEMORY_PER_PARTITION,
+            parked: Mutex::new(Parked::new(sizes.memory / MEMORY_PER_PARTITION)),
             was_full: AtomicBool::new(false),
             window_bytes: AtomicUsize::new(0),
             window_bytes_max: sizes.memory / MEMORY_PART,
@@ -119,7 +124,7 @@ impl Deliveries {
     /// group's offsets were not reset. If the coordinator is slow, the result has no records yet, and wakes its waiters later.
     ///
     /// # Errors
-    /// If this node does not lead the partition, or has too many share partitions open.
+    /// If this node does not lead the partition, or has too many share partitions with work to do.
     #[boxed]
     pub async fn open(
         self: &Arc<Self>,
@@ -134,6 +139,15 @@ impl Deliveries {
             tokio::join!(share.verify(), share.sync_configs(CONFIG_WAIT)).0?;
         }
         Ok(share)
+    }
+
+    /// Whether a share partition was closed to make room, and still has no records. A fetch need not open it then.
+    pub fn is_parked(&self, group: &str, topic: Uuid, partition: i32) -> bool {
+        let has_notes = !self.parked.lock().is_empty();
+        has_notes
+            && self.led(topic, partition).is_ok_and(|log| {
+                self.parked.lock().holds(&(topic, partition, group.to_owned()), &log)
+            })
     }
 
     /// The share partition for an acknowledgement.
@@ -209,7 +223,7 @@ impl Deliveries {
         let mut open = self.open.write();
         match open.get(&name).and_then(Weak::upgrade) {
             Some(other) if other.touch(demand) => return Ok((other, false)),
-            None if open.len() >= self.open_max => {
+            None if open.len() >= self.open_max && !self.parked.lock().take_from(&mut open) => {
                 if !self.was_full.swap(true, Ordering::Relaxed) {
                     jangbu_log::warn!(
                         limit = self.open_max,
@@ -221,6 +235,7 @@ impl Deliveries {
             }
             _ => open.insert(name.clone(), Arc::downgrade(&share)),
         };
+        self.parked.lock().forget(&name);
         drop(open);
         self.tasks.spawn(platform::task(Arc::clone(self).serve(name, Arc::clone(&share))));
         Ok((share, true))

@@ -1,20 +1,21 @@
 //! Which records the share group `g` gets from `t-0`: limits, redelivery, timers, and logs with offsets that hold no record.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use jangbu_engine::clock;
-use jangbu_server::Node;
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use kafka_protocol::records::Compression;
 use tempfile::{TempDir, tempdir};
 
 use crate::compaction::look_often;
 use crate::configs::{TOPIC, set};
-use crate::forming::{PATIENCE, stop_all};
+use crate::forming::{self, PATIENCE, started, stop_all};
 use crate::groups;
-use crate::harness::{Client, NO_SEQUENCE, batch, decoded, records, start};
+use crate::harness::{Client, NO_SEQUENCE, batch, config, decoded, records, start};
 use crate::keys::keyed;
 use crate::own_process::in_own_process;
 use crate::replication::{catch_up, until};
@@ -258,5 +259,96 @@ async fn records_below_the_log_start_can_be_acknowledged_but_are_not_delivered()
     assert_eq!(delete_records(&mut a.client, "t", 7).await, (0, 7));
     assert_eq!(a.acknowledge(&[(1, 2, &[ACCEPT, RELEASE])]).await, 0);
     assert_eq!(a.take(500).await, counted(7..10, 1));
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_ends_its_session_takes_none_of_other_partitions_to_the_limit() {
+    for limit in [2, 3, 5] {
+        let dir = tempdir().unwrap();
+        let nodes = vec![start(dir.path()).await];
+        let mut client = Client::connect(&nodes[0]).await;
+        client.create_topic("t", 3).await;
+        configure(&nodes, &format!("{EARLIEST} share.delivery.count.limit={limit}")).await;
+        for index in 0..3 {
+            let written = client.produce("t", index, batch(&["job"; 4], NO_SEQUENCE)).await;
+            assert_eq!(written.error_code, 0);
+        }
+        let (mut a, mut crashes, mut accepted) = (worker(&nodes, "a").await, 0, 0);
+        until("the other records are accepted", async || {
+            a.partitions = vec![0, 1, 2];
+            let response = a.fetch(&[]).await;
+            let ranges = rows(&response).into_iter().flat_map(|row| {
+                let ranges = row.acquired_records.iter();
+                ranges.map(|it| (row.partition_index, it.first_offset, it.last_offset))
+            });
+            let ranges = Vec::from_iter(ranges);
+            if ranges.iter().any(|(index, first, _)| (*index, *first) == (1, 0)) {
+                assert_eq!(a.close(&[]).await, 0);
+                crashes += 1;
+            } else {
+                for (index, first, last) in ranges {
+                    a.partitions = vec![index];
+                    assert_eq!(a.acknowledge(&[(first, last, &[ACCEPT])]).await, 0);
+                    accepted += last - first + 1;
+                }
+            }
+            ((crashes, accepted) == (limit, 11)).then_some(())
+        })
+        .await;
+        stop_all(nodes).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_groups_beyond_the_limit_of_open_partitions_leave_room_and_still_get_records() {
+    let dir = tempdir().unwrap();
+    // Room for 1,024 pairs of group and partition.
+    let config = Config { memory: Some(32 << 20), ..config(dir.path()) };
+    let nodes = vec![started(forming::start(config)).await];
+    let mut client = Client::connect(&nodes[0]).await;
+    for (name, partitions) in [("t", 1), ("quiet", 100)] {
+        client.create_topic(name, partitions).await;
+    }
+    configure(&nodes, EARLIEST).await;
+    let mut idle = Vec::new();
+    for number in 0..11 {
+        let group = format!("idle-{number}");
+        set_group_config(&mut client, &group, "share.auto.offset.reset", "earliest").await;
+        let mut worker = Worker::join(&nodes[0], &group, "a", "quiet").await;
+        worker.partitions = (0..100).collect();
+        worker.fetch(&[]).await;
+        idle.push(worker);
+    }
+    until("no idle partition is opened again", async || {
+        let mut changes = 0;
+        for worker in &mut idle {
+            changes += rows(&worker.fetch(&[]).await).len();
+        }
+        (changes == 0).then_some(())
+    })
+    .await;
+    produce(&nodes, &[3]).await;
+    let mut busy = worker(&nodes, "a").await;
+    assert_eq!(busy.take(500).await, counted(0..3, 1));
+    for index in 0..100 {
+        let written = client.produce("quiet", index, batch(&["job"], NO_SEQUENCE)).await;
+        assert_eq!(written.error_code, 0);
+    }
+    for worker in &mut idle {
+        let mut left = BTreeSet::from_iter(0..100);
+        until("the group has every record", async || {
+            worker.partitions = (0..100).collect();
+            for row in rows(&worker.fetch(&[]).await) {
+                if !row.acquired_records.is_empty() {
+                    worker.partitions = vec![row.partition_index];
+                    assert_eq!(worker.acknowledge(&[(0, 0, &[ACCEPT])]).await, 0);
+                    assert!(left.remove(&row.partition_index));
+                }
+            }
+            left.is_empty().then_some(())
+        })
+        .await;
+    }
     stop_all(nodes).await;
 }

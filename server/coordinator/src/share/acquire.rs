@@ -37,6 +37,8 @@ pub struct Delivery {
     pub records: u32,
     /// Of the batches.
     pub bytes: usize,
+    /// It is the last delivery of one record, which must be alone in its response.
+    pub is_last: bool,
     pub room: Reserved,
     pub claim: Claim,
 }
@@ -164,10 +166,10 @@ impl SharePartition {
             return filled.map(|()| None);
         }
         // After an error, the next fetch meets it again.
-        let Selection { batches, ranges, records, bytes, .. } = selection;
+        let Selection { batches, ranges, records, bytes, is_last, .. } = selection;
         answers.note_batch(batches.iter().map(|batch| batch.payload.len()).max().unwrap_or(0));
         memory.room.shrink(bytes);
-        Ok(Some(Delivery { batches, ranges, records, bytes, room: memory.room, claim }))
+        Ok(Some(Delivery { batches, ranges, records, bytes, is_last, room: memory.room, claim }))
     }
 
     async fn fill(

@@ -1,7 +1,7 @@
 //! Chooses the records of one fetch from one partition, lowest offsets first, and locks them.
 //!
-//! As in Kafka, records that have used half of their deliveries come in ever smaller numbers, and alone on their last one, so
-//! that a record that crashes its consumer does not take its neighbours to the limit.
+//! Records that have used half of their deliveries come in ever smaller numbers, and alone on their last one, so that a record
+//! that crashes its consumer does not take its neighbours to the limit.
 
 use std::ops::Range;
 
@@ -43,6 +43,8 @@ pub(super) struct Selection {
     pub(super) redelivered: u32,
     pub(super) bytes: usize,
     pub(super) is_full: bool,
+    /// Its one record will not be delivered again.
+    pub(super) is_last: bool,
     /// The delivery count of the records, if it limits their number, and that limit.
     throttle: Option<(u16, u32)>,
 }
@@ -59,6 +61,7 @@ impl Selection {
             redelivered: 0,
             bytes: 0,
             is_full: false,
+            is_last: false,
             throttle: None,
         }
     }
@@ -98,6 +101,7 @@ impl Selection {
             }
             let offsets = free.start..free.end.min(run.end).min(free.start + i64::from(allowed));
             self.add_range(&offsets, count, is_new);
+            self.is_last = is_last(count, window.rules().delivery_limit);
             window.acquire(offsets, &self.holder, now);
         }
         self.is_full = self.records >= self.wanted.records_max || self.throttle.is_some();
@@ -153,7 +157,14 @@ pub(super) fn count_of(offsets: &Range<i64>) -> u32 {
 
 /// If records that failed `together`, `count` times, are limited: that count, and how many of them one fetch gets.
 fn throttle(count: u16, delivery_limit: u16, together: u32) -> Option<(u16, u32)> {
+    if is_last(count, delivery_limit) {
+        return Some((count, 1));
+    }
     let halvings = u32::from(count.checked_sub(delivery_limit.div_ceil(2).max(2))?) + 1;
-    let is_last = count >= delivery_limit.saturating_sub(1);
-    Some((count, if is_last { 1 } else { together.unbounded_shr(halvings).max(1) }))
+    Some((count, together.unbounded_shr(halvings).max(1)))
+}
+
+/// Whether a record that has failed `count` times has one delivery left.
+fn is_last(count: u16, delivery_limit: u16) -> bool {
+    count >= delivery_limit.saturating_sub(1).max(1)
 }

@@ -248,6 +248,11 @@ impl Window {
         })
     }
 
+    /// Whether every record below `end` is finished.
+    pub(super) fn is_drained(&self, end: i64) -> bool {
+        self.spans.is_empty() && self.next >= end
+    }
+
     /// Frees unused memory, and returns the bytes that remain.
     pub(super) fn shrink(&mut self) -> usize {
         self.spans.shrink_to(2 * self.spans.len());

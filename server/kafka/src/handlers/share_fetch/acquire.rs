@@ -3,6 +3,7 @@
 //! Invariants:
 //! - A fetch that waits for records holds neither record locks nor response memory.
 //! - Partitions take turns, so that each gets what the earlier ones left of the limits. A slow one continues beside the next.
+//! - A record's last delivery is alone in its response.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl Fetch<'_> {
                 if is_full(&left) {
                     break;
                 }
-                let Source { share: Ok(share), is_acquiring: false, delivery: None, .. } =
+                let Source { share: Ok(Some(share)), is_acquiring: false, delivery: None, .. } =
                     &sources[position]
                 else {
                     continue;
@@ -100,10 +101,7 @@ impl Fetch<'_> {
                 sources.iter_mut().for_each(|source| source.delivery = None);
             } else if waiters.is_empty() {
                 waiters.extend(
-                    sources
-                        .iter()
-                        .flat_map(|source| &source.share)
-                        .map(|share| share.watch(&notify)),
+                    sources.iter().filter_map(Source::opened).map(|share| share.watch(&notify)),
                 );
                 if !waiters.is_empty() {
                     // Records may have arrived before the registration.
@@ -179,9 +177,10 @@ fn settle(sources: &mut [Source], left: &mut Wanted, (position, result): Attempt
     source.is_acquiring = false;
     let fits = |delivery: &Delivery| {
         !is_full(left)
-            && (left.is_first || delivery.bytes <= left.bytes_max)
+            && (left.is_first || !delivery.is_last && delivery.bytes <= left.bytes_max)
             && (left.is_first || !left.is_strict || delivery.records <= left.records_max)
     };
+    let is_last = matches!(&result, Ok(Some(delivery)) if delivery.is_last);
     match result.map(|delivery| delivery.filter(fits)) {
         Ok(Some(delivery)) => {
             left.records_max = left.records_max.saturating_sub(delivery.records);
@@ -191,6 +190,10 @@ fn settle(sources: &mut [Source], left: &mut Wanted, (position, result): Attempt
         }
         Ok(None) => {}
         Err(code) => source.fail(code),
+    }
+    if is_last {
+        // Also if it did not fit: the next fetch begins after the last partition with records, which must not pass this one.
+        left.records_max = 0;
     }
     position
 }
@@ -210,7 +213,7 @@ pub(super) async fn confirm(sources: &mut [Source], arrived: Instant) {
 fn confirm_one(source: &mut Source, arrived: Instant) -> impl Future<Output = bool> {
     let delivery = source.delivery.take();
     async move {
-        let Ok(share) = &source.share else { return false };
+        let Some(share) = source.opened() else { return false };
         let confirmed = share.confirm(arrived).await;
         match confirmed {
             Ok(()) => source.delivery = delivery,

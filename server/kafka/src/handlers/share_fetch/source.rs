@@ -19,7 +19,8 @@ pub(super) struct Source {
     partition: TopicPartition,
     /// Before this request.
     status: Status,
-    pub(super) share: Result<Arc<SharePartition>, ResponseError>,
+    /// `None` if it is parked, and so has no records.
+    pub(super) share: Result<Option<Arc<SharePartition>>, ResponseError>,
     pub(super) is_acquiring: bool,
     /// Dropping it returns the records.
     pub(super) delivery: Option<Delivery>,
@@ -32,9 +33,15 @@ impl Source {
         member: &Member,
         (partition, status): (TopicPartition, Status),
     ) -> Self {
-        let (topic, index) = partition;
+        let ((topic, index), shares) = (partition, call.shares());
         let share = match broker.authorized_topic_by_id(call.access(), Operation::Read, topic) {
-            Ok(_) => call.shares().open(&member.group, topic, index, status != Status::Open).await,
+            // A new session may follow a reset of the group.
+            Ok(_) if status != Status::New && shares.is_parked(&member.group, topic, index) => {
+                Ok(None)
+            }
+            Ok(_) => {
+                shares.open(&member.group, topic, index, status != Status::Open).await.map(Some)
+            }
             Err(code) => Err(code),
         };
         Self { partition, status, share, is_acquiring: false, delivery: None }
@@ -45,6 +52,10 @@ impl Source {
         {
             self.fail(code);
         }
+    }
+
+    pub(super) fn opened(&self) -> Option<&Arc<SharePartition>> {
+        self.share.as_ref().ok()?.as_ref()
     }
 
     pub(super) fn fail(&mut self, code: ResponseError) {
@@ -68,7 +79,7 @@ impl Source {
 
     /// The share partition, if records were acquired from it.
     pub(super) fn delivering(&self) -> Option<(TopicPartition, &Arc<SharePartition>)> {
-        self.delivery.as_ref().and(self.share.as_ref().ok()).map(|share| (self.partition, share))
+        self.delivery.as_ref().and(self.opened()).map(|share| (self.partition, share))
     }
 
     /// Adds the partition to the response, unless there is nothing new. Its records then count as delivered.
