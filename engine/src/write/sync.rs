@@ -40,8 +40,13 @@ pub(super) fn now(core: &Core, db: &Db) -> Result<()> {
 
 /// Gives back the room of `commands` and calls their `done` with `result`.
 pub(crate) fn complete(core: &Core, commands: Vec<Command>, result: &Result<()>) {
-    let now = Instant::now();
     core.room.give_back(commands.iter().map(|command| command.bytes).sum());
+    notify(core, commands, result);
+}
+
+/// Calls the `done` of `commands` with `result`.
+pub(super) fn notify(core: &Core, commands: Vec<Command>, result: &Result<()>) {
+    let now = Instant::now();
     for command in commands {
         let Some(done) = command.done else { continue };
         core.counters.append.observe_duration(now.duration_since(command.accepted));

@@ -120,18 +120,21 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
     drop(syncing);
     let is_early = core.completes_early.load(Ordering::Relaxed)
         && !commands.iter().any(Command::needs_journal_sync);
+    // The tail cache cannot evict entries before they are applied, so they count against the queue's limit until then.
+    let pinned = held + bytes_of(&commands);
     if !is_early {
         result = result.and_then(|()| apply::durable(core));
+        core.room.give_back(pinned);
     }
-    core.room.give_back(held);
     let waiting = commands.iter().filter(|command| command.done.is_some()).count();
     group.expect(waiting, bytes_of(&commands), begun.elapsed());
     plug::hold(|| {
-        sync::complete(core, commands, &result);
+        sync::notify(core, commands, &result);
         drop((completing, group));
     });
     if is_early {
         let _ = apply::durable(core);
+        core.room.give_back(pinned);
     }
 }
 
