@@ -21,9 +21,10 @@ JANGBU = rust.JANGBU
 # The first tier runs the Rust tests in these folders, and the second tier the others, ...
 CORE_FOLDERS = ("engine", "server")
 # ... except those whose name contains one of these.
-SOAK_TESTS = ["ageing::", "backup_seeds", "incident_seeds", "careless_seeds", "queue_seeds"]
-# One of each kind: links, elections, racks, metadata, damage, backups, share groups, a second history and a careless operator.
-QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "3001", "4011", "5086"]
+SOAK_TESTS = ["ageing::", "backup_seeds", "incident_seeds", "careless_seeds", "queue_seeds", "streams_seeds"]
+# One of each kind: links, elections, racks, metadata, damage, backups, share and streams groups, a second history
+# and a careless operator.
+QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
 SYSTEM_CLIENTS = ["java", "franz-go", "frames"]
 
@@ -134,6 +135,7 @@ def system() -> list[Step]:
         cargo("dependencies and packaging of the client crates", "scripts/check-wire"),
         CHECK_DOCS,
         generated_reference("--check"),
+        Step("code generated from Kafka's messages", ["scripts/kafka-messages", "--check"]),
         Step("alert rules and dashboard", ["scripts/check-alerts"], has_tests=True),
         unittest("tests of the benchmark report", "benches/side-by-side"),
         unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),

@@ -134,12 +134,18 @@ mod share_delivery;
 mod share_failover;
 #[path = "node/share_fetch.rs"]
 mod share_fetch;
+#[path = "node/share_isolation.rs"]
+mod share_isolation;
 #[path = "node/share_members.rs"]
 mod share_members;
 #[path = "node/share_offsets.rs"]
 mod share_offsets;
 #[path = "node/share_sessions.rs"]
 mod share_sessions;
+#[path = "node/share_visibility.rs"]
+mod share_visibility;
+#[path = "node/streams_groups.rs"]
+mod streams_groups;
 #[path = "node/tiering.rs"]
 mod tiering;
 #[path = "node/time.rs"]

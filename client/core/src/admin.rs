@@ -16,6 +16,7 @@ pub(crate) mod producers;
 pub(crate) mod quotas;
 #[cfg(feature = "share")]
 pub(crate) mod share;
+mod streams;
 pub(crate) mod transactions;
 mod upgrade;
 #[cfg(feature = "sasl")]

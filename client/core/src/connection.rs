@@ -369,7 +369,7 @@ impl Connection {
         self.shared.lock().death.is_none()
     }
 
-    /// Sends a request of jangbu's own, in version 0 with flexible headers, and waits for the body of its answer.
+    /// Sends a request that kafka-protocol lacks, in version 0 with flexible headers, and waits for the body of its answer.
     ///
     /// # Errors
     /// [`Error::Unsupported`] when the broker does not know it, and as [`Connection::call`].

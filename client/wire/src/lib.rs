@@ -13,6 +13,9 @@ pub mod key_search;
 #[cfg(feature = "certificates")]
 pub mod keystore;
 pub mod layout;
+#[cfg(feature = "messages")]
+#[doc(hidden)]
+pub mod messages;
 mod offset;
 #[cfg(feature = "records")]
 pub mod partitioner;

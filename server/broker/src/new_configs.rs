@@ -70,6 +70,9 @@ impl Broker {
         let shares = configs.keys().filter(is_share).map(|it| (it.as_str(), version::SHARE_GROUPS));
         let mut needs: Vec<(&str, u32)> = added.chain(flags).collect();
         needs.extend(shares);
+        let is_streams = |name: &&String| name.trim_start_matches("group.").starts_with("streams.");
+        let streams = configs.keys().filter(is_streams);
+        needs.extend(streams.map(|it| (it.as_str(), version::STREAMS_GROUPS)));
         for (name, needed) in needs {
             if let Some(id) = self.lacking(needed) {
                 let text = format!(

@@ -6,6 +6,7 @@
 //! - The cache holds only the partitions of the last lookup.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -44,6 +45,15 @@ impl Broker {
         &self,
         partitions: &BTreeSet<PartitionId>,
     ) -> HashMap<PartitionId, i64> {
+        self.reported_ranges(partitions).await.into_iter().map(|(id, it)| (id, it.end)).collect()
+    }
+
+    /// As [`Self::reported_high_watermarks`], from the log start on. That is 0 if the leader's release does not report it.
+    #[boxed]
+    pub async fn reported_ranges(
+        &self,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> HashMap<PartitionId, Range<i64>> {
         let mut by_leader: BTreeMap<i32, Vec<u32>> = BTreeMap::new();
         for id in partitions {
             if let Some(leader) = self.leader_of(*id) {
@@ -107,14 +117,16 @@ impl Broker {
         found
     }
 
-    async fn ask(&self, leader: i32, groups: &[u32]) -> Vec<(PartitionId, i64)> {
+    async fn ask(&self, leader: i32, groups: &[u32]) -> Vec<(PartitionId, Range<i64>)> {
         let response = if leader == self.id() {
             self.serve_high_watermarks(groups)
         } else {
             self.ask_peer(leader, groups).await.unwrap_or_default()
         };
-        let pairs = groups.iter().copied().map(PartitionId).zip(response.offsets);
-        pairs.filter(|(_, offset)| *offset >= 0).collect()
+        let starts = response.log_starts.into_iter().chain(std::iter::repeat(0));
+        let ranges = starts.zip(response.offsets).map(|(start, end)| start..end);
+        let pairs = groups.iter().copied().map(PartitionId).zip(ranges);
+        pairs.filter(|(_, range)| range.end >= 0).collect()
     }
 
     async fn ask_peer(&self, node: i32, groups: &[u32]) -> Option<HighWatermarks> {

@@ -6,7 +6,7 @@
 //! ```text
 //!  handlers ─ coordinator ─ shard (one a partition) ─ runtime ─ driver ─ machine: groups and offsets, pure
 //!                                                                        ├─ group, join, rebalance, sync (classic)
-//!                                                                        └─ consumer (KIP-848), share (KIP-932)
+//!                                                                        └─ consumer (KIP-848), share (KIP-932), streams (KIP-1071)
 //! ```
 //!
 //! Invariants:
@@ -39,6 +39,7 @@ pub mod replies;
 mod settings;
 mod shard;
 mod share;
+pub mod streams;
 mod sync;
 mod table;
 #[cfg(test)]
@@ -50,7 +51,8 @@ pub use commit::Commit;
 pub use coordinator::Coordinator;
 pub use driver::find_or_create;
 pub use inspect::{
-    Description, MemberDescription, Overview, PartitionOffset, TopicOffsets, partition_lag,
+    Description, GroupType, MemberDescription, Overview, PartitionOffset, TopicOffsets,
+    partition_lag,
 };
 pub use join::Join;
 pub use kept::Kept;
@@ -60,7 +62,9 @@ pub use member::{Member, Protocol};
 pub use offsets::Committed;
 pub(crate) use settings::check_interval;
 pub use shard::Shard;
-pub use share::{DEAD_LETTERS_WAIT, SHARE_ASSIGNOR, ShareBeat, ShareDescription, ShareMember};
+pub use share::{
+    DEAD_LETTERS_WAIT, SHARE_ASSIGNOR, ShareBeat, ShareDescription, ShareMember, Unstarted,
+};
 pub use sync::{Caller, Sync};
 pub use table::Table;
 

@@ -19,6 +19,7 @@ pub mod runtime;
 pub mod schemas;
 pub mod share;
 pub mod transactions;
+pub mod versions;
 
 use std::sync::Arc;
 

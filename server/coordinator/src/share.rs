@@ -3,6 +3,7 @@
 //! A share partition (`partition.rs`) is one group's view of one partition, for one leader epoch. Fetches acquire records
 //! (`acquire.rs`) from its window (`window.rs`). Its task stores the window at the group's coordinator (`persist.rs`,
 //! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones also make room for others (`parked.rs`).
+//! A member holds nothing beside a last delivery (`isolation.rs`).
 //!
 //! Not here: members and stored state (`groups`), share sessions (the handlers).
 
@@ -10,9 +11,11 @@ mod acquire;
 pub mod backlog;
 mod chunk;
 pub mod dead_letters;
+mod isolation;
 mod parked;
 mod partition;
 mod persist;
+mod requeue;
 mod selection;
 mod stats;
 pub mod store;
@@ -20,6 +23,8 @@ mod upkeep;
 mod window;
 
 use std::collections::BTreeMap;
+use std::hash::Hash;
+use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -33,6 +38,7 @@ use jangbu_broker::{Broker, Lookup};
 use jangbu_panics::sync::{Mutex, RwLock};
 use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;
+use lru::LruCache;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -69,6 +75,8 @@ pub struct Deliveries {
     open_max: usize,
     /// Locked after `open`.
     parked: Mutex<Parked>,
+    /// Locked before `open`.
+    blocks: isolation::Blocks,
     /// Whether reaching `open_max` has been logged.
     was_full: AtomicBool,
     window_bytes: AtomicUsize,
@@ -95,13 +103,15 @@ impl Deliveries {
         groups: &Arc<groups::Coordinator>,
         sizes: &Sizes,
     ) -> Self {
+        let open_max = sizes.memory / MEMORY_PER_PARTITION;
         Self {
             store: Store::new(Arc::clone(broker), Arc::clone(groups)),
             dead_letters: DeadLetters::new(Arc::clone(broker)),
             broker: Arc::clone(broker),
             open: RwLock::default(),
-            open_max: sizes.memory / MEMORY_PER_PARTITION,
-            parked: Mutex::new(Parked::new(sizes.memory / MEMORY_PER_PARTITION)),
+            open_max,
+            parked: Mutex::new(Parked::new(open_max)),
+            blocks: isolation::Blocks::default(),
             was_full: AtomicBool::new(false),
             window_bytes: AtomicUsize::new(0),
             window_bytes_max: sizes.memory / MEMORY_PART,
@@ -143,11 +153,10 @@ impl Deliveries {
 
     /// Whether a share partition was closed to make room, and still has no records. A fetch need not open it then.
     pub fn is_parked(&self, group: &str, topic: Uuid, partition: i32) -> bool {
-        let has_notes = !self.parked.lock().is_empty();
-        has_notes
-            && self.led(topic, partition).is_ok_and(|log| {
-                self.parked.lock().holds(&(topic, partition, group.to_owned()), &log)
-            })
+        let name = (topic, partition, group.to_owned());
+        let is_open = self.open.read().contains_key(&name);
+        !is_open
+            && self.led(topic, partition).is_ok_and(|log| self.parked.lock().holds(&name, &log))
     }
 
     /// The share partition for an acknowledgement.
@@ -164,11 +173,11 @@ impl Deliveries {
         self.find(&(topic, partition, group.to_owned())).ok_or(ResponseError::InvalidRecordState)
     }
 
-    /// Opens a share partition so that it writes its dead letters.
+    /// Opens a share partition so that it writes its dead letters and follows its log start.
     pub fn resume(self: &Arc<Self>, key: Key) {
         if let Ok(topic) = Uuid::from_slice(&key.topic_id) {
             // The coordinator asks again.
-            let _ = self.find_or_start((topic, key.partition, key.group), Demand::Letters);
+            let _ = self.find_or_start((topic, key.partition, key.group), Demand::Upkeep);
         }
     }
 
@@ -255,4 +264,11 @@ impl Deliveries {
             open.remove(&name);
         }
     }
+}
+
+/// Unlike `LruCache::new`, this allocates nothing on a node without share groups.
+fn lazy_cache<K: Hash + Eq, V>(capacity: NonZeroUsize) -> LruCache<K, V> {
+    let mut cache = LruCache::unbounded();
+    cache.resize(capacity);
+    cache
 }

@@ -25,6 +25,7 @@ use jangbu_broker::access::Access;
 use jangbu_coordinator::{Coordinators, groups, schemas, share, transactions};
 use jangbu_links::Links;
 use jangbu_produce::order::ProduceOrder;
+use jangbu_wire::messages::Field;
 
 /// What most answers fit into.
 const SMALL_BODY_BYTES: usize = 128;
@@ -320,6 +321,26 @@ impl Call {
     ) -> Result<T, Refused> {
         layouts::check(self.key, self.version, &self.body).map_err(|e| self.malformed(e))?;
         decode(&mut self.body.clone()).map_err(|e| self.malformed(e))
+    }
+
+    /// Decodes a message that kafka-protocol lacks, after the same look.
+    ///
+    /// # Errors
+    /// [`Refused::Body`].
+    pub(crate) fn decode_message<T: Field>(&self) -> Result<T, Refused> {
+        self.decode_by(|body| T::take(&mut &body[..], self.version).ok_or("malformed message"))
+    }
+
+    /// Responds with a message that kafka-protocol lacks.
+    ///
+    /// # Errors
+    /// [`Refused::Answer`].
+    pub(crate) fn answer_message(
+        &self,
+        body: &(impl Field + ErrorCodes),
+    ) -> Result<Answer, Refused> {
+        let response = self.respond_raw([body.encode(self.version).into()], self.version)?;
+        Ok(Answer::Now(Some(response.with_errors_of(body))))
     }
 
     /// The error for a body that does not decode.

@@ -1,15 +1,15 @@
 //! The one table of what this node answers: API key, versions, authorization rule, handler.
 //!
 //! ApiVersions' answer and `docs/reference/generated/api-versions.md` are made from it. To add an API: a file in
-//! `handlers`, a line in [`APIS`], its layout in `protocol/layouts`, a test.
+//! `handlers`, a line in [`APIS`], a run of `scripts/kafka-messages`, a test.
 
 use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::Decodable;
 
 use super::access::Rule;
@@ -69,6 +69,9 @@ macro_rules! handler {
     (Handler, raw $handler:path) => {
         |broker, call, _| Box::pin($handler(broker, call))
     };
+    (Open, raw $handler:path) => {
+        handler!(Handler, raw $handler)
+    };
     (Open, $handler:path) => {
         handler!(Handler, $handler)
     };
@@ -126,7 +129,7 @@ pub static APIS: &[Api] = &[
     api!(ListGroups, 0..=5, Handler("Describe on the cluster or on each group")
         => handlers::list_groups::handle),
     api!(SaslHandshake, 0..=1, Open => handlers::sasl_handshake::handle),
-    api!(ApiVersions, 0..=4, Open => api_versions),
+    api!(ApiVersions, 0..=5, Open => raw api_versions),
     api!(CreateTopics, 0..=7, Handler("Create on the cluster or on each topic")
         => raw handlers::create_topics::handle),
     api!(DeleteTopics, 0..=6, Handler("Delete on the cluster or on each topic")
@@ -142,7 +145,8 @@ pub static APIS: &[Api] = &[
     api!(EndTxn, 0..=5, Transaction => handlers::end_txn::handle),
     api!(WriteTxnMarkers, 1..=1, ClusterEither(Alter, ClusterAction)
         => handlers::write_txn_markers::handle),
-    api!(TxnOffsetCommit, 0..=5, Transaction => handlers::txn_offset_commit::handle),
+    api!(TxnOffsetCommit, 0..=6, Handler("Write on the transactional id; Read on the group and on each topic")
+        => raw handlers::txn_offset_commit::handle),
     api!(DescribeAcls, 1..=3, Cluster(Describe) => handlers::describe_acls::handle),
     api!(CreateAcls, 1..=3, Cluster(Alter) => handlers::create_acls::handle),
     api!(DeleteAcls, 1..=3, Cluster(Alter) => handlers::delete_acls::handle),
@@ -156,7 +160,7 @@ pub static APIS: &[Api] = &[
     api!(SaslAuthenticate, 0..=2, Open => handlers::sasl_authenticate::handle),
     api!(CreatePartitions, 0..=3, Handler("Alter on each topic")
         => raw handlers::create_partitions::handle),
-    api!(DeleteGroups, 0..=2, Handler("Delete on each group") => handlers::delete_groups::handle),
+    api!(DeleteGroups, 0..=3, Handler("Delete on each group") => raw handlers::delete_groups::handle),
     api!(OffsetDelete, 0..=0, Group(Delete) => handlers::offset_delete::handle),
     api!(ElectLeaders, 0..=2, Cluster(Alter) => handlers::elect_leaders::handle),
     api!(IncrementalAlterConfigs, 0..=1, Handler("AlterConfigs on each resource")
@@ -198,6 +202,10 @@ pub static APIS: &[Api] = &[
         => raw handlers::share_fetch::handle),
     api!(ShareAcknowledge, 1..=2, Handler("Read on the group and on each topic")
         => raw handlers::share_acknowledge::handle),
+    api!(own StreamsGroupHeartbeat, 0..=1, Handler("Read on the group; Describe on its topics, and Create on missing internal ones")
+        => raw handlers::streams_group_heartbeat::handle),
+    api!(own StreamsGroupDescribe, 0..=1, Handler("Describe on each group and on its topics")
+        => raw handlers::streams_group_describe::handle),
     api!(DescribeShareGroupOffsets, 0..=1, Handler("Describe on each group and topic")
         => raw handlers::describe_share_group_offsets::handle),
     api!(AlterShareGroupOffsets, 0..=0, Group(Read) => handlers::alter_share_group_offsets::handle),
@@ -214,6 +222,8 @@ pub static APIS: &[Api] = &[
         => raw handlers::manage_conflict::handle),
     api!(own ManageLinks, 0..=0, Handler("Describe on the cluster; to change a link, Alter on the cluster")
         => raw handlers::manage_links::handle),
+    api!(own RequeueRecords, 0..=0, Handler("Read on the group and on the topic")
+        => raw handlers::requeue_records::handle),
 ];
 
 /// Looks up the API and version that a request frame names.
@@ -256,12 +266,8 @@ fn advertised(broker: &Broker) -> Vec<ApiVersion> {
     APIS.iter().filter(is_shown).map(entry).collect()
 }
 
-async fn api_versions(
-    broker: &Broker,
-    call: &Call,
-    request: ApiVersionsRequest,
-) -> ApiVersionsResponse {
-    handlers::api_versions::handle(broker, call, &request, advertised(broker))
+async fn api_versions(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+    handlers::api_versions::handle(&broker, &call, advertised(&broker))
 }
 
 fn find(key: Key) -> Option<&'static Api> {
@@ -305,11 +311,10 @@ mod tests {
 
     #[test]
     fn every_request_that_is_answered_has_a_layout() {
-        for api in APIS {
-            // Its body is a message of another kind.
-            let Key::Kafka(key) = api.key else { continue };
+        // The bodies of jangbu's own APIs are messages of another kind.
+        for api in APIS.iter().filter(|api| api.key.number() < 10_000) {
             for version in api.min..=api.max {
-                assert!(layouts::has_layout(key, version), "{:?} {version}", api.key);
+                assert!(layouts::has_layout(api.key, version), "{:?} {version}", api.key);
             }
         }
     }

@@ -48,6 +48,8 @@ pub enum Mutation {
     NoWriterFence,
     /// The controller ignores what the checks of its backup find.
     IgnoreFindings,
+    /// A streams group grants a task before its previous owner has released it.
+    EagerTasks,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -69,6 +71,7 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "ignore-joiner" => Mutation::IgnoreJoiner,
         "early-retention" => Mutation::EarlyRetention,
         "no-writer-fence" => Mutation::NoWriterFence,
+        "eager-tasks" => Mutation::EagerTasks,
         "ignore-findings" => Mutation::IgnoreFindings,
         _ => {
             jangbu_log::error!(name, "ignoring an unknown JANGBU_TEST_MUTATION");

@@ -6,6 +6,7 @@ pub(crate) mod queue;
 pub(crate) mod quorums;
 pub(crate) mod register;
 pub(crate) mod schemas;
+pub(crate) mod tasks;
 pub(crate) mod transactions;
 
 pub(crate) type Checked<T = ()> = Result<T, crate::context::Failure>;

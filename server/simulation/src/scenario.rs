@@ -27,6 +27,9 @@ pub(crate) fn has_backup(seed: u64) -> bool {
     seed >= DAMAGE_FROM && matches!(seed % 16, 4 | 7 | 15)
 }
 
+/// The first seed with a streams group, and with renewals, resets and backups of share groups.
+pub(crate) const STREAMS_FROM: u64 = 7000;
+
 /// What an operator does to the cluster, beside the random faults. Each has a module in `workload/incidents`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Incident {

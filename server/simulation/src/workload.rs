@@ -26,6 +26,7 @@ mod retention;
 mod run;
 mod schemas;
 mod sessions;
+mod streams;
 mod topics;
 mod transactions;
 
@@ -104,6 +105,9 @@ async fn phases(run: &Rc<Run>) -> Checked {
     }
     if links::is_in(run.context.seed) && !is_alone {
         stage(run, "liveness/setup", links::start(run)).await?;
+    }
+    if streams::is_in(run.context.seed) {
+        stage(run, "liveness/setup", streams::start(run)).await?;
     }
     let scenario = Scenario::of(run.context.seed);
     if scenario != Scenario::Intact {

@@ -79,6 +79,15 @@ fn queue_seeds_fail_if_an_acknowledgement_is_confirmed_before_it_is_stored() {
     assert!(is_caught);
 }
 
+#[test]
+fn streams_seeds_fail_if_a_task_is_granted_before_its_release() {
+    let is_caught = (7008..).step_by(16).take(30).any(|seed: u64| {
+        let (_, runs) = simulate_mutant("eager-tasks", &[&seed.to_string()]);
+        runs[0]["failure"].as_str().is_some_and(|text| text.starts_with("safety/tasks"))
+    });
+    assert!(is_caught);
+}
+
 /// Each bug, the remainders modulo 32 of the seeds that can find it, and the checks that may.
 const MUTATIONS: [(&str, &[u64], &[&str]); 10] = [
     ("ignore-survivor", &[19], &["safety/lost"]),

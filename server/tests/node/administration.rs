@@ -229,11 +229,21 @@ async fn api_versions_reports_kafkas_metadata_version_and_the_clusters_own() {
             supported.map(|f| (&*f.name, f.min_version, f.max_version)).collect();
         assert_eq!(supported[1..3], [("jangbu.version", 1, 12), ("metadata.version", 33, 33)]);
         let min = i16::from(version < 4);
-        assert_eq!(supported[3..], [("share.version", min, 2), ("transaction.version", min, 2)]);
+        assert_eq!(
+            supported[3..],
+            [
+                ("share.version", min, 2),
+                ("streams.version", min, 1),
+                ("transaction.version", min, 2)
+            ]
+        );
         let finalized = response.finalized_features.iter();
         let finalized: Vec<_> = finalized.map(|f| (&*f.name, f.max_version_level)).collect();
         assert_eq!(finalized[1..3], [("jangbu.version", 12), ("metadata.version", 33)]);
-        assert_eq!(finalized[3..], [("share.version", 2), ("transaction.version", 2)]);
+        assert_eq!(
+            finalized[3..],
+            [("share.version", 2), ("streams.version", 1), ("transaction.version", 2)]
+        );
         let same = finalized.iter().map(|(name, level)| {
             let name = StrBytes::from_string((*name).to_owned());
             FeatureUpdateKey::default().with_feature(name).with_max_version_level(*level)

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
+use jangbu_wire::messages::Field;
 use kafka_protocol::messages::{self as kafka, ApiVersionsRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use uuid::Uuid;
@@ -24,6 +25,7 @@ const DISCARD_LOST: i16 = 10_002;
 const MANAGE_CONFLICT: i16 = 10_004;
 const MANAGE_LINKS: i16 = 10_005;
 const MANAGE_BACKUP: i16 = 10_003;
+const REQUEUE_RECORDS: i16 = 10_006;
 const ALL: RangeInclusive<i16> = 0..=i16::MAX;
 
 /// A default request, but for `field = value;` and `list { .. }`, which adds one item to a list.
@@ -225,6 +227,15 @@ async fn a_user_without_acls_is_denied_every_api_that_is_not_open() {
             [1 << 3, 31]
         );
     }
+    // After the throttle time, if there is one: the error code, in the response or in its only group.
+    let heartbeat = super::streams_groups::join("t").encode(0);
+    assert_eq!(ask_raw(&mut node.alice, 88, 0, &heartbeat).await[4..6], [0, 30]);
+    assert_eq!(ask_raw(&mut node.alice, 89, 0, b"\x02\x02t\0\0").await[5..7], [0, 30]);
+    assert_eq!(
+        ask_raw(&mut node.alice, REQUEUE_RECORDS, 0, b"\x02t\x02t\0\0\0\0\x01\0").await[..2],
+        [0, 30]
+    );
+    covered.extend([88, 89, REQUEUE_RECORDS]);
     covered.extend([
         GET_KEYS,
         DESCRIBE_HEALTH,

@@ -99,7 +99,7 @@ async fn offsets_are_altered_and_deleted_only_without_members() {
     assert_eq!(client.ask(&alteration(&[0]), 0).await.error_code, NON_EMPTY_GROUP);
     assert_eq!(client.ask(&deletion, 0).await.error_code, NON_EMPTY_GROUP);
     reset().await.expect(409);
-    assert_eq!(start_offsets(&mut client).await, [2]);
+    assert_eq!(start_offsets(&mut client).await, [2, -1]);
     stop_all(nodes).await;
 }
 
@@ -144,7 +144,7 @@ async fn markers_and_aborted_records_leave_no_backlog() {
 
     set(&mut client, BROKER, "", "jangbu.metrics.max.series", "3").await;
     export(&nodes, BACKLOG, &[]).await;
-    export(&nodes, r#"jangbu_metrics_series_omitted{kind="group"} "#, &["4"]).await;
+    export(&nodes, r#"jangbu_metrics_series_omitted{kind="group"} "#, &["5"]).await;
     stop_all(nodes).await;
 }
 

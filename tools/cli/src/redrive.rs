@@ -9,8 +9,12 @@ Each dead letter of the group is appended to its source partition as a new recor
 Progress is committed in the same transactions, as the offsets of the group jangbu-redrive-GROUP, so the next run continues
 where this one ended. Letters that arrive meanwhile are left for the next run. The dead-letter topic is not changed.
 
+With --only-group nothing is appended: the group receives the original records again, and no other group does. The run stops at a
+letter whose original has been deleted, since only its copy could be sent; a run without the flag appends that.
+
 Examples:
   jangbu group redrive workers --dry-run
+  jangbu group redrive workers --only-group
   jangbu group redrive workers --limit 100
   jangbu group redrive workers --from dlq.old-jobs --json";
 
@@ -26,6 +30,9 @@ pub struct RedriveArgs {
     /// Stop after sending back this many records
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
+    /// Deliver the records to this group alone, at their original offsets
+    #[arg(long)]
+    pub only_group: bool,
     /// Show what would be sent back, and change nothing
     #[arg(long)]
     pub dry_run: bool,

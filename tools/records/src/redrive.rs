@@ -1,7 +1,8 @@
 //! `jangbu group redrive`: sends a share group's dead letters back to their source partitions.
 //!
 //! Invariants:
-//! - Records commit in one transaction with the offset after their letters, so no run repeats or skips one.
+//! - Records commit in one transaction with the offset after their letters, so no run repeats or skips one. Records for one
+//!   group are requeued before that commit, so an interrupted run can repeat them.
 //! - It stops at the end offsets of its start, so a record that fails again is not sent twice by one run.
 
 mod letter;
@@ -10,6 +11,7 @@ mod sources;
 mod summary;
 mod writer;
 
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +25,7 @@ use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::stop;
 
-use self::letter::{Letter, SEEN_MAX, Seen};
+use self::letter::{Letter, SEEN_MAX, Seen, Source};
 use self::reader::Reader;
 use self::sources::Sources;
 use self::summary::Summary;
@@ -42,7 +44,7 @@ async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
     // The coordinator exempts groups with this prefix from offset expiry.
     let id = format!("jangbu-redrive-{}", args.group);
     // First, because it ends the transaction of an interrupted run.
-    let writer = Writer::new(&client, &id, args.dry_run).await?;
+    let writer = Writer::new(&client, &id, args).await?;
     let spans = pending(&client, &target, &id).await?;
     let total = spans.iter().map(|(_, span)| span.end.abs_diff(span.start)).sum();
     let mut redrive = Redrive {
@@ -138,7 +140,11 @@ impl Redrive<'_> {
                 }
                 let offset = received.offset;
                 let at = || format!("at offset {offset} of {}-{}", place.topic, place.partition);
-                self.take(received, &mut seen).await.with_context(at)?;
+                let taken = self.take(received, &mut seen).await;
+                if taken.as_ref().is_err_and(anyhow::Error::is::<OnlyCopy>) {
+                    self.writer.commit(place, offset).await?;
+                }
+                taken.with_context(at)?;
                 if self.writer.is_due() {
                     self.writer.commit(place, offset + 1).await?;
                 }
@@ -156,6 +162,7 @@ impl Redrive<'_> {
         match Letter::parse(received.record, &self.args.group) {
             None => self.summary.others += 1,
             Some(letter) if !seen.insert(&letter.source) => self.summary.duplicates += 1,
+            Some(letter) if self.args.only_group => self.requeue(letter).await?,
             Some(Letter { source, copy }) => match self.sources.record(&source, copy).await? {
                 Some(record) => {
                     self.writer.send(&source.place, record).await?;
@@ -166,4 +173,33 @@ impl Redrive<'_> {
         }
         Ok(())
     }
+
+    async fn requeue(&mut self, Letter { source, copy }: Letter) -> anyhow::Result<()> {
+        if self.sources.record(&source, None).await?.is_some() {
+            self.writer.requeue(&source);
+            self.summary.add_redriven(source.place);
+        } else if self.sources.record(&source, copy).await?.is_some() {
+            // Skipping it would pass the only copy for good.
+            return Err(OnlyCopy(source).into());
+        } else {
+            self.summary.add_gone(source);
+        }
+        Ok(())
+    }
 }
+
+/// A letter whose original is deleted, in a run for one group.
+#[derive(Debug)]
+struct OnlyCopy(Source);
+
+impl fmt::Display for OnlyCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Source { place: TopicPartition { topic, partition }, offset, .. } = &self.0;
+        write!(
+            f,
+            "offset {offset} of {topic}-{partition} has been deleted; without --only-group, its copy is sent to every group"
+        )
+    }
+}
+
+impl std::error::Error for OnlyCopy {}

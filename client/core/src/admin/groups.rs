@@ -2,7 +2,7 @@
 //!
 //! A group of the consumer protocol (KIP-848) is described by ConsumerGroupDescribe, one of the classic protocol by
 //! DescribeGroups. Which one it is only its coordinator knows, so the newer request is tried first, as Kafka's own tools do.
-//! A group that neither finds may be a share group.
+//! A group that neither finds may be a share group or a streams group.
 //!
 //! Not here: what a group has committed (`offsets.rs`).
 
@@ -29,7 +29,7 @@ use crate::{Client, Error, ErrorCode, Result};
 pub struct GroupListing {
     /// Its name.
     pub id: String,
-    /// `classic`, `consumer` or `share`; `None` from brokers before Kafka 3.8.
+    /// `classic`, `consumer`, `share` or `streams`; `None` from brokers before Kafka 3.8.
     pub kind: Option<String>,
     /// `Stable`, `Empty` and so on; `None` from brokers before Kafka 2.6.
     pub state: Option<String>,
@@ -44,7 +44,7 @@ pub struct GroupListing {
 pub struct GroupDescription {
     /// Its name.
     pub id: String,
-    /// `classic`, `consumer` or `share`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     /// `Stable`, `Empty` and so on. A group that there is not is `Dead`.
     pub state: String,
@@ -142,7 +142,10 @@ impl Client {
             if !classic.is_missing() {
                 return Ok(classic);
             }
-            Ok(describe_share(&connection, broker, group).await?.unwrap_or(classic))
+            if let Some(found) = describe_share(&connection, broker, group).await? {
+                return Ok(found);
+            }
+            Ok(self.describe_streams(&connection, broker, group).await?.unwrap_or(classic))
         })
         .await
     }
@@ -266,7 +269,7 @@ fn share_member(member: &share::Member) -> GroupMember {
 }
 
 /// Whether an error code says that there is no such group of the type that was asked for.
-fn is_absent(code: i16) -> bool {
+pub(super) fn is_absent(code: i16) -> bool {
     let code = ErrorCode::try_from_code(code);
     matches!(code, Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))
 }
@@ -312,11 +315,11 @@ fn groups_on(broker: BrokerId) -> String {
     format!("groups of broker {}", broker.0)
 }
 
-fn about_group(group: &str) -> About {
+pub(super) fn about_group(group: &str) -> About {
     About::from(format!("group {group}")).group(group)
 }
 
-fn by_name(members: impl Iterator<Item = GroupMember>) -> Vec<GroupMember> {
+pub(super) fn by_name(members: impl Iterator<Item = GroupMember>) -> Vec<GroupMember> {
     let mut members: Vec<GroupMember> = members.collect();
     members.sort_by(|a, b| (&a.client_id, &a.id).cmp(&(&b.client_id, &b.id)));
     members

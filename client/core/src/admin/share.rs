@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use jangbu_wire::messages::{Field, RequeueRecordsRequest, RequeueRecordsResponse, RequeuedRecord};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition as AlteredPartition,
     AlterShareGroupOffsetsRequestTopic as AlteredTopic,
@@ -16,9 +17,13 @@ use kafka_protocol::messages::{
 
 use super::groups::group_id;
 use crate::client::topic_name;
+use crate::cluster::Scope;
 use crate::error::About;
 use crate::share::wire;
 use crate::{Client, Error, ErrorCode, Result, TopicPartition};
+
+const REQUEUE_KEY: i16 = 10_006;
+const REQUEUE_NAME: &str = "RequeueRecords";
 
 /// A share group's progress in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +102,40 @@ impl Client {
                 }
             }
             Ok(())
+        })
+        .await
+    }
+
+    /// Has a share group alone receive finished records again. Each is an offset, and how often it has been requeued.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] from other brokers than jangbu, and the code of a leader that refuses.
+    #[doc(hidden)]
+    pub async fn requeue(
+        &self,
+        group: &str,
+        at: &TopicPartition,
+        records: &[(i64, u16)],
+    ) -> Result<()> {
+        let records = records.iter().map(|&(offset, redrives)| RequeuedRecord { offset, redrives });
+        let request = RequeueRecordsRequest {
+            group_id: group.to_owned(),
+            topic: at.topic.to_string(),
+            partition: at.partition,
+            records: records.collect(),
+        };
+        let (body, about) =
+            (request.encode(0), || about("requeue", group).place(&at.topic, at.partition));
+        self.retry(about, async || {
+            self.cluster().refresh(Scope::Existing(&at.topic)).await?;
+            let leader = self.cluster().leader(&at.topic, at.partition);
+            let leader =
+                leader.ok_or_else(|| Error::refused(about(), ErrorCode::LeaderNotAvailable))?;
+            let connection = self.cluster().connection(leader).await?;
+            let response = connection.call_own(REQUEUE_KEY, REQUEUE_NAME, &body).await?;
+            let response = RequeueRecordsResponse::take(&mut &response[..], 0)
+                .ok_or_else(|| Error::malformed("a response", REQUEUE_NAME))?;
+            Error::check(response.error_code, response.error_message.as_deref(), about)
         })
         .await
     }

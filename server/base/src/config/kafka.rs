@@ -22,6 +22,8 @@ mod ignored;
 mod settings;
 #[doc(hidden)]
 pub mod share;
+#[doc(hidden)]
+pub mod streams;
 mod table;
 #[cfg(test)]
 mod tests;

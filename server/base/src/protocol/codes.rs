@@ -2,6 +2,7 @@
 //!
 //! A new API needs a line here: its response, and the lists in it whose items have an `error_code`.
 
+use jangbu_wire::messages;
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, AlterClientQuotasResponse,
     AlterConfigsResponse, AlterPartitionReassignmentsResponse, AlterReplicaLogDirsResponse,
@@ -120,6 +121,11 @@ codes!(ShareGroupDescribeResponse: [groups]);
 codes!(DescribeShareGroupOffsetsResponse: [groups] [groups.topics.partitions]);
 codes!(AlterShareGroupOffsetsResponse: [] [responses.partitions]);
 codes!(DeleteShareGroupOffsetsResponse: [] [responses]);
+codes!(messages::DeleteGroupsResponse: [results]);
+codes!(messages::RequeueRecordsResponse: []);
+codes!(messages::StreamsGroupDescribeResponse: [groups]);
+codes!(messages::StreamsGroupHeartbeatResponse: []);
+codes!(messages::TxnOffsetCommitResponse: [topics.partitions]);
 
 impl ErrorCodes for AddPartitionsToTxnResponse {
     fn codes(&self, tell: &mut dyn FnMut(i16)) {

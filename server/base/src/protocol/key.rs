@@ -16,6 +16,9 @@ const MANAGE_BACKUP: i16 = 10_003;
 const MANAGE_CONFLICT: i16 = 10_004;
 /// The number of [`Key::ManageLinks`].
 const MANAGE_LINKS: i16 = 10_005;
+const REQUEUE_RECORDS: i16 = 10_006;
+const STREAMS_GROUP_HEARTBEAT: i16 = 88;
+const STREAMS_GROUP_DESCRIBE: i16 = 89;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +37,12 @@ pub enum Key {
     ManageConflict,
     /// Describes and changes cluster links; every version is flexible.
     ManageLinks,
+    /// Has a share group receive finished records again; every version is flexible.
+    RequeueRecords,
+    /// Kafka's, but unknown to kafka-protocol; every version is flexible.
+    StreamsGroupHeartbeat,
+    /// Likewise.
+    StreamsGroupDescribe,
 }
 
 impl Key {
@@ -46,6 +55,9 @@ impl Key {
             MANAGE_BACKUP => Some(Self::ManageBackup),
             MANAGE_CONFLICT => Some(Self::ManageConflict),
             MANAGE_LINKS => Some(Self::ManageLinks),
+            REQUEUE_RECORDS => Some(Self::RequeueRecords),
+            STREAMS_GROUP_HEARTBEAT => Some(Self::StreamsGroupHeartbeat),
+            STREAMS_GROUP_DESCRIBE => Some(Self::StreamsGroupDescribe),
             number => ApiKey::try_from(number).ok().map(Self::Kafka),
         }
     }
@@ -60,6 +72,9 @@ impl Key {
             Self::ManageBackup => MANAGE_BACKUP,
             Self::ManageConflict => MANAGE_CONFLICT,
             Self::ManageLinks => MANAGE_LINKS,
+            Self::RequeueRecords => REQUEUE_RECORDS,
+            Self::StreamsGroupHeartbeat => STREAMS_GROUP_HEARTBEAT,
+            Self::StreamsGroupDescribe => STREAMS_GROUP_DESCRIBE,
         }
     }
 
@@ -96,6 +111,9 @@ impl fmt::Debug for Key {
             Self::ManageBackup => f.write_str("ManageBackup"),
             Self::ManageConflict => f.write_str("ManageConflict"),
             Self::ManageLinks => f.write_str("ManageLinks"),
+            Self::RequeueRecords => f.write_str("RequeueRecords"),
+            Self::StreamsGroupHeartbeat => f.write_str("StreamsGroupHeartbeat"),
+            Self::StreamsGroupDescribe => f.write_str("StreamsGroupDescribe"),
         }
     }
 }

@@ -25,16 +25,7 @@ pub use responses::throttle_time_at;
 /// # Errors
 /// [`Malformed`] when kafka-protocol must not see `body`.
 pub fn check(key: impl Into<Key>, version: i16, body: &[u8]) -> Result<(), Malformed> {
-    let found = match key.into() {
-        Key::Kafka(key) => requests::find(key, version),
-        Key::GetKeys
-        | Key::DescribeHealth
-        | Key::DiscardLost
-        | Key::ManageBackup
-        | Key::ManageConflict
-        | Key::ManageLinks => None,
-    };
-    let request = found.ok_or(Malformed {
+    let request = find(key.into(), version).ok_or(Malformed {
         message: Message::Request,
         field: "body",
         at: 0,
@@ -52,6 +43,10 @@ pub fn check_header(version: i16, frame: &[u8]) -> Result<(), Malformed> {
 }
 
 /// Whether this version of a request has a layout.
-pub fn has_layout(key: kafka_protocol::messages::ApiKey, version: i16) -> bool {
-    requests::find(key, version).is_some()
+pub fn has_layout(key: impl Into<Key>, version: i16) -> bool {
+    find(key.into(), version).is_some()
+}
+
+fn find(key: Key, version: i16) -> Option<&'static layout::Request> {
+    requests::REQUESTS.iter().find(|it| it.key == key && it.versions.contains(&version))
 }

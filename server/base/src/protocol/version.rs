@@ -16,7 +16,7 @@
 //! | 9 | Backups, topic restores and tiered storage |
 //! | 10 | Share groups: their records in `__consumer_offsets`, their configs and their peer requests |
 //! | 11 | The backup's policy and writer in the metadata; topic restores with gaps and producer state |
-//! | 12 | Cluster links: their metadata, partition commands and peer requests; thinned batches in Raft entries (storage format 6) |
+//! | 12 | Cluster links: their metadata, partition commands and peer requests; thinned batches in Raft entries (storage format 6); streams groups; isolation and requeuing in share groups |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -67,6 +67,10 @@ pub const SHARE_GROUPS: u32 = 10;
 pub const BACKUP_POLICY: u32 = 11;
 /// The first version with cluster links.
 pub const LINKS: u32 = 12;
+/// The first version with streams groups.
+pub const STREAMS_GROUPS: u32 = 12;
+/// The first version whose share groups isolate last deliveries across brokers, requeue records and measure unfetched partitions.
+pub const SHARE_RECOVERY: u32 = 12;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

@@ -216,6 +216,10 @@ impl Metrics {
 pub fn index(key: Key) -> usize {
     match key {
         Key::Kafka(key) => usize::try_from(key as i16).unwrap_or(0),
+        Key::StreamsGroupHeartbeat | Key::StreamsGroupDescribe => {
+            key.number().unsigned_abs().into()
+        }
+        Key::RequeueRecords => 249,
         Key::ManageLinks => 250,
         Key::ManageConflict => 251,
         Key::ManageBackup => 252,

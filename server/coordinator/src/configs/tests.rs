@@ -10,6 +10,7 @@ use crate::groups::{self, Limits, Machine};
 use crate::runtime::StateMachine;
 use crate::transactions::{self, Driver};
 use jangbu_base::config::kafka::share::ShareSettings;
+use jangbu_base::config::kafka::streams::StreamsSettings;
 use jangbu_base::config::kafka::{
     Ask, BrokerConfigs, Change, Edit, ExtraSettings, Row, Scope, TopicSettings, Valid,
     broker_config, describe_broker, describe_group, describe_topic, ignored_warning, says_draining,
@@ -51,7 +52,7 @@ const CONTEXTS: [(&str, &str); 4] = [
 ];
 
 /// Every config has an allowed value among these, or among the words of its definition.
-const VALUES: [&str; 16] = [
+const VALUES: [&str; 17] = [
     "true",
     "false",
     "-1",
@@ -68,6 +69,7 @@ const VALUES: [&str; 16] = [
     "3000",
     "earliest",
     "read_committed",
+    "sticky",
 ];
 
 fn read(path: &str) -> String {
@@ -94,8 +96,8 @@ fn observed(scope: Scope, configs: &Configs) -> String {
         let rows = describe_group(&Configs::new(), broker, &Ask::default());
         rows.iter().map(|row| (row.name.to_owned(), value.to_owned())).collect()
     };
-    let shares = [of(Scope::Group), extreme("0"), extreme("2147483647")]
-        .map(|group| ShareSettings::new(&group, broker));
+    let by_type = [of(Scope::Group), extreme("0"), extreme("2147483647")]
+        .map(|group| (ShareSettings::new(&group, broker), StreamsSettings::new(&group, broker)));
     let transactions = (transactions::Settings::of(broker), (Driver::TOPIC.shape)(broker));
     let node = (
         broker.leader_rate(),
@@ -105,7 +107,7 @@ fn observed(scope: Scope, configs: &Configs) -> String {
         broker.series_max(),
         says_draining(&broker.every),
     );
-    format!("{topics:?} {groups:?} {shares:?} {transactions:?} {node:?}")
+    format!("{topics:?} {groups:?} {by_type:?} {transactions:?} {node:?}")
 }
 
 /// The sample values that are accepted, each with what is then stored. Asserts that the others are refused by name.
@@ -169,8 +171,16 @@ fn no_broker_config_is_silently_dropped() {
 
 #[test]
 fn no_group_config_is_silently_dropped() {
-    let described = describe_group(&Configs::new(), &BrokerConfigs::default(), &ASK);
-    walk(Scope::Group, "group-names", &described, &[]);
+    // These are described only where they are set.
+    let internal = [
+        ("streams.assignor.offload.enable", "true"),
+        ("streams.num.warmup.replicas", "2"),
+        ("streams.acceptable.recovery.lag", "10000"),
+        ("streams.task.offset.interval.ms", "60000"),
+    ];
+    let set = internal.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let described = describe_group(&Configs::from(set), &BrokerConfigs::default(), &ASK);
+    walk(Scope::Group, "group-names", &described, &[internal[0].0, internal[1].0]);
 }
 
 /// A topic falls back to its own default if it cannot have the broker's.

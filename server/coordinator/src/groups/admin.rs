@@ -44,6 +44,13 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Whether a refused deletion or reset of a group is due to its waiting dead letters. Kafka has one error code for those and
+    /// for members.
+    pub fn waits_for_dead_letters(&self, group: &str, code: ResponseError) -> bool {
+        code == ResponseError::NonEmptyGroup
+            && self.describe_share(group).is_ok_and(|it| it.members.is_empty())
+    }
+
     /// Commits all of `offsets` or none for a group without members, which is created if needed. Needs Read on the group and
     /// on each topic.
     ///

@@ -11,6 +11,7 @@ use jangbu_panics::sync::Mutex;
 use super::consumer::{Catalog, Overrides, TopicFacts};
 use super::share::Rules;
 use crate::runtime::WriteLimit;
+use jangbu_base::config::kafka::streams::StreamsSettings;
 use jangbu_base::config::kafka::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use jangbu_base::resources::journal::Cursor;
 use jangbu_broker::topics::OFFSETS_TOPIC;
@@ -64,6 +65,11 @@ impl Catalogs {
             catalog.share_overrides = image.group_configs().keys().map(rules).collect();
             // No group has an empty id.
             catalog.share_defaults = image.share_settings("").into();
+            let settings = |set| StreamsSettings::new(set, image.own_configs());
+            let configs = image.group_configs().iter();
+            let own = configs.filter(|(_, set)| set.keys().any(|it| it.starts_with("streams.")));
+            catalog.streams_overrides = own.map(|(id, set)| (id.clone(), settings(set))).collect();
+            catalog.streams_defaults = StreamsSettings::new(&BTreeMap::new(), image.own_configs());
             newest.catalog = Arc::new(catalog);
         }
         Arc::clone(&newest.catalog)

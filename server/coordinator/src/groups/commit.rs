@@ -4,7 +4,6 @@
 
 use kafka_protocol::ResponseError;
 
-use super::consumer::group::Group as ConsumerGroup;
 use super::effects::{Effects, Then};
 use super::group::{Group, State};
 use super::machine::Machine;
@@ -41,11 +40,9 @@ impl Machine {
             return Err(ResponseError::GroupIdNotFound);
         }
         let is_full = self.is_full();
-        if let Some(group) = self.consumers.get(id) {
-            group.may_commit(&commit)?;
-        }
+        let by_epoch = self.check_member_epoch(id, &commit).transpose()?;
         match self.groups.get_mut(id) {
-            _ if self.consumers.contains_key(id) => {}
+            _ if by_epoch.is_some() => {}
             Some(group) => group.may_commit(&commit.caller, now)?,
             None if commit.caller.generation >= 0 && commit.tells_epoch => {
                 return Err(ResponseError::GroupIdNotFound);
@@ -58,6 +55,12 @@ impl Machine {
         }
         self.write_offsets(id, commit.offsets, None, token, fx);
         Ok(())
+    }
+
+    /// `None` unless it is a consumer or streams group.
+    fn check_member_epoch(&self, id: &str, commit: &Commit) -> Option<Result<(), ResponseError>> {
+        let consumer = self.consumers.get(id).map(|group| group.may_commit(commit));
+        consumer.or_else(|| Some(self.streams.get(id)?.may_commit(commit)))
     }
 
     /// Writes offsets that the caller may commit. Creates the group if it does not exist.
@@ -101,7 +104,7 @@ impl Machine {
     /// Like [`Machine::commit`], but the offsets stay pending until the transaction ends.
     ///
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`; `ILLEGAL_GENERATION`, also for a stale member epoch;
+    /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`; `ILLEGAL_GENERATION`, `STALE_MEMBER_EPOCH`;
     /// `COORDINATOR_NOT_AVAILABLE` when there are too many groups or pending offsets.
     pub fn commit_transactional(
         &mut self,
@@ -115,8 +118,9 @@ impl Machine {
         if self.shares.contains_key(id) {
             return Err(ResponseError::GroupIdNotFound);
         }
-        match (self.consumers.get(id), self.groups.get(id)) {
-            (Some(group), _) => check_consumer(group, &commit)?,
+        match (self.check_member_epoch(id, &commit), self.groups.get(id)) {
+            (Some(_), _) if is_anonymous(&commit.caller) => {}
+            (Some(checked), _) => checked?,
             (None, Some(group)) => check_classic(group, &commit.caller)?,
             _ if commit.caller.generation >= 0 => return Err(ResponseError::IllegalGeneration),
             _ if self.is_full() => return Err(ResponseError::CoordinatorNotAvailable),
@@ -156,15 +160,4 @@ fn check_classic(group: &Group, caller: &Caller) -> Result<(), ResponseError> {
         return Ok(());
     }
     group.check_caller(caller)
-}
-
-/// Producers do not know `STALE_MEMBER_EPOCH`.
-fn check_consumer(group: &ConsumerGroup, commit: &Commit) -> Result<(), ResponseError> {
-    if is_anonymous(&commit.caller) {
-        return Ok(());
-    }
-    group.may_commit(commit).map_err(|code| match code {
-        ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
-        code => code,
-    })
 }

@@ -17,6 +17,8 @@
 //! Members of the classic protocol may be in such a group, and groups change their protocol (`hosting.rs`, `migration.rs`,
 //! `classic.rs`).
 //!
+//! Streams groups use the parts that are generic over `kind.rs`.
+//!
 //! Not here: which protocol a group follows (`machine.rs`), reading and writing the log (`shard.rs`).
 
 mod assignor;
@@ -25,12 +27,14 @@ mod classic;
 pub mod group;
 mod heartbeat;
 mod hosting;
+pub mod kind;
 mod leave;
 pub(super) mod machine;
 pub mod member;
+pub(super) mod membership;
 mod migration;
 mod range;
-mod reconcile;
+pub(super) mod reconcile;
 pub(super) mod records;
 mod regex;
 mod shared_map;
@@ -52,10 +56,10 @@ pub(crate) use migration::Policy;
 pub use visibility::Visibility;
 
 /// Partitions by topic.
-pub type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
+pub type Assignment<K = Uuid> = BTreeMap<K, BTreeSet<i32>>;
 
 /// Partitions that a member has, by topic, each with the epoch at which it got it.
-pub type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub type Owned<K = Uuid> = BTreeMap<K, BTreeMap<i32, i32>>;
 
 /// What the configs say about these groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,14 +142,13 @@ impl From<ResponseError> for Refusal {
 }
 
 /// The partitions without the epochs.
-pub fn partitions(owned: &Owned) -> Assignment {
-    owned.iter().map(|(topic, parts)| (*topic, parts.keys().copied().collect())).collect()
+pub fn partitions<K: kind::Key>(owned: &Owned<K>) -> Assignment<K> {
+    owned.iter().map(|(key, parts)| (key.clone(), parts.keys().copied().collect())).collect()
 }
 
-/// Whether all of these are among those that a member has.
-fn is_subset(some: &Assignment, owned: &Owned) -> bool {
-    some.iter().all(|(topic, parts)| {
-        let had = owned.get(topic);
-        parts.iter().all(|p| had.is_some_and(|had| had.contains_key(p)))
-    })
+/// Whether `owned` has the partition, or a greater claim on it.
+fn covers<K: kind::Key>(owned: &Owned<K>, key: &K, partition: i32) -> bool {
+    let has = |parts: &BTreeMap<i32, i32>| parts.contains_key(&partition);
+    owned.get(key).is_some_and(has)
+        || key.greater().and_then(|greater| owned.get(&greater)).is_some_and(has)
 }

@@ -10,6 +10,7 @@ use jangbu_engine::clock;
 use kafka_protocol::ResponseError;
 
 use super::driver::{Shared, code};
+use super::streams::Creations;
 use super::trend::Trends;
 use super::{Kept, Limits, Machine, Shard, check_interval};
 use crate::runtime::{Shards, WriteLimit};
@@ -27,6 +28,7 @@ pub struct Coordinator {
     shared: Arc<Shared>,
     pub kept: Kept,
     pub trends: Trends,
+    pub(super) creations: Arc<Creations>,
 }
 
 impl Coordinator {
@@ -34,10 +36,11 @@ impl Coordinator {
     pub fn new(broker: Arc<Broker>, kept_bytes_max: usize) -> Self {
         let shared = Arc::new(Shared::new(Arc::clone(&broker)));
         let shards = Shards::new(broker, Arc::clone(&shared));
-        Self { shards, shared, kept: Kept::new(kept_bytes_max), trends: Trends::default() }
+        let (kept, trends) = (Kept::new(kept_bytes_max), Trends::default());
+        Self { shards, shared, kept, trends, creations: Arc::default() }
     }
 
-    pub(super) fn broker(&self) -> &Broker {
+    pub(super) fn broker(&self) -> &Arc<Broker> {
         &self.shared.broker
     }
 

@@ -73,8 +73,10 @@ fn copies<'a>(known: &'a Stored, mirrors: &'a Mirrors) -> impl Iterator<Item = (
 
 /// A commit in flight is not in the table yet.
 fn check_idle(ask: &Ask<'_>, group: &str) -> Result<(), ResponseError> {
-    match ask.machine.groups.get(group) {
-        Some(known) if known.committing > 0 => Err(ResponseError::CoordinatorLoadInProgress),
+    let classic = ask.machine.groups.get(group).map(|known| known.committing);
+    let consumer = || Some(ask.machine.consumers.get(group)?.committing);
+    match classic.or_else(consumer).or_else(|| Some(ask.machine.streams.get(group)?.committing)) {
+        Some(1..) => Err(ResponseError::CoordinatorLoadInProgress),
         _ => Ok(()),
     }
 }

@@ -50,7 +50,9 @@ impl Shared {
 
     /// Tells groups what the metadata says: the newest, unless all of them are classic groups.
     pub(super) fn tell_topics(&self, machine: &mut Machine) {
-        let newest = !machine.consumers.is_empty() || !machine.shares.is_empty();
+        let newest = !(machine.consumers.is_empty()
+            && machine.shares.is_empty()
+            && machine.streams.is_empty());
         machine.learn(self.catalog(newest));
     }
 }
@@ -119,6 +121,10 @@ impl StateMachine for Machine {
 
     fn chain(then: &Then) -> Option<&str> {
         then.chain()
+    }
+
+    fn may_exceed_limit(then: &Then) -> bool {
+        matches!(then, Then::Share { .. })
     }
 
     fn transaction(then: &Then) -> Option<Transactional> {

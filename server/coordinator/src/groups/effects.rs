@@ -13,6 +13,7 @@ use super::group::Group;
 use super::member::Member;
 use super::records::Record;
 use super::share;
+use super::streams::StreamsHeard;
 use crate::runtime::{self, Transactional};
 
 /// A member of a group, as its leader is told.
@@ -72,6 +73,7 @@ pub enum Reply {
     Joined(Joined),
     Synced(Synced),
     Heard(Result<Heard, Refusal>),
+    Streams(Box<StreamsHeard>),
     /// What was to be stored is, or why not.
     Stored(Result<(), ResponseError>),
 }
@@ -83,7 +85,7 @@ impl Reply {
         match self {
             Self::Joined(joined) => Self::Joined(Joined::refused(&joined.member_id, code)),
             Self::Synced(_) => Self::Synced(Synced::refused(code)),
-            Self::Heard(_) => Self::Heard(Err(code.into())),
+            Self::Heard(_) | Self::Streams(_) => Self::Heard(Err(code.into())),
             Self::Stored(_) => Self::Stored(Err(code)),
         }
     }

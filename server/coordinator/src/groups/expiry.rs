@@ -7,11 +7,13 @@ use std::sync::Arc;
 use jangbu_engine::clock::History;
 
 use super::consumer::Catalog;
+use super::consumer::kind::{Consumer, Kind};
 use super::effects::{Effects, Then};
 use super::group::{CONSUMER, Group, State};
 use super::machine::Machine;
 use super::offsets::Committed;
 use super::records::Record;
+use super::streams::Streams;
 use super::table::{Stored, Table};
 use super::{Limits, Now};
 
@@ -53,7 +55,8 @@ impl Machine {
         let history = now.since_load(history, self.loaded_ms);
         let retention =
             Retention { history, now_ms: now.wall_ms, retention_ms: limits.retention_ms };
-        self.expire_consumer_offsets(table, &retention, fx);
+        self.expire_reconciled_offsets::<Consumer>(table, &retention, fx);
+        self.expire_reconciled_offsets::<Streams>(table, &retention, fx);
         self.remove_deleted_share_topics(fx);
         for id in ids {
             let (Some(group), stored) = (self.groups.get(&id), table.get(&id)) else { continue };
@@ -154,15 +157,18 @@ pub(super) fn tombstones(
     if stored.group.is_some() {
         records.push(Record::group(id, None));
     }
-    records.extend(remains(id, stored));
+    records.extend(remains(id, stored, None));
     records
 }
 
-/// The tombstones of what is stored of a consumer group.
-fn remains(id: &str, stored: &Stored) -> impl Iterator<Item = Record> {
-    let pieces = stored.consumer.iter().flat_map(|pieces| pieces.tombstones(&Default::default()));
-    let group = id.to_owned();
-    pieces.map(move |piece| Record::Consumer { group: group.clone(), piece })
+/// The tombstones of what is stored of a consumer or streams group, except of the type that is `kept`.
+pub(super) fn remains(id: &str, stored: &Stored, kept: Option<&str>) -> Vec<Record> {
+    fn of<P: Kind>(id: &str, stored: &Stored, kept: Option<&str>) -> impl Iterator<Item = Record> {
+        let pieces = P::stored(stored).filter(|_| kept != Some(P::NAME));
+        let pieces = pieces.into_iter().flat_map(|pieces| pieces.tombstones(&Default::default()));
+        pieces.map(|piece| P::record(id.to_owned(), piece))
+    }
+    of::<Consumer>(id, stored, kept).chain(of::<Streams>(id, stored, kept)).collect()
 }
 
 /// Has what is left of an empty consumer group deleted with the first assignment of the classic group that has taken its place:
@@ -171,6 +177,6 @@ pub(super) fn clear_remains(id: &str, table: &Table, fx: &mut Effects) {
     let Some(stored) = table.get(id) else { return };
     let assigns = |write: &&mut super::effects::Write| matches!(&write.then, Then::Assign { group, .. } if group == id);
     if let Some(write) = fx.writes.iter_mut().find(assigns) {
-        write.records.extend(remains(id, stored));
+        write.records.extend(remains(id, stored, None));
     }
 }

@@ -1,4 +1,4 @@
-//! Copies of the groups that this node coordinates, in one form for both protocols.
+//! Copies of the groups that this node coordinates, in one form for all types but share groups.
 //!
 //! Invariant: a copy names only existing topics, and no offset that was committed for an earlier topic of the same name.
 //!
@@ -12,13 +12,24 @@ use jangbu_engine::PartitionId;
 use kafka_protocol::ResponseError;
 
 use super::consumer::group::Group as ConsumerGroup;
+use super::consumer::kind::Kind;
 use super::consumer::member::Member as ConsumerMember;
 use super::embedded::Assigned;
 use super::group::{CONSUMER, Group};
 use super::shard::Ask;
+use super::streams::{self, Role, Streams};
 use super::{Committed, Coordinator, Member};
 use jangbu_broker::Broker;
 use jangbu_controller::Topic;
+
+/// The protocol of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupType {
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
 
 /// A group without the details of its members.
 #[derive(Debug)]
@@ -26,7 +37,7 @@ pub struct Overview {
     pub id: String,
     /// Kafka's name of the state.
     pub state: &'static str,
-    pub is_classic: bool,
+    pub kind: GroupType,
     pub members: usize,
     /// The topics that it consumes or has offsets for, by name.
     pub topics: Vec<TopicOffsets>,
@@ -49,6 +60,8 @@ pub struct MemberDescription {
     pub host: String,
     /// Empty for a member that is no consumer, such as a Connect worker.
     pub assignment: BTreeMap<String, BTreeSet<i32>>,
+    /// In a streams group: the active and the standby tasks, named as in Kafka Streams.
+    pub tasks: Option<[Vec<String>; 2]>,
 }
 
 /// The committed offsets of one group in one topic.
@@ -95,6 +108,8 @@ impl Coordinator {
                 groups.extend(wanted.map(|group| classic(broker, &ask, group)));
                 let wanted = ask.machine.consumers().filter(|group| is_wanted(&group.id));
                 groups.extend(wanted.map(|group| consumer(broker, &ask, group)));
+                let wanted = ask.machine.streams().filter(|group| is_wanted(&group.id));
+                groups.extend(wanted.map(|group| streams(broker, &ask, group)));
             });
             coordinated += usize::from(read.is_ok());
         }
@@ -118,6 +133,14 @@ impl Coordinator {
                     members: members.collect(),
                 });
             }
+            if let Some(group) = ask.machine.streams.get(id) {
+                let members = group.members.values().map(|it| streams_member(group, it));
+                return Ok(Description {
+                    overview: streams(broker, &ask, group),
+                    assignor: Some(streams::ASSIGNOR.to_owned()),
+                    members: members.collect(),
+                });
+            }
             let group = ask.machine.get(id).ok_or(ResponseError::GroupIdNotFound)?;
             let members = group.members.values().map(|member| classic_member(group, member));
             Ok(Description {
@@ -134,7 +157,7 @@ fn classic(broker: &Broker, ask: &Ask<'_>, group: &Group) -> Overview {
     Overview {
         id: group.id.clone(),
         state: group.state.name(),
-        is_classic: true,
+        kind: GroupType::Classic,
         members: group.members.len(),
         topics: topics(broker, ask, &group.id, subscribed.collect()),
     }
@@ -147,9 +170,19 @@ fn consumer(broker: &Broker, ask: &Ask<'_>, group: &ConsumerGroup) -> Overview {
     Overview {
         id: group.id.clone(),
         state: group.state().name(),
-        is_classic: false,
+        kind: GroupType::Consumer,
         members: group.members.len(),
         topics: topics(broker, ask, &group.id, names.collect()),
+    }
+}
+
+fn streams(broker: &Broker, ask: &Ask<'_>, group: &streams::Group) -> Overview {
+    Overview {
+        id: group.id.clone(),
+        state: group.state_name(),
+        kind: GroupType::Streams,
+        members: group.members.len(),
+        topics: topics(broker, ask, &group.id, Streams::reads(group)),
     }
 }
 
@@ -190,6 +223,7 @@ fn classic_member(group: &Group, member: &Member) -> MemberDescription {
         client_id: member.client_id.clone(),
         host: member.client_host.clone(),
         assignment: assigned.unwrap_or_default().partitions,
+        tasks: None,
     }
 }
 
@@ -203,5 +237,26 @@ fn consumer_member(ask: &Ask<'_>, member: &ConsumerMember) -> MemberDescription 
         client_id: member.says.client_id.clone(),
         host: member.says.client_host.clone(),
         assignment: named.collect(),
+        tasks: None,
+    }
+}
+
+fn streams_member(group: &streams::Group, member: &streams::Member) -> MemberDescription {
+    let mut assignment = BTreeMap::<_, BTreeSet<_>>::new();
+    for read in group.partitions_of(member, Role::Active) {
+        assignment.entry(read.topic).or_default().extend(read.partitions);
+    }
+    let names = |role| {
+        let tasks = member.current.assigned.iter().filter(|(key, _)| key.role == role);
+        let tasks = tasks.flat_map(|(key, parts)| parts.keys().map(move |part| (key, part)));
+        tasks.map(|(key, partition)| format!("{}_{partition}", key.subtopology)).collect()
+    };
+    MemberDescription {
+        id: member.id.clone(),
+        instance: member.says.instance_id.clone(),
+        client_id: member.says.client_id.clone(),
+        host: member.says.client_host.clone(),
+        assignment,
+        tasks: Some([Role::Active, Role::Standby].map(names)),
     }
 }

@@ -123,9 +123,10 @@ fn copy(name: &str, stored: &Stored) -> GroupLag {
         let commits = commits.collect();
         TopicLag { topic: topic.clone(), committed: 0, lag: None, lag_max: None, commits }
     });
-    let members = match &stored.consumer {
-        Some(consumer) => consumer.member_count(),
-        None => stored.group.as_ref().map_or(0, |group| group.members.len()),
+    let members = match (&stored.consumer, &stored.streams) {
+        (Some(consumer), _) => consumer.member_count(),
+        (_, Some(streams)) => streams.member_count(),
+        _ => stored.group.as_ref().map_or(0, |group| group.members.len()),
     };
     GroupLag { name: bounded_label(name), members, topics: topics.collect() }
 }

@@ -4,7 +4,7 @@
 //! [`Machine::stored`] once it is committed; what offsets are committed is the [`Table`]'s to say.
 //!
 //! Invariants:
-//! - Every group of the table has its group here, as a classic, consumer or share group.
+//! - Every group of the table has its group here, as a classic, consumer, share or streams group.
 //! - A group that consists of nothing, and for which nothing is stored, is forgotten.
 //!
 //! Not here: one group's rules (`group.rs` and those it names, `consumer.rs`), requests to consumer groups (`consumer/machine.rs`,
@@ -16,13 +16,15 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::consumer::group::{Context, Group as ConsumerGroup};
+use super::consumer::kind::Consumer;
 use super::consumer::{Catalog, Refusal};
 use super::effects::{Effects, Joined, Synced, Then};
 use super::expiry::{clear_remains, tombstones, write_all};
 use super::group::{CONSUMER, Group, State};
 use super::records::Record;
+use super::streams::Streams;
 use super::table::{Stored, Table};
-use super::{Caller, Join, Limits, Now, Sync, Token, share};
+use super::{Caller, Join, Limits, Now, Sync, Token, share, streams};
 
 /// Groups of one partition. A million clients with a group each would need 50 partitions of this size half full.
 const GROUPS_MAX: usize = 40_000;
@@ -33,6 +35,7 @@ pub struct Machine {
     /// Classic groups.
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) consumers: BTreeMap<String, ConsumerGroup>,
+    pub(super) streams: BTreeMap<String, streams::Group>,
     pub(super) shares: BTreeMap<String, share::Group>,
     /// What is known of topics.
     pub(super) topics: Arc<Catalog>,
@@ -60,12 +63,23 @@ impl Machine {
 
     /// Begins to coordinate a group of which this is stored.
     fn take_up(&mut self, id: &str, stored: &Stored, now: Now, limits: &Limits, fx: &mut Effects) {
+        let context = Context { topics: &self.topics, now, limits };
+        let consumer = stored.consumer.as_deref().filter(|pieces| pieces.is_group());
+        // Only an empty group changes its type, so of two the one with members is newer.
+        let has_consumers = consumer.is_some_and(|pieces| pieces.member_count() > 0);
+        let streams = stored.streams.as_deref().filter(|it| it.is_group() && !has_consumers);
         if let Some(pieces) = &stored.share {
             self.shares.insert(id.to_owned(), share::Group::load(id, pieces, &self.topics, now));
-        } else if let Some(pieces) = stored.consumer.as_deref().filter(|pieces| pieces.is_group()) {
-            let context = Context { topics: &self.topics, now, limits };
+        } else if let Some(pieces) = streams {
+            let mut group = streams::Group::load(id, pieces, &context);
+            group.follow_topics(&context);
+            if stored.group.is_some() || stored.consumer.is_some() {
+                group.store_whole();
+            }
+            self.streams.insert(id.to_owned(), group);
+        } else if let Some(pieces) = consumer {
             let mut group = ConsumerGroup::load(id, pieces, &context);
-            if stored.group.is_some() {
+            if stored.group.is_some() || stored.streams.is_some() {
                 group.store_whole();
             }
             self.consumers.insert(id.to_owned(), group);
@@ -93,10 +107,11 @@ impl Machine {
     }
 
     /// Whether a group of any type has this id.
-    pub(super) fn contains(&self, id: &str) -> bool {
+    pub fn contains(&self, id: &str) -> bool {
         self.groups.contains_key(id)
             || self.consumers.contains_key(id)
             || self.shares.contains_key(id)
+            || self.streams.contains_key(id)
     }
 
     /// The error for a request that found no group of type `kind` with this id.
@@ -147,6 +162,20 @@ impl Machine {
         self.consumers.get(id)
     }
 
+    /// Whether a member may see what is committed.
+    ///
+    /// # Errors
+    /// As [`ConsumerGroup::may_fetch`].
+    pub fn may_fetch(
+        &self,
+        id: &str,
+        member: Option<&str>,
+        epoch: i32,
+    ) -> Result<(), ResponseError> {
+        self.consumers.get(id).map_or(Ok(()), |group| group.may_fetch(member, epoch))?;
+        self.streams.get(id).map_or(Ok(()), |group| group.may_fetch(member, epoch))
+    }
+
     /// All classic groups, by name.
     pub fn iter(&self) -> impl Iterator<Item = &Group> {
         self.groups.values()
@@ -159,7 +188,8 @@ impl Machine {
 
     /// Whether there is no room for another group.
     pub(super) fn is_full(&self) -> bool {
-        self.groups.len() + self.consumers.len() + self.shares.len() >= GROUPS_MAX
+        self.groups.len() + self.consumers.len() + self.shares.len() + self.streams.len()
+            >= GROUPS_MAX
     }
 
     /// When [`Machine::tick`] has something to do.
@@ -178,6 +208,8 @@ impl Machine {
                 self.settle(&id, table);
             } else if self.shares.contains_key(&id) {
                 self.tick_share(&id, now, fx);
+            } else if self.streams.contains_key(&id) {
+                self.tick_streams(&id, table, now, fx);
             } else {
                 self.expire_consumers(&id, table, now, limits, fx);
             }
@@ -189,6 +221,8 @@ impl Machine {
         let (next, looked_at) = if let Some(group) = self.groups.get_mut(id) {
             (group.next_deadline(), &mut group.looked_at)
         } else if let Some(group) = self.consumers.get_mut(id) {
+            (group.next_deadline(), &mut group.looked_at)
+        } else if let Some(group) = self.streams.get_mut(id) {
             (group.next_deadline(), &mut group.looked_at)
         } else if let Some(group) = self.shares.get_mut(id) {
             (group.next_deadline(), &mut group.looked_at)
@@ -218,7 +252,8 @@ impl Machine {
         let classic = self.groups.remove(id).and_then(|group| group.looked_at);
         let consumer = self.consumers.remove(id).and_then(|group| group.looked_at);
         let share = self.shares.remove(id).and_then(|group| group.looked_at);
-        for at in classic.into_iter().chain(consumer).chain(share) {
+        let streams = self.streams.remove(id).and_then(|group| group.looked_at);
+        for at in [classic, consumer, share, streams].into_iter().flatten() {
             self.timers.remove(&(at, id.to_owned()));
         }
     }
@@ -234,7 +269,8 @@ impl Machine {
         fx: &mut Effects,
     ) {
         let id = ask.group.clone();
-        if self.shares.contains_key(&id) {
+        let has_threads = self.streams.get(&id).is_some_and(|group| !group.members.is_empty());
+        if has_threads || self.shares.contains_key(&id) {
             fx.joined(token, Joined::refused("", ResponseError::InconsistentGroupProtocol));
             return;
         }
@@ -242,7 +278,8 @@ impl Machine {
             self.join_consumers(&ask, token, table, now, limits, fx);
             return;
         }
-        self.yield_to_classic(&id, table, fx);
+        self.yield_to_classic::<Consumer>(&id, table, fx);
+        self.yield_to_classic::<Streams>(&id, table, fx);
         if !self.groups.contains_key(&id) {
             if !ask.member_id.is_empty() {
                 let code = ResponseError::UnknownMemberId;
@@ -346,7 +383,10 @@ impl Machine {
             return self.delete_share(id, token, fx);
         }
         if self.consumers.contains_key(id) {
-            return self.delete_consumers(id, table, token, fx);
+            return self.delete_reconciled::<Consumer>(id, table, token, fx);
+        }
+        if self.streams.contains_key(id) {
+            return self.delete_reconciled::<Streams>(id, table, token, fx);
         }
         let group = self.groups.get(id).ok_or(ResponseError::GroupIdNotFound)?;
         // Somebody who commits at this moment uses it.
@@ -367,8 +407,9 @@ impl Machine {
     /// `GROUP_ID_NOT_FOUND`; `NON_EMPTY_GROUP` of a group of which it is not known what it reads;
     /// `GROUP_SUBSCRIBED_TO_TOPIC`.
     pub fn may_delete_offsets(&self, id: &str, topic: &str) -> Result<(), ResponseError> {
-        if let Some(group) = self.consumers.get(id) {
-            return match group.subscribes_to(topic) {
+        let subscribes = self.consumers.get(id).map(|group| group.subscribes_to(topic));
+        if let Some(reads) = subscribes.or_else(|| Some(self.streams.get(id)?.reads(topic))) {
+            return match reads {
                 true => Err(ResponseError::GroupSubscribedToTopic),
                 false => Ok(()),
             };
@@ -439,11 +480,7 @@ impl Machine {
                 }
             }
             Then::Told { group: id, failures, token, reply } => {
-                let group = self.consumers.get_mut(&id);
-                let is_kept = group.is_none_or(|group| {
-                    group.settled(result);
-                    group.failures() == failures
-                });
+                let is_kept = self.settled(&id, result).is_none_or(|now| now == failures);
                 // What came before may not be stored; the member asks again.
                 let lost =
                     if is_kept { Ok(()) } else { Err(ResponseError::CoordinatorNotAvailable) };
@@ -462,11 +499,7 @@ impl Machine {
                 }
             }
             Then::Turned { classic } => self.turned(*classic, result, table, now, limits, fx),
-            Then::Kept { group: id } => {
-                if let Some(group) = self.consumers.get_mut(&id) {
-                    group.settled(result);
-                }
-            }
+            Then::Kept { group: id } => _ = self.settled(&id, result),
             Then::Replaced { group: id, replaced } => {
                 if let Some(group) = self.groups.get_mut(&id) {
                     group.replaced(*replaced, result, now, fx);

@@ -3,7 +3,7 @@
 //! Written as Kafka 4.3 writes them: offsets in version 4, or 1 where the client has said when the offset expires; groups in
 //! version 3. Read in every version that Kafka ever wrote. A key without a value is a tombstone.
 //!
-//! Not here: groups of the consumer protocol (`consumer/records.rs`), share groups (`share/records.rs`). Other keys are skipped.
+//! Not here: groups of the consumer protocol (`consumer/records.rs`), share and streams groups (their `records.rs`). Other keys are skipped.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -13,6 +13,7 @@ use super::consumer::records::{KEYS, Piece};
 use super::member::{Member, Protocol};
 use super::offsets::Committed;
 use super::share;
+use super::streams::{self, Streams};
 use crate::runtime::wire::{Reader, put_bytes, put_compact, put_nullable, put_string, put_varint};
 
 /// A record, decoded.
@@ -24,6 +25,8 @@ pub enum Record {
     Group { group: String, value: Option<GroupValue> },
     /// A part of a group of the consumer protocol.
     Consumer { group: String, piece: Piece },
+    /// A part of a streams group.
+    Streams { group: String, piece: Piece<Streams> },
     /// A part of a share group.
     Share { group: String, piece: share::Piece },
     /// Something this version does not know.
@@ -130,6 +133,7 @@ impl Record {
                 (key.freeze(), value.as_ref().map(encode_group))
             }
             Self::Consumer { group, piece } => piece.encode(group),
+            Self::Streams { group, piece } => streams::records::encode(group, piece),
             Self::Share { group, piece } => piece.encode(group),
             Self::Unknown => (Bytes::new(), None),
         }
@@ -156,8 +160,11 @@ impl Record {
                 Ok(Self::Group { group, value: value.map(decode).transpose()? })
             }
             kind if KEYS.contains(&kind) => {
-                let (group, piece) = Piece::decode(kind, key, value)?;
+                let (group, piece) = <Piece>::decode(kind, key, value)?;
                 Ok(Self::Consumer { group, piece })
+            }
+            kind if streams::records::KEYS.contains(&kind) => {
+                streams::records::decode(kind, key, value).ok_or("streams group record")
             }
             kind if share::KEYS.contains(&kind) => {
                 let (group, piece) =

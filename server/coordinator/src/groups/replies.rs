@@ -32,8 +32,6 @@ pub async fn reply(
 pub async fn stored(broker: &Broker, waits: oneshot::Receiver<Reply>) -> Result<(), ResponseError> {
     match reply(broker, waits).await? {
         Reply::Stored(result) => result,
-        Reply::Joined(_) | Reply::Synced(_) | Reply::Heard(_) => {
-            Err(ResponseError::UnknownServerError)
-        }
+        _ => Err(ResponseError::UnknownServerError),
     }
 }

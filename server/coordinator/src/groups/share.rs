@@ -21,6 +21,7 @@ pub(super) use group::Group;
 pub use membership::ShareBeat;
 pub(super) use records::{KEYS, Key, Piece};
 pub use requests::{ShareDescription, ShareMember};
+pub use states::Unstarted;
 pub(super) use stored::Stored;
 
 use jangbu_base::config::kafka::share::ShareSettings;

@@ -11,10 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use jangbu_base::protocol::proto::share::State;
 use uuid::Uuid;
 
+use super::consumer::stored::Stored as Pieces;
 use super::offsets::{Committed, Offsets};
 use super::pending::{self, Pending};
 use super::records::{GroupValue, Record};
-use super::{consumer, share};
+use super::share;
+use super::streams::Streams;
 
 /// Memory for the pending offsets of one partition: about 50,000 offsets without metadata. Writes in the runtime's
 /// queue come on top.
@@ -26,7 +28,9 @@ pub struct Stored {
     /// As a group of the classic protocol.
     pub group: Option<GroupValue>,
     /// As a group of the consumer protocol.
-    pub consumer: Option<Box<consumer::stored::Stored>>,
+    pub consumer: Option<Box<Pieces>>,
+    /// As a streams group.
+    pub streams: Option<Box<Pieces<Streams>>>,
     /// As a share group.
     pub share: Option<Box<share::Stored>>,
     pub offsets: Offsets,
@@ -88,12 +92,14 @@ impl Table {
                 }
             }
             Record::Consumer { group, piece } => {
-                let stored = self.groups.entry(group.clone()).or_default();
-                let pieces = stored.consumer.get_or_insert_default();
-                pieces.apply(piece);
-                if pieces.is_nothing() {
-                    stored.consumer = None;
-                }
+                Pieces::apply_to(
+                    &mut self.groups.entry(group.clone()).or_default().consumer,
+                    piece,
+                );
+                self.forget_nothing(&group);
+            }
+            Record::Streams { group, piece } => {
+                Pieces::apply_to(&mut self.groups.entry(group.clone()).or_default().streams, piece);
                 self.forget_nothing(&group);
             }
             Record::Share { group, piece } => {
@@ -204,6 +210,8 @@ impl Table {
             records.extend(stored.group.iter().map(|old| Record::group(group, Some(emptied(old)))));
             let pieces = stored.consumer.iter().flat_map(|pieces| pieces.emptying());
             records.extend(pieces.map(|piece| Record::Consumer { group: group.clone(), piece }));
+            let pieces = stored.streams.iter().flat_map(|pieces| pieces.emptying());
+            records.extend(pieces.map(|piece| Record::Streams { group: group.clone(), piece }));
             let pieces = stored.share.iter().flat_map(|pieces| pieces.after_restore(&has_topic));
             records.extend(pieces.map(|piece| Record::Share { group: group.clone(), piece }));
             records.extend(stored.offsets.iter().map(|(topic, partition, old)| Record::Offset {

@@ -10,6 +10,8 @@ mod mixed;
 mod model;
 mod share;
 mod share_model;
+mod streams;
+mod streams_model;
 mod transactions;
 mod transactions_model;
 mod visibility;

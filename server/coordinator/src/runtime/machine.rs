@@ -102,6 +102,11 @@ pub trait StateMachine: Debug + Send + Sized + 'static {
         None
     }
 
+    /// Whether a write bounds its own size, and is exempt from the topic's limit.
+    fn may_exceed_limit(_then: &Self::Then) -> bool {
+        false
+    }
+
     /// The transaction of a write, if it has one. Such a write must not be part of a [`Self::chain`].
     ///
     /// A machine that overrides this also overrides the three methods below.

@@ -134,7 +134,7 @@ fn split<M: StateMachine>(
     let mut torn = BTreeSet::new();
     taken.into_iter().partition(|queued| {
         let chain = M::chain(&queued.then);
-        let fits = queued.bytes <= limit;
+        let fits = queued.bytes <= limit || M::may_exceed_limit(&queued.then);
         if !fits {
             let (bytes, topic) = (queued.bytes, M::TOPIC.name);
             jangbu_log::warn!(

@@ -37,7 +37,7 @@ pub struct Delivery {
     pub records: u32,
     /// Of the batches.
     pub bytes: usize,
-    /// It is the last delivery of one record, which must be alone in its response.
+    /// It is the last delivery of one record, which must be the only one that its member holds.
     pub is_last: bool,
     pub room: Reserved,
     pub claim: Claim,
@@ -47,8 +47,8 @@ pub struct Delivery {
 #[derive(Debug)]
 #[must_use]
 pub struct Claim {
-    share: Arc<SharePartition>,
-    number: u64,
+    pub(super) share: Arc<SharePartition>,
+    pub(super) number: u64,
     /// The load whose window has the locks.
     owner: u64,
     records: u32,
@@ -183,7 +183,7 @@ impl SharePartition {
             let Some(plan) = self.plan(&self.inner.lock(), selection) else { break };
             let log_start = self.log.bounds().log_start.0;
             if plan.from < log_start {
-                self.update(&mut self.inner.lock(), |window, _| window.skip(0..log_start));
+                self.follow_log_start(&mut self.inner.lock(), log_start);
             } else if let Some(chunk) = chunks.get(plan.from, plan.isolation) {
                 self.take(chunk, selection, claim, memory);
             } else if memory.grow_to(selection.bytes + plan.bytes) || selection.records == 0 {

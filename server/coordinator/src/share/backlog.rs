@@ -7,7 +7,7 @@
 
 pub(super) mod measure;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use uuid::Uuid;
 use super::store::{Store, key_of, source_of};
 use crate::outbox::Route;
 use jangbu_base::protocol::proto::share::{self as proto, Measure, Range, State};
+use jangbu_base::protocol::version;
 use jangbu_controller::Topic;
 
 /// How long a leader may take to respond.
@@ -32,7 +33,7 @@ pub struct Backlog {
     pub topic: Arc<Topic>,
     pub index: i32,
     pub id: PartitionId,
-    /// Every record below it is finished.
+    /// Every record below it is finished. -1 before the first fetch, under `latest` or if the leader did not respond.
     pub start: i64,
     pub leader_epoch: i32,
     /// Unfinished records, and the offsets from the first undelivered record on. `None` if the leader did not respond.
@@ -41,6 +42,8 @@ pub struct Backlog {
     pub oldest_ms: Option<i64>,
     /// Records that wait to be written to the dead-letter topic.
     pub dead_letters: i64,
+    /// Offsets that were deleted before the group finished them.
+    pub overtaken: u64,
 }
 
 impl Backlog {
@@ -56,7 +59,7 @@ pub fn by_topic(backlogs: &[Backlog]) -> impl Iterator<Item = (&Arc<Topic>, &[Ba
     backlogs.chunk_by(|a, b| a.topic.id == b.topic.id).map(|some| (&some[0].topic, some))
 }
 
-type States = Vec<(Uuid, i32, State)>;
+type States = Vec<(Uuid, i32, Option<State>)>;
 
 impl Store {
     /// One group's backlogs by topic name and partition, with every acknowledgement that was confirmed before the call.
@@ -79,18 +82,21 @@ impl Store {
         join_all(measured).await.into_iter().flatten().collect()
     }
 
-    /// A group's stored states, and an empty one for each partition that it will consume from the log start.
+    /// A group's stored states, an empty one for each partition that it will consume from the log start, and `None` where
+    /// `share.auto.offset.reset` will decide.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, and those of the shard.
     pub fn states(&self, group: &str) -> Result<States, ResponseError> {
-        let mut unstarted = BTreeSet::from_iter(self.groups.share_unstarted(group));
-        let mut states = self.groups.share_states(group)?;
-        for (topic, index, _) in &states {
-            unstarted.remove(&(*topic, *index));
+        let may_ask = self.broker.controller.image().metadata_version >= version::SHARE_RECOVERY;
+        let unstarted = self.groups.share_unstarted(group).into_iter();
+        let unstarted = unstarted.filter(|it| it.is_added || may_ask);
+        let mut states: BTreeMap<_, _> =
+            unstarted.map(|it| ((it.topic, it.index), it.is_added.then(State::default))).collect();
+        for (topic, index, state) in self.groups.share_states(group)? {
+            states.insert((topic, index), Some(state));
         }
-        states.extend(unstarted.into_iter().map(|(topic, index)| (topic, index, State::default())));
-        Ok(states)
+        Ok(states.into_iter().map(|((topic, index), state)| (topic, index, state)).collect())
     }
 
     async fn measure_group(&self, group: &str, states: States) -> Vec<Backlog> {
@@ -102,8 +108,15 @@ impl Store {
     }
 
     /// `None` if the partition no longer exists.
-    async fn measure(&self, group: &str, topic: Uuid, index: i32, state: State) -> Option<Backlog> {
-        let key = key_of(group, topic, index);
+    async fn measure(
+        &self,
+        group: &str,
+        topic: Uuid,
+        index: i32,
+        known: Option<State>,
+    ) -> Option<Backlog> {
+        let (key, unknown) = (key_of(group, topic, index), State { next: -1, ..State::default() });
+        let state = known.as_ref().unwrap_or(&unknown);
         let archiving = state.unfinished.iter().filter(|range| range.archiving.is_some());
         let stored = Backlog {
             topic: self.broker.topic_by_id(topic)?,
@@ -114,8 +127,9 @@ impl Store {
             lag: None,
             oldest_ms: None,
             dead_letters: archiving.map(length).fold(0, i64::saturating_add),
+            overtaken: state.overtaken,
         };
-        let measure = Measure { key: Some(key), state: Some(state) };
+        let measure = Measure { key: Some(key), state: known };
         Some(match self.ask_leader(stored.id, measure).await {
             Some(proto::Backlog { error_code: 0, start, lag, oldest_ms }) => {
                 Backlog { start, lag: Some(lag), oldest_ms, ..stored }

@@ -17,7 +17,7 @@ use kafka_protocol::ResponseError;
 use lru::LruCache;
 use tokio::time::Instant;
 
-use super::{Name, SharePartition};
+use super::{Name, SharePartition, lazy_cache};
 
 /// Notes for each share partition that may be open.
 const NOTES_PER_OPEN: usize = 16;
@@ -41,14 +41,8 @@ pub(super) struct Parked {
 
 impl Parked {
     pub(super) fn new(open_max: usize) -> Self {
-        // Unlike `new`, this allocates nothing.
-        let mut notes = LruCache::unbounded();
-        notes.resize(NonZeroUsize::MIN.saturating_add(open_max.saturating_mul(NOTES_PER_OPEN)));
-        Self { notes, searched: Name::default() }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.notes.is_empty()
+        let capacity = NonZeroUsize::MIN.saturating_add(open_max.saturating_mul(NOTES_PER_OPEN));
+        Self { notes: lazy_cache(capacity), searched: Name::default() }
     }
 
     /// Whether `name` is parked, and `log` has nothing new for it.

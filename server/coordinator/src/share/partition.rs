@@ -38,8 +38,8 @@ const RECORD_BYTES: usize = 128;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Demand {
     None,
-    Letters,
-    /// Only this creates a state.
+    /// Dead letters, overtaken or requeued records. Creates a state only if that starts at the log start.
+    Upkeep,
     Fetch,
 }
 
@@ -102,6 +102,7 @@ pub struct SharePartition {
     pub(super) node: Arc<Deliveries>,
     pub(super) key: Key,
     pub(super) topic: Uuid,
+    topic_name: String,
     pub(super) log: Arc<Partition>,
     pub(super) epoch: i32,
     pub(super) inner: Mutex<Inner>,
@@ -146,6 +147,11 @@ impl SharePartition {
             node: Arc::clone(node),
             key: Key { group, topic_id: topic.as_bytes().to_vec(), partition },
             topic,
+            topic_name: node
+                .broker
+                .topic_by_id(topic)
+                .map(|it| it.name.clone())
+                .unwrap_or_default(),
             epoch: log.epoch(),
             log,
             inner: Mutex::new(inner),
@@ -259,6 +265,22 @@ impl SharePartition {
         self.count(inner, stats);
         self.wake_next(inner);
         Some(result)
+    }
+
+    /// Finishes the records that are no longer in the log, and reports them as lost.
+    pub(super) fn follow_log_start(&self, inner: &mut Inner, log_start: i64) {
+        if let Some(records @ 1..) = self.update(inner, |window, _| window.overtake(log_start)) {
+            let (group, partition) = (self.key.group.as_str(), self.key.partition);
+            let topic = self.topic_name.as_str();
+            jangbu_log::warn!(
+                group,
+                topic,
+                partition,
+                records,
+                log_start,
+                "records were deleted before the share group finished them; raise the retention or add workers"
+            );
+        }
     }
 
     pub(super) fn count(&self, inner: &mut Inner, stats: Stats) {

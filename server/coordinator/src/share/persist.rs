@@ -13,6 +13,7 @@ use jangbu_base::protocol::proto::share::operation::Kind;
 use jangbu_base::protocol::proto::share::{Load, Operation, State};
 use jangbu_broker::isolation::Isolation;
 use jangbu_broker::{now_ms, offsets};
+use jangbu_replication::partition::Partition;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -31,6 +32,18 @@ const LETTER_PAUSE: Duration = Duration::from_secs(1);
 /// Pauses for a tenth of an outage so far: a failover is noticed quickly, and a long outage costs little.
 async fn pause(failing_since: Instant) {
     sleep((failing_since.elapsed() / 10).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)).await;
+}
+
+/// Where a group without a state starts in `log`, which ends at `latest`. `None` if the log cannot be searched now.
+pub(super) async fn start_offset(log: &Partition, reset: OffsetReset, latest: i64) -> Option<i64> {
+    let age = match reset {
+        OffsetReset::Latest => return Some(latest),
+        OffsetReset::Earliest => return Some(log.bounds().log_start.0),
+        OffsetReset::ByDuration(age) => i64::try_from(age.as_millis()).unwrap_or(i64::MAX),
+    };
+    let timestamp = now_ms().saturating_sub(age).max(0);
+    let found = offsets::look_up(log, timestamp, Isolation::ReadUncommitted).await.ok()?;
+    Some(if found.offset < 0 { latest } else { found.offset })
 }
 
 impl SharePartition {
@@ -82,8 +95,12 @@ impl SharePartition {
                     return Ok(state.sequence);
                 }
                 Err(ResponseError::OffsetNotAvailable) => {
+                    let may_create = {
+                        let Inner { demand, settings, .. } = &*self.inner.lock();
+                        *demand == Demand::Fetch || settings.offset_reset == OffsetReset::Earliest
+                    };
                     // With a start, the group has no members.
-                    if start.is_some() || self.inner.lock().demand != Demand::Fetch {
+                    if start.is_some() || !may_create {
                         return Err(ResponseError::UnknownTopicOrPartition);
                     }
                     start = self.first_offset(latest).await;
@@ -116,15 +133,8 @@ impl SharePartition {
     /// Where a new group starts, by `share.auto.offset.reset`. `None` if the log cannot be searched now.
     async fn first_offset(&self, latest: i64) -> Option<i64> {
         self.sync_configs(CONFIG_WAIT).await;
-        let age = match self.inner.lock().settings.offset_reset {
-            OffsetReset::Latest => return Some(latest),
-            OffsetReset::Earliest => return Some(self.log.bounds().log_start.0),
-            OffsetReset::ByDuration(age) => i64::try_from(age.as_millis()).unwrap_or(i64::MAX),
-        };
-        let timestamp = now_ms().saturating_sub(age).max(0);
-        let found =
-            offsets::look_up(&self.log, timestamp, Isolation::ReadUncommitted).await.ok()?;
-        Some(if found.offset < 0 { latest } else { found.offset })
+        let reset = self.inner.lock().settings.offset_reset;
+        start_offset(&self.log, reset, latest).await
     }
 
     fn unload(&self) {

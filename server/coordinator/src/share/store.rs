@@ -7,6 +7,7 @@
 //! Not here: fencing and ordering of writes (`groups`), retries (the callers).
 
 mod messages;
+mod sweep;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +23,12 @@ use uuid::Uuid;
 
 use super::Deliveries;
 use super::backlog::measure::Measurer;
-use crate::groups;
 use crate::outbox::{Outbox, Route, deposed};
 use crate::runtime::partition_of;
-use jangbu_base::protocol::proto::share::{Key, Measure, Operation, Outcome, Response, State};
+use crate::{groups, versions};
+use jangbu_base::protocol::proto::share::{
+    Isolate, Key, Measure, Operation, Outcome, Response, State,
+};
 use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::OFFSETS_TOPIC;
@@ -34,8 +37,8 @@ use jangbu_broker::topics::OFFSETS_TOPIC;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often leaders are reminded of their dead letters.
 const RESUME_EVERY: Duration = Duration::from_secs(1);
-/// The metadata version of a new cluster rises a moment after its last broker connects.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the states are compared with the log starts.
+const SWEEP_EVERY: Duration = Duration::from_secs(3);
 
 /// This node's access to the stored state of all share groups.
 #[derive(Debug)]
@@ -44,6 +47,7 @@ pub struct Store {
     pub(super) groups: Arc<groups::Coordinator>,
     pub(super) measurer: Measurer,
     pub(super) measures: Arc<Outbox<Measure>>,
+    pub(super) isolations: Arc<Outbox<Isolate>>,
     operations: Arc<Outbox<Operation>>,
     reminders: Arc<Outbox<Key>>,
 }
@@ -53,6 +57,7 @@ impl Store {
         Arc::new(Self {
             measurer: Measurer::new(Arc::clone(&broker)),
             measures: Outbox::new(broker.peers.clone()),
+            isolations: Outbox::new(broker.peers.clone()),
             operations: Outbox::new(broker.peers.clone()),
             reminders: Outbox::new(broker.peers.clone()),
             broker,
@@ -101,13 +106,14 @@ impl Store {
         for key in request.resume {
             shares.resume(key);
         }
+        let is_busy = request.isolate.into_iter().map(|one| shares.serve_isolation(one)).collect();
         let outcomes = join_all(request.operations.into_iter().map(|one| self.apply(one))).await;
         let backlogs =
             join_all(request.measure.into_iter().map(|one| self.measurer.run(one))).await;
-        Ok(Response { outcomes, backlogs }.encode_to_vec().into())
+        Ok(Response { outcomes, backlogs, is_busy }.encode_to_vec().into())
     }
 
-    /// Has leaders write the dead letters of the groups coordinated here, even without a consumer. Runs until the node drains.
+    /// Has leaders do what the groups coordinated here need even without a consumer. Runs until the node drains.
     #[boxed]
     pub async fn run(&self, shares: &Arc<Deliveries>) {
         let reminding = async {
@@ -116,7 +122,15 @@ impl Store {
                 join_all(self.archiving().into_iter().map(|key| self.remind(shares, key))).await;
             }
         };
-        self.broker.draining.run_until_cancelled(reminding).await;
+        let sweeping = async {
+            loop {
+                sleep(SWEEP_EVERY).await;
+                shares.forget_ended_isolations();
+                join_all(self.overdue().await.into_iter().map(|key| self.remind(shares, key)))
+                    .await;
+            }
+        };
+        self.broker.draining.run_until_cancelled(async { tokio::join!(reminding, sweeping) }).await;
     }
 
     /// The stored states that have dead letters to write.
@@ -168,33 +182,11 @@ fn is_enabled(broker: &Broker) -> bool {
     broker.controller.image().metadata_version >= version::SHARE_GROUPS
 }
 
-/// Checks that the metadata version allows share groups, and waits briefly if it is about to.
+/// Checks that the metadata version allows share groups.
 ///
 /// # Errors
-/// `UNSUPPORTED_VERSION` while an upgrade is unfinished or held; `COORDINATOR_NOT_AVAILABLE` if only the controller is late.
+/// As [`versions::require`].
 #[boxed]
 pub async fn require_version(broker: &Broker) -> Result<(), (ResponseError, String)> {
-    if is_enabled(broker) {
-        return Ok(());
-    }
-    let needed = version::SHARE_GROUPS;
-    let mut changes = broker.controller.changes();
-    let raised = async { while !is_enabled(broker) && changes.changed().await.is_ok() {} };
-    let is_held = broker.peers.version_holder().is_some();
-    if !is_held && timeout(VERSION_TIMEOUT, raised).await.is_ok() && is_enabled(broker) {
-        return Ok(());
-    }
-    Err(match broker.lacking(needed) {
-        Some(id) => (
-            ResponseError::UnsupportedVersion,
-            format!(
-                "share groups need metadata version {needed}, but broker {id} is down, holds the version or runs an \
-                 older release; upgrade every broker, then run `jangbu cluster finalize`"
-            ),
-        ),
-        None => (
-            ResponseError::CoordinatorNotAvailable,
-            format!("share groups need metadata version {needed}, which is not in effect yet"),
-        ),
-    })
+    versions::require(broker, version::SHARE_GROUPS, "share groups").await
 }

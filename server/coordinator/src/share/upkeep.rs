@@ -7,13 +7,15 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout};
 
-use super::partition::{Inner, SharePartition};
+use super::partition::{Demand, Inner, SharePartition};
 use super::window::{Rules, Window};
 
 /// How often it looks at what sends no notification: a lost quorum, configs, and reads that could not be served.
 const TICK: Duration = Duration::from_millis(250);
 /// It closes after this long without a fetch, once nothing is in progress.
 const IDLE: Duration = Duration::from_secs(60);
+/// The same if no fetch has used it.
+const UPKEEP_IDLE: Duration = Duration::from_secs(2);
 /// Replaces `share.partition.max.record.locks` while the node's windows exceed their memory.
 const CROWDED_LOCKS_MAX: u32 = 100;
 
@@ -41,9 +43,9 @@ impl SharePartition {
         self.check_open(&inner)?;
         let wait_ms = self.update(&mut inner, |window, now| {
             window.expire(now);
-            window.skip(0..log_start);
             window.deadline().map(|deadline| deadline.abs_diff(now))
         });
+        self.follow_log_start(&mut inner, log_start);
         Ok(wait_ms.flatten().map_or(TICK, Duration::from_millis).min(TICK))
     }
 
@@ -67,7 +69,7 @@ impl SharePartition {
             .window_bytes
             .fetch_sub(std::mem::replace(&mut inner.window_bytes, bytes), Ordering::Relaxed);
         self.configure(&mut inner);
-        if inner.used.elapsed() >= IDLE
+        if inner.used.elapsed() >= if inner.demand == Demand::Upkeep { UPKEEP_IDLE } else { IDLE }
             && inner.waiters.is_empty()
             && !inner.is_dirty()
             && inner.window.as_ref().is_none_or(|window| window.in_progress() == (0, 0))

@@ -19,9 +19,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_base::protocol::proto::share::Cause;
+use jangbu_wire::messages::RequeuedRecord;
+use kafka_protocol::ResponseError;
 
 use super::stats::Stats;
 pub use acknowledge::Acknowledgement;
+
+/// Requeuing stops at this many unfinished records, well below the most ranges that a state can store.
+pub(super) const UNFINISHED_MAX: u64 = 10_000;
 
 /// The group configs that a window follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,13 +106,20 @@ struct Span {
     /// Deliveries so far, including a current one.
     count: u16,
     status: Status,
+    /// How often a redrive has requeued them.
+    redrives: u16,
 }
 
 impl Span {
+    fn undelivered(offsets: Range<i64>, redrives: u16) -> Self {
+        Self { offsets, count: 0, status: Status::Available, redrives }
+    }
+
     fn is_continued_by(&self, next: &Self) -> bool {
         self.offsets.end == next.offsets.start
             && self.count == next.count
             && self.status == next.status
+            && self.redrives == next.redrives
     }
 }
 
@@ -123,6 +135,8 @@ pub(super) struct Window {
     next: i64,
     /// The number of offsets in `spans`.
     unfinished: u64,
+    /// Offsets that were deleted before they were finished.
+    overtaken: u64,
     /// Rises with each change that must be stored.
     version: u64,
     /// Events that the owner has not collected yet.
@@ -166,7 +180,7 @@ impl Window {
         if offsets.start == self.next {
             self.next = offsets.end;
             self.unfinished += length(&offsets);
-            self.spans.push(Span { offsets: offsets.clone(), count: 0, status: Status::Available });
+            self.spans.push(Span::undelivered(offsets.clone(), 0));
         }
         self.edit(offsets, |span, rules, _| {
             let until = now.saturating_add_unsigned(rules.lock_ms);
@@ -192,6 +206,54 @@ impl Window {
             self.version += 1;
         }
         self.finish(offsets, Status::is_waiting);
+    }
+
+    /// Skips the offsets below `log_start`, and returns how many of them were still to be delivered.
+    pub(super) fn overtake(&mut self, log_start: i64) -> u64 {
+        let (next, unfinished) = (self.next, self.unfinished);
+        self.skip(0..log_start);
+        let count = self.next.abs_diff(next) + (unfinished - self.unfinished);
+        self.overtaken = self.overtaken.saturating_add(count);
+        count
+    }
+
+    /// Makes finished records undelivered, all or none. Returns the version that must be stored.
+    pub(super) fn requeue(&mut self, records: &[RequeuedRecord]) -> Result<u64, ResponseError> {
+        let is_archiving = |span: &Span| matches!(span.status, Status::Archiving(_));
+        if records.iter().filter_map(|record| self.span_of(record.offset)).any(is_archiving) {
+            return Err(ResponseError::OffsetNotAvailable);
+        }
+        if self.unfinished + records.len() as u64 > UNFINISHED_MAX {
+            return Err(ResponseError::ThrottlingQuotaExceeded);
+        }
+        for &RequeuedRecord { offset, redrives } in records {
+            if (0..self.next).contains(&offset) && self.span_of(offset).is_none() {
+                self.spans
+                    .insert(self.position(offset), Span::undelivered(offset..offset + 1, redrives));
+                self.unfinished += 1;
+            }
+            // Also those that a reset has brought back: their next letter is not a duplicate of the last.
+            self.edit(offset..offset.saturating_add(1), |span, _, _| {
+                span.redrives = span.redrives.max(redrives);
+            });
+        }
+        self.version += 1;
+        Ok(self.version)
+    }
+
+    fn span_of(&self, offset: i64) -> Option<&Span> {
+        self.spans.get(self.position(offset)).filter(|span| span.offsets.contains(&offset))
+    }
+
+    pub(super) fn held_by(&self, member: &str) -> u64 {
+        let held = self.spans.iter().filter(|span| span.status.is_held_by(member));
+        held.map(|span| length(&span.offsets)).sum()
+    }
+
+    /// Whether a record is still locked under this claim.
+    pub(super) fn has_claim(&self, claim: u64) -> bool {
+        let is_it = |status: &Status| matches!(status, Status::Acquired { holder, .. } if holder.claim == claim);
+        self.spans.iter().any(|span| is_it(&span.status))
     }
 
     /// Finishes records whose dead letters are written or no longer wanted.

@@ -89,6 +89,7 @@ const COMMIT: &[ResponseError] = &[
     UnsupportedVersion,
     UnknownTopicId,
     StaleMemberEpoch,
+    StreamsInvalidTopology,
 ];
 const JOIN: &[ResponseError] = &[
     InconsistentGroupProtocol,
@@ -127,7 +128,15 @@ const GET_KEYS: &[ResponseError] =
 
 /// The errors that the handler of an API returns.
 fn expected(key: Key) -> &'static [&'static [ResponseError]] {
-    let Key::Kafka(key) = key else { return &[PARTITION, GET_KEYS] };
+    match key {
+        Key::Kafka(key) => expected_of_kafka(key),
+        Key::StreamsGroupHeartbeat => &[COORDINATOR, CONSUMER_HEARTBEAT, &[StreamsInvalidTopology]],
+        Key::StreamsGroupDescribe => &[COORDINATOR],
+        _ => &[PARTITION, GET_KEYS],
+    }
+}
+
+fn expected_of_kafka(key: ApiKey) -> &'static [&'static [ResponseError]] {
     match key {
         ApiKey::Produce => &[PARTITION, PRODUCE],
         ApiKey::Fetch => &[PARTITION, FETCH],

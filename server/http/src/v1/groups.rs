@@ -1,4 +1,4 @@
-//! `/groups`: consumer groups of both protocols and share groups, with their members, offsets and lag.
+//! `/groups`: groups of every type, with their members, offsets and lag.
 //!
 //! Coordinators compute the lag and apply the caller's ACLs, so a list takes one request per broker.
 
@@ -25,7 +25,7 @@ use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::{self, Resource};
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::OFFSETS_TOPIC;
-use jangbu_coordinator::groups::Overview;
+use jangbu_coordinator::groups::{GroupType, Overview};
 
 const UNKNOWN_LAG: &str = "some lag is unknown because a partition's leader did not respond";
 
@@ -46,11 +46,18 @@ pub(crate) enum GroupProtocol {
     Consumer,
     /// A share group (KIP-932).
     Share,
+    /// A streams group (KIP-1071).
+    Streams,
 }
 
 impl GroupProtocol {
     fn of(group: &Overview) -> Self {
-        if group.is_classic { Self::Classic } else { Self::Consumer }
+        match group.kind {
+            GroupType::Classic => Self::Classic,
+            GroupType::Consumer => Self::Consumer,
+            GroupType::Share => Self::Share,
+            GroupType::Streams => Self::Streams,
+        }
     }
 }
 

@@ -44,7 +44,9 @@ async fn alter(
     let topics =
         request.topics.into_iter().map(|topic| check(broker, call, topic, &mut offsets)).collect();
     let detail = format!("{} partitions", offsets.len());
-    let offsets = offsets.into_iter().map(|((id, index), offset)| (id, index, offset)).collect();
+    let mut offsets: Vec<_> =
+        offsets.into_iter().map(|((id, index), offset)| (id, index, offset)).collect();
+    call.groups().clamp_to_logs(&mut offsets).await;
     call.groups().reset_share_offsets(group, offsets).await?;
     call.access().changed("reset_offsets", group, &detail);
     Ok(topics)

@@ -1,33 +1,60 @@
-//! ApiVersions (18), versions 0 to 4: what this node answers, straight from the dispatch table, and its features.
+//! ApiVersions (18), versions 0 to 5: what this node answers, straight from the dispatch table, and its features.
 //!
 //! A version that is not known is answered in version 0 with error 35 and the full list, so that the
 //! client can choose again (KIP-511). The response header is always version 0.
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::features::{Feature, features};
 use super::groups::text;
 use crate::call::{Answer, Call, Refused};
 use jangbu_broker::Broker;
+use jangbu_wire::messages::ApiVersionsRequest;
 
 /// Features are told from this version on.
 const VERSION_FEATURES: i16 = 3;
 /// A feature that may be at level 0 is told as it is from this version on; older clients would not take it.
 const VERSION_LEVEL_ZERO: i16 = 4;
+/// The client may say which broker it expects from this version on (KIP-1242). The response is that of the version before.
+const VERSION_IDS: i16 = 5;
 
+/// # Errors
+/// [`Refused`] when the request does not decode.
 pub(crate) fn handle(
+    broker: &Broker,
+    call: &Call,
+    keys: Vec<ApiVersion>,
+) -> Result<Answer, Refused> {
+    let version = call.version.min(VERSION_IDS - 1);
+    let request = match call.version {
+        ..VERSION_FEATURES => ApiVersionsRequest::default(),
+        _ => call.decode_message()?,
+    };
+    let response = response(broker, call, &request, keys);
+    call.respond_as(&response, version).map(|response| Answer::Now(Some(response)))
+}
+
+fn response(
     broker: &Broker,
     call: &Call,
     request: &ApiVersionsRequest,
     keys: Vec<ApiVersion>,
 ) -> ApiVersionsResponse {
-    if call.version >= 3 && !is_named(request) {
-        return ApiVersionsResponse::default()
-            .with_error_code(ResponseError::InvalidRequest.code());
+    let refuse =
+        |error: ResponseError| ApiVersionsResponse::default().with_error_code(error.code());
+    if call.version >= 3 && !is_named(request)
+        || request.cluster_id.is_some() != (request.node_id != -1)
+    {
+        return refuse(ResponseError::InvalidRequest);
+    }
+    if let Some(cluster_id) = &request.cluster_id
+        && (request.node_id != broker.id() || *cluster_id != broker.controller.image().cluster_id)
+    {
+        return refuse(ResponseError::RebootstrapRequired);
     }
     if call.version >= 3 {
         call.origin.set_software(&request.client_software_name, &request.client_software_version);

@@ -76,9 +76,7 @@ async fn heartbeat(
     })?;
     match reply(broker, waits).await? {
         Reply::Heard(heard) => heard,
-        Reply::Joined(_) | Reply::Synced(_) | Reply::Stored(_) => {
-            Err(ResponseError::UnknownServerError.into())
-        }
+        _ => Err(ResponseError::UnknownServerError.into()),
     }
 }
 

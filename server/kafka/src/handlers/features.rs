@@ -21,7 +21,7 @@ pub(super) struct Feature {
 }
 
 /// The features, by name, and an epoch that rises whenever a finalized level changes.
-pub(super) fn features(broker: &Broker) -> ([Feature; 5], i64) {
+pub(super) fn features(broker: &Broker) -> ([Feature; 6], i64) {
     let active = broker.controller.image().metadata_version;
     let level = |version: u32| i16::try_from(version).unwrap_or(i16::MAX);
     let features = [
@@ -40,6 +40,13 @@ pub(super) fn features(broker: &Broker) -> ([Feature; 5], i64) {
             min: 0,
             max: 2,
             finalized: if active >= version::SHARE_GROUPS { 2 } else { 0 },
+        },
+        // Level 1 enables streams groups (KIP-1071).
+        Feature {
+            name: "streams.version",
+            min: 0,
+            max: 1,
+            finalized: (active >= version::STREAMS_GROUPS).into(),
         },
         // Level 2 makes clients use the protocol of KIP-890. Running clients notice it because the epoch rises too.
         Feature {

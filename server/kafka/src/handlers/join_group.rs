@@ -52,7 +52,7 @@ async fn join(
     })?;
     match reply(broker, waits).await? {
         Reply::Joined(joined) => Ok(joined),
-        Reply::Synced(_) | Reply::Stored(_) | Reply::Heard(_) => {
+        Reply::Synced(_) | Reply::Stored(_) | Reply::Heard(_) | Reply::Streams(_) => {
             Err(ResponseError::UnknownServerError)
         }
     }

@@ -19,6 +19,7 @@ use jangbu_coordinator::groups::listable;
 const CLASSIC_TYPE: &str = "classic";
 const CONSUMER_TYPE: &str = "consumer";
 const SHARE_TYPE: &str = "share";
+const STREAMS_TYPE: &str = "streams";
 
 pub(crate) async fn handle(
     _broker: &Broker,
@@ -51,9 +52,15 @@ pub(crate) async fn handle(
                 state: group.state(),
                 kind: SHARE_TYPE,
             });
+            let streams = ask.machine.streams().map(|group| Entry {
+                id: &group.id,
+                protocol_type: STREAMS_TYPE,
+                state: group.state_name(),
+                kind: STREAMS_TYPE,
+            });
             let chosen =
                 |entry: &Entry<'_>| is_asked(&types, entry.kind) && is_asked(&states, entry.state);
-            let groups = classic.chain(consumer).chain(share).filter(chosen);
+            let groups = classic.chain(consumer).chain(share).chain(streams).filter(chosen);
             groups.map(|entry| entry.told(call.version)).collect::<Vec<_>>()
         });
         match listed {

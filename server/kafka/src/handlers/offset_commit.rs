@@ -17,6 +17,7 @@ use kafka_protocol::messages::offset_commit_response::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use tokio::sync::oneshot;
+use uuid::Uuid;
 
 use super::groups::{caller, code, stored};
 use crate::call::{Answer, Call, Refused, Response};
@@ -103,7 +104,8 @@ fn check_all(
     let mut offsets = Vec::new();
     let mut refused = Vec::new();
     for (t, asked) in request.topics.iter().enumerate() {
-        let topic = find(broker, call, asked);
+        let id = (call.version >= VERSION_TOPIC_IDS).then_some(asked.topic_id);
+        let topic = find(broker, call, id, &asked.name);
         for (p, partition) in asked.partitions.iter().enumerate() {
             let topic = topic.as_ref().map_err(|unknown| *unknown);
             let checked = topic.and_then(|topic| {
@@ -143,19 +145,20 @@ fn response(
 }
 
 /// The topic that is asked for, by its name or its id, if the caller may read it.
-fn find(
+pub(super) fn find(
     broker: &Broker,
     call: &Call,
-    asked: &OffsetCommitRequestTopic,
+    id: Option<Uuid>,
+    name: &str,
 ) -> Result<Arc<Topic>, ResponseError> {
     let authorize = |name: &str| call.access().check(Operation::Read, Resource::Topic(name));
-    if call.version >= VERSION_TOPIC_IDS {
-        let topic = broker.topic_by_id(asked.topic_id).ok_or(ResponseError::UnknownTopicId)?;
+    if let Some(id) = id {
+        let topic = broker.topic_by_id(id).ok_or(ResponseError::UnknownTopicId)?;
         authorize(&topic.name)?;
         return Ok(topic);
     }
-    authorize(asked.name.as_str())?;
-    broker.topic(asked.name.as_str()).ok_or(ResponseError::UnknownTopicOrPartition)
+    authorize(name)?;
+    broker.topic(name).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
 fn metadata(partition: &OffsetCommitRequestPartition) -> &str {

@@ -276,9 +276,7 @@ async fn look_up(
     let shard = call.groups().shard(group)?;
     shard.linearize().await?;
     shard.act(|ask| {
-        if let Some(group) = ask.machine.consumer(group) {
-            group.may_fetch(member, epoch)?;
-        }
+        ask.machine.may_fetch(group, member, epoch)?;
         let stored = ask.table.get(group);
         let find = |topic: &str, p: i32| -> Fetched {
             let Some(stored) = stored else { return Ok(None) };

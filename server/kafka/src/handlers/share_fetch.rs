@@ -115,6 +115,7 @@ async fn deliver(mut fetch: Fetch<'_>, plan: &Plan, mut rows: Rows) -> Result<Re
     let mut sources = join_all(opening).await;
     if !quota.is_overdrawn() {
         fetch.acquire_or_wait(&mut sources).await;
+        fetch.isolate(&mut sources).await;
         confirm(&mut sources, fetch.arrived).await;
     }
     let mut is_allowed = true;

@@ -70,7 +70,7 @@ async fn sync(
     })?;
     match reply(broker, waits).await? {
         Reply::Synced(synced) => Ok(synced),
-        Reply::Joined(_) | Reply::Stored(_) | Reply::Heard(_) => {
+        Reply::Joined(_) | Reply::Stored(_) | Reply::Heard(_) | Reply::Streams(_) => {
             Err(ResponseError::UnknownServerError)
         }
     }

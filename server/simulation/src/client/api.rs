@@ -69,6 +69,7 @@ apis! {
         .chain([r.error_code]);
     ShareAcknowledgeRequest, 1, 5 s, |r| each!(r.responses, partitions).chain([r.error_code]);
     DescribeShareGroupOffsetsRequest, 0, 5 s, |r| each!(r.groups).chain(each!(r.groups[0].topics, partitions));
+    AlterShareGroupOffsetsRequest, 0, 5 s, |r| each!(r.responses, partitions).chain([r.error_code]);
     OffsetCommitRequest, 9, 5 s, |r| each!(r.topics, partitions);
     OffsetFetchRequest, 7, 5 s, |r| each!(r.topics, partitions).chain([r.error_code]);
     CreateTopicsRequest, 7, 8 s, |r| each!(r.topics);

@@ -1,5 +1,5 @@
 //! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, DescribeHealth, ManageBackup
-//! and ManageLinks.
+//! and ManageLinks. Also the requests that kafka-protocol lacks.
 
 use std::time::Duration;
 
@@ -7,11 +7,13 @@ use bytes::Bytes;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome};
 use jangbu_base::protocol::proto::links;
 use jangbu_client::{ClusterHealth, HealthCheck};
+use jangbu_wire::messages::{Field, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use kafka_protocol::messages::ShareAcknowledgeRequest;
 use prost::Message;
 
 use super::connection::Frame;
 use super::records::Value;
-use super::{Client, Error, Partition, Route};
+use super::{Client, Error, Partition, Route, api};
 
 #[derive(Message)]
 struct GetRequest {
@@ -104,6 +106,38 @@ impl Client {
             ..frame("ManageLinks", 10_005, request.encode_to_vec())
         };
         self.call_frame(&Route::Any, frame, decode).await
+    }
+
+    pub(crate) async fn streams_heartbeat(
+        &mut self,
+        route: &Route,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<StreamsGroupHeartbeatResponse, Error> {
+        let decode = |body: Bytes| {
+            let response: Option<StreamsGroupHeartbeatResponse> = Field::take(&mut &body[..], 0);
+            let response = response.expect("brokers send valid responses");
+            Error::check(response.error_code).map(|()| response)
+        };
+        let body = Field::encode(request, 0);
+        self.call_frame(route, frame("StreamsGroupHeartbeat", 88, body), decode).await
+    }
+
+    /// Sends the request in version 2, as a renewal.
+    pub(crate) async fn renew(
+        &mut self,
+        route: &Route,
+        request: &ShareAcknowledgeRequest,
+    ) -> Result<(), Error> {
+        let mut frame = Frame { version: 2, ..api::encode(request, 1) };
+        // IsRenewAck follows two short ids and the epoch.
+        let ids = [request.group_id.as_deref(), request.member_id.as_ref()];
+        frame.body.insert(ids.iter().flatten().map(|id| id.len() + 1).sum::<usize>() + 4, 1);
+        let decode = |body: Bytes| {
+            Error::check(i16::from_be_bytes([body[4], body[5]]))?;
+            // The lock timeout follows the null message.
+            api::decode::<ShareAcknowledgeRequest>([&body[..7], &body[11..]].concat().into(), 1)
+        };
+        self.call_frame(route, frame, decode).await.map(drop)
     }
 
     /// Whether `jangbu cluster health` would report a healthy cluster.

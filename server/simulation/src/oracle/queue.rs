@@ -16,6 +16,8 @@ pub(crate) enum Ack {
     Accept = 1,
     Release = 2,
     Reject = 3,
+    /// Extends the lock, and is no outcome.
+    Renew = 4,
 }
 
 #[derive(Default)]

@@ -2,6 +2,7 @@
 
 mod bank;
 mod objects;
+mod queue;
 mod restore;
 mod tiers;
 mod topic_restore;
@@ -22,6 +23,7 @@ use super::{consume, produce, reassign, stage, topics};
 use crate::client::records::{Isolation, LARGE_WRITERS, TABLE_WRITERS, Value};
 use crate::client::{Client, Partition, Trail};
 use crate::oracle::{Checked, ensure};
+use crate::scenario::STREAMS_FROM;
 use crate::system::now_ms;
 
 const ACCOUNTS: &str = "accounts";
@@ -57,6 +59,9 @@ pub(super) struct History {
     /// For each DeleteRecords, the known log end and the highest requested log start before it was sent.
     before_trims: RefCell<Vec<(i64, i64)>>,
     events_offset: Cell<i64>,
+    /// The share group's last known start offset, and the end of what it was about to accept.
+    queue_start: Cell<i64>,
+    queue_sent: Cell<i64>,
     /// By the time of the point that `backup now` returned.
     promises: RefCell<BTreeMap<i64, Promise>>,
     restored_topics: RefCell<Vec<topic_restore::Restored>>,
@@ -69,6 +74,7 @@ struct Promise {
     transactions: BTreeSet<u32>,
     trimmed: i64,
     events_offset: i64,
+    queue_start: i64,
 }
 
 impl History {
@@ -118,6 +124,9 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked<Rc<History>> {
     produce::attach(run, &first(TRIMMED));
     consume::attach(run, &first(EVENTS));
     bank::start(run, &history).await;
+    if run.context.seed >= STREAMS_FROM {
+        queue::start(run, &history).await;
+    }
     let mut actor = Actor::new(run, "liveness/backup", "first backup".to_owned(), []);
     while !back_up(run, &history, &mut actor.client).await {}
 
@@ -172,6 +181,7 @@ async fn back_up(run: &Run, history: &History, client: &mut Client) -> bool {
         transactions: run.transactions.borrow().committed().collect(),
         trimmed: history.trim_acknowledged.get(),
         events_offset: history.events_offset.get(),
+        queue_start: history.queue_start.get(),
     };
     let Ok(outcome) = client.manage_backup(request(Action::Now)).await else { return false };
     tracing::info!("backup now has returned the point of {}", outcome.times_ms[0]);

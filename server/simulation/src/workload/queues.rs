@@ -1,5 +1,6 @@
 //! A `read_committed` share group with dead letters, over a plain and a transactional partition.
 
+pub(super) mod offsets;
 mod worker;
 
 use std::cell::{Cell, RefCell};
@@ -7,10 +8,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, ShareGroupHeartbeatRequest};
+use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 use tokio::time::Instant;
 
 use super::actor::Actor;
@@ -95,6 +93,9 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
             run.spawn(worker::run(Rc::clone(&team)));
         }
     }
+    if run.context.seed >= scenario::STREAMS_FROM {
+        offsets::start_resets(run).await;
+    }
     Ok(())
 }
 
@@ -153,16 +154,8 @@ async fn audit(team: Rc<Team>) -> Checked {
     let client = &mut actor.client;
     let records = committed_records(client, partition).await;
 
-    let topic = DescribeShareGroupOffsetsRequestTopic::default()
-        .with_topic_name(text(TOPIC))
-        .with_partitions(vec![partition.index]);
-    let group = DescribeShareGroupOffsetsRequestGroup::default()
-        .with_group_id(text(GROUP))
-        .with_topics(Some(vec![topic]));
-    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
     loop {
-        let response = client.retry(&coordinator(), &request).await;
-        let start = response.groups[0].topics[0].partitions[0].start_offset;
+        let start = offsets::read(client, GROUP, TOPIC, &[partition.index]).await[0];
         client.trail.state(format!("has start offset {start}; the last is {:?}", records.last()));
         if records.last().is_none_or(|(last, _)| start > *last) {
             break;

@@ -18,6 +18,8 @@ pub(super) struct Source {
     pub(super) offset: i64,
     /// Kafka's letters have none.
     pub(super) topic_id: Option<String>,
+    /// How often it was requeued before. A record that fails again is not a duplicate.
+    pub(super) redrives: u16,
 }
 
 pub(super) struct Letter {
@@ -29,6 +31,9 @@ pub(super) struct Letter {
 impl Letter {
     /// `None` unless `record` is a dead letter of `group`.
     pub(super) fn parse(mut record: Record, group: &str) -> Option<Self> {
+        // The broker omits 0, so only the very last header is known to be its own.
+        let redrives = record.headers.pop_if(|last| &*last.name == "__dlq.errors.redrives");
+        let redrives = redrives.and_then(|it| str::from_utf8(&it.value?).ok()?.parse().ok());
         let mut take = |name: &str| {
             let mut names = record.headers.iter().map(|it| it.name.strip_prefix("__dlq.errors."));
             let last = names.rposition(|it| it == Some(name))?;
@@ -40,6 +45,7 @@ impl Letter {
             place: TopicPartition::new(topic, take("partition")?.parse().ok()?),
             offset: take("offset")?.parse().ok().filter(|offset: &i64| *offset >= 0)?,
             topic_id: take("topic.id").filter(|id| id.len() <= NAME_BYTES_MAX),
+            redrives: redrives.unwrap_or(0),
         };
         take("delivery.count");
         take("message");

@@ -41,7 +41,7 @@ impl Sources {
         source: &Source,
         copy: Option<Record>,
     ) -> anyhow::Result<Option<Record>> {
-        let Source { place, offset, topic_id } = source;
+        let Source { place, offset, topic_id, .. } = source;
         let Some(log) = self.log(place).await? else { return Ok(None) };
         let is_recreated = topic_id.is_some() && *topic_id != log.topic_id;
         if copy.is_some() || is_recreated || !log.offsets.contains(offset) {

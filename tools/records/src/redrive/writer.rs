@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::{
     Client, Compression, GroupMetadata, ProducerConfig, Record, TopicPartition, TransactionConfig,
     TransactionalProducer,
 };
 
+use super::letter::Source;
 use crate::produce::transaction::{await_markers, cause};
 
 /// A transaction ends at either. Read-committed consumers wait for it, and the others also see it if it aborts.
@@ -21,25 +23,29 @@ pub(super) struct Writer {
     /// `None` in a dry run.
     producer: Option<TransactionalProducer>,
     open_since: Option<Instant>,
+    /// The share group, and the records that the next commit requeues for it.
+    group: String,
+    requeued: BTreeMap<TopicPartition, Vec<(i64, u16)>>,
     sent: u64,
     committed: u64,
 }
 
 impl Writer {
     /// Fences any other run for the same group.
-    pub(super) async fn new(client: &Client, id: &str, dry_run: bool) -> anyhow::Result<Self> {
+    pub(super) async fn new(client: &Client, id: &str, args: &RedriveArgs) -> anyhow::Result<Self> {
         // A record may have fitted its topic only compressed, and every client can read gzip.
         let config = TransactionConfig::new(id).with_producer(ProducerConfig {
             compression: Compression::Gzip,
             record_bytes_max: 128 << 20,
             ..ProducerConfig::default()
         });
-        let producer = match dry_run {
+        let producer = match args.dry_run {
             true => None,
             false => Some(client.transactional_producer(config).await.map_err(cause)?),
         };
         let (client, id) = (client.clone(), id.to_owned());
-        Ok(Self { client, id, producer, open_since: None, sent: 0, committed: 0 })
+        let (group, requeued) = (args.group.clone(), BTreeMap::new());
+        Ok(Self { client, id, producer, open_since: None, group, requeued, sent: 0, committed: 0 })
     }
 
     async fn open(&mut self) -> anyhow::Result<Option<&mut TransactionalProducer>> {
@@ -59,6 +65,14 @@ impl Writer {
         Ok(())
     }
 
+    pub(super) fn requeue(&mut self, source: &Source) {
+        if self.producer.is_some() {
+            let record = (source.offset, source.redrives.saturating_add(1));
+            self.requeued.entry(source.place.clone()).or_default().push(record);
+            self.sent += 1;
+        }
+    }
+
     pub(super) fn is_due(&self) -> bool {
         self.sent - self.committed >= RECORDS_MAX
             || self.open_since.is_some_and(|since| since.elapsed() >= OPEN_MAX)
@@ -66,6 +80,9 @@ impl Writer {
 
     /// Commits what was sent for the letters of `place` below `next`.
     pub(super) async fn commit(&mut self, place: &TopicPartition, next: i64) -> anyhow::Result<()> {
+        for (to, records) in std::mem::take(&mut self.requeued) {
+            self.client.requeue(&self.group, &to, &records).await?;
+        }
         let group = GroupMetadata::new(&self.id);
         let Some(producer) = self.open().await? else { return Ok(()) };
         let offsets = BTreeMap::from([(place.clone(), next)]);

@@ -1,6 +1,6 @@
 //! `jangbu group redrive` sends each of a group's dead letters back once, to where the broker said it came from.
 
-use jangbu_client::Position;
+use jangbu_client::{Acknowledgement, Position};
 use serde_json::{Value, json};
 
 use super::{Queue, context, job, record};
@@ -97,4 +97,32 @@ fn letters_that_arrive_during_a_run_are_left_for_the_next() {
     queue.produce("dlq.jobs", 0, &[record(None, Some("a"), &headers.concat())]);
     let runs = [(); 3].map(|()| counts(&redrive(&queue, "g")));
     assert_eq!(runs, [[1, 0, 0, 0], [1, 0, 0, 0], [0, 0, 1, 0]]);
+}
+
+#[test]
+fn only_its_own_group_gets_a_job_back_as_often_as_it_fails() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    queue.add_group("other", false);
+    queue.produce("jobs", 0, &[job("a"), job("b")]);
+    queue.answer("other", "jobs", 2, Acknowledgement::Accept);
+    let lag = |group| {
+        let offsets = queue.runtime.block_on(queue.client.share_offsets(group)).unwrap();
+        offsets.values().map(|it| it.lag.unwrap()).sum::<i64>()
+    };
+    for round in 1..=2 {
+        queue.reject("g", 2);
+        queue.read("dlq.jobs", 0, 2 * round);
+        assert_eq!(counts(&redrive(&queue, "g --only-group")), [2, 0, 0, 0]);
+        assert_eq!((lag("g"), lag("other")), (2, 0));
+    }
+    queue.read("jobs", 0, 2);
+
+    queue.reject("g", 2);
+    queue.read("dlq.jobs", 0, 6);
+    queue.expire(2);
+    let refused = queue.cluster.run(&["group", "redrive", "g", "--only-group"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("has been deleted"), "{refused:?}");
+    assert_eq!(counts(&redrive(&queue, "g")), [2, 0, 0, 0]);
+    assert_eq!(queue.read("jobs", 0, 2), [job("a"), job("b")]);
 }

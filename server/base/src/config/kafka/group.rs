@@ -1,6 +1,6 @@
-//! Group configs: what is set for a single consumer group (KIP-848) or share group (KIP-932).
+//! Group configs: what is set for a single consumer group (KIP-848), share group (KIP-932) or streams group (KIP-1071).
 //!
-//! Names and kinds are those of Apache Kafka 4.4.0, and defaults those of the broker. Configs of streams groups are refused.
+//! Names and kinds are those of Apache Kafka 4.4.0, and defaults those of the broker.
 //!
 //! Not here: the bounds that brokers set for them (`group/bounds.rs`).
 
@@ -44,7 +44,26 @@ static ROWS: &[ConfigDef] = rows! {
     "share.record.lock.duration.ms" Int "30000" (min 1000) rw "Time a member has to acknowledge a record before it is released, in ms." => "group.share.record.lock.duration.ms";
     "share.renew.acknowledge.enable" Boolean "true" () rw "Whether members may renew their record locks.";
     "share.session.timeout.ms" Int "45000" (min 1) rw "Session timeout of share group members, in ms." => "group.share.session.timeout.ms";
+    "streams.acceptable.recovery.lag" Long "10000" (min 0) rw "Changelog lag up to which a task counts as caught up; passed on to members.";
+    "streams.assignment.interval.ms" Int "1000" (min 0) rw "Minimum interval between assignments of a streams group, in ms." => "group.streams.assignment.interval.ms";
+    "streams.assignor.name" String "sticky" (one "sticky") rw "Task assignor of a streams group.";
+    "streams.assignor.offload.enable" Boolean "true" () rw "Whether assignments are computed on a background thread.";
+    "streams.heartbeat.interval.ms" Int "5000" (min 1) rw "Interval between heartbeats of a streams group member, in ms." => "group.streams.heartbeat.interval.ms";
+    "streams.initial.rebalance.delay.ms" Int "3000" (min 0) rw "Time an empty streams group waits for more members before its first assignment, in ms." => "group.streams.initial.rebalance.delay.ms";
+    "streams.num.standby.replicas" Int "0" (min 0) rw "Number of standby replicas per stateful task." => "group.streams.num.standby.replicas";
+    "streams.num.warmup.replicas" Int "2" (0, 20) rw "Maximum number of warm-up tasks in a streams group.";
+    "streams.rack.aware.assignment.tags" List "" () rw "Client tags over which the copies of a task are spread." => "group.streams.rack.aware.assignment.tags";
+    "streams.session.timeout.ms" Int "45000" (min 1) rw "Session timeout of streams group members, in ms." => "group.streams.session.timeout.ms";
+    "streams.task.offset.interval.ms" Int "60000" (min 15000) rw "Interval at which members report their task offsets, in ms.";
 };
+
+/// Kafka describes these only where they are set.
+const INTERNAL: [&str; 4] = [
+    "streams.acceptable.recovery.lag",
+    "streams.assignor.offload.enable",
+    "streams.num.warmup.replicas",
+    "streams.task.offset.interval.ms",
+];
 
 /// The group config of that name.
 pub(super) fn group_config(name: &str) -> Option<&'static ConfigDef> {
@@ -80,6 +99,7 @@ pub fn describe_group(
 ) -> Vec<Row> {
     let wanted = ROWS.iter().filter(|def| ask.wants(def.name));
     wanted
+        .filter(|def| !INTERNAL.contains(&def.name) || group.contains_key(def.name))
         .map(|def| {
             let own = group.get(def.name).map(|value| (def.name, value.as_str(), Source::Group));
             let inherited = def.broker_synonym.and_then(broker_config);

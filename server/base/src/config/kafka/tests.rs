@@ -19,10 +19,9 @@ use super::{
 const KAFKA_TOPIC: &str = include_str!("kafka-4.4-topic-defaults.tsv");
 const KAFKA_BROKER: &str = include_str!("kafka-4.4-broker-defaults.tsv");
 
-/// Kafka's default would be slower for the intervals, and untrue for the others: no JMX, no Java classes, no such groups.
-const BROKER_DIFFERS: [&str; 9] = [
+/// Kafka's default would be slower for the intervals, and untrue for the others: no JMX, no Java classes.
+const BROKER_DIFFERS: [&str; 8] = [
     "group.consumer.assignment.interval.ms",
-    "group.coordinator.rebalance.protocols",
     "group.share.assignment.interval.ms",
     "log.dir",
     "metric.reporters",

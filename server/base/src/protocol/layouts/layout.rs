@@ -5,12 +5,13 @@ use std::ops::RangeInclusive;
 pub(super) use jangbu_wire::layout::{
     BOOLEAN, INT8, INT16, INT32, INT64, Kind, Layout, Tagged, UUID, field, layout,
 };
-use kafka_protocol::messages::ApiKey;
+
+use crate::protocol::Key;
 
 /// The body of a request.
 #[derive(Debug)]
 pub(super) struct Request {
-    pub(super) key: ApiKey,
+    pub(super) key: Key,
     pub(super) versions: RangeInclusive<i16>,
     /// The first flexible version.
     pub(super) flexible: i16,

@@ -8,19 +8,22 @@
 use kafka_protocol::messages::ApiKey;
 
 use super::layout::{INT16, INT32, INT64, Kind, Layout, UUID, field, layout};
-use super::{Walker, requests};
+use super::{Walker, find};
 use crate::protocol::Key;
 
 /// At which byte of a response's body its `throttle_time_ms` stands, which has four; `None` where the version does not
 /// have it.
 pub fn throttle_time_at(key: Key, version: i16, body: &[u8]) -> Option<usize> {
-    let Key::Kafka(key) = key else { return None };
-    if version < first_version(key)? {
+    let flexible = find(key, version)?.is_flexible(version);
+    let (first, before) = match key {
+        Key::Kafka(key) => (first_version(key)?, before(key)),
+        _ => (0, &[][..]),
+    };
+    if version < first {
         return None;
     }
-    let flexible = requests::find(key, version)?.is_flexible(version);
     let mut walker = Walker::new(jangbu_wire::layout::Message::Response, body, version, flexible);
-    for kind in before(key) {
+    for kind in before {
         walker.kind(kind).ok()?;
     }
     let at = walker.at();
@@ -146,7 +149,7 @@ mod tests {
                     .with_throttle_time_ms(ms)
                     .with_node_endpoints(vec![NodeEndpoint::default()])
             }),
-            ApiKey::ApiVersions => written(version, |ms| {
+            ApiKey::ApiVersions => written(version.min(4), |ms| {
                 ApiVersionsResponse::default()
                     .with_api_keys(vec![ApiVersion::default().with_api_key(3); 50])
                     .with_throttle_time_ms(ms)

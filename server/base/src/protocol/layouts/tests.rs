@@ -10,17 +10,18 @@ use jangbu_wire::layout::{ELEMENTS_MAX, Fault, Malformed, Message, TAGS_MAX, Wal
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use proptest::{collection::vec, prelude::any, prop_assert_eq, proptest, sample::Index};
 
-use super::{check, check_header, requests};
+use super::{check, check_header, find, requests};
+use crate::protocol::Key;
 
 /// Every request there is a layout of.
-fn every() -> impl Iterator<Item = (ApiKey, i16)> {
+fn every() -> impl Iterator<Item = (Key, i16)> {
     let each = |request: &'static super::layout::Request| {
         request.versions.clone().map(|version| (request.key, version))
     };
-    requests::all().flat_map(each)
+    requests::REQUESTS.iter().flat_map(each)
 }
 
-fn every_body() -> impl Iterator<Item = (ApiKey, i16, Bytes)> {
+fn every_body() -> impl Iterator<Item = (Key, i16, Bytes)> {
     let bodies = |(key, version)| {
         samples::bodies(key, version).into_iter().map(move |body| (key, version, body))
     };
@@ -28,8 +29,8 @@ fn every_body() -> impl Iterator<Item = (ApiKey, i16, Bytes)> {
 }
 
 /// The walker after all of a body.
-fn walk(key: ApiKey, version: i16, body: &[u8]) -> Result<Walker<'_>, Malformed> {
-    let request = requests::find(key, version).unwrap();
+fn walk(key: Key, version: i16, body: &[u8]) -> Result<Walker<'_>, Malformed> {
+    let request = find(key, version).unwrap();
     let mut walker =
         Walker::new(Message::Request, body, version, request.is_flexible(version)).recording();
     walker.layout(&request.body).map(|()| walker)
@@ -42,13 +43,15 @@ fn walk_header(version: i16, frame: &[u8]) -> Result<Walker<'_>, Malformed> {
 
 /// What the walker accepts, kafka-protocol decodes from the same bytes. (What the walker refuses must
 /// not be decoded, not even in a test.)
-fn assert_agreement(key: ApiKey, version: i16, body: &Bytes) {
+fn assert_agreement(key: Key, version: i16, body: &Bytes) {
     let Ok(walker) = walk(key, version, body) else { return };
     let mut body = body.clone();
     match (key, version) {
         // `legacy` decodes it.
-        (ApiKey::ListOffsets, 0) => return,
-        (ApiKey::CreateTopics, 0) => body = Bytes::from([&body[..walker.at()], &[0]].concat()),
+        (Key::Kafka(ApiKey::ListOffsets), 0) => return,
+        (Key::Kafka(ApiKey::CreateTopics), 0) => {
+            body = Bytes::from([&body[..walker.at()], &[0]].concat())
+        }
         _ => body.truncate(walker.at()),
     }
     let decoded = samples::decode(key, version, &body);
@@ -74,7 +77,7 @@ fn forge(bytes: &[u8], range: &std::ops::Range<usize>, width: Width) -> Vec<Byte
 #[test]
 fn a_layout_begins_to_be_flexible_when_its_header_does() {
     for (key, version) in every() {
-        let request = requests::find(key, version).unwrap();
+        let request = find(key, version).unwrap();
         let flexible = key.request_header_version(version) == 2;
         assert_eq!(request.is_flexible(version), flexible, "{key:?} {version}");
     }
@@ -88,7 +91,7 @@ fn a_version_without_a_layout_is_refused() {
 }
 
 #[test]
-fn what_kafka_protocol_writes_is_walked_to_its_end() {
+fn every_sample_is_walked_and_decoded_to_its_end() {
     for (key, version, body) in every_body() {
         let walked = walk(key, version, &body).map(|walker| walker.at());
         assert_eq!(walked, Ok(body.len()), "{key:?} {version}: {body:?}");

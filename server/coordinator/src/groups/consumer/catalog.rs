@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jangbu_base::config::kafka::streams::StreamsSettings;
 use uuid::Uuid;
 
 use super::shared_map::SharedMap;
@@ -51,6 +52,9 @@ pub struct Catalog {
     /// For the share groups that have configs of their own.
     pub(crate) share_overrides: BTreeMap<String, Rules>,
     pub(crate) share_defaults: Rules,
+    /// For the groups that have streams configs of their own.
+    pub(crate) streams_overrides: BTreeMap<String, StreamsSettings>,
+    pub(crate) streams_defaults: StreamsSettings,
 }
 
 impl Catalog {
@@ -105,6 +109,10 @@ impl Catalog {
 
     pub(in crate::groups) fn share_rules(&self, group: &str) -> Rules {
         self.share_overrides.get(group).copied().unwrap_or(self.share_defaults)
+    }
+
+    pub(in crate::groups) fn streams_settings(&self, group: &str) -> &StreamsSettings {
+        self.streams_overrides.get(group).unwrap_or(&self.streams_defaults)
     }
 
     /// The ids of those topics that exist.

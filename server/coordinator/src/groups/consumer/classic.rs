@@ -41,7 +41,8 @@ impl Group {
     ) -> Result<Joined, ResponseError> {
         let is_new = ask.member_id.is_empty();
         let id = if is_new { ask.new_id.as_str() } else { ask.member_id.as_str() };
-        self.check_room(id, ask.instance.as_deref(), context).map_err(|refusal| refusal.code)?;
+        self.check_room(id, ask.instance.as_deref(), context.limits().members_max)
+            .map_err(|refusal| refusal.code)?;
         if is_too_large(&ask.protocols, context.topics) {
             return Err(ResponseError::UnknownServerError);
         }
@@ -215,10 +216,10 @@ impl Group {
         let mut answers = Vec::with_capacity(who.len());
         for (id, instance) in who {
             let leaver = self.leaver(id, instance.as_deref()).map(|member| member.id.clone());
-            let is_new = |id: &String| self.leavers.iter().all(|(known, _)| known != id);
+            let is_new = |id: &String| self.own.leavers.iter().all(|(known, _)| known != id);
             answers.push(match leaver {
                 Ok(id) if is_new(&id) => {
-                    self.leavers.push((id, instance.clone()));
+                    self.own.leavers.push((id, instance.clone()));
                     Ok(())
                 }
                 Ok(_) => Err(ResponseError::UnknownMemberId),

@@ -4,7 +4,7 @@
 //! whole group is stored again with the next change, so that the log comes to what holds here.
 //!
 //! Invariants:
-//! - `owners` is what the members have, assigned or still to be given up; nothing has two owners.
+//! - `owners` is what the members have, assigned or still to be given up. Only a standby task has several.
 //! - A member that is known under an instance name is the only one under that name.
 //!
 //! Not here: heartbeats (`heartbeat.rs`), going (`leave.rs`), the target (`target.rs`).
@@ -14,14 +14,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
+use super::kind::{Consumer, Kind, Profile};
 use super::member::{AWAY, Current, Member, Subscription};
-use super::records::{EpochValue, Piece, RegexValue, TargetValue};
+use super::records::{EpochValue, Piece, TargetValue};
 use super::stored::Stored;
 use super::{Assignment, Catalog, ConsumerLimits};
 use crate::groups::commit::Commit;
 use crate::groups::effects::{Effects, Reply, Then};
+use crate::groups::expiry::remains;
 use crate::groups::records::Record;
-use crate::groups::{Limits, Now, Token};
+use crate::groups::{Limits, Now, Token, table};
 
 /// Bytes that are stored together, roughly: half of what a write may have.
 const TOGETHER_BYTES: usize = 512 << 10;
@@ -77,49 +79,42 @@ impl Context<'_> {
     }
 }
 
-/// A group of the consumer protocol.
+/// A consumer group or a streams group.
 #[derive(Debug)]
-pub struct Group {
+pub struct Group<P: Kind = Consumer> {
     pub id: String,
     pub epoch: i32,
-    pub(super) metadata_hash: i64,
-    pub members: BTreeMap<String, Member>,
+    pub(in crate::groups) metadata_hash: i64,
+    pub members: BTreeMap<String, Member<P>>,
     /// The member ids of static members, by instance.
     pub(super) statics: BTreeMap<String, String>,
     pub target_epoch: i32,
     pub(super) target_made_ms: i64,
-    pub targets: BTreeMap<String, Assignment>,
-    pub(super) regexes: BTreeMap<String, RegexValue>,
-    /// With ACLs: the layout for which this coordinator has resolved each expression.
-    pub(super) resolved_for: BTreeMap<String, u64>,
-    owners: HashMap<(Uuid, i32), String>,
+    pub targets: BTreeMap<String, Assignment<P::Key>>,
+    pub(in crate::groups) sources: BTreeMap<String, P::Source>,
+    pub(in crate::groups) own: P::Own,
+    owners: HashMap<(P::Key, i32), Vec<String>>,
     /// When its epoch changed last, if that was here.
     pub(super) changed_at: Option<u64>,
     /// The layout of the topics of which the hash was last worked out.
-    pub(super) seen_layout: Option<u64>,
+    pub(in crate::groups) seen_layout: Option<u64>,
     /// Commits that are on their way into the log.
     pub(in crate::groups) committing: usize,
     /// What has changed and was not yet handed out to be stored.
-    changes: Vec<Piece>,
+    changes: Vec<Piece<P>>,
     /// Writes that were handed out and are not settled.
     in_flight: usize,
     /// How often something could not be stored.
     failures: u64,
     /// What is stored may lack something.
     torn: bool,
-    /// Somebody has left something that nobody was given yet.
-    pub(super) is_bereft: bool,
     /// It is on its way to a classic group.
     pub(super) turning: bool,
-    /// Who has left it since, by id and instance.
-    pub(super) leavers: Vec<(String, Option<String>)>,
-    /// As a classic group it would be too large to be stored.
-    pub(super) too_large: bool,
     /// The earliest time at which the group is sure to be looked at.
     pub(in crate::groups) looked_at: Option<u64>,
 }
 
-impl Group {
+impl<P: Kind> Group<P> {
     /// A group without members.
     pub fn new(id: String) -> Self {
         Self {
@@ -131,8 +126,8 @@ impl Group {
             target_epoch: 0,
             target_made_ms: 0,
             targets: BTreeMap::new(),
-            regexes: BTreeMap::new(),
-            resolved_for: BTreeMap::new(),
+            sources: BTreeMap::new(),
+            own: P::Own::default(),
             owners: HashMap::new(),
             changed_at: None,
             seen_layout: None,
@@ -141,16 +136,13 @@ impl Group {
             in_flight: 0,
             failures: 0,
             torn: false,
-            is_bereft: false,
             turning: false,
-            leavers: Vec::new(),
-            too_large: false,
             looked_at: None,
         }
     }
 
     /// The group as it is stored. Its members have all of their session time-outs to be heard.
-    pub(in crate::groups) fn load(id: &str, stored: &Stored, context: &Context<'_>) -> Self {
+    pub(in crate::groups) fn load(id: &str, stored: &Stored<P>, context: &Context<'_>) -> Self {
         let mut group = Self::new(id.to_owned());
         if let Some(value) = stored.epoch {
             (group.epoch, group.metadata_hash) = (value.epoch, value.metadata_hash);
@@ -158,11 +150,11 @@ impl Group {
         if let Some(value) = stored.target_epoch {
             (group.target_epoch, group.target_made_ms) = (value.epoch, value.made_ms);
         }
-        group.regexes.clone_from(&stored.regexes);
+        group.sources.clone_from(&stored.sources);
         for (id, says) in &stored.members {
             let current = stored.currents.get(id).cloned().unwrap_or_default();
             let mut member = Member::new(id.clone(), says.clone(), current);
-            member.heard(context.now.ms, context.session_timeout_ms(&group.id));
+            member.heard(context.now.ms, P::session_timeout_ms(&group.id, context));
             group.watch_revocation(&mut member, context.now);
             group.insert(member);
             let target = stored.targets.get(id).cloned().unwrap_or_default();
@@ -174,7 +166,7 @@ impl Group {
     }
 
     /// What is stored once everything is.
-    fn stored(&self) -> Stored {
+    fn stored(&self) -> Stored<P> {
         let members = self.members.values();
         let is_made = self.target_epoch > 0;
         Stored {
@@ -185,7 +177,7 @@ impl Group {
                 .then_some(TargetValue { epoch: self.target_epoch, made_ms: self.target_made_ms }),
             targets: self.targets.clone(),
             currents: members.map(|m| (m.id.clone(), m.current.clone())).collect(),
-            regexes: self.regexes.clone(),
+            sources: self.sources.clone(),
         }
     }
 
@@ -203,7 +195,7 @@ impl Group {
     }
 
     /// What is to be stored beside what holds already.
-    pub(super) fn change(&mut self, piece: Piece) {
+    pub(in crate::groups) fn change(&mut self, piece: Piece<P>) {
         self.changes.push(piece);
     }
 
@@ -211,7 +203,7 @@ impl Group {
     /// changes there is still an order: `then` follows what was handed out before.
     pub(in crate::groups) fn hand_out(
         &mut self,
-        stored: Option<&Stored>,
+        stored: Option<&table::Stored>,
         then: Then,
         fx: &mut Effects,
     ) {
@@ -222,32 +214,34 @@ impl Group {
             let whole = self.stored();
             // That comes last.
             pieces.retain(|piece| !matches!(piece, Piece::Epoch(_)));
-            pieces.extend(stored.map(|stored| stored.tombstones(&whole)).unwrap_or_default());
+            let own = stored.and_then(P::stored);
+            pieces.extend(own.map(|stored| stored.tombstones(&whole)).unwrap_or_default());
             pieces.extend(whole.pieces());
         }
         for piece in pieces {
-            bytes += piece.weight() + self.id.len();
+            bytes += P::weight(&piece) + self.id.len();
             if bytes > TOGETHER_BYTES && !records.is_empty() {
-                bytes = piece.weight();
+                bytes = P::weight(&piece);
                 self.in_flight += 1;
                 fx.write(std::mem::take(&mut records), Then::Kept { group: self.id.clone() });
             }
-            records.push(Record::Consumer { group: self.id.clone(), piece });
+            records.push(P::record(self.id.clone(), piece));
         }
         if is_whole {
             // It may have been a classic group: it is one until all of this one is stored.
             records.push(Record::group(&self.id, None));
+            records.extend(stored.into_iter().flat_map(|it| remains(&self.id, it, Some(P::NAME))));
         }
         self.in_flight += 1;
         fx.write(records, then);
     }
 
     /// Answers when everything is stored.
-    pub(super) fn tell(
+    pub(in crate::groups) fn tell(
         &mut self,
         token: Token,
         reply: Reply,
-        stored: Option<&Stored>,
+        stored: Option<&table::Stored>,
         fx: &mut Effects,
     ) {
         if self.is_level() {
@@ -266,7 +260,7 @@ impl Group {
     }
 
     /// Whether something is to be stored.
-    pub(super) fn has_changes(&self) -> bool {
+    pub(in crate::groups) fn has_changes(&self) -> bool {
         !self.changes.is_empty() || self.torn
     }
 
@@ -283,74 +277,72 @@ impl Group {
         self.changes.is_empty() && !self.torn && self.in_flight == 0
     }
 
-    /// Takes note of what has become of something that was handed out.
-    pub(in crate::groups) fn settled(&mut self, result: Result<(), ResponseError>) {
+    /// Takes note of what has become of something that was handed out. Returns how often something could not be stored.
+    pub(in crate::groups) fn settled(&mut self, result: Result<(), ResponseError>) -> u64 {
         self.in_flight = self.in_flight.saturating_sub(1);
         if result.is_err() {
             self.torn = true;
             self.failures += 1;
         }
-    }
-
-    /// How often something could not be stored.
-    pub(in crate::groups) fn failures(&self) -> u64 {
         self.failures
     }
 
     /// The records that delete all of the group.
-    pub(in crate::groups) fn tombstones(&self, stored: Option<&Stored>) -> Vec<Record> {
+    pub(in crate::groups) fn tombstones(&self, stored: Option<&table::Stored>) -> Vec<Record> {
         let mut all = Stored { topics: true, ..self.stored() };
         all.target_epoch.get_or_insert(TargetValue { epoch: 0, made_ms: 0 });
-        if let Some(stored) = stored {
+        if let Some(stored) = stored.and_then(P::stored) {
             all.members.extend(stored.members.clone());
             all.targets.extend(stored.targets.clone());
             all.currents.extend(stored.currents.clone());
-            all.regexes.extend(stored.regexes.clone());
+            all.sources.extend(stored.sources.clone());
             all.topics = stored.topics;
         } else {
             all.topics = false;
         }
         let pieces = all.tombstones(&Stored::default());
-        let record = |piece| Record::Consumer { group: self.id.clone(), piece };
+        let record = |piece| P::record(self.id.clone(), piece);
         pieces.into_iter().map(record).collect()
     }
 
-    /// Whether a partition is nobody's, or this member's.
-    pub(super) fn is_free(&self, topic: &Uuid, partition: i32, member: &str) -> bool {
-        self.owners.get(&(*topic, partition)).is_none_or(|owner| owner == member)
+    /// The members that may use a partition.
+    pub(in crate::groups) fn owners_of(&self, key: &P::Key, partition: i32) -> &[String] {
+        self.owners.get(&(key.clone(), partition)).map_or(&[], Vec::as_slice)
     }
 
-    fn forget_owned(&mut self, id: &str, current: &Current) {
+    fn forget_owned(&mut self, id: &str, current: &Current<P::Key>) {
         for partition in current.used() {
-            if self.owners.get(&partition).is_some_and(|owner| owner == id) {
+            let Some(owners) = self.owners.get_mut(&partition) else { continue };
+            owners.retain(|owner| owner != id);
+            if owners.is_empty() {
                 self.owners.remove(&partition);
             }
         }
     }
 
     /// Adds a member or replaces the one with its id.
-    pub(super) fn insert(&mut self, member: Member) {
+    pub(in crate::groups) fn insert(&mut self, member: Member<P>) {
         if let Some(before) = self.members.remove(&member.id) {
             self.forget_owned(&before.id, &before.current);
-            let other = |name: &String| Some(name) != member.says.instance.as_ref();
-            if let Some(instance) = before.says.instance.filter(other) {
-                self.statics.remove(&instance);
+            let other = |name: &&str| Some(*name) != member.says.instance();
+            if let Some(instance) = before.says.instance().filter(other) {
+                self.statics.remove(instance);
             }
         }
         for partition in member.current.used() {
-            self.owners.insert(partition, member.id.clone());
+            self.owners.entry(partition).or_default().push(member.id.clone());
         }
-        if let Some(instance) = &member.says.instance {
-            self.statics.insert(instance.clone(), member.id.clone());
+        if let Some(instance) = member.says.instance() {
+            self.statics.insert(instance.to_owned(), member.id.clone());
         }
         self.members.insert(member.id.clone(), member);
     }
 
     /// Takes a member out, with all that is stored of it.
-    pub(super) fn take_out(&mut self, id: &str) -> Option<Member> {
+    pub(in crate::groups) fn take_out(&mut self, id: &str) -> Option<Member<P>> {
         let member = self.members.remove(id)?;
         self.forget_owned(id, &member.current);
-        if let Some(instance) = &member.says.instance
+        if let Some(instance) = member.says.instance()
             && self.statics.get(instance).is_some_and(|known| known == id)
         {
             self.statics.remove(instance);
@@ -363,28 +355,8 @@ impl Group {
     }
 
     /// The member under an instance name.
-    pub(super) fn by_instance(&self, instance: &str) -> Option<&Member> {
+    pub(super) fn by_instance(&self, instance: &str) -> Option<&Member<P>> {
         self.statics.get(instance).and_then(|id| self.members.get(id))
-    }
-
-    /// The names that a member subscribes to, as far as they are known.
-    pub(super) fn names_of<'a>(&'a self, says: &'a Subscription) -> impl Iterator<Item = &'a str> {
-        let matched = says.regex.as_ref().and_then(|regex| self.regexes.get(regex));
-        let matched = matched.into_iter().flat_map(|value| &value.topics);
-        says.topics.iter().chain(matched).map(String::as_str)
-    }
-
-    /// All names that somebody subscribes to.
-    pub(super) fn names(&self) -> BTreeSet<&str> {
-        // Most members subscribe alike, and comparing their names is much cheaper than sorting them all.
-        let mut subscriptions: Vec<_> = self.members.values().map(|member| &member.says).collect();
-        subscriptions.dedup_by(|one, other| one.topics == other.topics && one.regex == other.regex);
-        subscriptions.into_iter().flat_map(|says| self.names_of(says)).collect()
-    }
-
-    /// Whether somebody subscribes to a topic.
-    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
-        self.members.values().any(|member| self.names_of(&member.says).any(|name| name == topic))
     }
 
     /// Whether offsets may be committed by this caller.
@@ -403,8 +375,9 @@ impl Group {
         if !member.is_classic() && !commit.tells_epoch {
             return Err(ResponseError::UnsupportedVersion);
         }
-        let had_since_then = commit.offsets.iter().all(|(_, partition, value)| {
-            let since = member.current.since(&value.topic_id, *partition);
+        let had_since_then = commit.offsets.iter().all(|(topic, partition, value)| {
+            let key = P::key_of(self, topic, value.topic_id);
+            let since = key.and_then(|key| member.current.since(&key, *partition));
             since.is_some_and(|since| since <= said)
         });
         let is_late = !member.is_classic() && said < member.current.epoch;
@@ -432,11 +405,38 @@ impl Group {
         if self.turning {
             return None;
         }
-        let of = |member: &Member| match member.rebalance_deadline {
+        let of = |member: &Member<P>| match member.rebalance_deadline {
             Some(at) => at.min(member.deadline),
             None => member.deadline,
         };
         self.members.values().map(of).min()
+    }
+
+    /// Whether a static member is away and may come back.
+    pub(super) fn is_away(member: &Member<P>) -> bool {
+        member.current.epoch == AWAY
+    }
+}
+
+impl Group {
+    /// The names that a member subscribes to, as far as they are known.
+    pub(super) fn names_of<'a>(&'a self, says: &'a Subscription) -> impl Iterator<Item = &'a str> {
+        let matched = says.regex.as_ref().and_then(|regex| self.sources.get(regex));
+        let matched = matched.into_iter().flat_map(|value| &value.topics);
+        says.topics.iter().chain(matched).map(String::as_str)
+    }
+
+    /// All names that somebody subscribes to.
+    pub(super) fn names(&self) -> BTreeSet<&str> {
+        // Most members subscribe alike, and comparing their names is much cheaper than sorting them all.
+        let mut subscriptions: Vec<_> = self.members.values().map(|member| &member.says).collect();
+        subscriptions.dedup_by(|one, other| one.topics == other.topics && one.regex == other.regex);
+        subscriptions.into_iter().flat_map(|says| self.names_of(says)).collect()
+    }
+
+    /// Whether somebody subscribes to a topic.
+    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
+        self.members.values().any(|member| self.names_of(&member.says).any(|name| name == topic))
     }
 
     /// The assignor that most members ask for; of equals the first.
@@ -454,13 +454,13 @@ impl Group {
         self.assignor(limits).name()
     }
 
-    /// Whether a static member is away and may come back.
-    pub(super) fn is_away(member: &Member) -> bool {
-        member.current.epoch == AWAY
+    /// Whether a partition is nobody's, or this member's.
+    pub(super) fn is_free(&self, topic: &Uuid, partition: i32, member: &str) -> bool {
+        self.owners_of(topic, partition).iter().all(|owner| owner == member)
     }
 }
 
-fn stale(member: &Member) -> ResponseError {
+fn stale<P: Kind>(member: &Member<P>) -> ResponseError {
     match member.is_classic() {
         true => ResponseError::IllegalGeneration,
         false => ResponseError::StaleMemberEpoch,

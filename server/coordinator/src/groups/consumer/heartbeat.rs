@@ -10,13 +10,9 @@ use kafka_protocol::ResponseError;
 
 use super::group::{Context, Group};
 use super::member::{Current, Member, Progress, Subscription};
+use super::membership::Sender;
 use super::records::Piece;
-use super::{Assignment, Heard, Refusal, Visibility, is_subset};
-
-/// How many times as often members are heard while something changes.
-const SOONER: i32 = 5;
-/// The shortest time between two heartbeats of a member.
-const INTERVAL_MIN_MS: i32 = 500;
+use super::{Assignment, Heard, Refusal, Visibility};
 
 /// What a member says in a heartbeat; nothing where it is as before.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +36,11 @@ pub struct Beat {
 }
 
 impl Beat {
+    pub(super) fn sender(&self) -> Sender<'_, uuid::Uuid> {
+        let (instance, owned) = (self.instance.as_deref(), self.owned.as_ref());
+        Sender { member_id: &self.member_id, instance, epoch: self.epoch, owned }
+    }
+
     /// Whether everything is said, as when the member does not know what was heard of it.
     fn is_full(&self) -> bool {
         let subscribes = self.topics.is_some() || self.regex.is_some();
@@ -93,8 +94,8 @@ impl Group {
         beat: &Beat,
         context: &Context<'_>,
     ) -> Result<Heard, Refusal> {
-        self.check_room(&beat.member_id, beat.instance.as_deref(), context)?;
-        let replaced = self.check(beat)?;
+        self.check_room(&beat.member_id, beat.instance.as_deref(), context.limits().members_max)?;
+        let replaced = self.check(&beat.sender())?;
         if let Some(regex) = beat.regex.as_deref().filter(|regex| !regex.is_empty()) {
             self.check_regex(regex, beat, context.topics)?;
         }
@@ -122,7 +123,11 @@ impl Group {
         Ok(Heard {
             member_id: id.to_owned(),
             epoch: member.current.epoch,
-            interval_ms: self.interval_ms(member.current.progress, context),
+            interval_ms: self.interval_ms(
+                member.current.progress,
+                context.heartbeat_interval_ms(&self.id),
+                context.now,
+            ),
             assignment: is_told.then_some(has),
         })
     }
@@ -139,7 +144,11 @@ impl Group {
             return None;
         }
         let timeout_ms = context.session_timeout_ms(&self.id);
-        let interval_ms = self.interval_ms(Progress::Stable, context);
+        let interval_ms = self.interval_ms(
+            Progress::Stable,
+            context.heartbeat_interval_ms(&self.id),
+            context.now,
+        );
         let target_epoch = self.target_epoch;
         let member = self.members.get_mut(&beat.member_id)?;
         let is_there = member.current.is_at(target_epoch) && beat.epoch == target_epoch;
@@ -150,122 +159,4 @@ impl Group {
         let (member_id, epoch) = (member.id.clone(), target_epoch);
         Some(Heard { member_id, epoch, interval_ms, assignment: None })
     }
-
-    /// When the member shall be heard again: sooner while what members have is changing, so that whoever has to give
-    /// something up hears of it soon.
-    fn interval_ms(&self, progress: Progress, context: &Context<'_>) -> i32 {
-        let calm = context.heartbeat_interval_ms(&self.id);
-        let lasts = u64::try_from(calm).unwrap_or(0);
-        let is_fresh = |at: u64| context.now.ms.saturating_sub(at) < lasts;
-        let changes = progress != Progress::Stable
-            || self.epoch > self.target_epoch
-            || self.changed_at.is_some_and(is_fresh);
-        if changes { (calm / SOONER).max(INTERVAL_MIN_MS).min(calm) } else { calm }
-    }
-
-    pub(super) fn check_room(
-        &self,
-        member: &str,
-        instance: Option<&str>,
-        context: &Context<'_>,
-    ) -> Result<(), Refusal> {
-        let most = context.limits().members_max;
-        let has_place = self.members.contains_key(member)
-            || instance.is_some_and(|instance| self.by_instance(instance).is_some());
-        if self.members.len() >= most && !has_place {
-            let text =
-                format!("The consumer group has reached its maximum capacity of {most} members.");
-            return Err(Refusal::new(ResponseError::GroupMaxSizeReached, text));
-        }
-        Ok(())
-    }
-
-    /// Checks who calls, with which epoch; the member whose place is taken, if one's is.
-    fn check(&self, beat: &Beat) -> Result<Option<String>, Refusal> {
-        let joins = beat.epoch == 0;
-        let Some(instance) = &beat.instance else {
-            match self.members.get(&beat.member_id) {
-                Some(member) => check_epoch(member, beat)?,
-                None if joins => {}
-                None => return Err(self.unknown(&beat.member_id)),
-            }
-            return Ok(None);
-        };
-        let Some(known) = self.by_instance(instance) else {
-            return if joins { Ok(None) } else { Err(unknown_instance(instance)) };
-        };
-        if joins {
-            // Whoever follows the classic protocol may be replaced at any time, as there.
-            if !Self::is_away(known) && !known.is_classic() {
-                if known.id == beat.member_id {
-                    // It never heard that it had joined.
-                    return Ok(None);
-                }
-                let text = format!(
-                    "Static member {} with instance id {instance} cannot join the group because the instance id is owned by member {}.",
-                    beat.member_id, known.id
-                );
-                return Err(Refusal::new(ResponseError::UnreleasedInstanceId, text));
-            }
-            return Ok(Some(known.id.clone()));
-        }
-        check_instance(known, &beat.member_id, instance)?;
-        check_epoch(known, beat)?;
-        Ok(None)
-    }
-
-    pub(super) fn unknown(&self, member: &str) -> Refusal {
-        let text = format!("Member {member} is not a member of group {}.", self.id);
-        Refusal::new(ResponseError::UnknownMemberId, text)
-    }
-
-    /// A static member comes back under another id, or the same: it has what it had, and begins at epoch 0.
-    pub(super) fn replace(&mut self, old: &str, new: &str) {
-        let target = self.targets.get(old).cloned().unwrap_or_default();
-        let Some(before) = self.take_out(old) else { return };
-        let current = Current { epoch: 0, previous_epoch: 0, ..before.current };
-        self.change(Piece::Member(new.to_owned(), Some(before.says.clone())));
-        self.change(Piece::Target(new.to_owned(), Some(target.clone())));
-        self.change(Piece::Current(new.to_owned(), Some(current.clone())));
-        self.targets.insert(new.to_owned(), target);
-        self.insert(Member::new(new.to_owned(), before.says, current));
-    }
-}
-
-pub(super) fn unknown_instance(instance: &str) -> Refusal {
-    let text = format!("Instance id {instance} is unknown.");
-    Refusal::new(ResponseError::UnknownMemberId, text)
-}
-
-pub(super) fn check_instance(known: &Member, member: &str, instance: &str) -> Result<(), Refusal> {
-    if known.id == member {
-        return Ok(());
-    }
-    let text = format!(
-        "Static member {member} with instance id {instance} was fenced by member {}.",
-        known.id
-    );
-    Err(Refusal::new(ResponseError::FencedInstanceId, text))
-}
-
-/// The epoch must be the member's, or the one before if the answer with the newer one may have been lost. Epoch 0 always
-/// joins again.
-fn check_epoch(member: &Member, beat: &Beat) -> Result<(), Refusal> {
-    let current = &member.current;
-    let is_lost = || {
-        let fits = |owned| is_subset(owned, &current.assigned);
-        beat.epoch == current.previous_epoch && beat.owned.as_ref().is_some_and(fits)
-    };
-    if beat.epoch == 0 || beat.epoch == current.epoch {
-        return Ok(());
-    }
-    if beat.epoch < current.epoch && is_lost() {
-        return Ok(());
-    }
-    let relation = if beat.epoch > current.epoch { "greater" } else { "smaller" };
-    let text = format!(
-        "The consumer group member has a {relation} member epoch ({}) than the one known by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-        beat.epoch, current.epoch
-    );
-    Err(Refusal::new(ResponseError::FencedMemberEpoch, text))
 }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::group::{Context, Group};
-use super::machine::stored;
 use super::{Beat, Heard, Refusal};
 use crate::groups::effects::{Effects, Joined, Reply, Synced, Then};
 use crate::groups::group::Group as Classic;
@@ -65,13 +64,13 @@ impl Machine {
             group.share_out_what_was_left(context);
         }
         if group.has_changes() {
-            group.hand_out(stored(table, id), Then::Kept { group: id.to_owned() }, fx);
+            group.hand_out(table.get(id), Then::Kept { group: id.to_owned() }, fx);
         }
         if !turns {
             return;
         }
         let classic = group.to_classic(context);
-        let mut records = group.tombstones(stored(table, id));
+        let mut records = group.tombstones(table.get(id));
         records.push(Record::group(id, Some(classic.value(None))));
         group.turn();
         fx.write(records, Then::Turned { classic: Box::new(classic) });
@@ -91,10 +90,10 @@ impl Machine {
         let Some(group) = self.consumers.get_mut(&id) else { return };
         group.settled(result);
         group.turning = false;
-        let leavers = std::mem::take(&mut group.leavers);
+        let leavers = std::mem::take(&mut group.own.leavers);
         if let Err(code) = result {
             // It cannot ever be stored as one record.
-            group.too_large = code == ResponseError::UnknownServerError;
+            group.own.too_large = code == ResponseError::UnknownServerError;
         } else {
             classic.committing = group.committing;
             self.forget(&id);
@@ -151,7 +150,7 @@ impl Machine {
                 false => group.join(ask, context),
             };
             match joined {
-                Ok(joined) => group.tell(token, Reply::Joined(joined), stored(table, id), fx),
+                Ok(joined) => group.tell(token, Reply::Joined(joined), table.get(id), fx),
                 Err(code @ ResponseError::MemberIdRequired) => {
                     fx.joined(token, Joined::refused(&ask.new_id, code));
                 }
@@ -177,7 +176,7 @@ impl Machine {
                 false => group.sync(ask, context),
             };
             match synced {
-                Ok(synced) => group.tell(token, Reply::Synced(synced), stored(table, id), fx),
+                Ok(synced) => group.tell(token, Reply::Synced(synced), table.get(id), fx),
                 Err(code) => fx.synced(token, Synced::refused(code)),
             }
         });

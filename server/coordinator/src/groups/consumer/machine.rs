@@ -10,6 +10,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::group::{Context, Group};
+use super::kind::Kind;
 use super::{Beat, Heard, Refusal};
 use crate::groups::effects::{Effects, Reply, Then};
 use crate::groups::expiry::{Retention, is_pending, may_go, tombstones, write_all};
@@ -50,7 +51,7 @@ impl Machine {
         };
         match (heard, self.consumers.get_mut(id)) {
             (Ok(heard), Some(group)) => {
-                group.tell(token, Reply::Heard(Ok(heard)), stored(table, id), fx);
+                group.tell(token, Reply::Heard(Ok(heard)), table.get(id), fx);
             }
             (heard, _) => fx.heard(token, heard),
         }
@@ -66,7 +67,7 @@ impl Machine {
         context: &Context<'_>,
         fx: &mut Effects,
     ) -> Result<Heard, Refusal> {
-        if beat.epoch != 0 || self.shares.contains_key(id) {
+        if beat.epoch != 0 || self.shares.contains_key(id) || self.streams.contains_key(id) {
             return Err(self.not_found(id, "consumer"));
         }
         let classic = self.groups.get(id);
@@ -80,7 +81,7 @@ impl Machine {
             }
             _ => {}
         }
-        let mut group = Group::new(id.to_owned());
+        let mut group = <Group>::new(id.to_owned());
         let heard = group.heartbeat(beat, context)?;
         group.store_whole();
         if let Some(classic) = classic {
@@ -91,17 +92,17 @@ impl Machine {
         Ok(heard)
     }
 
-    /// Makes room for a classic group where a group of the consumer protocol is empty.
-    pub(in crate::groups) fn yield_to_classic(
+    /// Makes room for a classic group where a consumer or streams group is empty.
+    pub(in crate::groups) fn yield_to_classic<P: Kind>(
         &mut self,
         id: &str,
         table: &Table,
         fx: &mut Effects,
     ) {
-        let Some(group) = self.consumers.get(id) else { return };
+        let Some(group) = P::groups(self).get(id) else { return };
         let mut classic = crate::groups::group::Group::new(id.to_owned());
         classic.committing = group.committing;
-        write_all(group.tombstones(stored(table, id)), Then::Nothing, fx);
+        write_all(group.tombstones(table.get(id)), Then::Nothing, fx);
         self.forget(id);
         self.groups.insert(id.to_owned(), classic);
     }
@@ -133,6 +134,20 @@ impl Machine {
             group.committing = count(group.committing);
         } else if let Some(group) = self.consumers.get_mut(id) {
             group.committing = count(group.committing);
+        } else if let Some(group) = self.streams.get_mut(id) {
+            group.committing = count(group.committing);
+        }
+    }
+
+    /// Records the end of a write of a consumer or streams group. Returns how often its writes have failed.
+    pub(in crate::groups) fn settled(
+        &mut self,
+        id: &str,
+        result: Result<(), ResponseError>,
+    ) -> Option<u64> {
+        match self.consumers.get_mut(id) {
+            Some(group) => Some(group.settled(result)),
+            None => Some(self.streams.get_mut(id)?.settled(result)),
         }
     }
 
@@ -140,19 +155,19 @@ impl Machine {
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP`.
-    pub(in crate::groups) fn delete_consumers(
+    pub(in crate::groups) fn delete_reconciled<P: Kind>(
         &mut self,
         id: &str,
         table: &Table,
         token: Token,
         fx: &mut Effects,
     ) -> Result<(), ResponseError> {
-        let group = self.consumers.get(id).ok_or(ResponseError::GroupIdNotFound)?;
+        let group = P::groups(self).get(id).ok_or(ResponseError::GroupIdNotFound)?;
         if !group.members.is_empty() || group.committing > 0 {
             return Err(ResponseError::NonEmptyGroup);
         }
         let mut records = tombstones(id, table.get(id), |_, _, _| true);
-        records.extend(group.tombstones(stored(table, id)));
+        records.extend(group.tombstones(table.get(id)));
         self.forget(id);
         write_all(records, Then::Deleted { group: id.to_owned(), token: Some(token) }, fx);
         Ok(())
@@ -160,18 +175,18 @@ impl Machine {
 
     /// Forgets offsets that were committed long ago for topics that the group does not read, and groups of which nothing else
     /// is left.
-    pub(in crate::groups) fn expire_consumer_offsets(
+    pub(in crate::groups) fn expire_reconciled_offsets<P: Kind>(
         &mut self,
         table: &Table,
         retention: &Retention,
         fx: &mut Effects,
     ) {
-        let ids: Vec<String> = self.consumers.keys().cloned().collect();
+        let ids: Vec<String> = P::groups(self).keys().cloned().collect();
         let topics = Arc::clone(&self.topics);
         for id in ids {
-            let Some(group) = self.consumers.get(&id) else { continue };
+            let Some(group) = P::groups(self).get(&id) else { continue };
             let is_committing = group.committing > 0;
-            let names = group.names();
+            let names = P::reads(group);
             let is_old = |topic: &str, offset: &Committed| {
                 retention.is_over(offset, offset.committed_ms) && !names.contains(topic)
             };
@@ -186,7 +201,7 @@ impl Machine {
             let is_last = table.get(&id).map_or(0, count) == records.len();
             let is_used = is_committing || !group.members.is_empty();
             if is_last && !is_used && group.is_level() {
-                records.extend(group.tombstones(stored(table, &id)));
+                records.extend(group.tombstones(table.get(&id)));
                 self.forget(&id);
                 write_all(records, Then::Deleted { group: id, token: None }, fx);
             } else if !records.is_empty() {
@@ -194,9 +209,4 @@ impl Machine {
             }
         }
     }
-}
-
-/// What is stored of a group of the consumer protocol.
-pub(super) fn stored<'a>(table: &'a Table, id: &str) -> Option<&'a super::stored::Stored> {
-    table.get(id)?.consumer.as_deref()
 }

@@ -4,6 +4,9 @@
 
 use std::collections::BTreeSet;
 
+use uuid::Uuid;
+
+use super::kind::{Consumer, Key, Kind, Profile};
 use super::{Assignment, Owned, partitions};
 use crate::groups::Now;
 use crate::groups::member::Protocol;
@@ -78,17 +81,17 @@ impl Progress {
 
 /// A member's epoch and what it has; it is stored as one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Current {
+pub struct Current<K = Uuid> {
     pub epoch: i32,
     /// The epoch before: an answer with a new one may be lost.
     pub(crate) previous_epoch: i32,
     pub progress: Progress,
-    pub assigned: Owned,
+    pub assigned: Owned<K>,
     /// What it must give up and may still use.
-    pub(crate) revoking: Owned,
+    pub(crate) revoking: Owned<K>,
 }
 
-impl Default for Current {
+impl<K> Default for Current<K> {
     fn default() -> Self {
         Self {
             epoch: 0,
@@ -100,9 +103,9 @@ impl Default for Current {
     }
 }
 
-impl Current {
+impl<K: Key> Current<K> {
     /// Whether nothing is left to do until the target changes.
-    pub(super) fn is_at(&self, target_epoch: i32) -> bool {
+    pub(in crate::groups) fn is_at(&self, target_epoch: i32) -> bool {
         self.progress == Progress::Stable && self.epoch == target_epoch
     }
 
@@ -112,24 +115,24 @@ impl Current {
     }
 
     /// The epoch at which it got a partition that it may use.
-    pub(super) fn since(&self, topic: &uuid::Uuid, partition: i32) -> Option<i32> {
-        let of = |owned: &Owned| owned.get(topic)?.get(&partition).copied();
+    pub(in crate::groups) fn since(&self, topic: &K, partition: i32) -> Option<i32> {
+        let of = |owned: &Owned<K>| owned.get(topic)?.get(&partition).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
     /// The partitions that it may use.
-    pub(super) fn used(&self) -> impl Iterator<Item = (uuid::Uuid, i32)> {
+    pub(super) fn used(&self) -> impl Iterator<Item = (K, i32)> {
         let owned = self.assigned.iter().chain(&self.revoking);
-        owned.flat_map(|(topic, parts)| parts.keys().map(|partition| (*topic, *partition)))
+        owned.flat_map(|(topic, parts)| parts.keys().map(|partition| (topic.clone(), *partition)))
     }
 }
 
 /// A member as it is now.
 #[derive(Debug, Clone)]
-pub struct Member {
+pub struct Member<P: Kind = Consumer> {
     pub id: String,
-    pub says: Subscription,
-    pub current: Current,
+    pub says: P::Says,
+    pub current: Current<P::Key>,
     /// When it is taken for gone, unless it is heard before.
     pub(super) deadline: u64,
     /// Until when it must have given up what it has to; if it follows the classic protocol, until when it must have joined again
@@ -137,23 +140,23 @@ pub struct Member {
     pub(super) rebalance_deadline: Option<u64>,
 }
 
-impl Member {
-    pub(super) fn new(id: String, says: Subscription, current: Current) -> Self {
+impl<P: Kind> Member<P> {
+    pub(in crate::groups) fn new(id: String, says: P::Says, current: Current<P::Key>) -> Self {
         Self { id, says, current, deadline: u64::MAX, rebalance_deadline: None }
     }
 
     /// Whether it follows the classic protocol.
     pub fn is_classic(&self) -> bool {
-        self.says.classic.is_some()
+        self.says.classic_timeout_ms().is_some()
     }
 
     /// What it shall use as of now.
-    pub fn assignment(&self) -> Assignment {
+    pub fn assignment(&self) -> Assignment<P::Key> {
         partitions(&self.current.assigned)
     }
 
     /// What it may use until it has given up what it must.
-    pub(super) fn used(&self) -> Assignment {
+    pub(super) fn used(&self) -> Assignment<P::Key> {
         let mut used = Assignment::new();
         for (topic, partition) in self.current.used() {
             used.entry(topic).or_default().insert(partition);
@@ -163,12 +166,12 @@ impl Member {
 
     /// Gives a member of the classic protocol its rebalance time-out to join or to ask for its assignment, unless that runs.
     pub(super) fn await_rebalance(&mut self, now: Now) {
-        let timeout = u64::try_from(self.says.rebalance_timeout_ms).unwrap_or(0);
+        let timeout = u64::try_from(self.says.rebalance_timeout_ms()).unwrap_or(0);
         self.rebalance_deadline.get_or_insert(now.ms.saturating_add(timeout));
     }
 
-    pub(super) fn heard(&mut self, now_ms: u64, session_timeout_ms: i32) {
-        let own = self.says.classic.as_ref().map(|side| side.session_timeout_ms);
+    pub(in crate::groups) fn heard(&mut self, now_ms: u64, session_timeout_ms: i32) {
+        let own = self.says.classic_timeout_ms();
         let timeout = u64::try_from(own.unwrap_or(session_timeout_ms)).unwrap_or(0);
         self.deadline = now_ms.saturating_add(timeout);
     }

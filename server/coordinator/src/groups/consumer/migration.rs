@@ -115,7 +115,7 @@ impl Group {
     /// Whether nobody is left who follows the consumer protocol, and the group may be a classic one.
     pub(super) fn turns_classic(&self, context: &Context<'_>) -> bool {
         context.limits().migration.downgrades()
-            && !self.too_large
+            && !self.own.too_large
             && !self.members.is_empty()
             && self.members.len() <= context.limits.members_max
             && self.members.values().all(Member::is_classic)

@@ -11,51 +11,97 @@
 //!
 //! Invariant: what is not free is not given.
 
-use std::collections::BTreeSet;
-
-use uuid::Uuid;
-
-use super::member::{Current, Progress};
-use super::{Assignment, Owned};
+use super::group::Group;
+use super::kind::{Key, Kind};
+use super::member::{Current, Member, Progress};
+use super::records::Piece;
+use super::{Assignment, Owned, covers};
+use crate::groups::Now;
 
 /// What decides a member's next step.
-pub(super) struct Step<'a> {
-    pub(super) current: &'a Current,
-    pub(super) target_epoch: i32,
-    pub(super) target: &'a Assignment,
-    /// The topics that exist and to which it subscribes.
-    pub(super) subscribed: &'a BTreeSet<Uuid>,
+pub(in crate::groups) struct Step<'a, K> {
+    pub(in crate::groups) current: &'a Current<K>,
+    pub(in crate::groups) target_epoch: i32,
+    pub(in crate::groups) target: Option<&'a Assignment<K>>,
+    /// Whether a topic exists and it subscribes to it.
+    pub(in crate::groups) is_subscribed: &'a dyn Fn(&K) -> bool,
     /// What it says it has; nothing when it does not say.
-    pub(super) owned: Option<&'a Assignment>,
+    pub(in crate::groups) owned: Option<&'a Assignment<K>>,
     /// What it subscribes to has just changed.
-    pub(super) resubscribed: bool,
+    pub(in crate::groups) resubscribed: bool,
     /// Whether a partition is nobody else's.
-    pub(super) is_free: &'a dyn Fn(&Uuid, i32) -> bool,
+    pub(in crate::groups) is_free: &'a dyn Fn(&K, i32) -> bool,
 }
 
-impl Step<'_> {
+impl<P: Kind> Group<P> {
+    /// A member's step towards its whole target, of which nothing is free yet.
+    pub(in crate::groups) fn step<'a>(
+        &'a self,
+        member: &'a Member<P>,
+        owned: Option<&'a Assignment<P::Key>>,
+    ) -> Step<'a, P::Key> {
+        Step {
+            current: &member.current,
+            target_epoch: self.target_epoch,
+            target: self.targets.get(&member.id),
+            is_subscribed: &|_| true,
+            owned,
+            resubscribed: false,
+            is_free: &|_, _| false,
+        }
+    }
+
+    /// Stores the result of a step.
+    pub(in crate::groups) fn set_current(&mut self, id: &str, next: Current<P::Key>, now: Now) {
+        let Some(member) = self.members.get(id).filter(|it| it.current != next) else { return };
+        let mut member = Member { current: next, ..member.clone() };
+        self.watch_revocation(&mut member, now);
+        self.change(Piece::Current(id.to_owned(), Some(member.current.clone())));
+        self.insert(member);
+    }
+
+    /// Gives a member that must give something up its rebalance time-out to do so. One that follows the classic protocol has
+    /// that time to join again.
+    pub(super) fn watch_revocation(&self, member: &mut Member<P>, now: Now) {
+        if member.is_classic() {
+            return;
+        }
+        member.rebalance_deadline = None;
+        if member.current.progress == Progress::Unrevoked {
+            member.await_rebalance(now);
+        }
+    }
+}
+
+impl<K: Key> Step<'_, K> {
     /// Where the member is after this step; the same when it cannot go on.
-    pub(super) fn take(&self) -> Current {
+    pub(in crate::groups) fn take(&self) -> Current<K> {
+        let Current { assigned, revoking, .. } = self.current;
         match self.current.progress {
             Progress::Stable if self.current.epoch != self.target_epoch => self.next(),
-            Progress::Unrevoked if self.still_owns(&self.current.revoking) => self.unsubscribe(),
+            Progress::Unrevoked if self.still_owns(revoking, assigned) => self.unsubscribe(),
             Progress::Stable => self.unsubscribe(),
             Progress::Unrevoked | Progress::Unreleased | Progress::Unknown => self.next(),
         }
     }
 
-    /// Whether it may still use some of these. Somebody who does not say may.
-    fn still_owns(&self, revoked: &Owned) -> bool {
+    /// Whether it may still use some of `revoked`, beyond what it keeps. Somebody who does not say may.
+    fn still_owns(&self, revoked: &Owned<K>, kept: &Owned<K>) -> bool {
         let Some(owned) = self.owned else { return true };
-        owned.iter().any(|(topic, parts)| {
-            revoked.get(topic).is_some_and(|gone| parts.iter().any(|p| gone.contains_key(p)))
+        owned.iter().any(|(key, parts)| {
+            parts.iter().any(|p| covers(revoked, key, *p) && !covers(kept, key, *p))
         })
     }
 
+    fn wants(&self, key: &K, partition: i32) -> bool {
+        let parts = self.target.and_then(|target| target.get(key));
+        (self.is_subscribed)(key) && parts.is_some_and(|parts| parts.contains(&partition))
+    }
+
     /// Takes away what is not subscribed to any more.
-    fn unsubscribe(&self) -> Current {
+    fn unsubscribe(&self) -> Current<K> {
         let current = self.current;
-        let lost = |topic: &Uuid| !self.subscribed.contains(topic);
+        let lost = |topic: &K| !(self.is_subscribed)(topic);
         if !self.resubscribed || !current.assigned.keys().any(lost) {
             return current.clone();
         }
@@ -63,44 +109,49 @@ impl Step<'_> {
         next.assigned.retain(|topic, _| !lost(topic));
         let mut revoking = current.revoking.clone();
         for (topic, parts) in current.assigned.iter().filter(|(topic, _)| lost(topic)) {
-            revoking.entry(*topic).or_default().extend(parts);
+            revoking.entry(topic.clone()).or_default().extend(parts);
         }
-        if self.still_owns(&revoking) {
+        if self.still_owns(&revoking, &next.assigned) {
             next.progress = Progress::Unrevoked;
             next.revoking = revoking;
         }
         next
     }
 
-    fn next(&self) -> Current {
+    fn next(&self) -> Current<K> {
         let current = self.current;
-        let target = self.target.iter().filter(|(topic, _)| self.subscribed.contains(topic));
-        let target: Assignment = target.map(|(topic, parts)| (*topic, parts.clone())).collect();
         let (mut kept, mut revoked) = (Owned::new(), Owned::new());
-        for (topic, parts) in &current.assigned {
-            for (partition, epoch) in parts {
-                let stays = target.get(topic).is_some_and(|wanted| wanted.contains(partition));
+        for (key, parts) in &current.assigned {
+            for (&partition, &epoch) in parts {
+                let wanted = |key: Option<K>| key.filter(|key| self.wants(key, partition));
+                // A lesser claim lasts until the greater one replaces it.
+                let stays = self.wants(key, partition) || wanted(key.greater()).is_some();
                 let to = if stays { &mut kept } else { &mut revoked };
-                to.entry(*topic).or_default().insert(*partition, *epoch);
+                to.entry(key.clone()).or_default().insert(partition, epoch);
+                if let Some(lesser) = wanted(key.lesser()) {
+                    kept.entry(lesser).or_default().insert(partition, epoch);
+                }
             }
         }
-        if !revoked.is_empty() && self.still_owns(&revoked) {
+        if !revoked.is_empty() && self.still_owns(&revoked, &kept) {
             let waits = Current { assigned: kept, revoking: revoked, ..current.at(current.epoch) };
             return Current { progress: Progress::Unrevoked, ..waits };
         }
         let mut all_free = true;
-        for (topic, parts) in &target {
-            for partition in parts {
-                if kept.get(topic).is_some_and(|had| had.contains_key(partition)) {
+        for (key, parts) in self.target.into_iter().flatten() {
+            for &partition in parts.iter().filter(|_| (self.is_subscribed)(key)) {
+                if covers(&kept, key, partition) {
                     continue;
                 }
-                if (self.is_free)(topic, *partition) {
-                    kept.entry(*topic).or_default().insert(*partition, self.target_epoch);
+                if (self.is_free)(key, partition) {
+                    kept.entry(key.clone()).or_default().insert(partition, self.target_epoch);
+                    key.lesser().and_then(|lesser| kept.get_mut(&lesser)?.remove(&partition));
                 } else {
                     all_free = false;
                 }
             }
         }
+        kept.retain(|_, parts| !parts.is_empty());
         let progress = if all_free { Progress::Stable } else { Progress::Unreleased };
         let next =
             Current { assigned: kept, revoking: Owned::new(), ..current.at(self.target_epoch) };
@@ -110,6 +161,8 @@ impl Step<'_> {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     const TOPIC: Uuid = Uuid::from_u128(1);
@@ -127,8 +180,8 @@ mod tests {
         let step = Step {
             current,
             target_epoch: 5,
-            target: &target,
-            subscribed: &BTreeSet::from([TOPIC]),
+            target: Some(&target),
+            is_subscribed: &|_| true,
             owned: owns.as_ref(),
             resubscribed: false,
             is_free: &|_, partition| !taken.contains(&partition),
@@ -166,8 +219,8 @@ mod tests {
         let step = Step {
             current: &current,
             target_epoch: 5,
-            target: &target,
-            subscribed: &BTreeSet::new(),
+            target: Some(&target),
+            is_subscribed: &|_| false,
             owned: None,
             resubscribed: true,
             is_free: &|_, _| true,

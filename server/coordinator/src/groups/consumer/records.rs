@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use super::kind::{Consumer, Kind};
 use super::member::{ClassicSide, Current, Progress, Subscription};
 use super::{Assignment, Owned};
 use crate::groups::member::Protocol;
@@ -46,15 +47,15 @@ pub struct RegexValue {
 
 /// One of the records that make up a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Piece {
+pub enum Piece<P: Kind = Consumer> {
     Epoch(Option<EpochValue>),
     /// Whether there is one; what it says is not used.
     Topics(bool),
-    Member(String, Option<Subscription>),
+    Member(String, Option<P::Says>),
     TargetEpoch(Option<TargetValue>),
-    Target(String, Option<Assignment>),
-    Current(String, Option<Current>),
-    Regex(String, Option<RegexValue>),
+    Target(String, Option<Assignment<P::Key>>),
+    Current(String, Option<Current<P::Key>>),
+    Source(String, Option<P::Source>),
 }
 
 /// The kinds of keys.
@@ -70,7 +71,7 @@ impl Piece {
             Self::TargetEpoch(_) => (6, None),
             Self::Target(id, _) => (7, Some(id)),
             Self::Current(id, _) => (8, Some(id)),
-            Self::Regex(regex, _) => (16, Some(regex)),
+            Self::Source(regex, _) => (16, Some(regex)),
         };
         let mut key = BytesMut::new();
         key.put_i16(kind);
@@ -104,7 +105,7 @@ impl Piece {
                 let all = value.as_ref().map_or(0, |v| parts(&v.assigned) + parts(&v.revoking));
                 (id.len(), all)
             }
-            Self::Regex(regex, value) => {
+            Self::Source(regex, value) => {
                 (regex.len(), value.as_ref().map_or(0, |value| strings(&value.topics)))
             }
         };
@@ -121,7 +122,7 @@ impl Piece {
             Self::TargetEpoch(value) => put_target_epoch(&mut to, (*value)?),
             Self::Target(_, value) => put_target(&mut to, value.as_ref()?),
             Self::Current(_, value) => put_current(&mut to, value.as_ref()?),
-            Self::Regex(_, value) => {
+            Self::Source(_, value) => {
                 let value = value.as_ref()?;
                 put_strings(&mut to, &value.topics);
                 to.put_i64(value.version);
@@ -153,7 +154,7 @@ impl Piece {
             (6, value) => read(value, target_epoch).map(Self::TargetEpoch),
             (7, value) => read(value, target).map(|value| Self::Target(of, value)),
             (8, value) => read(value, current).map(|value| Self::Current(of, value)),
-            (16, value) => read(value, regex).map(|value| Self::Regex(of, value)),
+            (16, value) => read(value, regex).map(|value| Self::Source(of, value)),
             _ => None,
         };
         Ok((group, piece.ok_or("consumer group value")?))

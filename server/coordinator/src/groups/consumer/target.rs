@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::assignor::{Sharer, Sharing};
 use super::group::{Context, Group};
-use super::member::Progress;
-use super::records::{EpochValue, Piece, RegexValue, TargetValue};
+use super::reconcile::Step;
+use super::records::{Piece, RegexValue};
 use super::{Assignment, Beat, Catalog, Refusal, regex};
-use crate::groups::Now;
 
 impl Group {
     /// Begins a new epoch where `changed` says so, or where the topics are not what they were. Expressions are resolved before
@@ -22,10 +21,7 @@ impl Group {
         self.seen_layout = Some(topics.layout);
         let metadata_hash = topics.hash(self.names().into_iter());
         if changed || metadata_hash != self.metadata_hash {
-            self.epoch = self.epoch.saturating_add(1);
-            self.changed_at = Some(context.now.ms);
-            self.metadata_hash = metadata_hash;
-            self.change(Piece::Epoch(Some(EpochValue { epoch: self.epoch, metadata_hash })));
+            self.next_epoch(metadata_hash, context.now);
         }
     }
 
@@ -34,15 +30,15 @@ impl Group {
     pub(super) fn resolve_regexes(&mut self, context: &Context<'_>) -> bool {
         let asked: BTreeSet<String> =
             self.members.values().filter_map(|member| member.says.regex.clone()).collect();
-        if asked.is_empty() && self.regexes.is_empty() {
+        if asked.is_empty() && self.sources.is_empty() {
             return false;
         }
         let gone: Vec<String> =
-            self.regexes.keys().filter(|known| !asked.contains(*known)).cloned().collect();
+            self.sources.keys().filter(|known| !asked.contains(*known)).cloned().collect();
         for expression in gone {
-            self.regexes.remove(&expression);
-            self.resolved_for.remove(&expression);
-            self.change(Piece::Regex(expression, None));
+            self.sources.remove(&expression);
+            self.own.resolved_for.remove(&expression);
+            self.change(Piece::Source(expression, None));
         }
         if context.topics.is_restricted {
             return false;
@@ -50,7 +46,7 @@ impl Group {
         let anew = self.seen_layout != Some(context.topics.layout);
         let mut changed = false;
         for expression in asked {
-            let known = self.regexes.get(&expression);
+            let known = self.sources.get(&expression);
             if known.is_some() && !anew {
                 continue;
             }
@@ -71,13 +67,13 @@ impl Group {
         topics: BTreeSet<String>,
         context: &Context<'_>,
     ) -> bool {
-        if self.regexes.get(&expression).is_some_and(|known| known.topics == topics) {
+        if self.sources.get(&expression).is_some_and(|known| known.topics == topics) {
             return false;
         }
         let version = i64::try_from(context.topics.layout).unwrap_or(i64::MAX);
         let value = RegexValue { topics, version, resolved_ms: context.now.wall_ms };
-        self.change(Piece::Regex(expression.clone(), Some(value.clone())));
-        self.regexes.insert(expression, value);
+        self.change(Piece::Source(expression.clone(), Some(value.clone())));
+        self.sources.insert(expression, value);
         true
     }
 
@@ -91,7 +87,7 @@ impl Group {
         beat: &Beat,
         topics: &Catalog,
     ) -> Result<(), Refusal> {
-        match self.regexes.contains_key(asked) {
+        match self.sources.contains_key(asked) {
             true => Ok(()),
             false => {
                 regex::resolve_visible(asked, topics, |name| beat.sees(name, topics)).map(|_| ())
@@ -99,15 +95,10 @@ impl Group {
         }
     }
 
-    /// The epoch that members can be brought to now: the group's, or that of the last assignment while it is too early for
-    /// another one (KIP-1263). A clock that goes back holds nobody up.
+    /// The epoch that members can be brought to now.
     pub(super) fn attainable_epoch(&self, context: &Context<'_>) -> i32 {
-        if self.epoch <= self.target_epoch || self.target_epoch == 0 {
-            return self.epoch;
-        }
-        let kept_ms = context.now.wall_ms.saturating_sub(self.target_made_ms);
-        let interval_ms = i64::from(context.assignment_interval_ms(&self.id));
-        if (0..interval_ms).contains(&kept_ms) { self.target_epoch } else { self.epoch }
+        let is_early = self.is_too_early(context.assignment_interval_ms(&self.id), context.now);
+        if self.epoch > self.target_epoch && is_early { self.target_epoch } else { self.epoch }
     }
 
     /// Shares out anew what the members subscribe to, if that was not done for this epoch and it is time.
@@ -125,19 +116,7 @@ impl Group {
             Sharing { members: members.collect(), before: &self.targets, topics: context.topics };
         let targets: BTreeMap<String, Assignment> =
             self.assignor(context.limits()).assign(&sharing);
-        for (id, target) in &targets {
-            if self.targets.get(id) != Some(target) {
-                self.change(Piece::Target(id.clone(), Some(target.clone())));
-            }
-        }
-        self.targets = targets;
-        self.target_is_made(context.now.wall_ms);
-    }
-
-    /// The target assignment is that of this epoch now, made at `made_ms`.
-    pub(super) fn target_is_made(&mut self, made_ms: i64) {
-        (self.target_epoch, self.target_made_ms) = (self.epoch, made_ms);
-        self.change(Piece::TargetEpoch(Some(TargetValue { epoch: self.epoch, made_ms })));
+        self.set_targets(targets, context.now.wall_ms);
     }
 
     /// Takes what a member says now, and brings it towards what it shall have by that. `owned` is what it says it has.
@@ -156,51 +135,18 @@ impl Group {
         let changed = resubscribed || matched || reassigned;
         self.maybe_bump(changed || self.epoch == 0, context);
         self.maybe_assign(context);
-        self.reconcile(&id, owned, resubscribed || matched, context);
-    }
-
-    /// Brings one member towards its target. `owned` is what it says it has.
-    fn reconcile(
-        &mut self,
-        id: &str,
-        owned: Option<&Assignment>,
-        resubscribed: bool,
-        context: &Context<'_>,
-    ) {
-        let Some(member) = self.members.get(id) else { return };
+        let resubscribed = resubscribed || matched;
+        let Some(member) = self.members.get(&id) else { return };
         if !resubscribed && member.current.is_at(self.target_epoch) {
             return;
         }
-        let nothing = Assignment::new();
-        let step = super::reconcile::Step {
-            current: &member.current,
-            target_epoch: self.target_epoch,
-            target: self.targets.get(id).unwrap_or(&nothing),
-            subscribed: &context.topics.ids(self.names_of(&member.says)),
-            owned,
+        let subscribed = context.topics.ids(self.names_of(&member.says));
+        let step = Step {
+            is_subscribed: &|topic| subscribed.contains(topic),
             resubscribed,
-            is_free: &|topic, partition| self.is_free(topic, partition, id),
+            is_free: &|topic, partition| self.is_free(topic, partition, &id),
+            ..self.step(member, owned)
         };
-        let next = step.take();
-        if next == member.current {
-            return;
-        }
-        let mut member = member.clone();
-        member.current = next;
-        self.watch_revocation(&mut member, context.now);
-        self.change(Piece::Current(id.to_owned(), Some(member.current.clone())));
-        self.insert(member);
-    }
-
-    /// Gives a member that must give something up its rebalance time-out to do so. One that follows the classic protocol has
-    /// that time to join again.
-    pub(super) fn watch_revocation(&self, member: &mut super::member::Member, now: Now) {
-        if member.is_classic() {
-            return;
-        }
-        member.rebalance_deadline = None;
-        if member.current.progress == Progress::Unrevoked {
-            member.await_rebalance(now);
-        }
+        self.set_current(&id, step.take(), context.now);
     }
 }

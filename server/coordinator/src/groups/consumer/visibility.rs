@@ -49,7 +49,7 @@ impl Group {
     ) -> Option<&'a str> {
         let topics = context.topics;
         let expression = says.regex.as_deref().filter(|_| topics.is_restricted)?;
-        (self.resolved_for.get(expression) != Some(&topics.layout)).then_some(expression)
+        (self.own.resolved_for.get(expression) != Some(&topics.layout)).then_some(expression)
     }
 
     /// Resolves the expression of the member that sends `beat`, if it is stale. True if it now matches other topics.
@@ -69,12 +69,12 @@ impl Group {
             regex::resolve_visible(expression, context.topics, sees).unwrap_or_else(|_| {
                 // It matches too many topics by now: it gains none, but still loses those that are denied.
                 let known =
-                    self.regexes.get(expression).into_iter().flat_map(|known| &known.topics);
+                    self.sources.get(expression).into_iter().flat_map(|known| &known.topics);
                 known.filter(|topic| sees(topic.as_str())).cloned().collect()
             });
         // ACLs that are older than the catalog leave the expression stale.
         let layout = visibility.layout.min(context.topics.layout);
-        self.resolved_for.insert(expression.to_owned(), layout);
+        self.own.resolved_for.insert(expression.to_owned(), layout);
         self.set_matches(expression.to_owned(), topics, context)
     }
 }

@@ -14,6 +14,8 @@ use crate::groups::{Now, Token};
 
 /// A change is split into writes of this size, well below the smallest write limit.
 const WRITE_BYTES: usize = 512 << 10;
+/// The same for a change that must not be stored in part. It may exceed the write limit.
+pub(super) const ATOMIC_BYTES: usize = 64 << 20;
 /// The pause before a failed write is repeated, unless a request comes first.
 const RETRY_MS: u64 = 500;
 
@@ -31,6 +33,8 @@ pub struct Group {
     pub(super) assigned_at: u64,
     /// The catalog against which the subscribed topics were last checked.
     pub(super) seen_layout: Option<u64>,
+    /// A reset or deletion is not committed yet, so writes and their retries are not split.
+    pub(super) is_atomic: bool,
     dirty: BTreeSet<Key>,
     queued_count: usize,
     retry_at: Option<u64>,
@@ -90,10 +94,11 @@ impl Group {
     pub(super) fn flush(&mut self, reply: Option<(Token, Reply)>, fx: &mut Effects) {
         self.retry_at = None;
         let (mut pieces, mut bytes) = (Vec::new(), 0);
+        let bytes_max = if self.is_atomic { ATOMIC_BYTES } else { WRITE_BYTES };
         while let Some(key) = self.dirty.pop_first() {
             let piece = self.data.piece(&key);
             let weight = self.id.len() + piece.weight();
-            if bytes > 0 && bytes + weight > WRITE_BYTES {
+            if bytes > 0 && bytes + weight > bytes_max {
                 self.write(std::mem::take(&mut pieces), None, fx);
                 bytes = 0;
             }
@@ -120,5 +125,6 @@ impl Group {
             self.dirty.extend(keys);
             self.retry_at = Some(now.ms + RETRY_MS);
         }
+        self.is_atomic &= !self.is_stored();
     }
 }

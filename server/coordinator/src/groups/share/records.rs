@@ -6,7 +6,7 @@
 //! | 11 | | The group epoch, as in Kafka |
 //! | 14 | member id | The member epoch and assignment, as in Kafka |
 //! | 19000 | topic name | [`Origin`] |
-//! | 19001 | topic id, partition | [`State`], in varints, each range relative to the one before |
+//! | 19001 | topic id, partition | [`State`], in varints, each range relative to the one before. The overtaken count and the redrives follow if they are not 0 |
 //!
 //! The target assignment is not stored: a new coordinator derives it from the members' assignments.
 
@@ -32,7 +32,7 @@ const STATE: i16 = 19_001;
 pub(in crate::groups) const KEYS: [i16; 5] = [MEMBER, EPOCH, CURRENT, ORIGIN, STATE];
 
 /// The longest encoding of a range.
-const RANGE_BYTES_MAX: usize = 36;
+const RANGE_BYTES_MAX: usize = 39;
 /// A larger assignment is stored as an empty one, so that it fits a write. A new coordinator assigns again.
 const ASSIGNMENT_BYTES_MAX: usize = 512 << 10;
 
@@ -237,6 +237,13 @@ fn put_state(to: &mut BytesMut, state: &State) {
         put_zigzag(to, range.archiving.unwrap_or(-1).into());
         (offset, time_ms) = (range.last, range.not_before_ms);
     }
+    let is_redriven = state.unfinished.iter().any(|range| range.redrives > 0);
+    if is_redriven || state.overtaken > 0 {
+        put_zigzag(to, state.overtaken.cast_signed());
+    }
+    for range in state.unfinished.iter().filter(|_| is_redriven) {
+        put_varint(to, range.redrives.into());
+    }
 }
 
 fn state(from: &mut Reader<'_>) -> Option<StateValue> {
@@ -250,8 +257,17 @@ fn state(from: &mut Reader<'_>) -> Option<StateValue> {
         let delivery_count = from.varint()?;
         not_before_ms = not_before_ms.wrapping_add(from.zigzag()?);
         let archiving = Some(i32::try_from(from.zigzag()?).ok()?).filter(|cause| *cause >= 0);
-        unfinished.push(Range { first, last, delivery_count, not_before_ms, archiving });
+        unfinished.push(Range {
+            first,
+            last,
+            delivery_count,
+            not_before_ms,
+            archiving,
+            redrives: 0,
+        });
     }
+    let overtaken = from.zigzag().unwrap_or(0).cast_unsigned();
+    unfinished.iter_mut().for_each(|range| range.redrives = from.varint().unwrap_or(0));
     Some(StateValue(Arc::new(State {
         next,
         unfinished,
@@ -259,6 +275,7 @@ fn state(from: &mut Reader<'_>) -> Option<StateValue> {
         owner,
         sequence,
         written_epoch,
+        overtaken,
     })))
 }
 

@@ -11,7 +11,7 @@ use jangbu_boxed::boxed;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-use super::{Group, ShareBeat};
+use super::{Group, ShareBeat, Unstarted};
 use crate::groups::consumer::{Catalog, Heard, Refusal};
 use crate::groups::effects::Reply;
 use crate::groups::replies::{reply, stored};
@@ -55,6 +55,7 @@ impl Group {
                 client_id: subscription.client_id.clone(),
                 host: subscription.client_host.clone(),
                 assignment: named.collect(),
+                tasks: None,
             };
             let (rack, topics) = (subscription.rack.clone(), subscription.topics.clone());
             ShareMember { member, epoch: current.epoch, rack, topics }
@@ -161,8 +162,18 @@ impl Coordinator {
         self.shards().iter().flat_map(|shard| shard.act(describe).unwrap_or_default()).collect()
     }
 
-    /// The partitions that were created after the group subscribed and have no state yet. They will start at their log start.
-    pub fn share_unstarted(&self, group: &str) -> Vec<(Uuid, i32)> {
+    /// [`Self::share_unstarted`] of the groups that this node coordinates.
+    pub fn all_share_unstarted(&self) -> Vec<(String, Vec<Unstarted>)> {
+        let read = |ask: Ask<'_>| {
+            let all = ask.machine.shares().map(|it| (it, it.unstarted(ask.machine.catalog())));
+            let some = all.filter(|(_, unstarted)| !unstarted.is_empty());
+            some.map(|(group, unstarted)| (group.id.clone(), unstarted)).collect::<Vec<_>>()
+        };
+        self.shards().iter().flat_map(|shard| shard.act(read).unwrap_or_default()).collect()
+    }
+
+    /// The partitions of a group's topics that have no state yet.
+    pub fn share_unstarted(&self, group: &str) -> Vec<Unstarted> {
         let read =
             |ask: Ask<'_>| Some(ask.machine.share(group).ok()?.unstarted(ask.machine.catalog()));
         self.shard(group).and_then(|shard| shard.act(read)).ok().flatten().unwrap_or_default()
@@ -193,7 +204,22 @@ impl Coordinator {
         }
     }
 
-    /// Sets start offsets of existing partitions, and creates the group if needed. A negative offset removes the state.
+    /// Raises offsets to their log start, so that a reset below it does not count as records lost to retention.
+    #[boxed]
+    pub async fn clamp_to_logs(&self, offsets: &mut [(Uuid, i32, i64)]) {
+        let source = |&(topic, index, _): &(Uuid, i32, i64)| {
+            let topic = self.broker().topic_by_id(topic)?;
+            Some(topic.partitions.get(usize::try_from(index).ok()?)?.group)
+        };
+        let sources = offsets.iter().filter_map(source).collect();
+        let logs = self.broker().reported_ranges(&sources).await;
+        for entry in offsets.iter_mut().filter(|entry| entry.2 >= 0) {
+            let log = source(entry).and_then(|id| logs.get(&id));
+            entry.2 = entry.2.max(log.map_or(0, |log| log.start));
+        }
+    }
+
+    /// Sets all or none of these start offsets of existing partitions, and creates the group if needed. A negative offset removes the state.
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP`, `GROUP_ID_NOT_FOUND` for a group of another type, and those of the shard.

@@ -13,12 +13,22 @@ use jangbu_base::protocol::proto::share::{Cause, Load, State};
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
+use super::group::ATOMIC_BYTES;
 use super::records::StateValue;
 use super::{DEAD_LETTERS_WAIT, Group, Key, Piece};
 use crate::groups::consumer::{Catalog, Refusal};
 
 /// More than a partition can have record locks, and few enough for the smallest write limit.
 const RANGES_MAX: usize = 20_000;
+
+/// A partition of a subscribed topic from which the group has never fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Unstarted {
+    pub topic: Uuid,
+    pub index: i32,
+    /// It was created after the group subscribed, and so is read from its log start.
+    pub is_added: bool,
+}
 
 impl Group {
     fn set_state(&mut self, (topic, index): (Uuid, i32), state: State) {
@@ -72,14 +82,17 @@ impl Group {
         }
     }
 
-    /// The partitions without a state that will start at their log start.
-    pub(in crate::groups) fn unstarted(&self, topics: &Catalog) -> Vec<(Uuid, i32)> {
+    /// The partitions of its topics that have no state.
+    pub(in crate::groups) fn unstarted(&self, topics: &Catalog) -> Vec<Unstarted> {
         let known =
             self.data.origins.iter().filter_map(|(name, origin)| Some((topics.get(name)?, origin)));
-        let added = known.flat_map(|(topic, origin)| {
-            (origin.first_added(topic.id)..topic.partitions).map(move |index| (topic.id, index))
+        let all = known.flat_map(|(topic, origin)| {
+            let first_added = origin.first_added(topic.id);
+            let unstarted =
+                move |index| Unstarted { topic: topic.id, index, is_added: index >= first_added };
+            (0..topic.partitions).map(unstarted)
         });
-        added.filter(|partition| !self.data.states.contains_key(partition)).collect()
+        all.filter(|it| !self.data.states.contains_key(&(it.topic, it.index))).collect()
     }
 
     /// The state of a partition, if `owner` still owns it.
@@ -136,13 +149,21 @@ impl Group {
     ) -> Result<(), Refusal> {
         let chosen: BTreeSet<_> = offsets.iter().map(|&(topic, index, _)| (topic, index)).collect();
         self.check_unused(topics, |topic, index| chosen.contains(&(topic, index)))?;
+        let offsets_max = ATOMIC_BYTES / 2 / (self.id.len() + Piece::Epoch(None).weight());
+        if offsets.len() > offsets_max {
+            let text = format!("one reset of this group can have at most {offsets_max} partitions");
+            return Err(Refusal::new(ResponseError::InvalidCommitOffsetSize, text));
+        }
+        self.is_atomic = true;
         for &(topic, index, next) in offsets {
             let known = self.data.states.get(&(topic, index));
-            let leader_epoch = known.map_or(0, |state| state.0.leader_epoch);
+            let (leader_epoch, overtaken) =
+                known.map_or((0, 0), |it| (it.0.leader_epoch, it.0.overtaken));
             match next {
-                0.. => {
-                    self.set_state((topic, index), State { next, leader_epoch, ..State::default() })
-                }
+                0.. => self.set_state(
+                    (topic, index),
+                    State { next, leader_epoch, overtaken, ..State::default() },
+                ),
                 // Kafka's "not initialized".
                 _ => self.change(Piece::State(topic, index, None)),
             }
@@ -158,6 +179,7 @@ impl Group {
         topics: &Catalog,
     ) -> Result<(), Refusal> {
         self.check_unused(topics, |topic, _| chosen.contains(&topic))?;
+        self.is_atomic = true;
         self.remove(|key| match key {
             Key::State(topic, _) => chosen.contains(topic),
             Key::Origin(name) => topics.id(name).is_some_and(|topic| chosen.contains(&topic)),
@@ -169,6 +191,7 @@ impl Group {
 
     pub(super) fn delete(&mut self, topics: &Catalog) -> Result<(), Refusal> {
         self.check_unused(topics, |_, _| true)?;
+        self.is_atomic = true;
         self.remove(|_| true);
         self.sessions.clear();
         self.target_epoch = None;

@@ -229,7 +229,8 @@ fn partitions_created_after_the_subscription_start_at_the_log_start() {
     world.share_beat("a", -1, &[]).unwrap();
     world.topic("t", 2);
     world.fail_over();
-    assert_eq!(world.machine.share("g").unwrap().unstarted(&world.catalog), [(world.t(), 1)]);
+    let unstarted = world.machine.share("g").unwrap().unstarted(&world.catalog);
+    assert_eq!(Vec::from_iter(unstarted.iter().map(|it| it.is_added)), [false, true]);
     let unset = Load { start: None, log_start: 7, ..load(1, 1) };
     assert_eq!(world.ask_load(0, unset), Err(ResponseError::OffsetNotAvailable));
     assert_eq!(world.ask_load(0, load(1, 1)).unwrap().1.next, 100);
@@ -287,6 +288,7 @@ fn a_state_is_compact_and_bounded() {
         delivery_count: 2,
         not_before_ms: (1 << 41) - at,
         archiving: [None, Some(0), Some(1)][usize::try_from(at % 3).unwrap()],
+        redrives: 0,
     };
     let with = |unfinished| State {
         unfinished,
@@ -302,6 +304,27 @@ fn a_state_is_compact_and_bounded() {
     assert!(world.queued_records().next().unwrap().encode().1.unwrap().len() < 5_100);
     world.store_all();
     assert_eq!(world.committed_state(), Some(good));
+
+    let ranges = vec![range(0), Range { redrives: 3, ..range(1) }];
+    let extended = State { sequence: 2, overtaken: 1 << 40, ..with(ranges) };
+    world.ask_write(extended.clone()).unwrap();
+    world.store_all();
+    assert_eq!(world.committed_state(), Some(extended));
+}
+
+#[test]
+fn a_large_reset_is_stored_whole_or_not_at_all_also_when_it_is_retried() {
+    let mut world = with_topic(30_000);
+    let offsets: Vec<_> = (0..30_000).map(|index| (world.t(), index, 7)).collect();
+    let reset = |m: &mut Machine, token, fx: &mut Effects| {
+        m.reset_share_offsets("g", &offsets, token, fx).map_err(|it| it.code)
+    };
+    world.request(reset).unwrap();
+    world.store_none(CoordinatorNotAvailable);
+    world.pass(1_000);
+    assert!(world.store_one(Ok(())));
+    world.fail_over();
+    assert_eq!(world.table.get("g").unwrap().share_states().count(), offsets.len());
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn a_consumer_group_reports_a_stale_member_epoch_as_an_illegal_generation() {
     assert_eq!(send(&mut world, 1, ("a", epoch), 7), Ok(()));
     assert_eq!(send(&mut world, 1, ("b", epoch), 7), Err(ResponseError::UnknownMemberId));
     for stale in [epoch - 1, epoch + 1] {
-        assert_eq!(send(&mut world, 1, ("a", stale), 7), Err(ResponseError::IllegalGeneration));
+        assert_eq!(send(&mut world, 1, ("a", stale), 7), Err(ResponseError::StaleMemberEpoch));
     }
 }
 

@@ -10,6 +10,7 @@ use super::super::consumer::{Beat, Catalog, ConsumerLimits, Heard, Overrides, To
 use super::super::effects::{Effects, Joined, Reply, Write};
 use super::super::group::State;
 use super::super::records::Record;
+use super::super::streams::StreamsHeard;
 use super::super::{
     Caller, Commit, Committed, Join, Limits, Machine, Now, Protocol, Sync, Table, Token,
 };
@@ -269,7 +270,7 @@ impl World {
 
     pub(super) fn topic_of_commit(&self, group: &str) -> (uuid::Uuid, bool) {
         let id = self.topics.get("t").map(|facts| facts.id).unwrap_or_default();
-        (id, self.machine.consumer(group).is_some())
+        (id, self.machine.consumer(group).is_some() || self.machine.streams_group(group).is_ok())
     }
 
     /// The same, and stores it.
@@ -337,6 +338,7 @@ impl World {
         }
         let mut catalog = Catalog::new(layout, self.topics.clone(), self.overrides.clone());
         catalog.is_restricted = self.is_restricted;
+        catalog.streams_defaults = self.catalog.streams_defaults.clone();
         self.catalog = Arc::new(catalog);
         self.machine.learn(Arc::clone(&self.catalog));
     }
@@ -365,6 +367,16 @@ impl World {
         match self.replies.get(&token)? {
             Reply::Heard(heard) => Some(heard.clone().map_err(|refusal| refusal.code)),
             other => panic!("{other:?} is no answer to a heartbeat"),
+        }
+    }
+
+    pub(super) fn streams_heard(
+        &self,
+        token: Token,
+    ) -> Option<Result<StreamsHeard, ResponseError>> {
+        match self.replies.get(&token)? {
+            Reply::Streams(heard) => Some(Ok(*heard.clone())),
+            _ => self.heard(token)?.err().map(Err),
         }
     }
 

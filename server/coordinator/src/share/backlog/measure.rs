@@ -19,7 +19,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::length;
+use crate::share::lazy_cache;
+use crate::share::persist::start_offset;
 use crate::share::store::source_of;
+use jangbu_base::config::kafka::share::{OffsetReset, ShareSettings};
 use jangbu_base::protocol::proto::share::{Backlog, Measure, Range, State};
 use jangbu_broker::Broker;
 use jangbu_replication::partition::{Error, Partition};
@@ -62,23 +65,35 @@ pub(in crate::share) struct Measurer {
 
 impl Measurer {
     pub(in crate::share) fn new(broker: Arc<Broker>) -> Self {
-        // Unlike `new`, this allocates nothing on a node without share groups.
-        let mut searches = LruCache::unbounded();
-        searches.resize(SEARCHES_MAX);
+        let searches = lazy_cache(SEARCHES_MAX);
         Self { broker, reads: Semaphore::new(READS_MAX), searches: Mutex::new(searches) }
     }
 
     pub(in crate::share) async fn run(&self, measure: Measure) -> Backlog {
-        let (key, state) = (measure.key.unwrap_or_default(), measure.state.unwrap_or_default());
+        let key = measure.key.unwrap_or_default();
         let replica = source_of(&self.broker, &key).and_then(|id| self.broker.replicas.get(id));
-        let Some(partition) = replica.filter(|replica| replica.leads()) else {
-            let error_code = ResponseError::NotLeaderOrFollower.code().into();
-            return Backlog { error_code, ..Backlog::default() };
+        let failed = |error: ResponseError| Backlog {
+            error_code: error.code().into(),
+            ..Backlog::default()
         };
-        let read_committed =
-            self.broker.controller.image().share_settings(&key.group).read_committed;
+        let Some(partition) = replica.filter(|replica| replica.leads()) else {
+            return failed(ResponseError::NotLeaderOrFollower);
+        };
+        let ShareSettings { read_committed, offset_reset, .. } =
+            self.broker.controller.image().share_settings(&key.group);
         let (bounds, deadline) = (partition.bounds(), Instant::now() + READ_TIME);
         let (log_start, end) = (bounds.log_start.0, bounds.high_watermark.0);
+        let state = match measure.state {
+            Some(state) => state,
+            // The start depends on the time of the first fetch.
+            None if offset_reset == OffsetReset::Latest => {
+                return Backlog { start: -1, ..Backlog::default() };
+            }
+            None => match timeout_at(deadline, start_offset(&partition, offset_reset, end)).await {
+                Ok(Some(next)) => State { next, ..State::default() },
+                _ => return failed(ResponseError::OffsetNotAvailable),
+            },
+        };
         let find = |from: i64| {
             let (epoch, from) = (partition.epoch(), from.max(log_start));
             let search = Search { partition: partition.id(), epoch, from, read_committed };

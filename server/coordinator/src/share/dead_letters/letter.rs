@@ -17,12 +17,18 @@ pub(super) struct Wanted {
     pub(super) offset: i64,
     delivery_count: u32,
     cause: Cause,
+    redrives: u32,
 }
 
 impl Wanted {
     pub(super) fn each(range: &Range) -> impl Iterator<Item = Self> + use<> {
-        let (delivery_count, cause) = (range.delivery_count, range.archiving());
-        (range.first..=range.last).map(move |offset| Self { offset, delivery_count, cause })
+        let (Range { delivery_count, redrives, .. }, cause) = (*range, range.archiving());
+        (range.first..=range.last).map(move |offset| Self {
+            offset,
+            delivery_count,
+            cause,
+            redrives,
+        })
     }
 }
 
@@ -57,19 +63,27 @@ impl Origin {
             Cause::Rejected => "Offset rejected by client.",
             Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         };
+        let numbers: [i64; 3] =
+            [self.partition.into(), wanted.offset, wanted.delivery_count.into()];
+        let [partition, offset, delivery_count] = numbers.map(|number| number.to_string());
         let context: [(&str, &str); 7] = [
             ("__dlq.errors.topic", &self.topic),
-            ("__dlq.errors.partition", &self.partition.to_string()),
-            ("__dlq.errors.offset", &wanted.offset.to_string()),
+            ("__dlq.errors.partition", &partition),
+            ("__dlq.errors.offset", &offset),
             ("__dlq.errors.group", &self.group),
-            ("__dlq.errors.delivery.count", &wanted.delivery_count.to_string()),
+            ("__dlq.errors.delivery.count", &delivery_count),
             ("__dlq.errors.message", message),
             // Not in Kafka. It tells the source from a later topic of the same name.
             ("__dlq.errors.topic.id", &self.topic_id),
         ];
         let mut added = Vec::new();
-        let context = context.iter().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
-        put_headers(&mut added, context);
+        // Only as the very last header is it the broker's.
+        let redrives = (wanted.redrives > 0).then(|| wanted.redrives.to_string());
+        let context =
+            context.into_iter().chain(redrives.as_deref().map(|it| ("__dlq.errors.redrives", it)));
+        let context: Vec<_> =
+            context.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))).collect();
+        put_headers(&mut added, context.into_iter());
         let copied = record.filter(|_| self.copies);
         Letter {
             offset: wanted.offset,

@@ -7,16 +7,16 @@ use prost::Message;
 
 use super::{COMMIT_TIMEOUT, RESUME_EVERY};
 use crate::outbox::{ITEMS_MAX, Item};
-use crate::share::backlog;
+use crate::share::{backlog, isolation};
 use jangbu_base::protocol::proto::share::{
-    Backlog, Key, Measure, Operation, Outcome, Request, Response,
+    Backlog, Isolate, Key, Measure, Operation, Outcome, Request, Response,
 };
 use jangbu_replication::peer;
 
 /// Unfinished ranges in one request: more than a full batch and the largest state have together.
 const RANGES_MAX: usize = 1 << 18;
 /// The lists of a request or response, by field number.
-const ITEMS: &[&[u32]] = &[&[1], &[2], &[3]];
+const ITEMS: &[&[u32]] = &[&[1], &[2], &[3], &[4]];
 /// The ranges in the writes and measurements of a request.
 const RANGES: &[&[u32]] = &[&[1, 3, 2], &[3, 2, 2]];
 
@@ -46,7 +46,21 @@ impl Item for Measure {
     }
 }
 
-/// A reminder of dead letters. It is repeated, so it needs no reply.
+impl Item for Isolate {
+    /// Whether the member still holds records.
+    type Reply = bool;
+    const TIMEOUT: Duration = isolation::REFRESH_EVERY;
+
+    fn request(isolate: Vec<Self>) -> peer::Request {
+        encode(&Request { isolate, ..Request::default() })
+    }
+
+    fn replies(response: peer::Response) -> Option<Vec<bool>> {
+        Some(decode_response(response)?.is_busy)
+    }
+}
+
+/// A reminder to open a share partition. It is repeated, so it needs no reply.
 impl Item for Key {
     type Reply = ();
     const TIMEOUT: Duration = RESUME_EVERY;

@@ -23,13 +23,15 @@ impl Window {
                 ),
             };
             if !offsets.is_empty() {
-                spans.push(Span { offsets, count, status });
+                let redrives = u16::try_from(range.redrives).unwrap_or(u16::MAX);
+                spans.push(Span { offsets, count, status, redrives });
             }
         }
         let unfinished = spans.iter().map(|span| length(&span.offsets)).sum();
         // A new or reset state is written once, so that it has an epoch by which lost records can be told.
         let version = u64::from(next != state.next || state.written_epoch == 0);
-        Self { rules, spans, next, unfinished, version, stats: Stats::default() }
+        let overtaken = state.overtaken;
+        Self { rules, spans, next, unfinished, overtaken, version, stats: Stats::default() }
     }
 
     /// Without the fields that fence writes.
@@ -42,7 +44,7 @@ impl Window {
             }
             is_continued
         });
-        State { next: self.next, unfinished, ..State::default() }
+        State { next: self.next, unfinished, overtaken: self.overtaken, ..State::default() }
     }
 
     /// The records that wait to become dead letters.
@@ -56,6 +58,7 @@ fn stored(span: &Span) -> Range {
         first: span.offsets.start,
         last: span.offsets.end - 1,
         delivery_count: span.count.into(),
+        redrives: span.redrives.into(),
         ..Range::default()
     };
     match span.status {

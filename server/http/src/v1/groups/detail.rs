@@ -23,13 +23,15 @@ use jangbu_base::security::acl;
 use jangbu_broker::access::Access;
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::OFFSETS_TOPIC;
-use jangbu_coordinator::groups::{Description, MemberDescription, TopicOffsets, partition_lag};
+use jangbu_coordinator::groups::{
+    Description, GroupType, MemberDescription, TopicOffsets, partition_lag,
+};
 use jangbu_coordinator::share::backlog::Backlog;
 
 const MEMBERS_WITHHELD: &str =
     "members are not shown: that needs Describe on every topic that is assigned to them";
 
-/// A consumer group or share group.
+/// A consumer, share or streams group.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Group {
     id: String,
@@ -61,7 +63,14 @@ pub(crate) struct Member {
     instance_id: Option<String>,
     client_id: String,
     host: String,
+    /// In a streams group, the input partitions of its active tasks.
     assignment: Vec<TopicPartitions>,
+    /// Only in a streams group: the tasks that it runs, such as `0_3`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    active_tasks: Option<Vec<String>>,
+    /// Only in a streams group: the tasks whose state it keeps a copy of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby_tasks: Option<Vec<String>>,
 }
 
 /// Some partitions of one topic.
@@ -91,6 +100,9 @@ pub(crate) struct GroupOffset {
     /// Only in a share group: records that are not yet written to the dead-letter topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_dead_letters: Option<i64>,
+    /// Only in a share group: offsets that were deleted before the group finished them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overtaken_records: Option<u64>,
     /// The member that the partition is assigned to. Null in a share group, where there can be several.
     #[schema(required)]
     member_id: Option<String>,
@@ -210,7 +222,7 @@ fn hide_denied(access: &Access, group: &mut Description) -> Option<String> {
         member.assignment.retain(|topic, _| may_describe(access, topic));
         is_denied |= member.assignment.len() < assigned;
     }
-    if group.overview.is_classic || !is_denied {
+    if group.overview.kind == GroupType::Classic || !is_denied {
         return None;
     }
     group.members.clear();
@@ -241,6 +253,7 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
                     lag: None,
                     oldest_age_ms: None,
                     waiting_dead_letters: None,
+                    overtaken_records: None,
                     member_id: owner.map(|id| (*id).to_owned()),
                     trend: Vec::new(),
                 };
@@ -262,6 +275,7 @@ impl GroupOffset {
             lag: backlog.and_then(|backlog| backlog.lag),
             oldest_age_ms: backlog.and_then(|backlog| backlog.age_ms(now_ms())),
             waiting_dead_letters: Some(backlog.map_or(0, |backlog| backlog.dead_letters)),
+            overtaken_records: Some(backlog.map_or(0, |backlog| backlog.overtaken)),
             member_id: None,
             ..self
         }
@@ -274,7 +288,10 @@ impl From<MemberDescription> for Member {
             topic,
             partitions: partitions.into_iter().collect(),
         });
+        let (active_tasks, standby_tasks) = member.tasks.map(<(_, _)>::from).unzip();
         Self {
+            active_tasks,
+            standby_tasks,
             id: member.id,
             instance_id: member.instance,
             client_id: member.client_id,

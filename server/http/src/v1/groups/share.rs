@@ -10,8 +10,8 @@ use crate::v1::error::ApiError;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
 use jangbu_coordinator::groups::{
-    DEAD_LETTERS_WAIT, Description, Overview, PartitionOffset, SHARE_ASSIGNOR, ShareDescription,
-    TopicOffsets,
+    DEAD_LETTERS_WAIT, Description, GroupType, Overview, PartitionOffset, SHARE_ASSIGNOR,
+    ShareDescription, TopicOffsets,
 };
 use jangbu_coordinator::share::backlog::{Backlog, by_topic};
 
@@ -28,14 +28,14 @@ pub(super) fn overview(
         subscribed.remove(&topic.name);
         let start =
             |one: &Backlog| PartitionOffset { index: one.index, id: one.id, offset: one.start };
-        let committed = backlogs.iter().map(start).collect();
+        let committed = backlogs.iter().filter(|one| one.start >= 0).map(start).collect();
         topics.push(TopicOffsets { topic: topic.clone(), committed });
     }
     let unstarted = subscribed.into_iter().filter_map(|name| broker.topic(name));
     topics.extend(unstarted.map(|topic| TopicOffsets { topic, committed: Vec::new() }));
     topics.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
     let (id, members) = (group.id.clone(), group.members.len());
-    Overview { id, state: group.state, is_classic: false, members, topics }
+    Overview { id, state: group.state, kind: GroupType::Share, members, topics }
 }
 
 pub(super) async fn describe(
@@ -65,17 +65,16 @@ pub(super) async fn reset(
         by_id.push((topic.id, index, offset));
     }
     let detail = format!("{} partitions", by_id.len());
+    context.coordinators.groups.clamp_to_logs(&mut by_id).await;
     let reset = context.coordinators.groups.reset_share_offsets(group, by_id).await;
     reset.map_err(|(code, message)| ApiError::kafka(code, message))?;
     context.access.changed("reset_offsets", group, &detail);
     Ok(())
 }
 
-/// Why a group of any type is not deleted. Kafka has one error code for members and for dead letters.
+/// Why a group of any type is not deleted.
 pub(super) fn deletion_failure(context: &Context, code: ResponseError, group: &str) -> ApiError {
-    let is_idle =
-        || context.coordinators.groups.describe_share(group).is_ok_and(|it| it.members.is_empty());
-    if code != ResponseError::NonEmptyGroup || !is_idle() {
+    if !context.coordinators.groups.waits_for_dead_letters(group, code) {
         return failure(code, group);
     }
     ApiError::kafka(code, DEAD_LETTERS_WAIT)

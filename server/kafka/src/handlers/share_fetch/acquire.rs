@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A fetch that waits for records holds neither record locks nor response memory.
 //! - Partitions take turns, so that each gets what the earlier ones left of the limits. A slow one continues beside the next.
-//! - A record's last delivery is alone in its response.
+//! - A record's last delivery is alone in its response, and its member holds nothing else.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -55,12 +55,21 @@ impl Fetch<'_> {
             return;
         }
         let pressed = self.broker.admission.wanted_of(self.call.bytes);
-        let stop = self.broker.draining.run_until_cancelled(pressed);
-        let (mut stop, notify) = (pin!(stop), Arc::new(Notify::new()));
+        let mut stop = pin!(self.broker.draining.run_until_cancelled(pressed));
+        let notify = Arc::new(Notify::new());
         let (mut waiters, mut attempts) = (Vec::new(), FuturesUnordered::new());
         let (mut finished, mut is_stopped) = (None, false);
         // The connection of a draining node closes before the member could acknowledge.
         while !self.broker.draining.is_cancelled() {
+            if self.is_blocked() {
+                // Other members get its wake-ups.
+                waiters.clear();
+                if is_stopped || Instant::now() >= self.deadline(sources, false) {
+                    return;
+                }
+                is_stopped = timeout(POLL_INTERVAL, &mut stop).await.is_ok();
+                continue;
+            }
             let wanted = self.wanted();
             let mut left = wanted;
             // A slow attempt without records is not repeated at once.
@@ -74,12 +83,8 @@ impl Fetch<'_> {
                 else {
                     continue;
                 };
-                attempts.push(attempt(
-                    position,
-                    Arc::clone(share),
-                    Arc::clone(&self.member.id),
-                    left,
-                ));
+                let (share, member) = (Arc::clone(share), Arc::clone(&self.member.id));
+                attempts.push(attempt(position, share, member, left));
                 sources[position].is_acquiring = true;
                 while let Ok(Some(attempt)) = timeout(TURN, attempts.next()).await
                     && settle(sources, &mut left, attempt) != position
@@ -100,9 +105,8 @@ impl Fetch<'_> {
                 waiters.clear();
                 sources.iter_mut().for_each(|source| source.delivery = None);
             } else if waiters.is_empty() {
-                waiters.extend(
-                    sources.iter().filter_map(Source::opened).map(|share| share.watch(&notify)),
-                );
+                let opened = sources.iter().filter_map(Source::opened);
+                waiters.extend(opened.map(|share| share.watch(&notify)));
                 if !waiters.is_empty() {
                     // Records may have arrived before the registration.
                     continue;
@@ -118,6 +122,23 @@ impl Fetch<'_> {
                 () = notify.notified() => {}
                 () = sleep_until(until) => {}
             }
+        }
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.call.shares().is_blocked(&self.member.group, &self.member.id)
+    }
+
+    /// Gives the acquired records back unless the member may have them beside those that it holds.
+    pub(super) async fn isolate(&self, sources: &mut [Source]) {
+        let Some(first) = sources.iter().find_map(|source| source.delivery.as_ref()) else {
+            return;
+        };
+        let (shares, is_last) = (self.call.shares(), first.is_last);
+        if self.is_blocked() || is_last && !shares.isolate(&self.member.id, &first.claim).await {
+            sources.iter_mut().for_each(|source| source.delivery = None);
+            // The client would fetch again at once.
+            sleep_until(self.arrived + self.wait.min(TURN)).await;
         }
     }
 

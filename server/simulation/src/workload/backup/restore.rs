@@ -12,13 +12,14 @@ use kafka_protocol::messages::MetadataRequest;
 
 use super::objects::unreadable;
 use super::{
-    ACCOUNTS, COPY, EVENTS, History, Promise, TABLE, TRIMMED, back_up, bank, first, tiers,
+    ACCOUNTS, COPY, EVENTS, History, Promise, TABLE, TRIMMED, back_up, bank, first, queue, tiers,
 };
 use crate::client::records::{Entry, TABLE_WRITERS};
 use crate::client::{Partition, Route};
 use crate::context::{Failure, Restore};
 use crate::oracle::point::{self, Contents};
 use crate::oracle::{Checked, ensure};
+use crate::scenario::STREAMS_FROM;
 use crate::workload::actor::Actor;
 use crate::workload::run::Run;
 use crate::workload::transactions::Session;
@@ -33,6 +34,7 @@ struct Image {
     cuts: BTreeMap<Partition, i64>,
     copier_offset: i64,
     events_offset: i64,
+    queue_start: i64,
 }
 
 pub(super) async fn check_all(run: &Run, history: &History) -> Checked {
@@ -71,7 +73,14 @@ async fn check(
     start(successor, point, objects).await;
 
     let mut actor = Actor::new(successor, "liveness/restore", "reader".to_owned(), []);
-    let image = Image::read(&mut actor, &catalog).await?;
+    let mut image = Image::read(&mut actor, &catalog).await?;
+    if run.context.seed >= STREAMS_FROM {
+        let start = queue::start_offset(&mut actor.client).await;
+        let end = history.queue_sent.get().min(image.log(&first(EVENTS)).end);
+        ensure!(start <= end, "restore/dangling", "a share group starts at {start}, after {end}");
+        image.queue_start = start.max(0);
+        run.count(if start > 0 { "points with accepted jobs" } else { "points without jobs" });
+    }
     image.check_logs(run, history)?;
     image.check_later_trims(run, history)?;
     image.check_transactions(run)?;
@@ -292,6 +301,7 @@ impl Image {
         let others = [
             ("the log start".to_owned(), self.log(&first(TRIMMED)).start, promise.trimmed),
             ("the group's offset".to_owned(), self.events_offset.max(0), promise.events_offset),
+            ("the share group's start offset".to_owned(), self.queue_start, promise.queue_start),
         ];
         for (what, found, promised) in ends.chain(others) {
             ensure!(

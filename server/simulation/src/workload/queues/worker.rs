@@ -18,6 +18,7 @@ use crate::client::{Client, Route, text};
 use crate::context::Phase;
 use crate::oracle::queue::Ack;
 use crate::oracle::{Checked, ensure};
+use crate::scenario::STREAMS_FROM;
 use crate::workload::actor::Actor;
 use crate::workload::{incidents, produce};
 use crate::world::{self, Power};
@@ -30,6 +31,8 @@ struct Worker {
     /// The decisions on the records of the last fetch, and when that was sent and returned.
     acks: Vec<(i64, Ack)>,
     fetch: Range<Instant>,
+    /// When the locks began, or were last renewed, at the earliest.
+    locked: Instant,
     /// The terms of the partition's replicas before that fetch.
     terms: Vec<u64>,
 }
@@ -54,7 +57,15 @@ async fn hire(team: Rc<Team>) -> Worker {
         .with_batch_size(run.draw(1..30))
         .with_topics(vec![topic]);
     let fetch = Instant::now()..Instant::now();
-    Worker { team, client, request, acks: Vec::new(), fetch, terms: Vec::new() }
+    Worker {
+        team,
+        client,
+        request,
+        acks: Vec::new(),
+        locked: fetch.start,
+        fetch,
+        terms: Vec::new(),
+    }
 }
 
 /// The leader is paused with undelivered records. Its successor finishes some, and then it resumes with a fetch waiting.
@@ -88,6 +99,13 @@ pub(super) async fn run(team: Rc<Team>) -> Checked {
             // A slow worker returns to a leader that may have been replaced meanwhile.
             let is_slow = run.phase() == Phase::Faults && run.chance(15);
             run.pause(if is_slow { 1000..5000 } else { 0..300 }).await;
+            if is_slow
+                && run.context.seed >= STREAMS_FROM
+                && run.chance(30)
+                && !worker.outlast_lock().await
+            {
+                break;
+            }
         }
     }
     Ok(())
@@ -124,7 +142,7 @@ impl Worker {
             self.client.call(&leader, &request).await
         };
         let Ok(response) = response else { return Ok(false) };
-        let has_lock = self.terms == self.current_terms() && self.fetch.start.elapsed() < LOCK;
+        let has_lock = self.terms == self.current_terms() && self.locked.elapsed() < LOCK;
         for (offset, ack) in acks {
             team.queue.borrow_mut().confirmed(offset, ack, Instant::now());
             if has_lock {
@@ -132,7 +150,7 @@ impl Worker {
             }
             team.actor.completed(sent);
         }
-        (self.fetch, self.terms) = (sent..Instant::now(), terms);
+        (self.fetch, self.locked, self.terms) = (sent..Instant::now(), sent, terms);
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             let batches = RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())
                 .expect("brokers send valid batches");
@@ -148,6 +166,29 @@ impl Worker {
             }
         }
         Ok(true)
+    }
+
+    /// Holds the records for longer than one lock, by renewing it. Returns whether the session continues.
+    async fn outlast_lock(&mut self) -> bool {
+        let (run, leader) = (Rc::clone(&self.team.actor.run), self.team.partition.leader());
+        let renewals: Vec<_> = self.acks.iter().map(|(offset, _)| (*offset, Ack::Renew)).collect();
+        while !renewals.is_empty()
+            && run.phase() == Phase::Faults
+            && self.fetch.end.elapsed() < LOCK
+        {
+            let (request, sent) = (self.acknowledge_request(&renewals), Instant::now());
+            if self.client.renew(&leader, &request).await.is_err() {
+                self.acks.clear();
+                return false;
+            }
+            if self.locked.elapsed() < LOCK {
+                self.locked = sent;
+            }
+            self.request.share_session_epoch += 1;
+            run.count("renewals");
+            run.pause(2000..4000).await;
+        }
+        true
     }
 
     fn current_terms(&self) -> Vec<u64> {

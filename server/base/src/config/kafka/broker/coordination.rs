@@ -30,7 +30,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "group.coordinator.append.linger.ms" Int "-1" (min -1) ro "Time the group coordinator accumulates writes before appending them, in ms; -1 means adaptive.";
     "group.coordinator.background.threads" Int "2" (min 1) ro "Number of background threads of the group coordinator.";
     "group.coordinator.cached.buffer.max.bytes" Int "1048588" (min 524288) rw "Maximum size of the write buffer the group coordinator keeps for reuse, in bytes.";
-    "group.coordinator.rebalance.protocols" List "classic,consumer" (list "consumer" "classic" "share" "streams") ro "Enabled rebalance protocols.";
+    "group.coordinator.rebalance.protocols" List "classic,consumer,streams" (list "consumer" "classic" "share" "streams") ro "Enabled rebalance protocols.";
     "group.coordinator.threads" Int "4" (min 1) ro "Number of threads of the group coordinator.";
     "group.initial.rebalance.delay.ms" Int "3000" () ro "Time to wait for more members before the first rebalance of a classic group, in ms.";
     "group.max.session.timeout.ms" Int "1800000" () ro "Maximum session timeout a classic group member may request, in ms.";
@@ -109,7 +109,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
 };
 
 /// Broker configs about groups and transactions that a running node takes.
-pub(in crate::config::kafka) const DYNAMIC: [&str; 46] = [
+pub(in crate::config::kafka) const DYNAMIC: [&str; 60] = [
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.topic.name.prefix",
     "group.consumer.assignment.interval.ms",
@@ -146,6 +146,20 @@ pub(in crate::config::kafka) const DYNAMIC: [&str; 46] = [
     "group.share.partition.max.record.locks",
     "group.share.record.lock.duration.ms",
     "group.share.session.timeout.ms",
+    "group.streams.assignment.interval.ms",
+    "group.streams.heartbeat.interval.ms",
+    "group.streams.initial.rebalance.delay.ms",
+    "group.streams.max.assignment.interval.ms",
+    "group.streams.max.heartbeat.interval.ms",
+    "group.streams.max.session.timeout.ms",
+    "group.streams.max.size",
+    "group.streams.max.standby.replicas",
+    "group.streams.min.assignment.interval.ms",
+    "group.streams.min.heartbeat.interval.ms",
+    "group.streams.min.session.timeout.ms",
+    "group.streams.num.standby.replicas",
+    "group.streams.rack.aware.assignment.tags",
+    "group.streams.session.timeout.ms",
     "offset.metadata.max.bytes",
     "offsets.retention.check.interval.ms",
     "offsets.retention.minutes",

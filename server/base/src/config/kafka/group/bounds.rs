@@ -9,20 +9,22 @@ use super::{BACKOFF, BACKOFF_MAX, ROWS, group_config};
 use crate::config::kafka::broker::BrokerConfigs;
 
 /// Each session timeout, with the heartbeat interval that it must exceed.
-const TIMERS: [(&str, &str); 2] = [
+const TIMERS: [(&str, &str); 3] = [
     (super::SESSION_TIMEOUT, super::HEARTBEAT_INTERVAL),
     ("share.session.timeout.ms", "share.heartbeat.interval.ms"),
+    ("streams.session.timeout.ms", "streams.heartbeat.interval.ms"),
 ];
 
 /// The names of the broker configs that would bound the group config `name`.
 fn bound_names(name: &str) -> [String; 2] {
     let (kind, rest) = name.split_once('.').unwrap_or_default();
+    let rest = rest.trim_start_matches("num.");
     ["min", "max"].map(|side| format!("group.{kind}.{side}.{rest}"))
 }
 
 fn bounds(name: &str, broker: &BrokerConfigs) -> Option<(u32, u32)> {
     let [min, max] = bound_names(name);
-    broker.number(&min).zip(broker.number(&max))
+    Some((broker.number(&min).unwrap_or(0), broker.number(&max)?))
 }
 
 /// The effective configs of a group.
@@ -93,7 +95,7 @@ pub fn group_contradictions(broker: &BrokerConfigs) -> Vec<String> {
         let [min, max] = bound_names(def.name);
         found.extend(at_least(&max, &min));
         found.extend(at_least(default, &min));
-        if number(default) > number(&max) {
+        if number(&max).is_some_and(|max| number(default) > Some(max)) {
             found.push(format!("{default} must be less than or equal to {max}"));
         }
     }
@@ -119,6 +121,7 @@ mod tests {
             ("share.record.lock.duration.ms", "15000", "14999", "range 15000 to 60000"),
             ("share.partition.max.record.locks", "4000", "4001", "range 100 to 4000"),
             ("share.session.timeout.ms", "5001", "5000", "than share.heartbeat.interval.ms"),
+            ("streams.num.standby.replicas", "2", "3", "range 0 to 2"),
             (BACKOFF, "300000", "300001", BACKOFF_MAX),
         ] {
             assert_eq!(check_group(&map(&[(name, accepted)]), &lenient), Ok(()));

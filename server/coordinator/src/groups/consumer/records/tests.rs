@@ -44,8 +44,8 @@ fn pieces() -> Vec<Piece> {
         Piece::Current(m(), Some(current)),
         Piece::Current(m(), Some(Current::default())),
         Piece::Current(m(), None),
-        Piece::Regex("x.*".to_owned(), Some(regex)),
-        Piece::Regex("x.*".to_owned(), None),
+        Piece::Source("x.*".to_owned(), Some(regex)),
+        Piece::Source("x.*".to_owned(), None),
     ]
 }
 

@@ -1,0 +1,60 @@
+//! Finds the share partitions that retention overtakes, or could overtake unnoticed, while no consumer fetches from them.
+//!
+//! Their leader then opens them. That counts the overtaken records, or stores the start offset from which they are counted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jangbu_base::config::kafka::share::OffsetReset;
+use jangbu_base::protocol::proto::share::Key;
+use jangbu_base::protocol::version;
+use uuid::Uuid;
+
+use super::{Store, key_of};
+
+/// Of one sweep. Each takes a place among its leader's open share partitions for a few seconds.
+const KEYS_MAX: usize = 256;
+
+impl Store {
+    pub(super) async fn overdue(&self) -> Vec<Key> {
+        if self.broker.controller.image().metadata_version < version::SHARE_RECOVERY {
+            return Vec::new();
+        }
+        let mut places = BTreeSet::new();
+        self.each_start(|_, topic, index, _| _ = places.insert((topic, index)));
+        let source = |topic, index: i32| {
+            let topic = self.broker.topic_by_id(topic)?;
+            Some(topic.partitions.get(usize::try_from(index).ok()?)?.group)
+        };
+        let sources = places.iter().filter_map(|&(topic, index)| source(topic, index)).collect();
+        let logs = self.broker.reported_ranges(&sources).await;
+        let logs: BTreeMap<_, _> = places
+            .into_iter()
+            .filter_map(|(topic, index)| Some(((topic, index), logs.get(&source(topic, index)?)?)))
+            .collect();
+        let mut keys = Vec::new();
+        self.each_start(|group, topic, index, start| {
+            let is_due = logs.get(&(topic, index)).is_some_and(|log| match start {
+                Some(start) => start < log.start,
+                None => !log.is_empty(),
+            });
+            if is_due && keys.len() < KEYS_MAX {
+                keys.push(key_of(group, topic, index));
+            }
+        });
+        keys
+    }
+
+    /// Visits the first undelivered offset of each state, and `None` for each partition that will be read from its log start.
+    fn each_start(&self, mut visit: impl FnMut(&str, Uuid, i32, Option<i64>)) {
+        self.groups.each_share_state(|group, topic, index, state| {
+            let waiting = state.unfinished.iter().find(|range| range.archiving.is_none());
+            visit(group, topic, index, Some(waiting.map_or(state.next, |range| range.first)));
+        });
+        for (group, unstarted) in self.groups.all_share_unstarted() {
+            let reset = self.broker.controller.image().share_settings(&group).offset_reset;
+            for it in unstarted.iter().filter(|it| it.is_added || reset == OffsetReset::Earliest) {
+                visit(&group, it.topic, it.index, None);
+            }
+        }
+    }
+}
