@@ -920,7 +920,7 @@ export interface components {
             /** @description An explanation for people; its wording may change. */
             message: string;
         };
-        /** @description A consumer group or share group. */
+        /** @description A consumer, share or streams group. */
         Group: {
             assignor: string | null;
             /**
@@ -969,6 +969,11 @@ export interface components {
              * @description Only in a share group: the age of the first record of the backlog, by its timestamp. 0 without one, absent if unknown.
              */
             oldest_age_ms?: number | null;
+            /**
+             * Format: int64
+             * @description Only in a share group: offsets that were deleted before the group finished them.
+             */
+            overtaken_records?: number | null;
             /** Format: int32 */
             partition: number;
             topic: string;
@@ -984,7 +989,7 @@ export interface components {
          * @description How a group's members agree on their partitions.
          * @enum {string}
          */
-        GroupProtocol: "classic" | "consumer" | "share";
+        GroupProtocol: "classic" | "consumer" | "share" | "streams";
         /** @description A consumer group or share group in a list. */
         GroupSummary: {
             /**
@@ -1065,12 +1070,17 @@ export interface components {
         };
         /** @description A member of a group. */
         Member: {
+            /** @description Only in a streams group: the tasks that it runs, such as `0_3`. */
+            active_tasks?: string[] | null;
+            /** @description In a streams group, the input partitions of its active tasks. */
             assignment: components["schemas"]["TopicPartitions"][];
             client_id: string;
             host: string;
             id: string;
             /** @description The `group.instance.id` of a static member. */
             instance_id: string | null;
+            /** @description Only in a streams group: the tasks whose state it keeps a copy of. */
+            standby_tasks?: string[] | null;
         };
         /** @description A topic of a link. */
         MirrorTopic: {

@@ -1,6 +1,7 @@
 // The members of a group, with their assignments.
 import type { Member } from '../../api/types';
 import { Card, LocalTable, Name, Visible, type Column } from '../../components';
+import { NONE } from '../../lib/format';
 import { useListView } from '../../lib/url';
 import { TopicPartitions } from '../topics/TopicLinks';
 
@@ -28,13 +29,22 @@ const COLUMNS: Column<Member>[] = [
   { header: 'Assignment', cell: ({ assignment }) => <TopicPartitions topics={assignment} /> },
 ];
 
+const tasks = (ids: string[] | null | undefined) =>
+  ids?.length ? <Visible text={ids.join(', ')} /> : NONE;
+
+const STREAMS_COLUMNS: Column<Member>[] = [
+  ...COLUMNS,
+  { header: 'Active tasks', optional: true, cell: ({ active_tasks }) => tasks(active_tasks) },
+  { header: 'Standby tasks', optional: true, cell: ({ standby_tasks }) => tasks(standby_tasks) },
+];
+
 export function MembersCard({ members }: { members: Member[] }) {
   const view = useListView('members_');
   return (
     <Card title="Members" flush>
       <LocalTable
         label="Group members"
-        columns={COLUMNS}
+        columns={members.some(({ active_tasks }) => active_tasks) ? STREAMS_COLUMNS : COLUMNS}
         rows={members}
         rowKey={({ id }) => id}
         view={view}

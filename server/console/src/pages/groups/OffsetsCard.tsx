@@ -32,6 +32,14 @@ const SHARE_COLUMNS: Column<GroupOffset>[] = [
     value: (row) => row.waiting_dead_letters ?? null,
     cell: (row) => formatNumber(row.waiting_dead_letters),
   },
+  {
+    header: 'Deleted unfinished',
+    sort: 'overtaken',
+    numeric: true,
+    optional: true,
+    value: (row) => row.overtaken_records ?? null,
+    cell: (row) => formatNumber(row.overtaken_records),
+  },
 ];
 
 function offsetColumns({ offsets, members, trend, protocol }: Group): Column<GroupOffset>[] {
