@@ -278,6 +278,26 @@ tests:
       - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupFallingBehind", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuQueueStalled
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_share_group_oldest_age_seconds{job="jangbu", group="ok"}', values: '90000+10x60' }
+      - { series: 'jangbu_share_group_oldest_age_seconds{job="jangbu", group="bad"}', values: '0+60x60' }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="JangbuQueueStalled", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuQueueOvertaken
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_share_group_overtaken_records_total{job="jangbu", instance="a", group="ok"}', values: '7+0x9 stale' }
+      - { series: 'jangbu_share_group_overtaken_records_total{job="jangbu", instance="b", group="ok"}', values: '_x20 7+0x40' }
+      - { series: 'jangbu_share_group_overtaken_records_total{job="jangbu", instance="a", group="bad"}', values: '7+0x24 9+0x35' }
+      - { series: 'jangbu_share_group_overtaken_records_total{job="jangbu", instance="a", group="new"}', values: '_x25 3+0x35' }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="JangbuQueueOvertaken", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{group="bad"}', value: 1 }, { labels: '{group="new"}', value: 1 }]
   - name: JangbuDeadLettersBlocked
     interval: 1m
     input_series:

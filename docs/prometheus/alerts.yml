@@ -221,6 +221,26 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag is growing."
           description: "Add consumers or speed them up before retention deletes unread records."
+      - alert: JangbuQueueStalled
+        expr: |
+          max by (job, group, topic) (jangbu_share_group_oldest_age_seconds)
+            > max by (job, group, topic) (jangbu_share_group_oldest_age_seconds offset 10m) + 540
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Share group {{ $labels.group }} does not finish its oldest record of {{ $labels.topic }}."
+          description: "Check its workers before retention deletes the backlog, or delete the group if it is no longer used."
+      - alert: JangbuQueueOvertaken
+        expr: |
+          max by (job, group, topic) (jangbu_share_group_overtaken_records_total) > 0
+          unless max by (job, group, topic) (jangbu_share_group_overtaken_records_total)
+            <= max by (job, group, topic) (max_over_time(jangbu_share_group_overtaken_records_total[1h] offset 15m))
+        labels:
+          severity: critical
+        annotations:
+          summary: "Records of {{ $labels.topic }} were deleted before share group {{ $labels.group }} finished them."
+          description: "Raise the topic's retention, or add workers. The broker's log has the offsets."
       - alert: JangbuDeadLettersBlocked
         expr: jangbu_share_blocked_dead_letters > 0
         for: 5m
