@@ -6,7 +6,7 @@
 //! Invariants:
 //! - A broker blocks the member before it counts its records, and a fetch checks for a block after it has acquired records.
 //! - Of two brokers that wait for each other, the one with the lower id goes first.
-//! - A block ends by itself, also if its broker fails. A broker that is down or unreachable is not waited for.
+//! - A block ends by itself, also if its broker fails. A broker that is down or does not reply in time is left out.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,15 +25,17 @@ use super::partition::Inner;
 use super::{Claim, Deliveries, SharePartition};
 use crate::outbox::Route;
 
-pub(super) const REFRESH_EVERY: Duration = Duration::from_millis(500);
-const LEASE: Duration = Duration::from_secs(2);
+pub(super) const REPLY_WAIT: Duration = Duration::from_millis(1500);
+const REFRESH_EVERY: Duration = Duration::from_millis(500);
+/// Outlasts the wait for the slowest broker and the time until the first refresh.
+const LEASE: Duration = Duration::from_secs(3);
 /// How long a fetch waits for the member to finish its records on other brokers, and how often it asks them.
 const DRAIN_WAIT: Duration = Duration::from_secs(1);
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 /// A block that found the member busy lasts until the member has finished, but at most for the longest lock.
 const DRAIN_MAX: Duration = Duration::from_secs(60);
 /// It then lasts this long, in which the member's next fetch reaches the broker that asked.
-const GRACE: Duration = Duration::from_millis(300);
+const GRACE: Duration = Duration::from_secs(1);
 /// Members with a block. At the bound, every other member is reported as busy.
 const MEMBERS_MAX: usize = 10_000;
 
@@ -131,18 +133,19 @@ impl Deliveries {
             inner.window.as_ref().is_none_or(|window| !window.has_claim(claim)).then_some(())
         };
         while timeout(REFRESH_EVERY, share.wait_for(has_ended)).await.is_err() {
-            self.broadcast(&request).await;
+            // A slow broker must not let the leases of the others expire.
+            let _ = timeout(REFRESH_EVERY, self.broadcast(&request)).await;
         }
         self.broadcast(&Isolate { is_over: true, ..request }).await;
     }
 
-    /// Returns whether every live broker has confirmed that the member holds nothing there.
+    /// Returns whether no broker reports that the member holds records there.
     async fn broadcast(&self, request: &Isolate) -> bool {
         let peers = Arc::clone(&self.broker.peers.states().borrow());
         let able = peers.iter().filter(|(_, it)| it.alive && it.version >= version::SHARE_RECOVERY);
         let sent =
             able.map(|(node, _)| self.store.isolations.send(Route::to(*node), request.clone()));
-        join_all(sent).await.into_iter().all(|is_busy| is_busy == Some(false))
+        join_all(sent).await.into_iter().all(|is_busy| is_busy != Some(true))
     }
 
     fn must_yield(&self, member: &Member) -> bool {

@@ -49,7 +49,7 @@ impl Item for Measure {
 impl Item for Isolate {
     /// Whether the member still holds records.
     type Reply = bool;
-    const TIMEOUT: Duration = isolation::REFRESH_EVERY;
+    const TIMEOUT: Duration = isolation::REPLY_WAIT;
 
     fn request(isolate: Vec<Self>) -> peer::Request {
         encode(&Request { isolate, ..Request::default() })
