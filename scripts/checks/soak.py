@@ -101,6 +101,7 @@ def compatibility() -> list[Step]:
         part("schema registry and enforcement", f'{CLIENTS}/schemas.sh "$JANGBU"'),
         part("share groups with real clients", f'{CLIENTS}/queues.sh "$JANGBU"'),
         part("Kafka Streams, exactly once", again(f"{CLUSTER} streams --rounds 3"), 2),
+        part("streams groups, compared with Kafka", f'{CLIENTS}/streams-groups.sh "$JANGBU"'),
         part("Flink, exactly once", again(f"{CLUSTER} flink --rounds 3"), 2),
         part("responses compared with a live Kafka", f'{CLIENTS}/responses.sh "$JANGBU" --live'),
         part("cluster links from Kafka", f'{CLIENTS}/links.sh "$JANGBU"'),

@@ -40,6 +40,9 @@ ELSEWHERE = {
     10003: "`jangbu backup`",
     10004: "`jangbu cluster conflicts`",
     10005: "`jangbu link`",
+    10006: "`jangbu group redrive --only-group`",
+    88: "Streams (three-node suite)",
+    89: "`kafka-streams-groups`",
 }
 CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
 

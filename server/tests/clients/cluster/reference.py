@@ -18,11 +18,11 @@ class ReferenceNode:
     def __init__(self, number, home, port):
         self.number, self.home, self.kafka, self.begun = number, home / f"kafka{number}", f"127.0.0.1:{port}", False
 
-    def start(self, quorum):
+    def start(self, quorum, *settings):
         env = {**os.environ, "KAFKA_NODE": str(self.number), "KAFKA_QUORUM": quorum, "KAFKA_REPLICAS": "3",
                "KAFKA_PORT": self.kafka.split(":")[1], "KAFKA_HEAP": "400m"}
         verb, self.begun = "restart" if self.begun else "start", True
-        subprocess.Popen([SCRIPT, verb, self.home], env=env, stdout=subprocess.DEVNULL)
+        subprocess.Popen([SCRIPT, verb, self.home, *settings], env=env, stdout=subprocess.DEVNULL)
 
     def pid(self):
         try:

@@ -2,7 +2,6 @@
 
 import json
 import multiprocessing
-import os
 import random
 import statistics
 import subprocess
@@ -14,7 +13,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 from responses.session import Session
 
-from .site import SECONDS, Jangbu, Kafka, directory, until
+from .site import SECONDS, Jangbu, Kafka, cpu_seconds, directory, until
 
 PROGRAM, JARS = sys.argv[1:3]
 PARTITIONS, RECORDS, RECORD_BYTES, ROUNDS, IDLE_PARTITIONS = 8, 2_000_000, 1000, 3, 2000
@@ -43,11 +42,6 @@ config.storage.replication.factor=1
 
 def note(text):
     print(text, file=sys.stderr, flush=True)
-
-
-def cpu_seconds(*pids):
-    fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
-    return sum(int(it[11]) + int(it[12]) for it in fields) / os.sysconf("SC_CLK_TCK")
 
 
 def peak_mib(pid):

@@ -32,6 +32,11 @@ def until(attempt, what):
     return result
 
 
+def cpu_seconds(*pids):
+    fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
+    return sum(int(it[11]) + int(it[12]) for it in fields) / os.sysconf("SC_CLK_TCK")
+
+
 class Side:
     def __init__(self, program, address):
         self.program, self.address = program, address
@@ -72,6 +77,10 @@ class Jangbu(Side):
         self.nodes = [self.spawn(at) for at in range(count)]
         for node in self.nodes:
             assert node.stdout.readline(), "a node did not start"
+
+    @property
+    def pid(self):
+        return self.nodes[0].pid
 
     def offline(self, line, at):
         """Runs a command on the directory of a stopped node."""

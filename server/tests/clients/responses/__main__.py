@@ -77,8 +77,8 @@ def main():
     args = parser.parse_args()
     if args.record and args.pattern:
         parser.error("--record takes no pattern")
-    for module in ("cluster", "configs", "groups", "records", "security", "shares", "topics", "transactions"):
-        importlib.import_module(f".cases.{module}", __package__)
+    for module in sorted(Path(__file__).with_name("cases").glob("[a-z]*.py")):
+        importlib.import_module(f".cases.{module.stem}", __package__)
     apis = [api for api in sorted(SCENARIOS) if args.pattern in api]
     if not apis:
         parser.error(f"no API name contains {args.pattern}")

@@ -26,7 +26,7 @@ TRANSIENT = {5, 6, 14, 15, 16, 51}
 METADATA_WRITES = ("Create", "Alter", "Incremental", "DeleteTopics", "DeleteAcls")
 KEYS = (
     "Name Topic TopicName TopicId PartitionIndex Partition Index GroupId Key ApiKey User ResourceName "
-    "TransactionalId Feature EntityType Mechanism"
+    "TransactionalId Feature EntityType Mechanism SubtopologyId StatusCode"
 ).split()
 # Compared only by whether they are set.
 FREE = (

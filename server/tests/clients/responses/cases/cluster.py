@@ -8,6 +8,14 @@ def api_versions(s):
     s.check("valid", ClientSoftwareName="test", ClientSoftwareVersion="1.0")
     if s.version >= 3:
         s.check("invalid name", ClientSoftwareName="a b", ClientSoftwareVersion="1.0")
+    if s.version >= 5:
+        cluster = s.must("Metadata", 12)
+        right = dict(ClientSoftwareName="test", ClientSoftwareVersion="1.0", ClusterId=cluster["ClusterId"], NodeId=1)
+        s.check("expected node", right)
+        s.check("other node", right, NodeId=9)
+        s.check("other cluster", right, ClusterId="other")
+        s.check("no node", right, NodeId=-1)
+        s.check("no cluster", right, ClusterId=None)
 
 
 @scenario("DescribeCluster")

@@ -2,7 +2,8 @@
 
 from ..batches import TRANSACTIONAL, batch
 from ..session import scenario
-from .groups import stable
+from .groups import stable, subscribing
+from .streams import running, starting
 
 LONG = {"TransactionTimeoutMs": 900_000}
 
@@ -94,7 +95,7 @@ def txn_offset_commit(s):
 
     def commit(name=topic, index=0, **fields):
         partition = dict(fields, PartitionIndex=index, CommittedOffset=1)
-        return dict(producer, GroupId=group, Topics=[dict(Name=name, Partitions=[partition])])
+        return dict(producer, GroupId=group, Topics=[dict(Name=name, TopicId=s.id(name), Partitions=[partition])])
 
     s.check("offsets not added", commit())
     s.must("AddOffsetsToTxn", 3, GroupId=group, **producer)
@@ -109,6 +110,12 @@ def txn_offset_commit(s):
     s.check("member", member)
     s.check("unknown member", member, MemberId="nobody")
     s.check("wrong generation", member, GenerationIdOrMemberEpoch=9)
+    modern = s.must("ConsumerGroupHeartbeat", 1, **subscribing(s, topic))
+    streams = running(s, starting(s, dict(SourceTopics=[topic])))
+    for base, epoch in {"modern": modern["MemberEpoch"], "app": streams["MemberEpoch"], "missing": 1}.items():
+        s.must("AddOffsetsToTxn", 3, GroupId=s.name(base), **producer)
+        for case, given in {"member": epoch, "earlier epoch": 0, "later epoch": 9}.items():
+            s.check(f"{case} of {base}", member, GroupId=s.name(base), MemberId="m", GenerationIdOrMemberEpoch=given)
 
 
 @scenario("WriteTxnMarkers")

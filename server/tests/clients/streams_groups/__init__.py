@@ -1,0 +1,1 @@
+"""Streams groups under real Kafka Streams applications. Start it with streams-groups.sh."""
