@@ -147,7 +147,10 @@ fn a_completion_adds_a_row_while_the_queue_is_full() {
     let adding = log.clone();
     let added = durable(|done| {
         let add = move |_: jangbu_engine::Result<()>| {
-            done(all_aborted(0, 20).into_iter().try_for_each(|row| adding.add_aborted(row)));
+            let added = all_aborted(0, 20).into_iter().try_for_each(|row| adding.add_aborted(row));
+            // As the last handle, it would close RocksDB on this thread while the process exits.
+            drop(adding);
+            done(added);
         };
         log.append(vec![batch_entry(0, 1, 20, 10)], Box::new(add))
     });
