@@ -3,7 +3,8 @@
 //! 1. Each completes an operation that it began in the phase, within [`DEADLINE`].
 //! 2. A period of [`QUIET`] without a new term begins within [`DEADLINE`].
 //! 3. Each then completes another operation, since the first may have preceded the cluster's reaction to the faults.
-//! 4. Within [`DEADLINE`], every node of the core serves, and its renewed replicas of those groups vote.
+//! 4. Within [`DEADLINE`], every node of the core serves, and its renewed replicas of those groups vote, unless the leader is outside the
+//!    core: it keeps its majority, and may be unable to reach them.
 //!
 //! Meanwhile, no node of the core may keep reporting a healthy cluster while an actor is stalled, with or without a majority.
 
@@ -89,7 +90,11 @@ impl Liveness<'_> {
         for node in self.run.context.forgetful.iter().copied() {
             loop {
                 let (goals, replicas) = (self.poll().await, world::replicas(node));
-                let renewing = replicas.iter().filter(|replica| replica.is_renewing).map(group_of);
+                let core = self.quorums.borrow().core.clone();
+                let is_due = |replica: &&ReplicaState| {
+                    replica.is_renewing && replica.leader.is_none_or(|it| core.contains(&it))
+                };
+                let renewing = replicas.iter().filter(is_due).map(group_of);
                 let mut late =
                     renewing.filter(|it| goals.iter().any(|goal| goal.groups.contains(it)));
                 let late = match late.next() {
