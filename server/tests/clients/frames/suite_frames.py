@@ -186,7 +186,7 @@ def unsupported_version():
 
 @test("unsupported-api-versions-version")
 def unsupported_api_versions():
-    for version in [5, 99, 32767]:
+    for version in [6, 99, 32767]:
         with connect() as s:
             s.sendall(api_versions(5, version))
             correlation, body = answer(s)

@@ -27,7 +27,7 @@ type scenario struct {
 }
 
 var (
-	literals  = []string{"TOPIC $T", "TOPIC $N", "GROUP $G", "GROUP $G-new", "GROUP $G-share", "TRANSACTIONAL_ID $X", "CLUSTER kafka-cluster"}
+	literals  = []string{"TOPIC $T", "TOPIC $N", "GROUP $G", "GROUP $G-new", "GROUP $G-share", "GROUP $G-streams", "TRANSACTIONAL_ID $X", "CLUSTER kafka-cluster"}
 	wildcards = []string{"TOPIC *", "GROUP *", "TRANSACTIONAL_ID *", "CLUSTER kafka-cluster"}
 	prefixes  = []string{"TOPIC $P", "GROUP $P", "TRANSACTIONAL_ID $P"}
 )

@@ -51,6 +51,9 @@ var probes = []probe{
 	{kmsg.ListGroups, `{}`},
 	{kmsg.ConsumerGroupHeartbeat, `{"Group":"$G-new","MemberID":"m","RebalanceTimeoutMillis":1000,"SubscribedTopicNames":["$T"],"Topics":[]}`},
 	{kmsg.ConsumerGroupDescribe, `{"Groups":["$G-new"],"IncludeAuthorizedOperations":true}`},
+	{kmsg.StreamsGroupHeartbeat, `{"Group":"$G-streams","MemberID":"m","ProcessID":"p","RebalanceTimeoutMillis":1000,"ActiveTasks":[],"StandbyTasks":[],"WarmupTasks":[],` +
+		`"Topology":{"Subtopologies":[{"SubtopologyID":"0","SourceTopics":["$T"]}]}}`},
+	{kmsg.StreamsGroupDescribe, `{"Groups":["$G-streams"],"IncludeAuthorizedOperations":true}`},
 
 	{kmsg.AlterShareGroupOffsets, resetShare},
 	{kmsg.DescribeShareGroupOffsets, `{"Groups":[{"GroupID":"$G-share",` + topicZero + `}]}`},
@@ -66,7 +69,7 @@ var probes = []probe{
 	{kmsg.InitProducerID, initialize},
 	{kmsg.AddPartitionsToTxn, `{` + producer + `,` + topicZero + `,"Transactions":[{` + producer + `,` + topicZero + `}]}`},
 	{kmsg.AddOffsetsToTxn, `{` + producer + `,"Group":"$G"}`},
-	{kmsg.TxnOffsetCommit, `{` + producer + `,"Group":"$G","Topics":[{"Topic":"$T","Partitions":[{"LeaderEpoch":-1}]}]}`},
+	{kmsg.TxnOffsetCommit, `{` + producer + `,"Group":"$G","Topics":[{"Topic":"$T","TopicID":$ID,"Partitions":[{"LeaderEpoch":-1}]}]}`},
 	{kmsg.EndTxn, `{` + producer + `}`},
 	{kmsg.DescribeTransactions, `{"TransactionalIDs":["$X"]}`},
 	{kmsg.ListTransactions, `{}`},

@@ -29,6 +29,8 @@ type slot struct {
 	id     string
 	client *kgo.Client
 	sent   []chan kgo.ProduceResult
+	// Of the transfers topic, once known.
+	topicID [16]byte
 }
 
 type teller struct {
@@ -166,6 +168,15 @@ func (s *slot) offset(ctx context.Context, group string, offset int64) (err erro
 	partition.Offset = offset
 	request.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: transfers, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{partition}}}
 	return retry(ctx, func() error {
+		if s.topicID == [16]byte{} {
+			metadata := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(transfers)}}}
+			found, err := metadata.RequestWith(ctx, s.client)
+			if err != nil {
+				return err
+			}
+			s.topicID = found.Topics[0].TopicID
+		}
+		request.Topics[0].TopicID = s.topicID
 		response, err := request.RequestWith(ctx, s.client)
 		if err != nil {
 			return err
