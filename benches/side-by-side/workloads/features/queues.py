@@ -30,7 +30,7 @@ SIDES = ("jangbu", "kafka", "kafka-fsync")
 WORKERS, SOME_WORKERS = (1, 16, 200), 16
 # Kafka assigns nothing before a member's second heartbeat, which by default would add 5 s to every run.
 HEARTBEATS = ("group.share.min.heartbeat.interval.ms=1000", "group.share.heartbeat.interval.ms=1000")
-WARM_UP_S = 20
+WARM_UP_S = 90
 # While the JVM compiles, Kafka's rate rises slowly enough to look steady.
 JVM_WARM_UP_S = 60
 UNLIMITED_MS = 600_000
