@@ -96,7 +96,7 @@ bench-repair: build ## Measure the repair of one batch in 5 GB and the refill of
 bench-links: build ## Measure a cluster link from Kafka against MirrorMaker 2; OPTIONS=--json
 	@server/tests/clients/links.sh "$${CARGO_TARGET_DIR:-target}/release/jangbu" --bench $(OPTIONS)
 
-bench-streams: build ## Measure the handovers and heartbeats of streams groups against Kafka in five minutes; OPTIONS=--json
+bench-streams: build ## Measure the handovers and heartbeats of streams groups against Kafka in six minutes; OPTIONS=--json
 	@server/tests/clients/streams-groups.sh "$${CARGO_TARGET_DIR:-target}/release/jangbu" --bench $(OPTIONS)
 
 bench-backup: build ## Measure backup, restore and tiered storage against SeaweedFS; OPTIONS=--help
