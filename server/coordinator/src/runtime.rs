@@ -37,4 +37,4 @@ pub(crate) use machine::Effects;
 pub use machine::{EffectsOf, Now, StateMachine, Token, Transactional, Write};
 pub use shard::{Request, Shard};
 pub use shards::Shards;
-pub use topic::{InternalTopic, partition_of};
+pub use topic::{InternalTopic, log_of, partition_of};

@@ -10,6 +10,8 @@ use jangbu_base::config::kafka::BrokerConfigs;
 use jangbu_boxed::boxed;
 use jangbu_broker::{Broker, topics};
 use jangbu_controller::Topic;
+use jangbu_engine::PartitionId;
+use uuid::Uuid;
 
 /// A topic in which a coordinator stores its records.
 #[derive(Debug)]
@@ -19,6 +21,11 @@ pub struct InternalTopic {
     pub configs: &'static [(&'static str, &'static str)],
     /// The partition count and replication factor that it is created with.
     pub shape: fn(&BrokerConfigs) -> (usize, usize),
+}
+
+/// The log of a topic's partition, if both exist.
+pub fn log_of(broker: &Broker, topic: Uuid, index: i32) -> Option<PartitionId> {
+    Some(broker.topic_by_id(topic)?.partitions.get(usize::try_from(index).ok()?)?.group)
 }
 
 /// The partition that a key, such as a group id, belongs to, as in Kafka: by Java's hash of it.

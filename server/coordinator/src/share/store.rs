@@ -24,7 +24,7 @@ use uuid::Uuid;
 use super::Deliveries;
 use super::backlog::measure::Measurer;
 use crate::outbox::{Outbox, Route, deposed};
-use crate::runtime::partition_of;
+use crate::runtime::{log_of, partition_of};
 use crate::{groups, versions};
 use jangbu_base::protocol::proto::share::{
     Isolate, Key, Measure, Operation, Outcome, Response, State,
@@ -174,8 +174,7 @@ pub(super) fn key_of(group: &str, topic: Uuid, partition: i32) -> Key {
 
 /// The partition whose records `key` is about.
 pub(super) fn source_of(broker: &Broker, key: &Key) -> Option<PartitionId> {
-    let topic = broker.topic_by_id(Uuid::from_slice(&key.topic_id).ok()?)?;
-    Some(topic.partitions.get(usize::try_from(key.partition).ok()?)?.group)
+    log_of(broker, Uuid::from_slice(&key.topic_id).ok()?, key.partition)
 }
 
 fn is_enabled(broker: &Broker) -> bool {

@@ -17,6 +17,7 @@ use crate::groups::effects::Reply;
 use crate::groups::replies::{reply, stored};
 use crate::groups::shard::Ask;
 use crate::groups::{Coordinator, MemberDescription};
+use crate::runtime::log_of;
 
 /// How long a subscription to an unknown topic waits for this node's metadata to catch up.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
@@ -207,10 +208,7 @@ impl Coordinator {
     /// Raises offsets to their log start, so that a reset below it does not count as records lost to retention.
     #[boxed]
     pub async fn clamp_to_logs(&self, offsets: &mut [(Uuid, i32, i64)]) {
-        let source = |&(topic, index, _): &(Uuid, i32, i64)| {
-            let topic = self.broker().topic_by_id(topic)?;
-            Some(topic.partitions.get(usize::try_from(index).ok()?)?.group)
-        };
+        let source = |&(topic, index, _): &(Uuid, i32, i64)| log_of(self.broker(), topic, index);
         let sources = offsets.iter().filter_map(source).collect();
         let logs = self.broker().reported_ranges(&sources).await;
         for entry in offsets.iter_mut().filter(|entry| entry.2 >= 0) {

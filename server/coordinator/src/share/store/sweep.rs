@@ -10,6 +10,7 @@ use jangbu_base::protocol::version;
 use uuid::Uuid;
 
 use super::{Store, key_of};
+use crate::runtime::log_of;
 
 /// Of one sweep. Each takes a place among its leader's open share partitions for a few seconds.
 const KEYS_MAX: usize = 256;
@@ -21,10 +22,7 @@ impl Store {
         }
         let mut places = BTreeSet::new();
         self.each_start(|_, topic, index, _| _ = places.insert((topic, index)));
-        let source = |topic, index: i32| {
-            let topic = self.broker.topic_by_id(topic)?;
-            Some(topic.partitions.get(usize::try_from(index).ok()?)?.group)
-        };
+        let source = |topic, index| log_of(&self.broker, topic, index);
         let sources = places.iter().filter_map(|&(topic, index)| source(topic, index)).collect();
         let logs = self.broker.reported_ranges(&sources).await;
         let logs: BTreeMap<_, _> = places
