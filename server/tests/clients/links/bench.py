@@ -77,7 +77,7 @@ def fill(kafka):
 def catch_up(kafka, home, with_link):
     with ExitStack() as stack:
         jangbu = Jangbu(stack, home, PROGRAM, 1)
-        pids, read = [jangbu.nodes[0].pid], ends(jangbu, "backlog")
+        pids, read = [jangbu.pid], ends(jangbu, "backlog")
         if with_link:
             jangbu.run(f"link create old --source {kafka.address} --topic backlog")
         else:
@@ -160,7 +160,7 @@ def idle(kafka, home):
         until(lambda: linked.link()["lag_records"] == 0, "every partition is fetched")
         # Partitions quiesce after a minute.
         time.sleep(70)
-        pids = [side.nodes[0].pid for side in (linked, plain)]
+        pids = [side.pid for side in (linked, plain)]
         before = [cpu_seconds(pid) for pid in pids]
         time.sleep(30)
         mirrored, ordinary = ((cpu_seconds(pid) - used) / 30 for pid, used in zip(pids, before, strict=True))
