@@ -16,6 +16,8 @@ mod log;
 mod maintenance;
 mod metrics;
 mod options;
+#[doc(hidden)]
+pub mod platform;
 mod state;
 mod store;
 mod write;

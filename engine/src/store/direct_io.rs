@@ -5,14 +5,16 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use rustix::fs::{Advice, OFlags};
-
 use crate::error::Result;
+use crate::platform::{self, DIRECT};
 use crate::store::format::unusable;
 
 /// `None` if the file system has no direct I/O. Any other error says nothing about that.
 fn open_direct(path: &Path) -> io::Result<Option<File>> {
-    match File::options().read(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path) {
+    if DIRECT.is_empty() {
+        return Ok(None);
+    }
+    match File::options().read(true).custom_flags(DIRECT.bits().cast_signed()).open(path) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) =>
         {
@@ -39,6 +41,6 @@ pub(crate) fn open_uncached(path: &Path) -> io::Result<File> {
     }
     let file = File::open(path)?;
     // Without direct I/O, evicting the file is the only way to reach the disk.
-    let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
+    platform::evict(&file);
     Ok(file)
 }

@@ -32,6 +32,7 @@ use crate::encoding::keys::BucketId;
 use crate::encoding::record::{Pointer, stated_bytes};
 use crate::error::Error;
 use crate::ids::{Index, PartitionId};
+use crate::platform::DIRECT;
 use crate::store::direct_io::open_uncached;
 use crate::store::read_error::is_file_damage;
 
@@ -133,7 +134,7 @@ impl Payloads {
     fn options(&self) -> OpenOptions {
         let mut options = File::options();
         if self.is_direct {
-            options.custom_flags(OFlags::DIRECT.bits().cast_signed());
+            options.custom_flags(DIRECT.bits().cast_signed());
         }
         options
     }
@@ -235,7 +236,7 @@ impl Reader<'_> {
     /// Switches between direct and buffered I/O, which needs no second descriptor.
     fn switch(&self, is_buffered: &mut bool, to_buffered: bool) -> io::Result<()> {
         if self.may_switch && *is_buffered != to_buffered {
-            let flags = if to_buffered { OFlags::empty() } else { OFlags::DIRECT };
+            let flags = if to_buffered { OFlags::empty() } else { DIRECT };
             rustix::fs::fcntl_setfl(&self.file, flags)?;
             *is_buffered = to_buffered;
         }

@@ -58,6 +58,19 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Lowers the priority of this thread. Only on Linux does `nice` leave the other threads alone, so elsewhere it does nothing.
+pub(crate) fn lower_priority(nice: i32) -> std::io::Result<()> {
+    if cfg!(target_os = "linux") {
+        rustix::process::nice(nice)?;
+    }
+    Ok(())
+}
+
+/// The name of this machine.
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
 /// The descriptors that the parent process has left open, besides the standard streams. Only they lack `O_CLOEXEC`.
 pub(crate) fn inherited_descriptors() -> usize {
     static COUNT: LazyLock<usize> = LazyLock::new(|| {

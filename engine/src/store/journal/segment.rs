@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use rustix::fs::OFlags;
 
+use crate::platform::DIRECT;
 use crate::store::db::log_file::{self, BLOCK_BYTES, RECYCLABLE_HEADER_BYTES as HEADER_BYTES};
 use crate::store::payload::buffer::{BLOCK_BYTES as PAGE_BYTES, Buffer};
 
@@ -29,7 +30,7 @@ pub(super) struct Segment {
 }
 
 fn open(path: &Path, is_direct: bool) -> io::Result<File> {
-    let flags = if is_direct { OFlags::DIRECT } else { OFlags::empty() };
+    let flags = if is_direct { DIRECT } else { OFlags::empty() };
     let mut options = File::options();
     options.write(true).create(true).truncate(false).custom_flags(flags.bits().cast_signed());
     options.open(path)

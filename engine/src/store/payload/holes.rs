@@ -12,33 +12,23 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use rustix::fs::{FallocateFlags, FsWord, SeekFrom, fallocate, seek, statfs};
+use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use super::Payloads;
 use super::buffer::BLOCK_BYTES;
 use crate::encoding::keys::BucketId;
+use crate::platform;
 
 /// The most that one call frees: syncs wait while the file system discards blocks.
 const HOLE_BYTES_MAX: u64 = 8 << 20;
 /// A shorter gap holds no record, only a frame header or the length of the next batch.
 const GAP_BYTES_MIN: u64 = 61;
 
-/// File system types, from `linux/magic.h`.
-const BTRFS: FsWord = 0x9123_683e;
-const TMPFS: FsWord = 0x0102_1994;
-
 /// Whether holes free their blocks on the file system of `dir`.
 pub(super) fn free_space_in(dir: &Path) -> bool {
     fail::fail_point!("engine-holes-free-nothing", |_| false);
-    statfs(dir).is_ok_and(|found| free_space_on(found.f_type, found.f_files))
-}
-
-/// Btrfs frees an extent only when no part of it is referenced, although a hole lowers the file's block count. Measuring the effect
-/// is unreliable: space returns with a later commit, and other writers take it. Below overlayfs or NFS, Btrfs shows only by its
-/// lack of an inode count.
-fn free_space_on(kind: FsWord, inodes: u64) -> bool {
-    kind == TMPFS || (kind != BTRFS && inodes > 0)
+    platform::holes_free_space(dir)
 }
 
 /// How much of a gap between kept ranges is removed.
@@ -105,8 +95,7 @@ impl Payloads {
                 };
                 pace()?;
                 gap.start = gap.end.min((start + 1).next_multiple_of(HOLE_BYTES_MAX));
-                let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-                fallocate(&file, flags, start, gap.start - start).inspect_err(|error| {
+                platform::punch_hole(&file, start, gap.start - start).inspect_err(|error| {
                     self.holes_free_space.fetch_and(*error != Errno::OPNOTSUPP, Ordering::Relaxed);
                 })?;
             }
@@ -120,13 +109,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn holes_are_not_trusted_on_btrfs_even_below_another_file_system() {
-        let (ext4, overlay) = (0xef53, 0x794c_7630);
-        assert!(free_space_on(ext4, 100) && free_space_on(overlay, 100) && free_space_on(TMPFS, 0));
-        assert!(!free_space_on(BTRFS, 0) && !free_space_on(overlay, 0));
-    }
 
     proptest! {
         #[test]

@@ -9,7 +9,6 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
 use super::inodes::BALLAST_MAX;
@@ -76,7 +75,7 @@ impl Ballast {
         }
         let extent = (bytes / EXTENTS).max(1).next_multiple_of(EXTENT_BYTES_MIN);
         let allocate =
-            |at: u64| fallocate(&file, FallocateFlags::empty(), at, extent.min(bytes - at));
+            |at: u64| jangbu_engine::platform::allocate(&file, at, extent.min(bytes - at));
         let allocated = match (0..bytes.div_ceil(extent)).map(|n| n * extent).try_for_each(allocate)
         {
             Err(Errno::OPNOTSUPP) => {

@@ -1,0 +1,84 @@
+//! The file system calls that only Linux has, with fallbacks for other systems.
+//!
+//! Invariant: a fallback reports the feature as unsupported, as some file systems on Linux do, so callers have one code path.
+
+pub use self::system::allocate;
+pub(crate) use self::system::{DIRECT, evict, holes_free_space, punch_hole};
+
+#[cfg(target_os = "linux")]
+mod system {
+    use std::fs::File;
+    use std::path::Path;
+
+    use rustix::fs::{Advice, FallocateFlags, FsWord, OFlags, fadvise, fallocate, statfs};
+    use rustix::io::Result;
+
+    /// The flag for direct I/O; empty where there is none.
+    pub(crate) const DIRECT: OFlags = OFlags::DIRECT;
+
+    /// File system types, from `linux/magic.h`.
+    const BTRFS: FsWord = 0x9123_683e;
+    const TMPFS: FsWord = 0x0102_1994;
+
+    /// Reserves the blocks of a range, and extends the file to its end.
+    ///
+    /// # Errors
+    /// `OPNOTSUPP` where that needs writing.
+    pub fn allocate(file: &File, start: u64, bytes: u64) -> Result<()> {
+        fallocate(file, FallocateFlags::empty(), start, bytes)
+    }
+
+    pub(crate) fn punch_hole(file: &File, start: u64, bytes: u64) -> Result<()> {
+        fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, start, bytes)
+    }
+
+    /// Drops a file's clean pages from the page cache, if possible.
+    pub(crate) fn evict(file: &File) {
+        let _ = fadvise(file, 0, None, Advice::DontNeed);
+    }
+
+    /// Whether holes free their blocks on the file system of `dir`.
+    pub(crate) fn holes_free_space(dir: &Path) -> bool {
+        statfs(dir).is_ok_and(|found| free_space_on(found.f_type, found.f_files))
+    }
+
+    /// Btrfs frees an extent only when no part of it is referenced, although a hole lowers the file's block count. Measuring the effect
+    /// is unreliable: space returns with a later commit, and other writers take it. Below overlayfs or NFS, Btrfs shows only by its
+    /// lack of an inode count.
+    fn free_space_on(kind: FsWord, inodes: u64) -> bool {
+        kind == TMPFS || (kind != BTRFS && inodes > 0)
+    }
+
+    #[test]
+    fn holes_are_not_trusted_on_btrfs_even_below_another_file_system() {
+        let (ext4, overlay) = (0xef53, 0x794c_7630);
+        assert!(free_space_on(ext4, 100) && free_space_on(overlay, 100) && free_space_on(TMPFS, 0));
+        assert!(!free_space_on(BTRFS, 0) && !free_space_on(overlay, 0));
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod system {
+    use std::fs::File;
+    use std::path::Path;
+
+    use rustix::fs::OFlags;
+    use rustix::io::{Errno, Result};
+
+    pub(crate) const DIRECT: OFlags = OFlags::empty();
+
+    /// Always unsupported.
+    pub fn allocate(_: &File, _: u64, _: u64) -> Result<()> {
+        Err(Errno::OPNOTSUPP)
+    }
+
+    pub(crate) fn punch_hole(_: &File, _: u64, _: u64) -> Result<()> {
+        Err(Errno::OPNOTSUPP)
+    }
+
+    pub(crate) fn evict(_: &File) {}
+
+    pub(crate) fn holes_free_space(_: &Path) -> bool {
+        false
+    }
+}
