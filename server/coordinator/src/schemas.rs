@@ -58,7 +58,7 @@ pub struct Registry {
     cache: Arc<Cache>,
     parsers: Arc<Semaphore>,
     writes: Arc<Semaphore>,
-    /// Deletions and changes of settings that this node has received and not finished.
+    /// Writes that this node has received and not finished.
     changes: Arc<Semaphore>,
     /// Held by the write that is running.
     turn: Mutex<()>,

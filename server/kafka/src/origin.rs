@@ -3,6 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use jangbu_panics::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::share_sessions::Lease;
 use jangbu_base::resources::metrics::bounded_label;
@@ -11,6 +15,8 @@ use jangbu_base::security::principal::Principal;
 
 /// Kafka's name and version for a client that has not sent them.
 const UNKNOWN: &str = "unknown";
+/// Commits of one connection and group that are closer than this count as a consumer's progress.
+const COMMIT_GAP: Duration = Duration::from_secs(60);
 
 /// The client of one connection.
 #[derive(Debug)]
@@ -24,6 +30,8 @@ pub(crate) struct Origin {
     /// Ends the share sessions of the connection together with it.
     pub(crate) share_lease: OnceLock<Arc<Lease>>,
     software: OnceLock<(String, String)>,
+    /// The group and the time of its last commit from outside a group.
+    last_commit: Mutex<Option<(String, Instant)>>,
 }
 
 impl Origin {
@@ -35,6 +43,7 @@ impl Origin {
             refused_fetches: AtomicU32::new(0),
             share_lease: OnceLock::new(),
             software: OnceLock::new(),
+            last_commit: Mutex::default(),
         }
     }
 
@@ -48,7 +57,15 @@ impl Origin {
             refused_fetches: AtomicU32::new(0),
             share_lease: self.share_lease.clone(),
             software,
+            last_commit: Mutex::default(),
         }
+    }
+
+    /// Notes a commit from outside `group`, and returns whether it is the first of a series. A reset of offsets is the same request
+    /// as the commit of a consumer that assigns its own partitions, but only the consumer keeps sending it.
+    pub(crate) fn begins_to_commit(&self, group: &str) -> bool {
+        let last = self.last_commit.lock().replace((group.to_owned(), Instant::now()));
+        last.is_none_or(|(other, at)| other != group || at.elapsed() >= COMMIT_GAP)
     }
 
     /// Records the software of the first ApiVersions request that names one (KIP-511).

@@ -58,8 +58,10 @@ impl Registry {
             let is_bare = std::mem::take(&mut form.is_bare);
             return release_resolved(access, &self.call(request).await?, is_bare);
         }
-        let Request::Change(change) = request else { return self.call(request).await };
-        match self.change_audited(access, change).await {
+        if !request.is_write() {
+            return self.call(request).await;
+        }
+        match self.write_audited(access, request).await {
             Err(error) if error.is(Code::Referenced) && !access.is_unrestricted() => {
                 Err(Code::Referenced.error("One or more references exist to the schema"))
             }
@@ -68,21 +70,51 @@ impl Registry {
     }
 
     /// Runs in its own task, so that a client cannot avoid the audit event by disconnecting.
-    async fn change_audited(
+    async fn write_audited(
         self: &Arc<Self>,
         access: &Access,
-        change: Change,
+        request: Request,
     ) -> Result<Bytes, Error> {
         let busy = |_| Code::Store.error("too many writes are waiting; retry");
         let permit = Arc::clone(&self.changes).try_acquire_owned().map_err(busy)?;
         let (registry, access) = (Arc::clone(self), access.clone());
         let changing = tokio::spawn(contained(async move {
             let _permit = permit;
-            let (action, subject, detail) = event(&change);
-            let result = registry.call(Request::Change(change)).await;
-            result.inspect(|_| access.changed(action, &subject, &detail))
+            match &request {
+                Request::Change(change) => {
+                    let (action, subject, detail) = event(change);
+                    let result = registry.call(request).await;
+                    result.inspect(|_| access.changed(action, &subject, &detail))
+                }
+                Request::Register { subject, .. } => {
+                    registry.register_audited(&access, subject.clone(), request).await
+                }
+                _ => Err(internal()),
+            }
         }));
         changing.await.unwrap_or_else(|_| Err(Error::in_doubt()))
+    }
+
+    /// Every serializer registers its schema when it starts, so only a new version is an event.
+    async fn register_audited(
+        self: &Arc<Self>,
+        access: &Access,
+        subject: String,
+        request: Request,
+    ) -> Result<Bytes, Error> {
+        let query = Query::Versions { subject: subject.clone(), listing: Listing::default() };
+        let known: Vec<Value> = match self.call(Request::Query(query)).await {
+            Ok(versions) => serde_json::from_slice(&versions).unwrap_or_default(),
+            Err(error) if error.is(Code::NoLeader) || error.is(Code::Timeout) => return Err(error),
+            Err(_) => Vec::new(),
+        };
+        let response = self.call(request).await?;
+        let registered: Value = serde_json::from_slice(&response).unwrap_or_default();
+        let (id, version) = (&registered["id"], &registered["version"]);
+        if !known.contains(version) {
+            access.changed("register_schema", &subject, &format!("id={id} version={version}"));
+        }
+        Ok(response)
     }
 
     async fn authorize(

@@ -36,7 +36,12 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let (code, error_message) = match call.access().check(Operation::Alter, Resource::Cluster) {
         Err(denied) => (denied.code(), None),
         Ok(()) => match discard(&broker, &request).await {
-            Ok(()) => (0, None),
+            Ok(()) => {
+                let DiscardRequest { topic, partition, start, end } = &request;
+                let detail = format!("partition={partition}, offsets={start}..{end}");
+                call.access().changed("discard_lost", topic, &detail);
+                (0, None)
+            }
             Err((error, message)) => (error.code(), Some(message)),
         },
     };

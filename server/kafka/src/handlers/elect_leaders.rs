@@ -58,6 +58,9 @@ pub(crate) async fn handle(
             let name = &name;
             async move {
                 let elected = elect(broker, name, topic, index, kind, deadline).await;
+                if elected.is_ok() {
+                    call.access().changed("elect_leader", name, &format!("partition={index}"));
+                }
                 (index, elected)
             }
         });

@@ -52,6 +52,13 @@ fn leave(
         .iter()
         .map(|m| (m.member_id.to_string(), m.group_instance_id.as_ref().map(ToString::to_string)))
         .collect();
-    shard(call, group)?
-        .act(|ask| ask.machine.leave(group, &who, ask.table, ask.now, ask.limits, ask.fx))?
+    let results = shard(call, group)?
+        .act(|ask| ask.machine.leave(group, &who, ask.table, ask.now, ask.limits, ask.fx))??;
+    // Only an admin client names a member without its id.
+    for ((member, instance), result) in who.iter().zip(&results) {
+        if let (true, Some(instance), Ok(())) = (member.is_empty(), instance, result) {
+            call.access().changed("remove_member", group, &format!("instance={instance}"));
+        }
+    }
+    Ok(results)
 }

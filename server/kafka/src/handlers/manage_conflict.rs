@@ -47,11 +47,13 @@ async fn serve(
     if !request.discard {
         call.access().check(Operation::Read, Resource::Topic(&conflict.topic)).map_err(denied)?;
     }
+    let access = call.access().clone();
     let serving = spawn_blocking(move || {
         if !request.discard {
             return broker.conflicts.read(&conflict, request.position);
         }
         broker.conflicts.discard(&conflict)?;
+        access.changed("discard_conflict", &conflict.topic, &format!("id={}", conflict.id));
         jangbu_log::warn!(
             conflict = conflict.id,
             topic = conflict.topic,

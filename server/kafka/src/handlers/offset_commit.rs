@@ -62,9 +62,15 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         return Ok(Answer::Now(Some(encode(&call, &response(request, refused, Ok(())))?)));
     }
     let shard = call.groups().shard(request.group_id.as_str());
+    let partitions = offsets.len();
     let waits = shard.clone().and_then(|shard| commit(&shard, &call, &request, offsets));
     let answer = async move {
         let committed = async { stored(&broker, waits?).await }.await;
+        let group = request.group_id.as_str();
+        let is_memberless = request.generation_id_or_member_epoch < 0 && partitions > 0;
+        if committed.is_ok() && is_memberless && call.origin.begins_to_commit(group) {
+            call.access().changed("reset_offsets", group, &format!("{partitions} partitions"));
+        }
         let response = response(request, refused, committed);
         // Encoding our own answer fails only on lengths that no request of bounded size leads to.
         encode(&call, &response).inspect_err(|error| jangbu_log::error!(%error)).ok()
