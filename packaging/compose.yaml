@@ -16,14 +16,9 @@ x-node: &node
   ulimits:
     nofile: 65536
   healthcheck:
-    # The image has no HTTP client.
-    test:
-      - CMD
-      - bash
-      - -c
-      - exec 3<>/dev/tcp/127.0.0.1/9600 && printf 'GET /readyz/replicas HTTP/1.0\r\n\r\n' >&3 && head -n 1 <&3 | grep -q ' 200 '
+    test: [CMD, jangbu, probe, replicas]
     interval: 5s
-    timeout: 3s
+    timeout: 5s
     start_period: 5m
 
 x-environment: &environment

@@ -22,4 +22,6 @@ pub use node::{scale, simulation};
 #[doc(hidden)]
 pub use jangbu_http::registry_checks;
 #[doc(hidden)]
+pub use jangbu_http::v1::groups::redrive;
+#[doc(hidden)]
 pub use jangbu_links::source as link_source;

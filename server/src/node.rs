@@ -339,6 +339,7 @@ impl Node {
         let links = Links::start(broker, &coordinators, registry, &tasks);
         opened.status.set_links(&links);
         let services = Arc::new(Services::new(Arc::clone(&coordinators), backups, links));
+        local::open_port(&services, opened);
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
         self.tasks.spawn(platform::task(security::complete(
             Arc::clone(broker),

@@ -1,8 +1,6 @@
 //! Lets `--log-filter` name the modules of the server and the engine without their layer: `jangbu_server::consensus` for
 //! `jangbu_server::replication::consensus`. Released versions know only the short names.
 
-use std::io::{self, IsTerminal};
-
 use jangbu_cli::{Command, DEFAULT_LOG_FILTER, LogStyle};
 use jangbu_terminal::output;
 use tracing::level_filters::LevelFilter;
@@ -69,17 +67,20 @@ const ENGINE_ALIASES: &[(&str, &str)] = &[
 pub(crate) fn log_to_stderr(command: &Command) {
     let (style, filter) = match command {
         Command::Serve(args) => (args.log, args.log_filter.as_str()),
+        Command::Kubernetes(_) => (LogStyle::Human, "error,jangbu_deploy=info"),
         _ => (LogStyle::Human, "warn"),
     };
     let filter = EnvFilter::builder().parse(expand(filter)).unwrap_or_else(|error| {
         output::note(&format!("warning: invalid log filter {filter:?} ({error}); using info"));
         EnvFilter::new(DEFAULT_LOG_FILTER)
     });
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    let log = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(crate::log_lines::Stderr::new(style));
     // Reporting a failed write on the same stream would panic, as after a terminal was closed.
     let log = log.log_internal_errors(false);
     match style {
-        LogStyle::Human => log.with_ansi(io::stderr().is_terminal()).init(),
+        LogStyle::Human => log.with_ansi(false).init(),
         LogStyle::Json => log.json().init(),
     }
 }

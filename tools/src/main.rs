@@ -10,7 +10,10 @@ mod cpu;
 mod inspect;
 mod link_source;
 mod log_filter;
+mod log_lines;
+mod ownership;
 mod recover;
+mod redriver;
 mod restore;
 mod serve;
 
@@ -35,12 +38,20 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return explain::report(&error.into(), cli.json),
     };
+    let owned = ownership::Owned::written_by(&cli.command);
     let done = runtime.block_on(run(&cli));
+    let done = done.and(owned.iter().try_for_each(ownership::Owned::hand_over));
     // A read from standard input may never return, so it is not waited for.
     runtime.shutdown_background();
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => explain::report(&error, cli.json),
+        Err(error) => {
+            let code = explain::report(&error, cli.json);
+            match &cli.command {
+                Command::Serve(args) => serve::failure::report(args, &error).unwrap_or(code),
+                _ => code,
+            }
+        }
     }
 }
 
@@ -53,6 +64,8 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     apply::install_registry_checks();
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.json).await,
+        Command::Probe(args) => jangbu_deploy::probe::run(args, cli.json).await,
+        Command::Kubernetes(command) => jangbu_deploy::kubernetes::run(command, cli.json).await,
         Command::Init(args) => init::run(args, cli.json),
         Command::Apply(args) => apply::run(args, cli.json).await,
         Command::Cert(command) => init::cert::run(command, cli.json),

@@ -4,6 +4,7 @@
 //! standard error.
 
 mod checksums;
+pub(crate) mod failure;
 mod security;
 mod signals;
 mod systemd;
@@ -40,6 +41,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let _fail_points = fail::has_failpoints().then(fail::FailScenario::setup);
     let settings = configure(args)?;
     crate::link_source::install();
+    crate::redriver::install();
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
     let Settings { node: config, security, http, .. } = &settings;
     let has_console = http.has_console();

@@ -157,7 +157,8 @@ impl Connection {
         address: &str,
         config: &Config,
     ) -> Result<Self> {
-        let halves = node.connect().await.map_err(|error| Error::unreachable(address, error))?;
+        let halves = node.connect_to(address).await;
+        let halves = halves.map_err(|error| Error::unreachable(address, error))?;
         let (mut connection, mut writer) = Self::start(halves, address, config);
         connection.negotiate(&mut writer).await?;
         connection.tasks.push(tokio::spawn(writer.run()).abort_handle());

@@ -1,6 +1,6 @@
-//! Sends a client's requests to a node in the same process, whatever address they are for.
+//! Sends a client's requests to a node in the same process.
 //!
-//! For the `jangbu` binary; not part of the stable API. Only requests that any broker accepts work this way.
+//! For the `jangbu` binary; not part of the stable API.
 
 use std::io;
 use std::pin::Pin;
@@ -20,6 +20,11 @@ pub type Halves = (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send 
 pub trait InProcess: Send + Sync {
     /// Opens a Kafka connection that needs no handshake.
     fn connect(&self) -> Reply<'_, io::Result<Halves>>;
+
+    /// As [`Self::connect`], for a node that can also reach the broker at `address`.
+    fn connect_to<'a>(&'a self, _address: &'a str) -> Reply<'a, io::Result<Halves>> {
+        self.connect()
+    }
 
     /// The status and body of the schema registry's response.
     fn registry<'a>(

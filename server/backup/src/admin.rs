@@ -15,7 +15,8 @@ use tokio::time::timeout;
 
 use self::jobs::Job;
 pub(crate) use self::jobs::Jobs;
-use crate::{Backups, topic_restore};
+use crate::Backups;
+use crate::topic_restore::{self, Started};
 use jangbu_base::protocol::proto::admin::backup_request::Action;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome, Verification};
 use jangbu_base::protocol::proto::backup::now::Verified;
@@ -54,6 +55,34 @@ impl Backups {
             })?;
         }
         self.jobs.poll(&request).await
+    }
+
+    /// Runs a job to its end.
+    #[boxed]
+    pub async fn complete(
+        self: &Arc<Self>,
+        access: &Access,
+        mut request: BackupRequest,
+    ) -> Result<Outcome, Refusal> {
+        loop {
+            match self.manage(access, request.clone()).await? {
+                BackupResponse { outcome: Some(outcome), .. } => return Ok(outcome),
+                BackupResponse { job, .. } => request.job = job,
+            }
+        }
+    }
+
+    /// Begins the restore of a topic, which the cluster then completes by itself.
+    #[boxed]
+    pub async fn begin_restore(
+        &self,
+        access: &Access,
+        mut request: BackupRequest,
+    ) -> Result<Started, Refusal> {
+        request.set_action(Action::RestoreTopic);
+        authorize(access, &request)?;
+        self.store()?;
+        begin_restore(&self.broker, access, &request, &|_, _| {}).await
     }
 
     fn store(&self) -> Result<Store, Refusal> {
@@ -208,9 +237,12 @@ fn authorize(access: &Access, request: &BackupRequest) -> Result<Action, Refusal
     Ok(action)
 }
 
-async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome, Refusal> {
-    let BackupRequest { topic, new_name, time_ms, pause_retention_ms, allows_gaps, .. } =
-        &job.request;
+async fn begin_restore(
+    broker: &Broker,
+    access: &Access,
+    BackupRequest { topic, new_name, time_ms, pause_retention_ms, allows_gaps, .. }: &BackupRequest,
+    progress: &(dyn Fn(u64, u64) + Sync),
+) -> Result<Started, Refusal> {
     let request = topic_restore::Request {
         name: topic.clone(),
         new_name: Some(new_name.clone()),
@@ -218,11 +250,16 @@ async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome,
         pause_retention_ms: *pause_retention_ms,
         allows_gaps: *allows_gaps,
     };
-    let started =
-        topic_restore::start(broker, request, &|done, total| job.report(done, total)).await?;
+    let started = topic_restore::start(broker, request, progress).await?;
     let detail = format!("source={topic} time_ms={}", started.time_ms);
     access.changed("restore_topic", new_name, &detail);
-    topic_restore::wait(broker, started.id, |done, total| job.report(done, total)).await?;
+    Ok(started)
+}
+
+async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome, Refusal> {
+    let report = |done, total| job.report(done, total);
+    let started = begin_restore(broker, access, &job.request, &report).await?;
+    topic_restore::wait(broker, started.id, report).await?;
     let partitions = u32::try_from(started.partitions).unwrap_or(u32::MAX);
     let (times_ms, ids) = (vec![started.time_ms], vec![started.point_id]);
     Ok(Outcome { times_ms, ids, partitions, gaps: started.gaps.join("\n"), ..Outcome::default() })

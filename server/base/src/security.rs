@@ -7,6 +7,7 @@
 pub mod acl;
 mod administrators;
 pub mod audit;
+pub mod http;
 pub mod mapping;
 mod oauth;
 pub mod peer;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+pub use self::oauth::oidc;
 use crate::config::security::{ClientAuth, HttpAuth, Protocol, SecurityConfig};
 
 /// How the clients of one Kafka port authenticate.
@@ -49,6 +51,8 @@ pub struct Security {
     /// For the peer port; `None` if nodes do not authenticate.
     pub peers: Option<Arc<peer::PeerAuth>>,
     pub sasl: sasl::Authenticator,
+    /// For the console's single sign-on.
+    pub oidc: Option<oidc::Provider>,
     pub authorizer: acl::Authorizer,
     pub audit: audit::Audit,
     /// The budget for the unsent TLS records of clients, in bytes. The node adds its share at startup.
@@ -77,6 +81,7 @@ impl Security {
             tls: tls::ServerTls::load(&config)?,
             peers: peer::PeerAuth::load(&config)?,
             sasl: sasl::Authenticator::load(&config)?,
+            oidc: oidc::Provider::load(&config)?,
             authorizer: acl::Authorizer::new(&config)?,
             audit: audit::Audit::default(),
             tls_buffers: Arc::new(Semaphore::new(0)),

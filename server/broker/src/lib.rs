@@ -11,6 +11,7 @@
 
 pub mod access;
 pub mod acls;
+pub mod client_quotas;
 pub mod configs;
 pub mod endpoints;
 pub mod error_codes;

@@ -36,12 +36,17 @@ impl Restores {
         self.pending.values().find(|restore| id_of(restore) == id)
     }
 
+    /// The recent restores that failed, and why.
+    pub fn failures(&self) -> impl Iterator<Item = (Uuid, &str)> {
+        self.failed.iter().filter_map(|failed| match &failed.step {
+            Some(Step::Failure(reason)) => Some((Uuid::from_slice(&failed.id).ok()?, &**reason)),
+            _ => None,
+        })
+    }
+
     /// Why a recent restore failed.
     pub fn failure(&self, id: Uuid) -> Option<&str> {
-        match &self.failed.iter().find(|failed| failed.id == id.as_bytes())?.step {
-            Some(Step::Failure(reason)) => Some(reason),
-            _ => None,
-        }
+        self.failures().find(|failure| failure.0 == id).map(|(_, reason)| reason)
     }
 
     /// Whether a restore holds this name, or one that collides with it.

@@ -18,7 +18,6 @@ pub(super) const CONSOLE_HEADER: &str = "x-jangbu-console";
 const SITE: &str = "sec-fetch-site";
 const MODE: &str = "sec-fetch-mode";
 const PRIVATE_DOMAINS: [&str; 5] = ["internal", "lan", "local", "localdomain", "svc"];
-const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 
 /// The names and origins under which this node may be reached.
 #[derive(Debug)]
@@ -30,8 +29,8 @@ pub(super) struct Origins {
 impl Origins {
     /// `names` are the node's advertised addresses and the entries of `--http-allowed-hosts`.
     pub(super) fn new(names: &[String], is_tls: bool) -> Self {
-        let machine = std::fs::read_to_string(HOST_NAME_FILE).unwrap_or_default();
-        let own = ["localhost", "*.localhost", machine.trim()];
+        let machine = jangbu_base::platform::host_name();
+        let own = ["localhost", "*.localhost", &machine];
         let names = names.iter().map(String::as_str).chain(own);
         Self { allowed: names.filter_map(|name| name.parse().ok()).collect(), is_tls }
     }

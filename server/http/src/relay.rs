@@ -9,6 +9,7 @@
 
 mod operations;
 mod serve;
+pub mod tunnel;
 
 use std::future::Future;
 use std::time::Duration;

@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn only_the_login_and_the_document_are_public() {
         let paths = v1::public_routes().into_openapi().paths.paths.into_keys();
-        assert_eq!(paths.collect::<Vec<_>>(), ["/openapi.json", "/session"]);
+        assert_eq!(paths.collect::<Vec<_>>(), ["/openapi.json", "/session", "/session/oidc"]);
     }
 
     #[test]

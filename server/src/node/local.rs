@@ -1,29 +1,58 @@
-//! Super-user access to a node from its own process, for `jangbu serve --apply`.
+//! Access to a node from its own process: as a super user for `jangbu serve --apply`, and as a caller of the HTTP API.
 //!
 //! It needs no credential, and does not depend on the listeners' protocols or advertised addresses.
 
 use std::io;
-use std::sync::Arc;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::TaskTracker;
 
 use super::Node;
 use super::opened::Opened;
+use jangbu_base::platform::net::TcpStream;
+use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_base::security::{Listener, sasl};
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::factor;
+use jangbu_http::relay::tunnel::KafkaPort;
 use jangbu_http::status::Status;
+use jangbu_kafka::Services;
 
 /// A handle to a running node. For the `jangbu` binary; not part of the stable API.
 #[derive(Debug, Clone)]
 pub struct Local {
     broker: Arc<Broker>,
     status: Arc<Status>,
+}
+
+struct Port {
+    /// They lead back to the state that owns this.
+    services: Weak<Services>,
     listener: Arc<Listener>,
     tasks: TaskTracker,
+}
+
+impl KafkaPort for Port {
+    fn connect(&self, broker: Arc<Broker>, caller: Caller) -> BoxFuture<'_, io::Result<TcpStream>> {
+        Box::pin(async move {
+            let services = self.services.upgrade().ok_or(io::ErrorKind::ConnectionRefused)?;
+            let listener = Arc::clone(&self.listener);
+            jangbu_kafka::connect_locally(broker, services, listener, caller, &self.tasks).await
+        })
+    }
+}
+
+/// Lets this process open Kafka connections to the node.
+pub(super) fn open_port(services: &Arc<Services>, opened: &Opened) {
+    opened.status.services().kafka.get_or_init(|| {
+        let (listener, tasks) = (Arc::clone(&opened.kafka[0].listener), opened.tasks.clone());
+        Box::new(Port { services: Arc::downgrade(services), listener, tasks })
+    });
 }
 
 impl Node {
@@ -35,12 +64,7 @@ impl Node {
 
 impl Local {
     pub(super) fn new(broker: &Arc<Broker>, opened: &Opened) -> Self {
-        Self {
-            broker: Arc::clone(broker),
-            status: Arc::clone(&opened.status),
-            listener: Arc::clone(&opened.kafka[0].listener),
-            tasks: opened.tasks.clone(),
-        }
+        Self { broker: Arc::clone(broker), status: Arc::clone(&opened.status) }
     }
 
     /// Opens a Kafka connection that needs no TLS or SASL handshake.
@@ -48,12 +72,9 @@ impl Local {
     /// # Errors
     /// If the node has stopped, or there is no socket.
     pub async fn connect(&self) -> io::Result<impl AsyncRead + AsyncWrite + Send + use<>> {
-        let coordinators = self.status.coordinators().ok_or(io::ErrorKind::ConnectionRefused)?;
-        let (broker, listener) = (Arc::clone(&self.broker), Arc::clone(&self.listener));
-        let backups = self.status.backups().ok_or(io::ErrorKind::ConnectionRefused)?;
-        let links = self.status.links().ok_or(io::ErrorKind::ConnectionRefused)?;
-        let services = Arc::new(jangbu_kafka::Services::new(coordinators, backups, links));
-        jangbu_kafka::connect_locally(broker, services, listener, &self.tasks).await
+        let port = self.status.services().kafka.get().ok_or(io::ErrorKind::ConnectionRefused)?;
+        let caller = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
+        port.connect(Arc::clone(&self.broker), caller).await
     }
 
     /// The status and body of the response to a request for a URL under `/registry`.

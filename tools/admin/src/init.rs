@@ -7,6 +7,7 @@
 pub mod cert;
 mod certificates;
 mod files;
+pub mod issue;
 mod nodes;
 
 use std::borrow::Cow;
@@ -21,6 +22,7 @@ use jangbu_terminal::{output, secret};
 use serde_json::json;
 
 use self::files::File;
+pub use self::files::random;
 use self::nodes::Node;
 
 /// Writes the files and prints the next commands.

@@ -17,8 +17,10 @@ pub mod group;
 pub mod health;
 mod init;
 mod inspect;
+pub mod kubernetes;
 pub mod link;
 pub mod pages;
+pub mod probe;
 mod produce;
 mod recover;
 pub mod redrive;
@@ -103,6 +105,11 @@ pub struct Cli {
 pub enum Command {
     /// Run a node.
     Serve(Box<ServeArgs>),
+    /// Check the node on this machine, for the health check of a container.
+    Probe(probe::ProbeArgs),
+    /// Roll out, scale and restore the brokers of the Helm chart; runs inside Kubernetes.
+    #[command(subcommand)]
+    Kubernetes(kubernetes::KubernetesCommand),
     /// Write the certificates, secrets and configs of a secured cluster.
     Init(InitArgs),
     /// Make topics, configs, ACLs, quotas, users and schemas match a TOML or YAML file.
@@ -183,6 +190,8 @@ impl Command {
         !matches!(
             self,
             Self::Completions { .. }
+                | Self::Probe(_)
+                | Self::Kubernetes(_)
                 | Self::Init(_)
                 | Self::Cert(_)
                 | Self::Man { .. }

@@ -111,6 +111,9 @@ pub struct ServeArgs {
     /// Apply this cluster file (see `jangbu apply`) before reporting ready; never deletes or shortens retention
     #[arg(long, env = "JANGBU_APPLY", value_name = "FILE")]
     pub apply: Option<PathBuf>,
+    /// Exit with this code if the settings or the data directory keep the node from starting, so that a service manager does not retry
+    #[arg(long, env = "JANGBU_BAD_CONFIG_EXIT_CODE", value_name = "CODE", value_parser = clap::value_parser!(u8).range(1..))]
+    pub bad_config_exit_code: Option<u8>,
     /// Format of the log on standard error
     #[arg(long, env = "JANGBU_LOG", value_enum, default_value_t = LogStyle::Human)]
     pub log: LogStyle,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::{Client, ConfigResource, Isolation, Position, Received, TopicPartition};
 use jangbu_connection::connect;
@@ -38,24 +38,48 @@ pub fn run(args: &RedriveArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<
     Box::pin(execute(args, json))
 }
 
+/// As [`run`], without output. Once `stopped` is set, it commits what it has sent and returns the JSON summary of that.
+pub fn run_quietly<'a>(
+    client: &'a Client,
+    args: &'a RedriveArgs,
+    stopped: Arc<AtomicBool>,
+) -> BoxFuture<'a, anyhow::Result<serde_json::Value>> {
+    Box::pin(async move {
+        let (summary, target) = redrive(client, args, stopped, false).await?;
+        Ok(summary.json(args, &target))
+    })
+}
+
 async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
-    let target = client.topic(&target(&client, args).await?).await?;
+    let (summary, target) = redrive(&client, args, Arc::default(), true).await?;
+    Ok(summary.print(args, &target, json)?)
+}
+
+/// Also returns the dead-letter topic. A command shows its progress, and fails if it is `stopped`.
+async fn redrive(
+    client: &Client,
+    args: &RedriveArgs,
+    stopped: Arc<AtomicBool>,
+    is_command: bool,
+) -> anyhow::Result<(Summary, String)> {
+    let target = client.topic(&target(client, args).await?).await?;
     // The coordinator exempts groups with this prefix from offset expiry.
     let id = format!("jangbu-redrive-{}", args.group);
     // First, because it ends the transaction of an interrupted run.
-    let writer = Writer::new(&client, &id, args).await?;
-    let spans = pending(&client, &target, &id).await?;
+    let writer = Writer::new(client, &id, args).await?;
+    let spans = pending(client, &target, &id).await?;
     let total = spans.iter().map(|(_, span)| span.end.abs_diff(span.start)).sum();
     let mut redrive = Redrive {
         args,
-        letters: Reader::new(&client, Isolation::Committed),
-        sources: Sources::new(&client),
+        letters: Reader::new(client, Isolation::Committed),
+        sources: Sources::new(client),
         writer,
         summary: Summary::default(),
-        progress: Progress::new(total, Unit::Records),
+        progress: is_command.then(|| Progress::new(total, Unit::Records)),
         scanned: 0,
-        stopped: stop::noted(),
+        // Until now, a signal may end the command at once.
+        stopped: if is_command { stop::noted() } else { stopped },
     };
     let mut result = Ok(());
     for (place, span) in spans {
@@ -63,15 +87,17 @@ async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
             result = redrive.partition(&place, span).await;
         }
     }
-    redrive.progress.finish();
+    if let Some(progress) = redrive.progress.take() {
+        progress.finish();
+    }
     let committed = redrive.writer.close().await;
-    if redrive.stopped.load(Ordering::Relaxed) {
+    if is_command && redrive.stopped.load(Ordering::Relaxed) {
         result = result.and(Err(anyhow::anyhow!("interrupted")));
     }
     result.with_context(|| {
         format!("the redrive stopped after {committed} records; another run continues from there")
     })?;
-    Ok(redrive.summary.print(args, &target.name, json)?)
+    Ok((redrive.summary, target.name.clone()))
 }
 
 async fn target(client: &Client, args: &RedriveArgs) -> anyhow::Result<String> {
@@ -109,7 +135,7 @@ struct Redrive<'a> {
     sources: Sources,
     writer: Writer,
     summary: Summary,
-    progress: Progress,
+    progress: Option<Progress>,
     scanned: u64,
     stopped: Arc<AtomicBool>,
 }
@@ -156,8 +182,10 @@ impl Redrive<'_> {
 
     async fn take(&mut self, received: Received, seen: &mut Seen) -> anyhow::Result<()> {
         self.scanned += 1;
-        if self.progress.is_due() {
-            self.progress.show(self.scanned, self.scanned);
+        if let Some(progress) = &mut self.progress
+            && progress.is_due()
+        {
+            progress.show(self.scanned, self.scanned);
         }
         match Letter::parse(received.record, &self.args.group) {
             None => self.summary.others += 1,

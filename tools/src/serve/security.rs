@@ -30,6 +30,8 @@ pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow
         (&mut config.oauth_ca, &args.oauth_ca),
         (&mut config.oauth_ca_password_file, &args.oauth_ca_password_file),
         (&mut config.bootstrap_user_file, &args.bootstrap_user_file),
+        (&mut config.oidc_client_secret_file, &args.oidc_client_secret_file),
+        (&mut config.oidc_ca, &args.oidc_ca),
         (&mut config.peer_cert, &args.peer_cert),
         (&mut config.peer_key, &args.peer_key),
         (&mut config.peer_key_password_file, &args.peer_key_password_file),
@@ -43,6 +45,9 @@ pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow
     replace(&mut config.oauth_jwks, args.oauth_jwks.as_ref());
     replace(&mut config.oauth_issuer, args.oauth_issuer.as_ref());
     replace(&mut config.oauth_principal_claim, args.oauth_principal_claim.as_ref());
+    replace(&mut config.oidc_issuer, args.oidc_issuer.as_ref());
+    replace(&mut config.oidc_client_id, args.oidc_client_id.as_ref());
+    replace(&mut config.oidc_principal_claim, args.oidc_principal_claim.as_ref());
     replace(&mut config.peer_auth, args.peer_auth.as_ref());
     config.sasl_reauth_ms = args.sasl_reauth.unwrap_or(config.sasl_reauth_ms);
     config.oauth_allow_no_audience =
@@ -63,6 +68,7 @@ fn configure_lists(config: &mut SecurityConfig, args: &ServeArgs) {
         (&mut config.tls_client_auth, &args.security.tls_client_auth, ','),
         (&mut config.sasl_mechanisms, &args.security.sasl_mechanisms, ','),
         (&mut config.oauth_audience, &args.security.oauth_audience, ','),
+        (&mut config.oidc_scopes, &args.security.oidc_scopes, ','),
         (&mut config.peer_names, &args.security.peer_names, ','),
         (&mut config.super_users, &args.security.super_users, ';'),
     ];

@@ -19,8 +19,13 @@ pub(super) fn stopping() {
     notify("STOPPING=1\nSTATUS=shutting down");
 }
 
+pub(super) fn failed(reason: &str) {
+    notify(&format!("STATUS={}", crate::output::visible(&reason.replace('\n', " "))));
+}
+
 /// Waits for `stop` while a node starts. If it `has_peers`, its start is reported as complete after [`CLUSTER_WAIT`].
 pub(super) async fn starting(has_peers: bool, stop: impl Future<Output = ()>) {
+    super::failure::opened();
     let mut stop = std::pin::pin!(stop);
     if tokio::time::timeout(CLUSTER_WAIT, &mut stop).await.is_err() {
         if has_peers {

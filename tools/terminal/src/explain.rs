@@ -115,7 +115,8 @@ fn is_closed_output(error: &anyhow::Error) -> bool {
     io.is_some_and(|io| io.kind() == std::io::ErrorKind::BrokenPipe)
 }
 
-fn client_error(error: &anyhow::Error) -> Option<&Error> {
+/// The client's error among the causes.
+pub fn client_error(error: &anyhow::Error) -> Option<&Error> {
     error.chain().find_map(|cause| {
         cause.downcast_ref().or_else(|| cause.downcast_ref().map(TransactionError::cause))
     })

@@ -1,9 +1,14 @@
 //! Everything that is printed: results on standard output, errors and logs on standard error.
+//!
+//! Invariant: only [`document`] and [`clear`] print a character that a terminal would obey, besides line ends and tabs.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
 
 use serde_json::{Value, json};
+
+use crate::journal;
 
 thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
@@ -26,6 +31,18 @@ pub(crate) fn is_quiet() -> bool {
 /// # Errors
 /// When standard output is closed.
 pub fn line(text: &str) -> io::Result<()> {
+    raw_line(&escaped(text))
+}
+
+/// Prints the text of a file, which is escaped only on a terminal.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn document(text: &str) -> io::Result<()> {
+    if io::stdout().is_terminal() { line(text) } else { raw_line(text) }
+}
+
+fn raw_line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{text}")?;
     out.flush()
@@ -37,7 +54,7 @@ pub fn line(text: &str) -> io::Result<()> {
 /// When standard output is closed.
 pub fn clear() -> io::Result<()> {
     match io::stdout().is_terminal() {
-        true => line("\x1b[2J\x1b[H"),
+        true => raw_line("\x1b[2J\x1b[H"),
         false => line(""),
     }
 }
@@ -50,11 +67,30 @@ pub fn json_line(value: &Value) -> io::Result<()> {
     line(&value.to_string())
 }
 
+/// Whether a terminal would obey the character, or reorder the text around it.
+pub fn is_hidden(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Replaces the hidden characters other than line ends and tabs by JSON's escapes, so JSON keeps its meaning.
+pub fn escaped(text: &str) -> Cow<'_, str> {
+    let is_unsafe = |letter| is_hidden(letter) && !matches!(letter, '\n' | '\t');
+    if !text.contains(is_unsafe) {
+        return text.into();
+    }
+    let escape = |letter: char| match is_unsafe(letter) {
+        true => format!("\\u{:04x}", u32::from(letter)),
+        false => letter.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
 /// Text that others chose, with control characters as `\n` or `\u{1b}`: a terminal would obey them.
 pub fn visible(text: &str) -> String {
     let mut visible = String::with_capacity(text.len());
     for letter in text.chars() {
-        match letter.is_control() {
+        match is_hidden(letter) {
             true => visible.extend(letter.escape_default()),
             false => visible.push(letter),
         }
@@ -87,20 +123,18 @@ pub fn table(header: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
 pub fn note(text: &str) {
     if !is_quiet() {
         // Nobody is left to tell if standard error is closed.
-        let _ = writeln!(io::stderr(), "{text}");
+        let _ = writeln!(io::stderr(), "{}", escaped(text));
     }
 }
 
 /// Prints an error and what to do about it on standard error.
 pub fn error(text: &str, hint: Option<&str>, as_json: bool) {
-    if as_json {
-        note(&json!({ "error": text, "hint": hint }).to_string());
-        return;
-    }
-    note(&format!("error: {text}"));
-    if let Some(hint) = hint {
-        note(&format!("  hint: {hint}"));
-    }
+    let text = match (as_json, hint) {
+        (true, _) => json!({ "error": text, "hint": hint }).to_string(),
+        (false, Some(hint)) => format!("error: {text}\n  hint: {hint}"),
+        (false, None) => format!("error: {text}"),
+    };
+    note(&journal::prioritized(journal::ERROR, &text));
 }
 
 /// A number with commas between thousands.
@@ -146,7 +180,15 @@ pub fn labelled(level: &str, text: &str, as_json: bool) {
 
 #[cfg(test)]
 mod tests {
-    use super::grouped;
+    use super::*;
+
+    #[test]
+    fn escaped_json_has_the_same_value() {
+        let value = json!({ "a\u{202e}": "\x1b[2J\u{9b}\u{7f}\u{2066}\n" });
+        let printed = escaped(&value.to_string()).into_owned();
+        assert!(!printed.contains(is_hidden), "{printed:?}");
+        assert_eq!(serde_json::from_str::<Value>(&printed).unwrap(), value);
+    }
 
     #[test]
     fn thousands_are_separated() {

@@ -138,6 +138,11 @@ impl Worker {
             return Err(Stop::Fail(format!("broker {lost} was removed or has lost its disk")));
         }
         if self.read(|image, restore| is_due(image, restore, own))? {
+            fail::fail_point!(
+                "topic-restore-of-held",
+                self.broker.controller.image().restores.reserves("held"),
+                |_| Ok(())
+            );
             return self.seed().await;
         }
         // The last broker that it waited for has died.

@@ -80,6 +80,19 @@ pub struct SecurityConfig {
     pub oauth_ca: Option<PathBuf>,
     /// File with the password of the key set server's PKCS#12 trust store.
     pub oauth_ca_password_file: Option<PathBuf>,
+    /// The issuer URL of the OpenID Connect provider for the console's single sign-on.
+    pub oidc_issuer: Option<String>,
+    /// The console's client id at that provider.
+    pub oidc_client_id: Option<String>,
+    /// File with its client secret. Default: none, for a public client.
+    pub oidc_client_secret_file: Option<PathBuf>,
+    /// The scopes to request besides `openid`. Default: `profile` and `email`.
+    #[serde(deserialize_with = "file::commas")]
+    pub oidc_scopes: Vec<String>,
+    /// The claim of the ID token that holds the user name. Default `sub`.
+    pub oidc_principal_claim: Option<String>,
+    /// Certificates of the CAs that verify the provider. Default: the system's.
+    pub oidc_ca: Option<PathBuf>,
     /// The first user as `name:password`. Not a key of the config file.
     #[serde(skip)]
     pub bootstrap_user: Option<Secret>,

@@ -40,6 +40,7 @@ impl Security {
         users.contains_key(name)
             || (name == "*" && !users.is_empty())
             || config.oauth_jwks.is_some()
+            || config.oidc_issuer.is_some()
             || (config.tls_ca.is_some() && may_be_a_subject)
     }
 }

@@ -5,9 +5,10 @@
 //! - An audience must be a configured one. A token without one needs such a `client_id`, or `oauth_allow_no_audience`.
 //! - Nothing in a token chooses a URL or supplies a key.
 //!
-//! Not here: parsing the key set (`oauth/keys.rs`), fetching (`oauth/source.rs`) and refreshing it (`oauth/refresh.rs`).
+//! Not here: parsing the key set (`oauth/keys.rs`), fetching (`oauth/source.rs`) and refreshing it (`oauth/refresh.rs`); single sign-on (`oauth/oidc.rs`).
 
 mod keys;
+pub mod oidc;
 mod refresh;
 mod source;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use serde_json::{Map, Value};
 use super::principal::Principal;
 use super::sasl::Error;
 use crate::config::security::SecurityConfig;
+use keys::KeySet;
 use refresh::Refreshed;
 use source::Source;
 
@@ -42,6 +44,11 @@ type Claims = Map<String, Value>;
 /// The keys and the claims that a token must match.
 pub(super) struct Verifier {
     keys: Refreshed,
+    rules: Rules,
+}
+
+/// What the claims of a token must be.
+struct Rules {
     /// Without algorithms, which depend on the key.
     validation: Validation,
     principal_claim: String,
@@ -53,22 +60,11 @@ impl Verifier {
     pub(super) fn load(config: &SecurityConfig) -> Result<Option<Self>, String> {
         let Some(location) = &config.oauth_jwks else { return Ok(None) };
         let issuer = config.oauth_issuer.as_ref().ok_or("--oauth-jwks needs --oauth-issuer")?;
-        let mut validation = Validation::default();
-        validation.algorithms.clear();
-        validation.set_issuer(&[issuer]);
-        validation.set_audience(&config.oauth_audience);
-        validation.set_required_spec_claims(&["exp", "iss"]);
-        validation.validate_nbf = true;
-        validation.leeway = SKEW.as_secs();
         let (ca, password) = (config.oauth_ca.as_deref(), config.oauth_ca_password_file.as_deref());
         let keys = Refreshed::new(Source::new(location, ca, password)?)?;
-        let principal_claim = config.oauth_principal_claim.as_deref().unwrap_or("sub").to_owned();
-        Ok(Some(Self {
-            keys,
-            validation,
-            principal_claim,
-            allows_no_audience: config.oauth_allow_no_audience,
-        }))
+        let mut rules = Rules::new(issuer, &config.oauth_audience, &config.oauth_principal_claim);
+        rules.allows_no_audience = config.oauth_allow_no_audience;
+        Ok(Some(Self { keys, rules }))
     }
 
     /// Refreshes the key set periodically; never returns.
@@ -82,11 +78,35 @@ impl Verifier {
 
     /// The token's principal and expiry.
     pub(super) async fn verify(&self, token: &str) -> Result<(Principal, SystemTime), Error> {
-        if token.len() > TOKEN_BYTES_MAX {
-            return Err(Error::Token("it is longer than 64 KiB"));
-        }
-        let Header { alg, kid, .. } = jsonwebtoken::decode_header(token).map_err(|_| NOT_A_JWT)?;
-        let keys = self.keys.with(kid.as_deref()).await?;
+        let keys = self.keys.with(header(token)?.kid.as_deref()).await?;
+        let claims = self.rules.claims(token, &keys)?;
+        Ok((self.rules.principal(&claims)?, expiry(&claims, SystemTime::now())?))
+    }
+}
+
+fn header(token: &str) -> Result<Header, Error> {
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(Error::Token("it is longer than 64 KiB"));
+    }
+    jsonwebtoken::decode_header(token).map_err(|_| NOT_A_JWT)
+}
+
+impl Rules {
+    fn new(issuer: &str, audience: &[String], principal_claim: &Option<String>) -> Self {
+        let mut validation = Validation::default();
+        validation.algorithms.clear();
+        validation.set_issuer(&[issuer]);
+        validation.set_audience(audience);
+        validation.set_required_spec_claims(&["exp", "iss"]);
+        validation.validate_nbf = true;
+        validation.leeway = SKEW.as_secs();
+        let principal_claim = principal_claim.as_deref().unwrap_or("sub").to_owned();
+        Self { validation, principal_claim, allows_no_audience: false }
+    }
+
+    /// The claims of a token that one of `keys` has signed, and that meets these rules.
+    fn claims(&self, token: &str, keys: &KeySet) -> Result<Claims, Error> {
+        let Header { alg, kid, .. } = header(token)?;
         if !keys.has(kid.as_deref()) {
             return Err(Error::Token("its key id is not in the key set"));
         }
@@ -98,7 +118,7 @@ impl Verifier {
         if claims.get("aud").is_none_or(Value::is_null) && !self.needs_no_audience(&claims) {
             return Err(Error::Token("its aud claim is missing; see --oauth-allow-no-audience"));
         }
-        Ok((self.principal(&claims)?, expiry(&claims, SystemTime::now())?))
+        Ok(claims)
     }
 
     fn decode(&self, token: &str, key: &DecodingKey, alg: Algorithm) -> Result<Claims, Error> {

@@ -39,10 +39,15 @@ impl Blocked {
         self.0.lock().values().map(|letters| letters.count).sum()
     }
 
-    /// The value of `Vitals::blocked_letters`. Partitions of a group that need the same remedy are counted together.
+    /// The value of `Vitals::blocked_letters`.
     pub(super) fn encode(&self) -> Vec<u8> {
+        self.causes(None).iter().flat_map(Message::encode_length_delimited_to_vec).collect()
+    }
+
+    /// Of one group, or of all. Partitions of a group that need the same remedy are counted together.
+    pub fn causes(&self, group: Option<&str>) -> Vec<BlockedLetters> {
         let mut merged: Vec<BlockedLetters> = Vec::new();
-        for letters in self.0.lock().values() {
+        for letters in self.0.lock().values().filter(|it| group.is_none_or(|id| it.group == id)) {
             let is_same =
                 |it: &BlockedLetters| it.group == letters.group && it.remedy == letters.remedy;
             match merged.iter().position(is_same) {
@@ -51,6 +56,6 @@ impl Blocked {
                 None => {}
             }
         }
-        merged.iter().flat_map(Message::encode_length_delimited_to_vec).collect()
+        merged
     }
 }

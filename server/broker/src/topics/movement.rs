@@ -1,6 +1,15 @@
-//! A reassignment in progress, in the terms that clients see (KIP-455).
+//! Reassignments in the terms that clients see (KIP-455): starting and cancelling one on either port, and who takes part.
 
-use jangbu_controller::TopicPartition;
+use kafka_protocol::ResponseError;
+
+use crate::Broker;
+use crate::access::Access;
+use crate::topics::{self, Refusal};
+use jangbu_boxed::boxed;
+use jangbu_controller::{Error, TopicPartition};
+
+/// Changes that meet another one are looked at again so many times.
+const TRIES: usize = 3;
 
 /// The brokers that take part in a partition's reassignment.
 #[derive(Debug)]
@@ -24,4 +33,94 @@ impl Movement {
         let replicas = placed.target.iter().chain(&removing).copied().collect();
         Self { replicas, adding: adding.collect(), removing }
     }
+}
+
+/// Starts to move a partition to `replicas`, or cancels its move, and audits that. The caller authorizes.
+///
+/// # Errors
+/// Those of AlterPartitionReassignments.
+#[boxed]
+pub async fn reassign(
+    broker: &Broker,
+    access: &Access,
+    name: &str,
+    index: i32,
+    replicas: Option<&[i32]>,
+    may_change_factor: bool,
+) -> Result<(), Refusal> {
+    alter(broker, (name, index), replicas, may_change_factor).await?;
+    let detail = replicas.map_or("cancelled".to_owned(), |ids| format!("replicas={ids:?}"));
+    access.changed("reassign_partition", name, &format!("partition={index}, {detail}"));
+    Ok(())
+}
+
+async fn alter(
+    broker: &Broker,
+    (name, index): (&str, i32),
+    replicas: Option<&[i32]>,
+    may_change_factor: bool,
+) -> Result<(), Refusal> {
+    let mut tries = 0;
+    loop {
+        let placed = find(broker, name, index)?;
+        if replicas.is_none() && placed.is_returning() {
+            return Ok(());
+        }
+        let target = target(broker, &placed, replicas, may_change_factor)?;
+        if placed.stays_on(&target) && placed.restore_to == 0 {
+            return Ok(());
+        }
+        tries += 1;
+        match broker.controller.reassign(placed.group, placed.brokers, target).await {
+            Ok(()) => return Ok(()),
+            // It moved meanwhile.
+            Err(Error::Stale) if tries < TRIES => topics::catch_up(broker).await,
+            Err(error) => return Err(refused(&error)),
+        }
+    }
+}
+
+fn refused(error: &Error) -> Refusal {
+    let code = match error {
+        Error::Stale => ResponseError::ReassignmentInProgress,
+        Error::UnknownBroker => ResponseError::InvalidReplicaAssignment,
+        error => crate::error_codes::controller_code(error),
+    };
+    Refusal::new(code, error.to_string())
+}
+
+fn find(broker: &Broker, name: &str, index: i32) -> Result<TopicPartition, Refusal> {
+    let missing = |text: String| Refusal::new(ResponseError::UnknownTopicOrPartition, text);
+    let topic = broker.topic(name);
+    let topic = topic.ok_or_else(|| missing(format!("Unable to find a topic named {name}.")))?;
+    let placed = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
+    placed.cloned().ok_or_else(|| missing(format!("Unable to find partition {name}:{index}.")))
+}
+
+/// Where the partition is to move; nowhere in particular when the move is to be turned back.
+fn target(
+    broker: &Broker,
+    placed: &TopicPartition,
+    replicas: Option<&[i32]>,
+    may_change_factor: bool,
+) -> Result<Vec<i32>, Refusal> {
+    let Some(replicas) = replicas else {
+        if placed.is_moving() {
+            return Ok(Vec::new());
+        }
+        let text = "No partition reassignment is in progress.";
+        return Err(Refusal::new(ResponseError::NoReassignmentInProgress, text));
+    };
+    let target = replicas.to_vec();
+    if placed.stays_on(&target) {
+        return Ok(target);
+    }
+    topics::check_assignments(broker, std::slice::from_ref(&target), None)?;
+    let headed = placed.heading();
+    if !may_change_factor && target.len() != headed.len() {
+        let (from, to) = (headed.len(), target.len());
+        let text = format!("The replication factor is changed from {from} to {to}");
+        return Err(Refusal::new(ResponseError::InvalidReplicationFactor, text));
+    }
+    Ok(target)
 }

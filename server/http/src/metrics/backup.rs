@@ -87,6 +87,14 @@ pub(super) static FAMILIES: &[Family] = &[
         },
     ),
     gauge(
+        "jangbu_remote_led_bytes",
+        "Size of the remote tier of the partitions that this node leads.",
+        |from, page| {
+            let led = from.broker.replicas.all().into_iter().filter(|replica| replica.leads());
+            page.value(led.map(|replica| replica.remote_bytes()).sum::<u64>());
+        },
+    ),
+    gauge(
         "jangbu_remote_cache_bytes",
         "Memory that caches records of tiered topics.",
         |from, page| {

@@ -5,6 +5,7 @@
 use super::{Entry, entry};
 
 pub(super) static OPERATIONS: &[Entry] = &[
+    entry::<super::tunnel::KafkaRequest>(),
     entry::<crate::v1::cluster::brokers::ReadDisk>(),
     entry::<crate::v1::cluster::reassignments::ReadExtents>(),
     entry::<crate::v1::cluster::series::ReadSamples>(),
@@ -14,6 +15,7 @@ pub(super) static OPERATIONS: &[Entry] = &[
     entry::<crate::v1::topics::offsets::FindTimes>(),
     entry::<crate::v1::topics::offsets::ReadBounds>(),
     entry::<crate::v1::groups::DeleteGroup>(),
+    entry::<crate::v1::groups::dead_letters::ReadObstacles>(),
     entry::<crate::v1::groups::detail::DescribeGroup>(),
     entry::<crate::v1::groups::list::ListGroups>(),
     entry::<crate::v1::groups::reset::CommitOffsets>(),

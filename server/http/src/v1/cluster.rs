@@ -1,13 +1,15 @@
-//! `/cluster`, `/brokers` and `/reassignments`: the state of the cluster as a whole.
+//! `/cluster`, `/brokers`, `/quotas` and `/reassignments`: the cluster as a whole.
 //!
-//! Every route here responds without a metadata quorum, from what this node and its reachable peers know.
+//! Every read here responds without a metadata quorum, from what this node and its reachable peers know.
 
 mod backup;
 pub mod brokers;
 mod health;
 mod links;
 pub(super) mod liveness;
+mod quotas;
 pub(crate) mod reassignments;
+mod restores;
 pub(crate) mod series;
 
 use serde::Serialize;
@@ -27,11 +29,17 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(get_cluster))
         .routes(routes!(health::get_health))
         .routes(routes!(backup::get_backup))
-        .routes(routes!(links::get_links))
+        .routes(routes!(restores::list_points, restores::write_point))
+        .routes(routes!(restores::list_restores, restores::restore_topic))
+        .routes(routes!(restores::cancel_restore))
+        .routes(routes!(links::get_links, links::create_link))
+        .routes(routes!(links::change_link, links::delete_link))
+        .routes(routes!(quotas::list_quotas, quotas::alter_quotas))
         .routes(routes!(series::get_metrics))
         .routes(routes!(brokers::list_brokers))
         .routes(routes!(brokers::get_broker))
         .routes(routes!(reassignments::list_reassignments))
+        .routes(routes!(reassignments::reassign_partition, reassignments::cancel_reassignment))
 }
 
 /// The cluster as the responding node sees it.

@@ -1,4 +1,4 @@
-//! The configs of a topic, of one broker and of all brokers.
+//! The configs of a topic, of a group, of one broker and of all brokers.
 //!
 //! Only a broker knows what it was started with, so it serves the requests for its own configs, as in Kafka.
 //!
@@ -14,19 +14,20 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::cluster::liveness::{down_brokers, registered};
-use super::context::{Context, require};
+use super::context::{Context, catch_up, require};
 use super::error::ApiError;
 use super::extract::{Json, Path};
 use super::topics::{existing, require_quorum};
 use crate::Shared;
 use crate::relay::Operation;
 use jangbu_base::config::kafka::{
-    Ask, BrokerConfigs, Change, DRAINING, Edit, Kind, Row, Source, describe_broker, describe_topic,
+    Ask, BrokerConfigs, Change, DRAINING, Edit, Kind, Row, Source, describe_broker, describe_group,
+    describe_topic,
 };
 use jangbu_base::security::acl::Operation::{AlterConfigs, DescribeConfigs};
 use jangbu_base::security::acl::Resource;
-use jangbu_broker::configs::{RESOURCE_BROKER, RESOURCE_TOPIC, authorize};
-use jangbu_coordinator::configs::{Wish, change};
+use jangbu_broker::configs::{RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, authorize};
+use jangbu_coordinator::configs::{Wish, change, named_group};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Outlasts the wait for a controller and the change itself, which may take 10 seconds each.
@@ -39,6 +40,7 @@ const DELETE: i8 = 1;
 pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::default()
         .routes(routes!(get_topic_configs, alter_topic_configs))
+        .routes(routes!(get_group_configs, alter_group_configs))
         .routes(routes!(get_broker_configs, alter_broker_configs))
         .routes(routes!(get_cluster_configs, alter_cluster_configs))
 }
@@ -74,6 +76,7 @@ struct ConfigEntry {
 #[serde(rename_all = "snake_case")]
 enum ConfigSource {
     Topic,
+    Group,
     Broker,
     Cluster,
     Static,
@@ -116,6 +119,36 @@ async fn alter_topic_configs(
     apply(&context, &changes.wish(RESOURCE_TOPIC, &name)).await?;
     let configs = topic_configs(&context, &name).await?;
     Ok(Json(configs.shown(&context, Resource::Topic(&name))))
+}
+
+/// Lists a group's configs. The group need not exist.
+///
+/// Needs DescribeConfigs on the group.
+#[utoipa::path(get, path = "/groups/{group}/configs", operation_id = "get_group_configs", tag = "configs",
+    params(("group" = String, Path)),
+    responses((status = 200, description = "The configs", body = Configs)))]
+async fn get_group_configs(
+    context: Context,
+    Path(id): Path<String>,
+) -> Result<Json<Configs>, ApiError> {
+    require(&context.access, DescribeConfigs, Resource::Group(&id))?;
+    catch_up(&context.broker).await;
+    Ok(Json(group_configs(&context, named_group(&id)?)))
+}
+
+/// Sets or removes overrides of a group.
+///
+/// Needs AlterConfigs on the group.
+#[utoipa::path(patch, path = "/groups/{group}/configs", operation_id = "alter_group_configs", tag = "configs",
+    params(("group" = String, Path)), request_body = ConfigChanges,
+    responses((status = 200, description = "The configs after the change", body = Configs)))]
+async fn alter_group_configs(
+    context: Context,
+    Path(id): Path<String>,
+    Json(changes): Json<ConfigChanges>,
+) -> Result<Json<Configs>, ApiError> {
+    apply(&context, &changes.wish(RESOURCE_GROUP, &id)).await?;
+    Ok(Json(group_configs(&context, &id).shown(&context, Resource::Group(&id))))
 }
 
 /// Lists a broker's configs.
@@ -248,6 +281,15 @@ async fn topic_configs(context: &Context, name: &str) -> Result<Configs, ApiErro
     Ok(Configs::new(describe_topic(&topic.configs, &broker, &ALL), defaults))
 }
 
+fn group_configs(context: &Context, id: &str) -> Configs {
+    let own = context.broker.controller.image().set_for_group(id);
+    let broker = own_configs(context);
+    Configs::new(
+        describe_group(&own, &broker, &ALL),
+        describe_group(&BTreeMap::new(), &broker, &ALL),
+    )
+}
+
 fn broker_configs(mut broker: BrokerConfigs) -> Configs {
     let rows = describe_broker(&broker, &ALL);
     broker.own.clear();
@@ -264,25 +306,27 @@ fn cluster_configs(mut broker: BrokerConfigs) -> Configs {
 }
 
 impl Configs {
-    /// `defaults` has the same configs in the same order.
     fn new(rows: Vec<Row>, defaults: Vec<Row>) -> Self {
-        let entry = |(row, default): (Row, Row)| ConfigEntry {
+        let mut defaults: BTreeMap<_, _> =
+            defaults.into_iter().map(|row| (row.name, row.value)).collect();
+        let entry = |row: Row| ConfigEntry {
             name: row.name.to_owned(),
             value: row.value,
-            default_value: default.value,
+            default_value: defaults.remove(row.name).flatten(),
             source: match row.source {
                 Source::Topic => ConfigSource::Topic,
                 Source::DynamicBroker => ConfigSource::Broker,
                 Source::DynamicDefault => ConfigSource::Cluster,
                 Source::StaticBroker => ConfigSource::Static,
-                Source::Default | Source::Group => ConfigSource::Default,
+                Source::Group => ConfigSource::Group,
+                Source::Default => ConfigSource::Default,
             },
             read_only: row.read_only,
             sensitive: row.sensitive,
             kind: type_name(row.kind).to_owned(),
             documentation: row.documentation.map(str::to_owned),
         };
-        Self { configs: rows.into_iter().zip(defaults).map(entry).collect() }
+        Self { configs: rows.into_iter().map(entry).collect() }
     }
 
     /// The response to a change: empty if an ACL denies DescribeConfigs, which AlterConfigs otherwise implies.

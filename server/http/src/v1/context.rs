@@ -3,7 +3,7 @@
 //! Not here: calls to other nodes (`relay.rs`), authentication (`guard.rs`).
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
@@ -15,6 +15,7 @@ use super::session::grant::Grant;
 use super::session::store::Sessions;
 use crate::Shared;
 use crate::relay::Running;
+use crate::relay::tunnel::KafkaPort;
 use crate::status::Status;
 use jangbu_base::config::http::HttpConfig;
 use jangbu_base::resources::descriptors::Descriptors;
@@ -37,6 +38,9 @@ pub struct Services {
     pub settings: HttpConfig,
     pub sessions: Sessions,
     pub relays: Running,
+    /// Set once the Kafka port serves.
+    pub kafka: OnceLock<Box<dyn KafkaPort>>,
+    pub(super) redrives: super::groups::redrive::Turns,
     pub(crate) throughput: jangbu_broker::throughput::History,
     pub(crate) produce: super::produce::producer::State,
     pub(crate) records: super::records::workers::Workers,

@@ -2,8 +2,10 @@
 //!
 //! Coordinators compute the lag and apply the caller's ACLs, so a list takes one request per broker.
 
+pub(crate) mod dead_letters;
 pub(crate) mod detail;
 pub mod list;
+pub mod redrive;
 pub(crate) mod reset;
 mod share;
 
@@ -33,6 +35,8 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::default()
         .routes(routes!(list::list_groups))
         .routes(routes!(detail::describe_group, delete_group))
+        .routes(routes!(dead_letters::describe_dead_letters))
+        .routes(routes!(redrive::redrive))
         .routes(routes!(reset::preview_offsets))
         .routes(routes!(reset::reset_offsets))
 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod cookie;
 pub(crate) mod grant;
+mod oidc;
 pub(crate) mod publish;
 pub(crate) mod store;
 
@@ -15,6 +16,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use zeroize::Zeroizing;
 
+use self::grant::Grant;
 use self::publish::publish;
 use super::context::{Context, catch_up, starting};
 use super::error::ApiError;
@@ -25,7 +27,7 @@ use crate::clients::Source;
 use crate::credentials::Credentials;
 use crate::status::Status;
 use jangbu_base::protocol::proto::metadata as proto;
-use jangbu_base::security::principal::Principal;
+use jangbu_base::security::principal::{Caller, Principal};
 
 /// Room for a large token, and too little for anonymous requests to draw on the budget for bodies.
 const LOGIN_BYTES_MAX: usize = 48 << 10;
@@ -44,6 +46,8 @@ struct Session {
     login_available: bool,
     /// Whether the node accepts OAuth tokens.
     token_login: bool,
+    /// Whether the node offers single sign-on.
+    single_sign_on: bool,
     /// Whether the node refuses writes.
     read_only: bool,
     /// Null while the node starts.
@@ -63,7 +67,9 @@ struct Login {
 }
 
 pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::default().routes(routes!(get_session, log_in, log_out))
+    OpenApiRouter::default()
+        .routes(routes!(get_session, log_in, log_out))
+        .routes(routes!(oidc::begin_sign_on, oidc::finish_sign_on))
 }
 
 fn describe(status: &Status, principal: Option<Principal>) -> Json<Session> {
@@ -74,6 +80,7 @@ fn describe(status: &Status, principal: Option<Principal>) -> Json<Session> {
         principal: principal.map(|principal| principal.to_string()),
         login_available: is_secured,
         token_login: is_secured && security.config.oauth_jwks.is_some(),
+        single_sign_on: security.oidc.is_some(),
         read_only: status.services().settings.console_read_only,
         node_id: status.broker().map(|broker| broker.id()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -145,10 +152,22 @@ async fn log_in(
     // Another node may just have acknowledged the password.
     catch_up(broker).await;
     let (principal, grant) = verify(broker, &connection, &credentials).await?;
-    let (session, id) = store::create(&principal, grant)?;
-    let former = logout_of(status, &headers).await.unwrap_or_default();
+    open(status, &headers, Caller { principal, host: connection.host() }, grant).await
+}
+
+/// Opens a session in place of the request's own.
+async fn open(
+    status: &Status,
+    headers: &HeaderMap,
+    caller: Caller,
+    grant: Grant,
+) -> Result<(HeaderMap, Json<Session>), ApiError> {
+    let broker = status.broker().ok_or_else(|| starting(status))?;
+    let (session, id) = store::create(&caller.principal, grant)?;
+    let former = logout_of(status, headers).await.unwrap_or_default();
+    status.security().audit.changed(&caller, "open_session", caller.principal.name(), "");
     record(status, former.into_iter().chain([session]).collect()).await?;
-    Ok((cookie::write(broker, &headers, Some(&id)), describe(status, Some(principal))))
+    Ok((cookie::write(broker, headers, Some(&id)), describe(status, Some(caller.principal))))
 }
 
 /// Log out
@@ -156,10 +175,13 @@ async fn log_in(
     responses((status = 204, description = "The session has ended, if there was one")))]
 async fn log_out(
     State(shared): State<Shared>,
+    ConnectInfo(Source(connection)): ConnectInfo<Source>,
     headers: HeaderMap,
 ) -> Result<(StatusCode, HeaderMap), ApiError> {
     let broker = shared.status.broker().ok_or_else(|| starting(&shared.status))?;
     if let Some(logout) = logout_of(&shared.status, &headers).await? {
+        let caller = Caller { principal: Principal::user(&logout.user), host: connection.host() };
+        broker.security.audit.changed(&caller, "close_session", &logout.user, "");
         record(&shared.status, vec![logout]).await?;
     }
     Ok((StatusCode::NO_CONTENT, cookie::write(broker, &headers, None)))

@@ -1,4 +1,4 @@
-//! A connection from the node's own process, which acts as a super user without a login.
+//! A connection from the node's own process, which acts as a given caller without a login.
 //!
 //! Invariant: this process holds both ends. The port is open only until they are connected, and serves nobody else.
 
@@ -17,7 +17,7 @@ use crate::Services;
 use crate::origin::Origin;
 use jangbu_base::platform::net::{TcpListener, TcpStream};
 use jangbu_base::security::Listener;
-use jangbu_base::security::principal::Principal;
+use jangbu_base::security::principal::Caller;
 use jangbu_base::security::stream::Stream;
 use jangbu_broker::Broker;
 
@@ -30,6 +30,7 @@ pub async fn connect_locally(
     broker: Arc<Broker>,
     services: Arc<Services>,
     listener: Arc<Listener>,
+    caller: Caller,
     tasks: &TaskTracker,
 ) -> io::Result<TcpStream> {
     let port = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
@@ -40,8 +41,8 @@ pub async fn connect_locally(
     }
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let (close, origin) =
-        (broker.draining.child_token(), Origin::new(peer, listener, Principal::node()));
+    let origin = Origin::new(SocketAddr::new(caller.host, peer.port()), listener, caller.principal);
+    let close = broker.draining.child_token();
     let mut connection = Connection::new(broker, services, Stream::Plain(server), origin);
     tasks.spawn(contained(async move {
         if let Err(error) = plug::around(pin!(connection.run(&close))).await {

@@ -12,12 +12,8 @@ use crate::call::Call;
 use jangbu_base::config::kafka::connections::parse_address;
 use jangbu_base::resources::quotas::{Entity, Kind, Name};
 use jangbu_broker::Broker;
+use jangbu_broker::client_quotas::{CLIENT, IP, USER};
 use jangbu_broker::topics::Refusal;
-
-/// What a quota can be set on.
-pub(super) const USER: &str = "user";
-pub(super) const CLIENT: &str = "client-id";
-pub(super) const IP: &str = "ip";
 
 /// How a component is matched: by this name, the default, or whatever name it has.
 const MATCH_EXACT: i8 = 0;

@@ -49,6 +49,13 @@ impl<L: Log> Partition<L> {
         self.progress.tier.get().extents.clone()
     }
 
+    /// The size of the batches in the remote tier, as consumers receive them.
+    pub fn remote_bytes(&self) -> u64 {
+        let Some(Offset(start)) = self.progress.tier.remote_start() else { return 0 };
+        let tier = self.progress.tier.get();
+        tier.extents.iter().filter(|extent| extent.end > start).map(|extent| extent.bytes).sum()
+    }
+
     /// The tiered batches below this offset are compacted.
     pub fn remote_compacted_end(&self) -> i64 {
         self.progress.tier.get().compacted_end

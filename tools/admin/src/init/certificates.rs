@@ -20,9 +20,12 @@ const CA_DAYS: u16 = 3653;
 const CLOCK_SKEW: Duration = Duration::hours(1);
 
 /// A certificate and its PKCS#8 key, in PEM.
-pub(super) struct Pair {
-    pub(super) certificate: String,
-    pub(super) key: String,
+#[expect(missing_debug_implementations, reason = "it holds a key")]
+pub struct Pair {
+    /// Public.
+    pub certificate: String,
+    /// Secret.
+    pub key: String,
 }
 
 pub(super) struct Authority {

@@ -68,7 +68,10 @@ pub(super) fn all(args: &InitArgs, dir: &Path, nodes: &[Node]) -> anyhow::Result
 }
 
 /// `N` random bytes in hexadecimal.
-fn random<const N: usize>() -> anyhow::Result<String> {
+///
+/// # Errors
+/// If the system has no entropy source.
+pub fn random<const N: usize>() -> anyhow::Result<String> {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| anyhow!("cannot generate random numbers"))?;
     Ok(bytes.map(|byte| format!("{byte:02x}")).concat())

@@ -53,7 +53,7 @@ impl Cell {
 
     pub(super) fn to_text(&self) -> String {
         match self {
-            Self::Text(text) => text.clone(),
+            Self::Text(text) => jangbu_terminal::output::visible(text),
             Self::Ids(ids) => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
             Self::Count(count) => match u64::try_from(*count) {
                 Ok(count) => output::grouped(count),

@@ -78,6 +78,24 @@ pub struct NodeSecurityArgs {
     /// File with the password of the key set server's PKCS#12 trust store
     #[arg(long, env = "JANGBU_OAUTH_CA_PASSWORD_FILE", value_name = "FILE")]
     pub oauth_ca_password_file: Option<PathBuf>,
+    /// Issuer URL of an OpenID Connect provider, for single sign-on to the console; needs --authorize
+    #[arg(long, env = "JANGBU_OIDC_ISSUER", value_name = "URL")]
+    pub oidc_issuer: Option<String>,
+    /// Client id of the console at that provider
+    #[arg(long, env = "JANGBU_OIDC_CLIENT_ID", value_name = "ID")]
+    pub oidc_client_id: Option<String>,
+    /// File with its client secret [default: none, for a public client]
+    #[arg(long, env = "JANGBU_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
+    pub oidc_client_secret_file: Option<PathBuf>,
+    /// Scopes to request besides openid [default: profile,email]
+    #[arg(long, env = "JANGBU_OIDC_SCOPES", value_name = "SCOPE,...")]
+    pub oidc_scopes: Vec<String>,
+    /// Claim of the ID token that holds the user name [default: sub]
+    #[arg(long, env = "JANGBU_OIDC_PRINCIPAL_CLAIM", value_name = "CLAIM")]
+    pub oidc_principal_claim: Option<String>,
+    /// Certificates of the CAs that verify the provider [default: the system's]
+    #[arg(long, env = "JANGBU_OIDC_CA", value_name = "FILE")]
+    pub oidc_ca: Option<PathBuf>,
     /// File with NAME:PASSWORD of a super user to create if the cluster has no user or no administrator; or set JANGBU_BOOTSTRAP_USER
     #[arg(long, env = "JANGBU_BOOTSTRAP_USER_FILE", value_name = "FILE")]
     pub bootstrap_user_file: Option<PathBuf>,

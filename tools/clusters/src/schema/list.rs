@@ -135,7 +135,7 @@ pub(super) async fn get(args: &GetArgs, json: bool) -> anyhow::Result<()> {
         return Ok(output::json_line(&value)?);
     }
     if !io::stdout().is_terminal() {
-        return Ok(output::line(definition.schema.trim_end_matches('\n'))?);
+        return Ok(output::document(definition.schema.trim_end_matches('\n'))?);
     }
     let mut facts = vec![format!("{} schema {id}", definition.schema_type)];
     facts.extend(usages.iter().map(|(subject, version)| format!("{subject} version {version}")));

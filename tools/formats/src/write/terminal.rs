@@ -1,8 +1,10 @@
-//! Escapes control characters in records that are printed on a terminal, which would otherwise obey them.
+//! Escapes control and bidirectional characters in records that are printed on a terminal, which would otherwise obey them.
 //!
 //! Output to a file or a pipe is unchanged. The escapes are JSON's, so JSON stays valid.
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
+
+use jangbu_terminal::output::is_hidden;
 
 /// A writer for the content of records. Each write must hold whole characters.
 #[derive(Debug)]
@@ -29,7 +31,7 @@ impl<W: Write> Escaping<W> {
     fn escape(&mut self, bytes: &[u8]) -> io::Result<()> {
         for chunk in bytes.utf8_chunks() {
             let (text, mut start) = (chunk.valid(), 0);
-            for (at, control) in text.match_indices(char::is_control) {
+            for (at, control) in text.match_indices(is_hidden) {
                 if matches!(control, "\n" | "\t") || text[at..].starts_with("\r\n") {
                     continue;
                 }

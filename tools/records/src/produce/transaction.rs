@@ -183,7 +183,8 @@ fn timed_out(timeout: Duration) -> anyhow::Error {
 fn default_id(topic: &str, inputs: &[Input]) -> String {
     let path = |input: &Input| input.bytes.and(input.path.as_ref()?.canonicalize().ok());
     let paths: Option<Vec<_>> = inputs.iter().map(path).collect();
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    // With the line end that earlier releases hashed, so that the id stays the same.
+    let host = jangbu_base::platform::host_name() + "\n";
     let source = match paths {
         Some(paths) => format!("{host}{paths:?}"),
         None => format!("{host}{} {:?}", std::process::id(), std::time::SystemTime::now()),

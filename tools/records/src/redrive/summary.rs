@@ -6,7 +6,7 @@ use std::io;
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::TopicPartition;
 use jangbu_terminal::output::{self, grouped, visible};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::letter::Source;
 
@@ -39,7 +39,7 @@ impl Summary {
 
     pub(super) fn print(&self, args: &RedriveArgs, target: &str, json: bool) -> io::Result<()> {
         if json {
-            return self.print_json(args, target);
+            return output::json_line(&self.json(args, target));
         }
         let rows = self.partitions.iter().map(|(place, count)| {
             vec![place.topic.to_string(), place.partition.to_string(), grouped(*count)]
@@ -67,14 +67,14 @@ impl Summary {
         })
     }
 
-    fn print_json(&self, args: &RedriveArgs, target: &str) -> io::Result<()> {
+    pub(super) fn json(&self, args: &RedriveArgs, target: &str) -> Value {
         let partitions = self.partitions.iter().map(|(place, count)| {
             json!({ "topic": &*place.topic, "partition": place.partition, "records": count })
         });
         let gone = self.first_gone.iter().map(|Source { place, offset, .. }| {
             json!({ "topic": &*place.topic, "partition": place.partition, "offset": offset })
         });
-        output::json_line(&json!({
+        json!({
             "group": args.group,
             "dead_letter_topic": target,
             "dry_run": args.dry_run,
@@ -84,6 +84,6 @@ impl Summary {
             "other_records": self.others,
             "source_gone": self.gone,
             "source_gone_examples": gone.collect::<Vec<_>>(),
-        }))
+        })
     }
 }

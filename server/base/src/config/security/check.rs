@@ -16,6 +16,7 @@ impl SecurityConfig {
     pub fn validate(&self, listeners: &[ListenerConfig]) -> Result<(), String> {
         self.validate_tls(listeners)?;
         self.validate_sasl()?;
+        self.validate_oidc()?;
         self.validate_peers()?;
         self.validate_passwords()?;
         if self.bootstrap_user.is_some() && self.bootstrap_user_file.is_some() {
@@ -76,6 +77,22 @@ impl SecurityConfig {
             ("--oauth-ca", self.oauth_ca.is_some()),
         ];
         users_of_jwks.iter().try_for_each(|(flag, set)| needs(*set, flag, has_jwks, "--oauth-jwks"))
+    }
+
+    fn validate_oidc(&self) -> Result<(), String> {
+        let has_issuer = self.oidc_issuer.is_some();
+        let has_client = self.oidc_client_id.as_ref().is_some_and(|id| !id.is_empty());
+        needs(has_issuer, "--oidc-issuer", has_client, "--oidc-client-id")?;
+        // Otherwise every account of the provider would have full access.
+        needs(has_issuer, "--oidc-issuer", self.authorize, "--authorize")?;
+        let others = [
+            ("--oidc-client-id", has_client),
+            ("--oidc-client-secret-file", self.oidc_client_secret_file.is_some()),
+            ("--oidc-scopes", !self.oidc_scopes.is_empty()),
+            ("--oidc-principal-claim", self.oidc_principal_claim.is_some()),
+            ("--oidc-ca", self.oidc_ca.is_some()),
+        ];
+        others.iter().try_for_each(|(flag, set)| needs(*set, flag, has_issuer, "--oidc-issuer"))
     }
 
     /// Without these checks, a node that lacks one setting would accept any peer.

@@ -115,6 +115,9 @@ fn wrong_settings_are_rejected_with_the_cause() {
         ("oauth_jwks = 'k'\noauth_audience = 'a'", "needs --oauth-issuer"),
         ("oauth_jwks = 'k'\noauth_issuer = 'i'", "needs --oauth-audience"),
         ("oauth_issuer = 'i'", "needs --oauth-jwks"),
+        ("oidc_issuer = 'i'", "needs --oidc-client-id"),
+        ("oidc_issuer = 'i'\noidc_client_id = 'c'", "needs --authorize"),
+        ("oidc_scopes = 'groups'", "needs --oidc-issuer"),
         ("\nauthorize = 'yes'", "line 2"),
         ("authorize = true\nnode = 'a'", "line 2"),
     ];

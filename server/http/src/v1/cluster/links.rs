@@ -1,15 +1,19 @@
-//! `/cluster/links`: the state and lag of cluster links. It never waits for a source.
+//! `/cluster/links`: the state and lag of cluster links, which never wait for a source, and changes to them.
+//!
+//! Not here: validation and audit events, which the Kafka port shares (`server/links/src/admin.rs`).
 
 use axum::extract::State;
-use serde::Serialize;
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Shared;
 use crate::v1::context::{Context, require, starting};
 use crate::v1::error::ApiError;
-use crate::v1::extract::Json;
+use crate::v1::extract::{Json, Path};
 use jangbu_base::protocol::link_status::{Lag, link_state, topic_problem, topic_state};
-use jangbu_base::protocol::proto::links::Status;
+use jangbu_base::protocol::proto::links::request::Action;
+use jangbu_base::protocol::proto::links::{Request, Spec, Status};
 use jangbu_base::security::acl::{Operation, Resource};
 
 /// The cluster's links.
@@ -63,6 +67,119 @@ pub(super) async fn get_links(
     require(&context.access, Operation::Describe, Resource::Cluster)?;
     let links = shared.status.links().ok_or_else(|| starting(&shared.status))?;
     Ok(Json(ClusterLinks { links: links.statuses().await.iter().map(describe).collect() }))
+}
+
+/// A link to create. `jangbu link create` has further options.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewLink {
+    name: String,
+    /// The bootstrap brokers of the source, separated by commas.
+    source: String,
+    /// The name of a file in each node's `--link-credentials-dir`.
+    #[serde(default)]
+    credentials: String,
+    /// Names, in which `*` stands for any text. By default, all topics.
+    #[serde(default)]
+    topics: Vec<String>,
+    /// Leaves out the source's schemas.
+    #[serde(default)]
+    skip_schemas: bool,
+}
+
+/// What to do with a link.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LinkChange {
+    action: LinkAction,
+    /// The topics to promote or fail over. By default, the whole link.
+    #[serde(default)]
+    topics: Vec<String>,
+}
+
+/// `promote` waits until nothing is lost. `failover` does not, and needs no source.
+#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum LinkAction {
+    Pause,
+    Resume,
+    Promote,
+    Failover,
+}
+
+/// The result of a change.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct LinkChanged {
+    /// What was not copied, or may differ from the source.
+    warnings: Vec<String>,
+}
+
+/// Creates a link.
+///
+/// Needs Alter on the cluster.
+#[utoipa::path(post, path = "/cluster/links", operation_id = "create_link", tag = "cluster",
+    request_body = NewLink,
+    responses((status = 201, description = "The link is created", body = LinkChanged)))]
+pub(super) async fn create_link(
+    State(shared): State<Shared>,
+    context: Context,
+    Json(new): Json<NewLink>,
+) -> Result<(StatusCode, Json<LinkChanged>), ApiError> {
+    let NewLink { name, source, credentials, topics, skip_schemas: skips_schemas } = new;
+    let spec = Some(Spec { source, credentials, topics, skips_schemas, ..Spec::default() });
+    let request = Request { name, spec, ..Request::default() };
+    Ok((StatusCode::CREATED, manage(&shared, &context, Action::Create, request).await?))
+}
+
+/// Pauses, resumes, promotes or fails over a link.
+///
+/// Needs Alter on the cluster. After 504, repeat the request to continue.
+#[utoipa::path(patch, path = "/cluster/links/{name}", operation_id = "change_link", tag = "cluster",
+    params(("name" = String, Path)), request_body = LinkChange,
+    responses((status = 200, description = "The link is changed", body = LinkChanged)))]
+pub(super) async fn change_link(
+    State(shared): State<Shared>,
+    context: Context,
+    Path(name): Path<String>,
+    Json(LinkChange { action, topics }): Json<LinkChange>,
+) -> Result<Json<LinkChanged>, ApiError> {
+    let action = match action {
+        LinkAction::Pause | LinkAction::Resume if !topics.is_empty() => {
+            return Err(ApiError::invalid("only a whole link can be paused or resumed"));
+        }
+        LinkAction::Pause => Action::Pause,
+        LinkAction::Resume => Action::Resume,
+        LinkAction::Promote => Action::Promote,
+        LinkAction::Failover => Action::FailOver,
+    };
+    manage(&shared, &context, action, Request { name, topics, ..Request::default() }).await
+}
+
+/// Deletes a link that has no mirrors left. Its topics are kept.
+///
+/// Needs Alter on the cluster.
+#[utoipa::path(delete, path = "/cluster/links/{name}", operation_id = "delete_link", tag = "cluster",
+    params(("name" = String, Path)),
+    responses((status = 204, description = "The link is deleted")))]
+pub(super) async fn delete_link(
+    State(shared): State<Shared>,
+    context: Context,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let request = Request { name, ..Request::default() };
+    manage(&shared, &context, Action::Delete, request).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+async fn manage(
+    shared: &Shared,
+    context: &Context,
+    action: Action,
+    mut request: Request,
+) -> Result<Json<LinkChanged>, ApiError> {
+    require(&context.access, Operation::Alter, Resource::Cluster)?;
+    let links = shared.status.links().ok_or_else(|| starting(&shared.status))?;
+    request.set_action(action);
+    Ok(Json(LinkChanged { warnings: links.manage(&context.access, request).await?.warnings }))
 }
 
 fn describe(link: &Status) -> ClusterLink {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use bytes::Bytes;
 use jangbu_engine::PartitionId;
 use serde::{Deserialize, Serialize};
@@ -11,12 +12,14 @@ use utoipa::ToSchema;
 use crate::relay::Operation;
 use crate::v1::context::{Context, require};
 use crate::v1::error::ApiError;
-use crate::v1::extract::{Json, Query};
+use crate::v1::extract::{Json, Path, Query};
 use crate::v1::page::{Page, Paging};
-use jangbu_base::security::acl::Operation::Describe;
+use crate::v1::topics::require_quorum;
+use jangbu_base::security::acl::Operation::{Alter, Describe};
 use jangbu_base::security::acl::Resource;
 use jangbu_broker::Broker;
-use jangbu_broker::topics::movement::Movement;
+use jangbu_broker::topics::factor;
+use jangbu_broker::topics::movement::{Movement, reassign};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -60,6 +63,54 @@ pub(super) async fn list_reassignments(
         item.progress = progress(&item.adding, &extents.collect());
     }
     Ok(Json(Page { items, total, next_cursor, warnings }))
+}
+
+/// Where a partition is to be.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewReplicas {
+    /// Broker ids, the preferred leader first.
+    replicas: Vec<i32>,
+}
+
+/// Begins to reassign a partition.
+///
+/// Needs Alter on the cluster.
+#[utoipa::path(put, path = "/reassignments/{topic}/{partition}", operation_id = "reassign_partition", tag = "cluster",
+    params(("topic" = String, Path), ("partition" = i32, Path)), request_body = NewReplicas,
+    responses((status = 204, description = "The reassignment has begun")))]
+pub(super) async fn reassign_partition(
+    context: Context,
+    Path((topic, partition)): Path<(String, i32)>,
+    Json(NewReplicas { replicas }): Json<NewReplicas>,
+) -> Result<StatusCode, ApiError> {
+    change(&context, &topic, partition, Some(&replicas)).await?;
+    factor::log_warning(&topic, replicas.len());
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Cancels a reassignment. The partition returns to its former replicas.
+///
+/// Needs Alter on the cluster.
+#[utoipa::path(delete, path = "/reassignments/{topic}/{partition}", operation_id = "cancel_reassignment", tag = "cluster",
+    params(("topic" = String, Path), ("partition" = i32, Path)),
+    responses((status = 204, description = "The reassignment is cancelled")))]
+pub(super) async fn cancel_reassignment(
+    context: Context,
+    Path((topic, partition)): Path<(String, i32)>,
+) -> Result<StatusCode, ApiError> {
+    change(&context, &topic, partition, None).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+async fn change(
+    Context { broker, access, .. }: &Context,
+    topic: &str,
+    partition: i32,
+    replicas: Option<&[i32]>,
+) -> Result<(), ApiError> {
+    require(access, Alter, Resource::Cluster)?;
+    require_quorum(broker).await?;
+    Ok(reassign(broker, access, topic, partition, replicas, true).await?)
 }
 
 /// The moving partitions with their group ids, by topic and number.

@@ -47,6 +47,9 @@ pub(crate) struct Bounds {
     pub(crate) end: i64,
     /// The last stable offset.
     pub(crate) stable: i64,
+    /// The size of the remote tier, if sizes were requested and the leader's release reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) remote_bytes: Option<u64>,
 }
 
 /// A partition's bounds, and its size in bytes if that was requested and is known.
@@ -178,8 +181,10 @@ impl Operation for ReadBounds {
             let bounds = replica.bounds();
             // Read last, so that an append in between does not look like an open transaction.
             let stable = replica.last_stable().0.min(bounds.high_watermark.0);
-            let bounds = Bounds { start: bounds.log_start.0, end: bounds.high_watermark.0, stable };
-            Some((bounds, sizes.get(at).copied().flatten().map(|size| size.log_bytes)))
+            let (start, end) = (bounds.log_start.0, bounds.high_watermark.0);
+            let size = sizes.get(at).copied().flatten();
+            let remote_bytes = size.map(|_| replica.remote_bytes());
+            Some((Bounds { start, end, stable, remote_bytes }, size.map(|size| size.log_bytes)))
         };
         Ok((replicas.into_iter().enumerate().map(usage).collect(), Bytes::new()))
     }

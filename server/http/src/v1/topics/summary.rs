@@ -31,6 +31,9 @@ pub(crate) struct TopicSummary {
     /// The size of one replica of each partition. Null without Describe on the cluster, or if a leader is unavailable.
     #[schema(required)]
     pub(super) size_bytes: Option<u64>,
+    /// The size of its remote tier, which `size_bytes` does not include. Null in the same cases.
+    #[schema(required)]
+    remote_bytes: Option<u64>,
     /// End offsets minus start offsets, which includes compacted records and transaction markers. Null if a leader is
     /// unavailable.
     #[schema(required)]
@@ -63,6 +66,9 @@ pub(crate) struct PartitionSummary {
     /// The size of the leader's replica. Null without Describe on the cluster.
     #[schema(required)]
     size_bytes: Option<u64>,
+    /// The size of its remote tier, likewise.
+    #[schema(required)]
+    remote_bytes: Option<u64>,
 }
 
 /// The summaries of `topics`, in the same order, and warnings.
@@ -125,6 +131,7 @@ fn summarize(
         replication_factor: topic.partitions.first().map_or(0, |placed| placed.heading().len()),
         cleanup_policy: shows_configs.then(|| policy.to_owned()),
         size_bytes: usage.iter().map(|usage| usage.and_then(|(_, size)| size)).sum(),
+        remote_bytes: usage.iter().map(|usage| usage.and_then(|(it, _)| it.remote_bytes)).sum(),
         records: usage.iter().map(|usage| usage.map(records)).sum(),
         unstable_records: usage.iter().flatten().map(|(it, _)| it.end.abs_diff(it.stable)).sum(),
         offline_partitions,
@@ -153,5 +160,6 @@ fn partition(
         last_stable_offset: usage.map(|(bounds, _)| bounds.stable),
         end_offset: usage.map(|(bounds, _)| bounds.end),
         size_bytes: usage.and_then(|(_, size)| size),
+        remote_bytes: usage.and_then(|(bounds, _)| bounds.remote_bytes),
     }
 }

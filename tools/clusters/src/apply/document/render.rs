@@ -75,8 +75,10 @@ fn inline(value: &Value, syntax: Syntax) -> String {
 }
 
 fn quote(text: &str) -> String {
-    let is_unprintable =
-        |it: char| it.is_control() || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(it);
+    let is_unprintable = |it: char| {
+        jangbu_terminal::output::is_hidden(it)
+            || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(it)
+    };
     if text.contains('"') && !text.contains('\'') && !text.contains(is_unprintable) {
         return format!("'{text}'");
     }

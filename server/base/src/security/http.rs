@@ -1,0 +1,104 @@
+//! A small HTTP client, for identity providers and the commands that deploy nodes.
+//!
+//! Invariants: a response has a bounded size; redirects are not followed.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{ACCEPT, HeaderValue, USER_AGENT};
+use hyper::{Request, Response, Uri};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use jangbu_boxed::boxed;
+use rustls::{ClientConfig, RootCertStore};
+
+use crate::security::tls::files::{Authorities, system_roots};
+use crate::security::tls::provider;
+
+#[derive(Debug)]
+pub struct Http {
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    /// The largest response; at first 1 MiB.
+    pub bytes_max: usize,
+}
+
+impl Http {
+    /// # Errors
+    /// If TLS cannot be set up.
+    pub fn new(roots: Arc<RootCertStore>) -> Result<Self, String> {
+        let tls = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?;
+        Ok(Self::with_tls(tls.with_root_certificates(roots).with_no_client_auth()))
+    }
+
+    pub fn with_tls(tls: ClientConfig) -> Self {
+        let connector =
+            HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
+        let mut client = Client::builder(TokioExecutor::new());
+        Self {
+            client: client.pool_max_idle_per_host(0).build(connector.build()),
+            bytes_max: 1 << 20,
+        }
+    }
+
+    /// # Errors
+    /// Why there is no complete response.
+    #[boxed]
+    pub async fn send(&self, mut request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, String> {
+        let agent = HeaderValue::from_static(concat!("jangbu/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().insert(USER_AGENT, agent);
+        let response = self.client.request(request.map(Full::from)).await;
+        let (head, body) = response.map_err(|error| causes(&error))?.into_parts();
+        let body =
+            Limited::new(body, self.bytes_max).collect().await.map_err(|it| it.to_string())?;
+        Ok(Response::from_parts(head, body.to_bytes().into()))
+    }
+
+    /// The text of a JSON document.
+    pub(super) async fn get(&self, uri: &Uri) -> Result<String, String> {
+        let request = Request::get(uri.clone())
+            .header(ACCEPT, "application/jwk-set+json, application/json")
+            .body(Vec::new());
+        let response = self.send(request.map_err(|error| error.to_string())?).await?;
+        if !response.status().is_success() {
+            return Err(format!("HTTP status {}", response.status()));
+        }
+        Ok(String::from_utf8_lossy(response.body()).trim_start_matches('\u{feff}').to_owned())
+    }
+}
+
+/// hyper's own message does not say why a connection failed.
+pub(super) fn causes(error: &(dyn std::error::Error + 'static)) -> String {
+    let chain = std::iter::successors(Some(error), |error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+pub(super) fn is_loopback(uri: &Uri) -> bool {
+    let host = uri.host().unwrap_or_default();
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// The CAs that verify the server of `url_flag`: those in the file of `ca_flag`, or the system's.
+pub(super) fn roots(
+    (url_flag, ca_flag): (&str, &'static str),
+    ca: Option<&Path>,
+    ca_password: Option<&Path>,
+) -> Result<Arc<RootCertStore>, String> {
+    if let Some(path) = ca {
+        return Ok(Authorities::read(ca_flag, path, (ca_flag, ca_password))?.roots);
+    }
+    let roots = system_roots();
+    if roots.is_empty() {
+        return Err(format!(
+            "the system has no CA certificates to verify {url_flag}; set {ca_flag}"
+        ));
+    }
+    Ok(roots)
+}

@@ -1,0 +1,210 @@
+//! `/cluster/backup/points` and `/cluster/backup/restores`: restore points, and the restore of one topic.
+//!
+//! Not here: authorization and audit events, which the Kafka port shares (`server/backup/src/admin.rs`).
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::Shared;
+use crate::v1::context::{Context, catch_up, require, starting};
+use crate::v1::error::ApiError;
+use crate::v1::extract::{Json, Path, Query};
+use crate::v1::page::{Page, Paging};
+use jangbu_backup::Backups;
+use jangbu_base::protocol::proto::admin::backup_request::Action;
+use jangbu_base::protocol::proto::admin::{BackupRequest, Outcome};
+use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_controller::restores::id_of;
+
+/// As for `jangbu topic restore`.
+const PAUSE_RETENTION_MS: u64 = 86_400_000;
+
+/// A consistent state of the cluster in the object store.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RestorePoint {
+    id: u64,
+    time_ms: i64,
+    /// False if it is known to need a lost object.
+    restorable: bool,
+}
+
+/// A topic to restore.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewRestore {
+    /// Its name in the backup.
+    #[schema(pattern = "^[a-zA-Z0-9._-]{1,249}$")]
+    topic: String,
+    /// A name that no topic has. By default, the original one.
+    #[schema(pattern = "^[a-zA-Z0-9._-]{1,249}$")]
+    new_name: Option<String>,
+    /// Selects the newest point at or before this time. By default, the newest point that has the topic.
+    time_ms: Option<i64>,
+    /// Leaves out the records whose objects are lost. The request then reads the topic's objects first.
+    #[serde(default)]
+    allow_gaps: bool,
+    /// How long time-based retention and compaction are paused; by default a day.
+    pause_retention_ms: Option<u64>,
+}
+
+/// A restore that has begun.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct StartedRestore {
+    /// The id of the new topic.
+    id: String,
+    name: String,
+    /// The time of the point.
+    time_ms: i64,
+    /// The offsets that the topic will lack.
+    gaps: Vec<String>,
+}
+
+/// The restores of topics. One that is in neither list has finished.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Restores {
+    pending: Vec<PendingRestore>,
+    /// The last 32.
+    failed: Vec<FailedRestore>,
+}
+
+/// A topic that is being restored.
+#[derive(Debug, Serialize, ToSchema)]
+struct PendingRestore {
+    id: String,
+    name: String,
+    time_ms: i64,
+    done_bytes: u64,
+    /// 0 until the brokers have reported.
+    total_bytes: u64,
+}
+
+/// A restore that has failed or was cancelled.
+#[derive(Debug, Serialize, ToSchema)]
+struct FailedRestore {
+    id: String,
+    reason: String,
+}
+
+/// Lists the restore points, newest first.
+///
+/// Needs Alter on the cluster. Each request reads the object store, and is audited.
+#[utoipa::path(get, path = "/cluster/backup/points", operation_id = "list_restore_points", tag = "cluster",
+    params(Paging),
+    responses((status = 200, description = "The points", body = Page<RestorePoint>)))]
+pub(super) async fn list_points(
+    State(shared): State<Shared>,
+    context: Context,
+    Query(paging): Query<Paging>,
+) -> Result<Json<Page<RestorePoint>>, ApiError> {
+    let listed =
+        backups(&shared, &context)?.complete(&context.access, request(Action::List)).await?;
+    Ok(Json(paging.page(points(&listed), Vec::new())?))
+}
+
+/// Writes a restore point with everything that has been acknowledged.
+///
+/// Needs Alter on the cluster.
+#[utoipa::path(post, path = "/cluster/backup/points", operation_id = "write_restore_point", tag = "cluster",
+    responses((status = 201, description = "The new point", body = RestorePoint)))]
+pub(super) async fn write_point(
+    State(shared): State<Shared>,
+    context: Context,
+) -> Result<(StatusCode, Json<RestorePoint>), ApiError> {
+    let written =
+        backups(&shared, &context)?.complete(&context.access, request(Action::Now)).await?;
+    let point = points(&written).pop().ok_or_else(|| ApiError::internal("no point was written"))?;
+    Ok((StatusCode::CREATED, Json(point)))
+}
+
+/// Lists the topics that are being restored.
+///
+/// Needs Alter on the cluster.
+#[utoipa::path(get, path = "/cluster/backup/restores", operation_id = "list_restores", tag = "cluster",
+    responses((status = 200, description = "The restores", body = Restores)))]
+pub(super) async fn list_restores(context: Context) -> Result<Json<Restores>, ApiError> {
+    require(&context.access, Operation::Alter, Resource::Cluster)?;
+    catch_up(&context.broker).await;
+    let image = context.broker.controller.image();
+    let pending = image.restores.pending.iter().map(|(name, restore)| PendingRestore {
+        id: topic_id(id_of(restore)),
+        name: name.clone(),
+        time_ms: restore.time_ms,
+        done_bytes: restore.progress.values().map(|of| of.done).sum(),
+        total_bytes: restore.progress.values().map(|of| of.total).sum(),
+    });
+    let failed = (image.restores.failures())
+        .map(|(id, reason)| FailedRestore { id: topic_id(id), reason: reason.to_owned() });
+    Ok(Json(Restores { pending: pending.collect(), failed: failed.collect() }))
+}
+
+/// Begins to restore a topic. An existing topic is never overwritten.
+///
+/// Needs Alter on the cluster, Read on the original name and Create on the new one.
+#[utoipa::path(post, path = "/cluster/backup/restores", operation_id = "restore_topic", tag = "cluster",
+    request_body = NewRestore,
+    responses((status = 202, description = "The restore has begun", body = StartedRestore)))]
+pub(super) async fn restore_topic(
+    State(shared): State<Shared>,
+    context: Context,
+    Json(new): Json<NewRestore>,
+) -> Result<(StatusCode, Json<StartedRestore>), ApiError> {
+    let name = new.new_name.unwrap_or_else(|| new.topic.clone());
+    let request = BackupRequest {
+        topic: new.topic,
+        new_name: name.clone(),
+        time_ms: new.time_ms,
+        allows_gaps: new.allow_gaps,
+        pause_retention_ms: new.pause_retention_ms.unwrap_or(PAUSE_RETENTION_MS),
+        ..BackupRequest::default()
+    };
+    let started = backups(&shared, &context)?.begin_restore(&context.access, request).await?;
+    let (id, time_ms, gaps) = (topic_id(started.id), started.time_ms, started.gaps);
+    Ok((StatusCode::ACCEPTED, Json(StartedRestore { id, name, time_ms, gaps })))
+}
+
+/// Cancels the restore of a topic.
+///
+/// Needs Alter on the cluster, and Read and Create on the topic.
+#[utoipa::path(delete, path = "/cluster/backup/restores/{topic}", operation_id = "cancel_restore", tag = "cluster",
+    params(("topic" = String, Path, description = "The name of the new topic")),
+    responses((status = 204, description = "The restore is cancelled")))]
+pub(super) async fn cancel_restore(
+    State(shared): State<Shared>,
+    context: Context,
+    Path(topic): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let request =
+        BackupRequest { new_name: topic.clone(), topic, ..request(Action::CancelRestore) };
+    backups(&shared, &context)?.complete(&context.access, request).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Checks the ACL that all actions share, so that its denial has the usual message.
+fn backups(shared: &Shared, context: &Context) -> Result<Arc<Backups>, ApiError> {
+    require(&context.access, Operation::Alter, Resource::Cluster)?;
+    shared.status.backups().ok_or_else(|| starting(&shared.status))
+}
+
+fn request(action: Action) -> BackupRequest {
+    BackupRequest { action: action.into(), ..BackupRequest::default() }
+}
+
+fn points(outcome: &Outcome) -> Vec<RestorePoint> {
+    let point = |(id, time_ms): (&u64, &i64)| RestorePoint {
+        id: *id,
+        time_ms: *time_ms,
+        restorable: !outcome.unrestorable.contains(id),
+    };
+    outcome.ids.iter().zip(&outcome.times_ms).rev().map(point).collect()
+}
+
+fn topic_id(id: Uuid) -> String {
+    URL_SAFE_NO_PAD.encode(id.as_bytes())
+}
