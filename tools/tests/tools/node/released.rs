@@ -131,7 +131,9 @@ fn a_held_upgrade_keeps_its_version_and_format_until_it_is_finalized() {
         let stated = std::fs::read_to_string(data.join("jangbu-format")).unwrap();
         assert_eq!(stated, format!("jangbu storage format {format}\n"));
 
+        let audited = node.metric("jangbu_audit_changes_total");
         let raised = node.ok(&["cluster", "finalize"], "");
+        assert_eq!(node.metric("jangbu_audit_changes_total"), audited + 1);
         assert!(raised.contains(&format!("from {version} to")), "{raised}");
         node.ok(&newer_config, "");
         assert!(node.ok(&["cluster", "finalize"], "").starts_with("nothing to finalize"));
