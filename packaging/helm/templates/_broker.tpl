@@ -1,0 +1,104 @@
+{{/* What the operator needs to know; tools/deploy/src/kubernetes/workload.rs reads it. */}}
+{{- define "jangbu.settings" -}}
+{{- $settings := dict "ignoredChecks" .Values.operator.ignoredChecks "restores" (not (empty .Values.restore.from)) -}}
+{{- if .Values.security.enabled -}}
+{{- $secrets := include "jangbu.secrets" . | fromJson -}}
+{{- $_ := set $settings "login" (dict "secret" $secrets.internal "caSecret" $secrets.first "caKey" $secrets.ca) -}}
+{{- $_ = set $settings "passwords" (include "jangbu.users" . | fromJson) -}}
+{{- if ne .Values.security.certificates "init" }}{{ $_ = set $settings "internalSecret" $secrets.internal }}{{ end -}}
+{{- if eq .Values.security.certificates "generated" }}{{ $_ = set $settings "certificates" (include "jangbu.hosts" . | fromJson) }}{{ end -}}
+{{- end -}}
+{{- toJson $settings -}}
+{{- end -}}
+
+{{/* The variables of a broker and of its restore. */}}
+{{- define "jangbu.env" -}}
+- name: POD
+  valueFrom:
+    fieldRef: {fieldPath: metadata.name}
+- name: POD_INDEX
+  valueFrom:
+    fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+- name: NAMESPACE
+  valueFrom:
+    fieldRef: {fieldPath: metadata.namespace}
+- name: DOMAIN
+  value: {{ include "jangbu.name" . }}-nodes.$(NAMESPACE).svc
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{/* The flags of the object store, for `serve` and for `restore`. */}}
+{{- define "jangbu.storeArgs" -}}
+{{- with .Values.objectStore -}}
+{{- range $flag, $value := dict "" .url "-endpoint" .endpoint "-region" .region "-access-key-id" .accessKeyId }}
+{{- if $value }}
+- {{ printf "--object-store%s=%s" $flag $value | quote }}
+{{- end }}
+{{- end }}
+{{- if .secret.name }}
+- --object-store-secret-key-file=/run/object-store/{{ .secret.key }}
+{{- end }}
+{{- if .instanceCredentials }}
+- --object-store-instance-credentials
+{{- end }}
+{{- end -}}
+{{- end -}}
+
+{{- define "jangbu.mounts" -}}
+- {name: data, mountPath: /var/lib/jangbu}
+- {name: tmp, mountPath: /tmp}
+{{- if .Values.objectStore.secret.name }}
+- {name: object-store, mountPath: /run/object-store, readOnly: true}
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{/* The two init containers of a restore; tools/deploy/src/kubernetes/restore.rs orders them. */}}
+{{- define "jangbu.restore" -}}
+{{- $name := include "jangbu.name" . -}}
+{{- range $step := list "plan" "restore" }}
+- name: {{ $step }}
+  image: {{ include "jangbu.image" $ }}
+  command:
+    - bash
+    - -ec
+    - |
+      {{- if eq $step "plan" }}
+      [ -z "$PLAN" ] || exit 0
+      jangbu "$@" ${RACKS:+"--racks=$RACKS"} --dry-run --json >/tmp/plan
+      sed -n 's/.*"plan":"\([^"]*\)".*/\1/p' /tmp/plan >/dev/termination-log
+      {{- else }}
+      if [ ! -e "$JANGBU_DATA/jangbu-restoring" ] && { [ -n "$DONE" ] || [ -e "$JANGBU_DATA/store" ]; }; then exit 0; fi
+      exec jangbu "$@" ${RACKS:+"--racks=$RACKS"} "--plan=$PLAN"
+      {{- end }}
+    - jangbu
+  args:
+    - restore
+    - {{ printf "--from=%s" $.Values.restore.from | quote }}
+    - --node=$(POD_INDEX)
+    - --cluster={{ include "jangbu.nodes" (list $ (include "jangbu.ordinals" $ | fromJsonArray)) }}
+    {{- with $.Values.restore.to }}
+    - {{ printf "--to=%s" . | quote }}
+    {{- end }}
+    {{- if $.Values.restore.allowGaps }}
+    - --allow-gaps
+    {{- end }}
+    {{- with include "jangbu.storeArgs" $ | trim }}
+    {{- . | nindent 4 }}
+    {{- end }}
+  env:
+    {{- include "jangbu.env" $ | nindent 4 }}
+    {{- range $key, $isOptional := dict "racks" false "plan" (eq $step "plan") "done" true }}
+    - name: {{ upper $key }}
+      valueFrom:
+        configMapKeyRef: {name: {{ $name }}-restore, key: {{ $key }}, optional: {{ $isOptional }}}
+    {{- end }}
+  resources: {{- toYaml $.Values.resources | nindent 4 }}
+  {{- include "jangbu.containerSecurity" $ | nindent 2 }}
+  volumeMounts: {{- include "jangbu.mounts" $ | nindent 4 }}
+{{- end }}
+{{- end -}}

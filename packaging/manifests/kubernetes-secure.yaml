@@ -1,0 +1,7 @@
+# A cluster in three zones with TLS, SASL and ACLs, for Kubernetes 1.35 or newer.
+# docs/guides/kubernetes.md creates its three secrets. Set `image` in both places, and the storage size, then:
+#     kubectl apply -f packaging/kubernetes-secure.yaml
+#
+# The certificates name the pods, so clients list jangbu-1.jangbu-nodes.NAMESPACE.svc:9092 and the other two.
+scaleGuard: false
+security: {certificates: init}
