@@ -137,6 +137,7 @@ def system() -> list[Step]:
         generated_reference("--check"),
         Step("code generated from Kafka's messages", ["scripts/kafka-messages", "--check"]),
         Step("alert rules and dashboard", ["scripts/check-alerts"], has_tests=True),
+        Step("Helm chart and manifests", ["scripts/check-chart"], has_tests=True),
         unittest("tests of the benchmark report", "benches/side-by-side"),
         unittest("tests of the soak test's checker", f"{CLIENTS}/cluster", "-t", CLIENTS),
         unittest("tests of the bank workload's checker", f"{CLIENTS}/bank", "-t", CLIENTS),

@@ -21,6 +21,7 @@ BUILD_OPTIMISED_TESTS = plan.cargo("build the optimised tests", *rust.build(["--
 CLUSTER = f'{CLIENTS}/cluster.sh "$JANGBU"'
 POWER_CUTS = f'{CLIENTS}/powercut.sh "$JANGBU"'
 BENCH = 'benches/side-by-side/bench {} --jangbu "$JANGBU"'
+DEPLOYMENTS = ("systemd", "compose", "kubernetes")
 FRESH_SEED = "$((RANDOM * 32768 + RANDOM))"
 # What a part may take beyond its share: a last round, and the build of an earlier release.
 OVERRUN_MINUTES = 180
@@ -116,7 +117,8 @@ def delivery() -> list[Step]:
     return [
         part("cluster demo", 'scripts/demo cluster_demo "$JANGBU"'),
         part("Debian package", 'scripts/test-deb "$JANGBU"'),
-        part("Compose file and StatefulSet", 'scripts/test-deploy "$JANGBU"'),
+        *(part(f"deployment: {name}", f'scripts/test-deploy "$JANGBU" {name}') for name in DEPLOYMENTS),
+        *(part(f"platform: {name}", f"scripts/test-platforms {name}") for name in ("aarch64", "macos")),
         part("older CPUs", 'scripts/test-cpu "$JANGBU"'),
         part("benchmark smoke test", 'benches/side-by-side/tests/smoke "$JANGBU"'),
         *(part(f"benchmark smoke test: {name}", BENCH.format(f"{name} --smoke")) for name in smoke),

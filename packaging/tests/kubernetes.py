@@ -1,0 +1,261 @@
+"""The Helm chart and the manifests on real kubelets, under producers that check every acknowledgement.
+
+The arguments select among the steps at the end. Those that need a release install one first.
+"""
+
+import functools
+import json
+import sys
+import time
+from pathlib import Path
+
+import control_plane
+from control_plane import HOST, apply, create_namespace, volume
+from ledger import PARTITIONS, Ledger
+from machine import INPUT, SOURCE, check, install_package, main, refused, run, succeeds, until
+from release import Release
+
+ADDRESSES = [{"host": HOST, "port": 30091 + at} for at in range(5)]
+STORE = {
+    "extraVolumes": [{"name": "backup", "persistentVolumeClaim": {"claimName": "backup"}}],
+    "extraVolumeMounts": [{"name": "backup", "mountPath": "/backup"}],
+    "resources": {"requests": {"cpu": "10m", "memory": "256Mi"}},
+}
+VALUES = {
+    **STORE,
+    "objectStore": {"url": "file:///backup/old"},
+    "external": {"enabled": True, "type": "NodePort", "brokers": ADDRESSES},
+    "operator": {"image": "jangbu:0.4.0"},
+    "clusterFile": {
+        "secret": "passwords",
+        "content": {
+            "topics": [{"name": name, "partitions": PARTITIONS} for name in ("inside", "outside")],
+            "users": [{"name": "app", "password_env": "APP"}],
+            "acls": [
+                {"principal": "User:app", "operations": ["read", "write"], "topic": "outside"},
+                {"principal": "User:app", "operations": ["read"], "group": "ledger"},
+            ],
+        },
+    },
+}
+steps = sys.argv[1:]
+release = Release("streams")
+kubectl = release.kubectl
+
+
+@functools.cache
+def ledgers():
+    """Installs the release, and starts a client inside Kubernetes and one outside."""
+    create_namespace("streams")
+    shared = {"accessModes": ["ReadWriteMany"], "storageClassName": ""}
+    claim = {**shared, "resources": {"requests": {"storage": "1Gi"}}}
+    apply(
+        "streams",
+        volume("backup", hostPath={"path": "/srv/backup"}, **shared),
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backup"}, "spec": claim},
+    )
+    run(f"chown 10001 /srv/backup; {kubectl} create secret generic passwords --from-literal APP=app-password")
+    release.install({**VALUES, "image": {"tag": "0.3.0" if "upgrade" in steps else "0.4.0"}})
+    outside = release.client(f"{HOST}:{ADDRESSES[0]['port']}", "app", "app-password")
+    return [Ledger("inside", release.client()), Ledger("outside", outside)]
+
+
+def check_writes(what):
+    for ledger in ledgers():
+        ledger.check(what)
+
+
+def install():
+    ledgers()
+    racks = sorted(broker["rack"] for broker in release.brokers().values())
+    check("each broker has its zone as its rack", racks == ["z1", "z2", "z3"], racks)
+    check("helm test produces and consumes", "100 records" in run("helm test jangbu -n streams --logs"))
+    keys = run(f"{kubectl} exec jangbu-2 -- bash -c 'grep -Rl \"PRIVATE KEY\" /run/jangbu* | xargs cat'")
+    check("a pod can read only its own key", keys == release.secret("node-2", "tls.key").strip())
+    url = "https://jangbu.streams.svc:9600/api/v1/topics"
+    status = run(f"curl -s -o /dev/null -w '%{{http_code}}' --cacert {release.ca_file()} {url}")
+    check("a request without credentials is refused", status == "401", status)
+    check_writes("installed")
+
+
+def metadata_version():
+    login = f"admin:{release.secret('admin', 'password')}"
+    url = "https://jangbu.streams.svc:9600/api/v1/cluster"
+    return json.loads(run(f"curl -sf -u {login} --cacert {release.ca_file()} {url}"))["metadata_version"]
+
+
+def upgrade():
+    ledgers()
+    before = metadata_version()
+    held = "--set image.tag=0.4.0,holdVersion=true"
+    release.upgrade(held)
+    check(
+        "every pod is upgraded, and the version is held",
+        (release.images(), metadata_version()) == ({"jangbu:0.4.0"}, before),
+    )
+    check_writes("upgraded from 0.3.0")
+    run("helm rollback jangbu -n streams --timeout 12m")
+    check("every pod is rolled back", release.images() == {"jangbu:0.3.0"})
+    check_writes("rolled back")
+    release.upgrade(held)
+    release.cli("cluster finalize")
+    check("finalizing raises the version", until("it is raised", lambda: metadata_version() > before))
+    check_writes("finalized")
+
+
+def rollout():
+    ledgers()
+    machines = {name: pod["spec"]["nodeName"] for name, pod in release.pods().items()}
+    drain = "kubectl drain --force --delete-emptydir-data"
+    run(f"{drain} {machines['jangbu-1']}")
+    before = release.uids()
+    run(f"{kubectl} rollout restart statefulset/jangbu")
+    output = refused(f"{drain} --timeout 10s --pod-selector app.kubernetes.io/name=jangbu {machines['jangbu-2']}")
+    check("a second drain is refused", "disruption budget" in output, output)
+    run(f"kubectl uncordon {machines['jangbu-2']}")
+    # Longer than the operator takes for a pod.
+    time.sleep(30)
+    check(
+        "no second pod stops meanwhile", all(release.uids()[name] == before[name] for name in ("jangbu-2", "jangbu-3"))
+    )
+    check_writes("a rollout with one pod down")
+    run(f"kubectl uncordon {machines['jangbu-1']}")
+    release.cli("kubernetes wait")
+    check("the rollout then ends", not set(release.uids().values()) & set(before.values()))
+    check_writes("rolled out")
+
+
+def lose_volume(target, pod):
+    run(f"{target.kubectl} delete pvc data-{pod} --wait=false; {target.kubectl} delete pod {pod}")
+    target.cli("kubernetes wait")
+    target.cli("cluster health --wait 3m")
+
+
+def lost_volume():
+    ledgers()
+    lose_volume(release, "jangbu-1")
+    check("a broker that lost its volume keeps its id", list(release.brokers()) == [1, 2, 3])
+    check_writes("a lost volume")
+
+
+def scale():
+    ledgers()
+    release.upgrade("--set replicas=5")
+    counts = {id: broker["replicas"] for id, broker in release.brokers().items()}
+    check("five brokers share the replicas", len(counts) == 5 and min(counts.values()) > 0, counts)
+    check_writes("scaled up")
+    check("kubectl scale is refused", "helm upgrade" in refused(f"{kubectl} scale statefulset jangbu --replicas 3"))
+    release.cli("topic create wide --replication-factor 4")
+    output = refused(release.upgrade_command("--set replicas=3"))
+    check("a size that cannot hold a topic is refused", len(release.pods()) == 5 and "topic wide" in output, output)
+    release.cli("topic delete wide")
+    release.upgrade("--set replicas=3")
+    claims = run(f"{kubectl} get pvc -o name").split()
+    check(
+        "the drained brokers and their volumes are gone",
+        list(release.brokers()) == [1, 2, 3] and len(claims) == 4,
+        claims,
+    )
+    check_writes("scaled down")
+    release.upgrade("--set replicas=4")
+    brokers = release.brokers()
+    check(
+        "a pod that returns gets a new id and a share",
+        list(brokers) == [1, 2, 3, 6] and brokers[6]["replicas"] > 0,
+        brokers,
+    )
+    check_writes("scaled up again")
+
+
+def restore():
+    for ledger in ledgers():
+        ledger.stop()
+    release.cli("backup now")
+    run("helm uninstall jangbu -n streams --wait")
+    copy = Release("streams", "jangbu-copy")
+    copy.install({**STORE, "objectStore": {"url": "file:///backup/new"}, "restore": {"from": "file:///backup/old"}})
+    inside, outside = ledgers()
+    check("a new release has every record", inside.check_stored(copy.client()))
+    check("it has the users and ACLs", outside.check_stored(copy.client(user="app", password="app-password")))
+    copy.cli("topic delete outside")
+    lose_volume(copy, "jangbu-copy-2")
+    check("a lost volume is then refilled, not restored", "outside" not in copy.cli("topic list"))
+    check("with every record", inside.check_stored(copy.client()))
+    run("helm uninstall jangbu-copy -n streams")
+
+
+def over_release(name, target, settings):
+    """Applies today's manifests over those of release 0.3.0."""
+    old = (INPUT / f"{name}.yaml").read_text().replace("cpu: 500m", "cpu: 10m")
+    run(f"{target.kubectl} apply -f -; {target.kubectl} rollout status statefulset/jangbu --timeout 5m", old)
+    ledger = Ledger("orders", settings())
+    claims = f"{target.kubectl} get pvc -o jsonpath='{{.items[*].metadata.uid}}'"
+    before = run(claims)
+    run(f"sed 's/cpu: 500m/cpu: 10m/' {SOURCE}/packaging/{name}.yaml | {target.kubectl} apply -f -")
+    run(f"{target.kubectl} rollout status deploy/jangbu-operator")
+    target.cli("kubernetes wait")
+    check(
+        f"{name}.yaml upgrades every pod, and keeps the volumes",
+        (target.images(), run(claims)) == ({"jangbu:0.4.0"}, before),
+    )
+    ledger.check(f"applied {name}.yaml")
+    return ledger
+
+
+def manifests():
+    create_namespace("plain")
+    plain, bootstrap = Release("plain"), "jangbu.plain.svc:9092"
+
+    def settings():
+        run(f"jangbu topic create orders --partitions {PARTITIONS} --brokers {bootstrap}")
+        return {"bootstrap.servers": bootstrap}
+
+    over_release("kubernetes", plain, settings).stop()
+    run("kubectl delete namespace plain --wait=false")
+
+
+def secure_manifests():
+    create_namespace("secure")
+    secure, hosts = Release("secure"), [f"jangbu-{node}.jangbu-nodes.secure.svc" for node in (1, 2, 3)]
+    run(f"jangbu init --secure /srv/secure --nodes {','.join(hosts)}")
+    store = (
+        f"{secure.kubectl} create secret generic jangbu-$node --from-file /srv/secure/$node --dry-run=client -o json"
+    )
+    store = f"for node in node-{{1,2,3}}; do {store} | {secure.kubectl} apply -f -; done"
+    run(store)
+
+    def settings():
+        run(f"JANGBU_CLUSTERS=/srv/secure/clusters.toml jangbu topic create orders --partitions {PARTITIONS}")
+        password = Path("/srv/secure/admin.password").read_text().strip()
+        return secure.client(",".join(f"{host}:9092" for host in hosts), password=password, ca="ca.pem")
+
+    ledger, before = over_release("kubernetes-secure", secure, settings), secure.uids()
+    run(f"jangbu cert renew /srv/secure --host renewed.example; {store}")
+    renewed = f"curl -sf --cacert /srv/secure/ca.pem --connect-to ::{hosts[1]} https://renewed.example:9600/healthz"
+    until("the certificate is renewed", lambda: succeeds(renewed))
+    check("a renewed certificate needs no restart", secure.uids() == before)
+    ledger.stop()
+    run("kubectl delete namespace secure --wait=false")
+
+
+STEPS = [install, upgrade, rollout, lost_volume, scale, restore, manifests, secure_manifests]
+DIAGNOSIS = """kubectl get pods,pvc -A -o wide; kubectl get events -A --sort-by .lastTimestamp | tail -n 25
+    kubectl get pods -A --no-headers | while read -r namespace pod _; do
+      echo "== $pod"; kubectl -n "$namespace" logs "$pod" --all-containers --tail 12 | cut -c 1-300
+    done"""
+
+
+def test():
+    known = {step.__name__: step for step in STEPS}
+    steps[:] = steps or known
+    assert set(steps) <= set(known), f"the steps are {list(known)}"
+    install_package()
+    control_plane.start()
+    for name in steps:
+        began = time.monotonic()
+        known[name]()
+        print(f"{name} took {time.monotonic() - began:.0f} s")
+
+
+if __name__ == "__main__":
+    main(test, DIAGNOSIS)
