@@ -1,12 +1,13 @@
-// A cluster link: its state, its lag and its problems.
+// A cluster link: its state, its lag and its actions.
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { checkPage, expect, test } from './support/fixtures';
+import { checkPage, confirmByName, expect, test } from './support/fixtures';
+import { button, field } from './support/locators';
 import { binary, Node } from './support/node';
 
-test('a link shows the lag of its mirrors', async ({ page, cluster }) => {
+test('a link is created, paused, promoted and deleted', async ({ page, cluster }) => {
   const directory = mkdtempSync(join(tmpdir(), 'jangbu-source-'));
   const source = new Node(1, join(directory, 'node'), ({ kafka }) => ['--listen', kafka]);
   const produce = (input: string) =>
@@ -16,14 +17,30 @@ test('a link shows the lag of its mirrors', async ({ page, cluster }) => {
     produce('a\n');
     await page.goto('/ui/links');
     await expect(page.getByText('No cluster links')).toBeVisible();
-    await cluster.cli('link', 'create', 'old', '--source', source.kafka, '--skip', 'schemas');
+    await button(page, 'Create link').click();
+    await field(page, 'Name').fill('old');
+    await field(page, 'Source').fill(source.kafka);
+    await field(page, 'Leave out the schemas').check();
+    await button(page, 'Create').click();
     const cells = page.getByRole('row').filter({ hasText: 'mirrored' }).getByRole('cell');
     await expect(cells).toContainText(['mirrored', 'Mirroring', '1', /^0$/]);
-    await cluster.cli('link', 'pause', 'old');
+    await button(page, 'Pause').click();
+    await expect(cells).toContainText(['mirrored', 'Paused']);
     produce('b\nc\n');
     await expect(cells).toContainText(['mirrored', 'Paused', '1', /^2$/]);
     await checkPage(page, 'links');
-    await cluster.cli('link', 'delete', 'old', '--force');
+    await button(page, 'Fail over').click();
+    await expect(page.getByRole('dialog')).toContainText('The last known lag is 2 records');
+    await button(page, 'Cancel').click();
+    await button(page, 'Resume').click();
+    await expect(cells).toContainText(['mirrored', 'Mirroring']);
+    for (const action of ['Promote', 'Delete']) {
+      await button(page, action).click();
+      await confirmByName(page, 'old');
+      await expect(page.getByRole('dialog')).toBeHidden();
+    }
+    await expect(page.getByText('No cluster links')).toBeVisible();
+    expect(await cluster.cli('consume', 'mirrored', '--from-beginning')).toBe('a\nb\nc\n');
     await cluster.cli('topic', 'delete', 'mirrored');
   } finally {
     await source.kill();

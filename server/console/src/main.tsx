@@ -13,6 +13,7 @@ import { queryClient } from './api/hooks';
 import { discoverPrefix, externalUrl, pathPrefix } from './api/prefix';
 import { AppRoutes } from './app/AppRoutes';
 import { SessionGate } from './app/SessionGate';
+import { finishSignOn } from './app/signOn';
 import { applyTheme, storedTheme } from './app/theme';
 import { Toasts } from './components/Toasts';
 
@@ -21,6 +22,7 @@ if (!root) throw new Error('index.html has no #root');
 
 applyTheme(storedTheme());
 await discoverPrefix();
+await finishSignOn();
 // A relative icon would be fetched again for every view.
 document.querySelector('link[rel=icon]')?.setAttribute('href', externalUrl('/assets/favicon.svg'));
 createRoot(root).render(

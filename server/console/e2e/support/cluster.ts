@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import type * as Api from '../../src/api/types';
 import { binary, kill, Node } from './node';
 import { oauthFlags } from './oauth';
+import { Provider } from './oidc';
 
 export const ADMIN = { user: 'admin', password: 'admin-password-1' };
 
@@ -22,8 +23,10 @@ export class Cluster {
   private readonly directory = mkdtempSync(join(tmpdir(), 'jangbu-console-'));
   private readonly clients: ChildProcess[] = [];
   readonly nodes: Node[];
+  /** Of a secured cluster. It listens only while a test uses it. */
+  readonly provider = new Provider();
 
-  /** A secured cluster requires a login and enforces ACLs. Its super user is `ADMIN`. */
+  /** A secured cluster requires a login, enforces ACLs and has a backup. Its super user is `ADMIN`. */
   constructor(private readonly secured = false) {
     const user = join(this.directory, 'admin');
     const secret = join(this.directory, 'secret');
@@ -32,6 +35,10 @@ export class Cluster {
     const security = ['--bootstrap-user-file', user, '--peer-secret-file', secret, '--authorize'];
     security.push('--http-path-prefix', KEPT_PREFIX);
     security.push(...oauthFlags(join(this.directory, 'jwks.json')));
+    security.push(...this.provider.flags(join(this.directory, 'client-secret')));
+    const config = join(this.directory, 'jangbu.toml');
+    writeFileSync(config, 'retention_check_ms = 500');
+    security.push('--config', config, '--object-store', `file://${this.directory}/store`);
     const flags = (node: Node) => [
       ...['--node', String(node.id), '--rack', `zone-${node.id}`, '--disk-reserve', '256MiB'],
       ...['--cluster', this.nodes.map(({ id, peer }) => `${id}@${peer}`).join(',')],

@@ -42,7 +42,9 @@ export class Node {
     if (!this.running) {
       const log = openSync(`${this.data}.log`, 'a');
       const flags = ['--data', this.data, '--http', new URL(this.url).host, ...this.flags(this)];
-      this.child = spawn(binary(), ['serve', ...flags], { stdio: ['ignore', log, log] });
+      // In a test build, a restore to the name `held` does not finish.
+      const env = { ...process.env, FAILPOINTS: 'topic-restore-of-held=return' };
+      this.child = spawn(binary(), ['serve', ...flags], { stdio: ['ignore', log, log], env });
       closeSync(log);
     }
     const deadline = Date.now() + 60_000;
@@ -51,8 +53,11 @@ export class Node {
       if (response?.ok) return;
       await new Promise((resolve) => setTimeout(resolve, 100));
     }
-    const log = readFileSync(`${this.data}.log`, 'utf8').slice(-3000);
-    throw new Error(`node ${this.id} did not become ready:\n${log}`);
+    throw new Error(`node ${this.id} did not become ready:\n${this.log.slice(-3000)}`);
+  }
+
+  get log(): string {
+    return readFileSync(`${this.data}.log`, 'utf8');
   }
 
   kill(): Promise<void> {

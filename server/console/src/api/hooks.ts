@@ -33,6 +33,7 @@ export function useApi<T>(url: string, params: Params = {}, options: ReadOptions
     queryKey: [url, params],
     queryFn: ({ signal }) => api.get<T>(url, params, signal),
     placeholderData: (data, query) => (query?.queryKey[0] === url ? data : undefined),
+    refetchOnWindowFocus: refresh !== false,
     // Polling a forbidden resource would fill the audit log.
     refetchInterval: ({ state: { error } }) =>
       error instanceof ApiError && error.status === 403 ? false : refresh,
@@ -49,7 +50,7 @@ export interface Paged<T> {
   view: ListView;
 }
 
-interface PagedOptions {
+interface PagedOptions extends ReadOptions {
   /** The list's `sort` values. The first is the default. */
   sorts?: string[];
   /** As in `useListView`. */
@@ -60,12 +61,16 @@ interface PagedOptions {
 export function usePaged<T>(url: string, params: Params, options: PagedOptions = {}): Paged<T> {
   const view = useListView(options.prefix);
   const sort = options.sorts?.find((each) => each === view.sort) ?? options.sorts?.[0];
-  const query = useApi<Page<T>>(url, {
-    ...params,
-    ...(sort && { sort, order: view.order }),
-    limit: PAGE_SIZE,
-    cursor: (view.page - 1) * PAGE_SIZE || null,
-  });
+  const query = useApi<Page<T>>(
+    url,
+    {
+      ...params,
+      ...(sort && { sort, order: view.order }),
+      limit: PAGE_SIZE,
+      cursor: (view.page - 1) * PAGE_SIZE || null,
+    },
+    options,
+  );
   return { query, view: { ...view, sort: sort ?? '' } };
 }
 

@@ -128,6 +128,74 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/cluster/backup/points": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the restore points, newest first.
+         * @description Needs Alter on the cluster. Each request reads the object store, and is audited.
+         */
+        get: operations["list_restore_points"];
+        put?: never;
+        /**
+         * Writes a restore point with everything that has been acknowledged.
+         * @description Needs Alter on the cluster.
+         */
+        post: operations["write_restore_point"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/cluster/backup/restores": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the topics that are being restored.
+         * @description Needs Alter on the cluster.
+         */
+        get: operations["list_restores"];
+        put?: never;
+        /**
+         * Begins to restore a topic. An existing topic is never overwritten.
+         * @description Needs Alter on the cluster, Read on the original name and Create on the new one.
+         */
+        post: operations["restore_topic"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/cluster/backup/restores/{topic}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Cancels the restore of a topic.
+         * @description Needs Alter on the cluster, and Read and Create on the topic.
+         */
+        delete: operations["cancel_restore"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/cluster/configs": {
         parameters: {
             query?: never;
@@ -185,11 +253,39 @@ export interface paths {
          */
         get: operations["get_links"];
         put?: never;
-        post?: never;
+        /**
+         * Creates a link.
+         * @description Needs Alter on the cluster.
+         */
+        post: operations["create_link"];
         delete?: never;
         options?: never;
         head?: never;
         patch?: never;
+        trace?: never;
+    };
+    "/api/v1/cluster/links/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Deletes a link that has no mirrors left. Its topics are kept.
+         * @description Needs Alter on the cluster.
+         */
+        delete: operations["delete_link"];
+        options?: never;
+        head?: never;
+        /**
+         * Pauses, resumes, promotes or fails over a link.
+         * @description Needs Alter on the cluster. After 504, repeat the request to continue.
+         */
+        patch: operations["change_link"];
         trace?: never;
     };
     "/api/v1/cluster/metrics": {
@@ -257,6 +353,50 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/groups/{group}/configs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a group's configs. The group need not exist.
+         * @description Needs DescribeConfigs on the group.
+         */
+        get: operations["get_group_configs"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        /**
+         * Sets or removes overrides of a group.
+         * @description Needs AlterConfigs on the group.
+         */
+        patch: operations["alter_group_configs"];
+        trace?: never;
+    };
+    "/api/v1/groups/{group}/dead-letters": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Describe a share group's dead letters.
+         * @description Needs DescribeConfigs on the group. The obstacles need Describe on the cluster, as the health report does.
+         */
+        get: operations["describe_dead_letters"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/groups/{group}/offsets/preview": {
         parameters: {
             query?: never;
@@ -292,6 +432,26 @@ export interface paths {
          *     as a consumer group. A share group also loses its delivery counts, and gives 409 while dead letters wait.
          */
         post: operations["reset_offsets"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/groups/{group}/redrive": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Send a share group's dead letters back.
+         * @description Needs the ACLs of `jangbu group redrive`, and shares its progress.
+         */
+        post: operations["redrive"];
         delete?: never;
         options?: never;
         head?: never;
@@ -335,6 +495,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/quotas": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the client quotas.
+         * @description Needs DescribeConfigs on the cluster.
+         */
+        get: operations["list_quotas"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        /**
+         * Sets or removes quotas of one entity.
+         * @description Needs AlterConfigs on the cluster.
+         */
+        patch: operations["alter_quotas"];
+        trace?: never;
+    };
     "/api/v1/reassignments": {
         parameters: {
             query?: never;
@@ -350,6 +534,30 @@ export interface paths {
         put?: never;
         post?: never;
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/reassignments/{topic}/{partition}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Begins to reassign a partition.
+         * @description Needs Alter on the cluster.
+         */
+        put: operations["reassign_partition"];
+        post?: never;
+        /**
+         * Cancels a reassignment. The partition returns to its former replicas.
+         * @description Needs Alter on the cluster.
+         */
+        delete: operations["cancel_reassignment"];
         options?: never;
         head?: never;
         patch?: never;
@@ -392,6 +600,30 @@ export interface paths {
         post: operations["log_in"];
         /** Log out */
         delete: operations["log_out"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/session/oidc": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Finish a single sign-on
+         * @description Opens a session, as a login does.
+         */
+        put: operations["finish_sign_on"];
+        /**
+         * Begin a single sign-on
+         * @description Sets a cookie that lasts 15 minutes. 409 if the node has no identity provider.
+         */
+        post: operations["begin_sign_on"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -904,10 +1136,18 @@ export interface components {
          * @description Where a value is set, from the highest precedence to the lowest.
          * @enum {string}
          */
-        ConfigSource: "topic" | "broker" | "cluster" | "static" | "default";
+        ConfigSource: "topic" | "group" | "broker" | "cluster" | "static" | "default";
         /** @description The configs of one resource, by name. */
         Configs: {
             configs: components["schemas"]["ConfigEntry"][];
+        };
+        /** @description The dead letters of a share group. */
+        DeadLetters: {
+            obstacles: components["schemas"]["Obstacle"][];
+            /** @description Null if the group has none. */
+            topic: string | null;
+            /** @description Why `obstacles` may be incomplete. */
+            warnings: string[];
         };
         /** @description The body of every failed request. */
         ErrorBody: {
@@ -919,6 +1159,11 @@ export interface components {
             code: string;
             /** @description An explanation for people; its wording may change. */
             message: string;
+        };
+        /** @description A restore that has failed or was cancelled. */
+        FailedRestore: {
+            id: string;
+            reason: string;
         };
         /** @description A consumer, share or streams group. */
         Group: {
@@ -1062,6 +1307,22 @@ export interface components {
             /** Format: int64 */
             time_ms: number;
         };
+        /**
+         * @description `promote` waits until nothing is lost. `failover` does not, and needs no source.
+         * @enum {string}
+         */
+        LinkAction: "pause" | "resume" | "promote" | "failover";
+        /** @description What to do with a link. */
+        LinkChange: {
+            action: components["schemas"]["LinkAction"];
+            /** @description The topics to promote or fail over. By default, the whole link. */
+            topics?: string[];
+        };
+        /** @description The result of a change. */
+        LinkChanged: {
+            /** @description What was not copied, or may differ from the source. */
+            warnings: string[];
+        };
         /** @description Either `user` and `password`, or `token`. */
         Login: {
             password?: string | null;
@@ -1099,6 +1360,18 @@ export interface components {
         NewHeader: {
             key: string;
             value?: string | null;
+        };
+        /** @description A link to create. `jangbu link create` has further options. */
+        NewLink: {
+            /** @description The name of a file in each node's `--link-credentials-dir`. */
+            credentials?: string;
+            name: string;
+            /** @description Leaves out the source's schemas. */
+            skip_schemas?: boolean;
+            /** @description The bootstrap brokers of the source, separated by commas. */
+            source: string;
+            /** @description Names, in which `*` stands for any text. By default, all topics. */
+            topics?: string[];
         };
         /** @description The offset to commit for one partition. */
         NewOffset: {
@@ -1148,6 +1421,35 @@ export interface components {
         NewRecords: {
             records: components["schemas"]["NewRecord"][];
         };
+        /** @description Where a partition is to be. */
+        NewReplicas: {
+            /** @description Broker ids, the preferred leader first. */
+            replicas: number[];
+        };
+        /** @description A topic to restore. */
+        NewRestore: {
+            /** @description Leaves out the records whose objects are lost. The request then reads the topic's objects first. */
+            allow_gaps?: boolean;
+            /** @description A name that no topic has. By default, the original one. */
+            new_name?: string | null;
+            /**
+             * Format: int64
+             * @description How long time-based retention and compaction are paused; by default a day.
+             */
+            pause_retention_ms?: number | null;
+            /**
+             * Format: int64
+             * @description Selects the newest point at or before this time. By default, the newest point that has the topic.
+             */
+            time_ms?: number | null;
+            /** @description Its name in the backup. */
+            topic: string;
+        };
+        /** @description A sign-on to begin. */
+        NewSignOn: {
+            /** @description The console's page `/ui/login`, as it is registered at the provider. */
+            redirect_uri: string;
+        };
         /** @description A topic to create. Omitted fields take the broker's defaults. */
         NewTopic: {
             configs?: {
@@ -1158,6 +1460,13 @@ export interface components {
             partitions?: number | null;
             /** Format: int32 */
             replication_factor?: number | null;
+        };
+        /** @description Why dead letters wait. */
+        Obstacle: {
+            reason: string;
+            /** Format: int64 */
+            records: number;
+            remedy: string;
         };
         /** @description The change to one partition. */
         OffsetChange: {
@@ -1295,6 +1604,11 @@ export interface components {
                 offline: number[];
                 /** Format: int32 */
                 partition: number;
+                /**
+                 * Format: int64
+                 * @description The size of its remote tier, likewise.
+                 */
+                remote_bytes: number | null;
                 replicas: number[];
                 /**
                  * Format: int64
@@ -1303,6 +1617,25 @@ export interface components {
                 size_bytes: number | null;
                 /** Format: int64 */
                 start_offset: number | null;
+            }[];
+            /** @description The `cursor` of the next page; null on the last one. */
+            next_cursor: string | null;
+            /** @description The number of items on all pages. */
+            total: number;
+            /** @description Why the list may be incomplete, such as a broker that did not respond. */
+            warnings: string[];
+        };
+        /** @description One page of a list. */
+        Page_Quota: {
+            items: {
+                /** @description Names by type: `user`, `client-id`, both, or `ip`. Null is the default of its type. */
+                entity: {
+                    [key: string]: string | null;
+                };
+                /** @description By Kafka's names, such as `producer_byte_rate`. In a change, null removes a limit, and those that are left out stay. */
+                limits: {
+                    [key: string]: number | null;
+                };
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
@@ -1335,6 +1668,23 @@ export interface components {
             warnings: string[];
         };
         /** @description One page of a list. */
+        Page_RestorePoint: {
+            items: {
+                /** Format: int64 */
+                id: number;
+                /** @description False if it is known to need a lost object. */
+                restorable: boolean;
+                /** Format: int64 */
+                time_ms: number;
+            }[];
+            /** @description The `cursor` of the next page; null on the last one. */
+            next_cursor: string | null;
+            /** @description The number of items on all pages. */
+            total: number;
+            /** @description Why the list may be incomplete, such as a broker that did not respond. */
+            warnings: string[];
+        };
+        /** @description One page of a list. */
         Page_TopicSummary: {
             items: {
                 /** @description Null without DescribeConfigs on the topic. */
@@ -1353,6 +1703,11 @@ export interface components {
                  *     unavailable.
                  */
                 records: number | null;
+                /**
+                 * Format: int64
+                 * @description The size of its remote tier, which `size_bytes` does not include. Null in the same cases.
+                 */
+                remote_bytes: number | null;
                 replication_factor: number;
                 /**
                  * Format: int64
@@ -1443,6 +1798,11 @@ export interface components {
             offline: number[];
             /** Format: int32 */
             partition: number;
+            /**
+             * Format: int64
+             * @description The size of its remote tier, likewise.
+             */
+            remote_bytes: number | null;
             replicas: number[];
             /**
              * Format: int64
@@ -1480,6 +1840,20 @@ export interface components {
          * @enum {string}
          */
         PayloadFormat: "json" | "text" | "xml" | "avro" | "protobuf" | "json_schema" | "xml_schema" | "binary";
+        /** @description A topic that is being restored. */
+        PendingRestore: {
+            /** Format: int64 */
+            done_bytes: number;
+            id: string;
+            name: string;
+            /** Format: int64 */
+            time_ms: number;
+            /**
+             * Format: int64
+             * @description 0 until the brokers have reported.
+             */
+            total_bytes: number;
+        };
         /** @description What the caller may do with a resource. */
         Permissions: {
             operations: components["schemas"]["AclOperation"][];
@@ -1495,6 +1869,17 @@ export interface components {
             offset: number | null;
             /** Format: int32 */
             partition: number | null;
+        };
+        /** @description The quotas of one entity. */
+        Quota: {
+            /** @description Names by type: `user`, `client-id`, both, or `ip`. Null is the default of its type. */
+            entity: {
+                [key: string]: string | null;
+            };
+            /** @description By Kafka's names, such as `producer_byte_rate`. In a change, null removes a limit, and those that are left out stay. */
+            limits: {
+                [key: string]: number | null;
+            };
         };
         /** @description A partition whose replicas are moving. */
         Reassignment: {
@@ -1538,11 +1923,69 @@ export interface components {
             records: components["schemas"]["RecordView"][];
             warnings: string[];
         };
+        /** @description The options of `jangbu group redrive`. */
+        Redrive: {
+            /** @description Counts, and changes nothing. */
+            dry_run?: boolean;
+            /** @description The dead-letter topic; by default the group's. */
+            from?: string | null;
+            /**
+             * Format: int64
+             * @description Stops after this many records.
+             */
+            limit?: number | null;
+            /** @description Delivers the original records to this group alone, instead of appending them for every group. */
+            only_group?: boolean;
+        };
+        /** @description What a redrive did with the letters. */
+        Redriven: {
+            /** @description False if the run ended after 20 s. Another one continues from there. */
+            complete?: boolean;
+            dead_letter_topic: string;
+            /** Format: int64 */
+            duplicates: number;
+            /**
+             * Format: int64
+             * @description Records that are not dead letters of this group.
+             */
+            other_records: number;
+            partitions: components["schemas"]["RedrivenPartition"][];
+            /** Format: int64 */
+            redriven: number;
+            /**
+             * Format: int64
+             * @description Letters that were skipped because their source is gone.
+             */
+            source_gone: number;
+        };
+        /** @description The records that went to one partition. */
+        RedrivenPartition: {
+            /** Format: int32 */
+            partition: number;
+            /** Format: int64 */
+            records: number;
+            topic: string;
+        };
         /**
          * @description How the new offsets are chosen.
          * @enum {string}
          */
         ResetTarget: "earliest" | "latest" | "offset" | "timestamp" | "shift" | "offsets";
+        /** @description A consistent state of the cluster in the object store. */
+        RestorePoint: {
+            /** Format: int64 */
+            id: number;
+            /** @description False if it is known to need a lost object. */
+            restorable: boolean;
+            /** Format: int64 */
+            time_ms: number;
+        };
+        /** @description The restores of topics. One that is in neither list has finished. */
+        Restores: {
+            /** @description The last 32. */
+            failed: components["schemas"]["FailedRestore"][];
+            pending: components["schemas"]["PendingRestore"][];
+        };
         /** @description The client traffic of the interval that ended at `time_ms`. Latencies are null if nothing was produced. */
         Sample: {
             /** Format: double */
@@ -1626,10 +2069,36 @@ export interface components {
             principal: string | null;
             /** @description Whether the node refuses writes. */
             read_only: boolean;
+            /** @description Whether the node offers single sign-on. */
+            single_sign_on: boolean;
             /** @description Whether the node accepts OAuth tokens. */
             token_login: boolean;
             /** @description The node's release. */
             version: string;
+        };
+        /** @description Where the browser goes next. */
+        SignOn: {
+            url: string;
+        };
+        /** @description The provider's response. */
+        SignOnCode: {
+            code: string;
+            /** @description The same as at the beginning. */
+            redirect_uri: string;
+            state: string;
+        };
+        /** @description A restore that has begun. */
+        StartedRestore: {
+            /** @description The offsets that the topic will lack. */
+            gaps: string[];
+            /** @description The id of the new topic. */
+            id: string;
+            name: string;
+            /**
+             * Format: int64
+             * @description The time of the point.
+             */
+            time_ms: number;
         };
         /** @description One server-sent event. This type only describes the stream in the OpenAPI document. */
         StreamEvent: {
@@ -1676,6 +2145,11 @@ export interface components {
              *     unavailable.
              */
             records: number | null;
+            /**
+             * Format: int64
+             * @description The size of its remote tier, which `size_bytes` does not include. Null in the same cases.
+             */
+            remote_bytes: number | null;
             replication_factor: number;
             /**
              * Format: int64
@@ -1767,8 +2241,10 @@ export type ConfigChanges = components['schemas']['ConfigChanges'];
 export type ConfigEntry = components['schemas']['ConfigEntry'];
 export type ConfigSource = components['schemas']['ConfigSource'];
 export type Configs = components['schemas']['Configs'];
+export type DeadLetters = components['schemas']['DeadLetters'];
 export type ErrorBody = components['schemas']['ErrorBody'];
 export type ErrorDetail = components['schemas']['ErrorDetail'];
+export type FailedRestore = components['schemas']['FailedRestore'];
 export type Group = components['schemas']['Group'];
 export type GroupOffset = components['schemas']['GroupOffset'];
 export type GroupProtocol = components['schemas']['GroupProtocol'];
@@ -1780,16 +2256,24 @@ export type HealthFinding = components['schemas']['HealthFinding'];
 export type HealthStatus = components['schemas']['HealthStatus'];
 export type History = components['schemas']['History'];
 export type LagSample = components['schemas']['LagSample'];
+export type LinkAction = components['schemas']['LinkAction'];
+export type LinkChange = components['schemas']['LinkChange'];
+export type LinkChanged = components['schemas']['LinkChanged'];
 export type Login = components['schemas']['Login'];
 export type Member = components['schemas']['Member'];
 export type MirrorTopic = components['schemas']['MirrorTopic'];
 export type NewHeader = components['schemas']['NewHeader'];
+export type NewLink = components['schemas']['NewLink'];
 export type NewOffset = components['schemas']['NewOffset'];
 export type NewPayload = components['schemas']['NewPayload'];
 export type NewPayloadFormat = components['schemas']['NewPayloadFormat'];
 export type NewRecord = components['schemas']['NewRecord'];
 export type NewRecords = components['schemas']['NewRecords'];
+export type NewReplicas = components['schemas']['NewReplicas'];
+export type NewRestore = components['schemas']['NewRestore'];
+export type NewSignOn = components['schemas']['NewSignOn'];
 export type NewTopic = components['schemas']['NewTopic'];
+export type Obstacle = components['schemas']['Obstacle'];
 export type OffsetChange = components['schemas']['OffsetChange'];
 export type OffsetChanges = components['schemas']['OffsetChanges'];
 export type OffsetReset = components['schemas']['OffsetReset'];
@@ -1797,7 +2281,9 @@ export type PageAcl = components['schemas']['Page_Acl'];
 export type PageBrokerSummary = components['schemas']['Page_BrokerSummary'];
 export type PageGroupSummary = components['schemas']['Page_GroupSummary'];
 export type PagePartitionSummary = components['schemas']['Page_PartitionSummary'];
+export type PageQuota = components['schemas']['Page_Quota'];
 export type PageReassignment = components['schemas']['Page_Reassignment'];
+export type PageRestorePoint = components['schemas']['Page_RestorePoint'];
 export type PageTopicSummary = components['schemas']['Page_TopicSummary'];
 export type PageTransaction = components['schemas']['Page_Transaction'];
 export type PageUser = components['schemas']['Page_User'];
@@ -1806,13 +2292,20 @@ export type PartitionSummary = components['schemas']['PartitionSummary'];
 export type Password = components['schemas']['Password'];
 export type Payload = components['schemas']['Payload'];
 export type PayloadFormat = components['schemas']['PayloadFormat'];
+export type PendingRestore = components['schemas']['PendingRestore'];
 export type Permissions = components['schemas']['Permissions'];
 export type Produced = components['schemas']['Produced'];
 export type ProducedRecord = components['schemas']['ProducedRecord'];
+export type Quota = components['schemas']['Quota'];
 export type Reassignment = components['schemas']['Reassignment'];
 export type RecordView = components['schemas']['RecordView'];
 export type Records = components['schemas']['Records'];
+export type Redrive = components['schemas']['Redrive'];
+export type Redriven = components['schemas']['Redriven'];
+export type RedrivenPartition = components['schemas']['RedrivenPartition'];
 export type ResetTarget = components['schemas']['ResetTarget'];
+export type RestorePoint = components['schemas']['RestorePoint'];
+export type Restores = components['schemas']['Restores'];
 export type Sample = components['schemas']['Sample'];
 export type SearchEnd = components['schemas']['SearchEnd'];
 export type SearchEndReason = components['schemas']['SearchEndReason'];
@@ -1820,6 +2313,9 @@ export type SearchProgress = components['schemas']['SearchProgress'];
 export type SecurityState = components['schemas']['SecurityState'];
 export type Series = components['schemas']['Series'];
 export type Session = components['schemas']['Session'];
+export type SignOn = components['schemas']['SignOn'];
+export type SignOnCode = components['schemas']['SignOnCode'];
+export type StartedRestore = components['schemas']['StartedRestore'];
 export type StreamEvent = components['schemas']['StreamEvent'];
 export type StreamWarning = components['schemas']['StreamWarning'];
 export type TopicPartitions = components['schemas']['TopicPartitions'];
@@ -2067,6 +2563,126 @@ export interface operations {
             "5XX": components["responses"]["ServerError"];
         };
     };
+    list_restore_points: {
+        parameters: {
+            query?: {
+                /** @description The most items to return. */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The points */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Page_RestorePoint"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    write_restore_point: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The new point */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RestorePoint"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    list_restores: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The restores */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Restores"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    restore_topic: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewRestore"];
+            };
+        };
+        responses: {
+            /** @description The restore has begun */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StartedRestore"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    cancel_restore: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The name of the new topic */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The restore is cancelled */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
     get_cluster_configs: {
         parameters: {
             query?: never;
@@ -2153,6 +2769,82 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ClusterLinks"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    create_link: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewLink"];
+            };
+        };
+        responses: {
+            /** @description The link is created */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LinkChanged"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    delete_link: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The link is deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    change_link: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LinkChange"];
+            };
+        };
+        responses: {
+            /** @description The link is changed */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LinkChanged"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -2267,6 +2959,83 @@ export interface operations {
             "5XX": components["responses"]["ServerError"];
         };
     };
+    get_group_configs: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The configs */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Configs"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    alter_group_configs: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ConfigChanges"];
+            };
+        };
+        responses: {
+            /** @description The configs after the change */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Configs"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    describe_dead_letters: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The group id */
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The dead letters */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeadLetters"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
     preview_offsets: {
         parameters: {
             query?: never;
@@ -2325,6 +3094,35 @@ export interface operations {
             "5XX": components["responses"]["ServerError"];
         };
     };
+    redrive: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The group id */
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Redrive"];
+            };
+        };
+        responses: {
+            /** @description The result */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Redriven"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
     get_openapi: {
         parameters: {
             query?: never;
@@ -2374,6 +3172,57 @@ export interface operations {
             "5XX": components["responses"]["ServerError"];
         };
     };
+    list_quotas: {
+        parameters: {
+            query?: {
+                /** @description The most items to return. */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The quotas */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Page_Quota"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    alter_quotas: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Quota"];
+            };
+        };
+        responses: {
+            /** @description The quotas are changed */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
     list_reassignments: {
         parameters: {
             query?: {
@@ -2396,6 +3245,56 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["Page_Reassignment"];
                 };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    reassign_partition: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                topic: string;
+                partition: number;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewReplicas"];
+            };
+        };
+        responses: {
+            /** @description The reassignment has begun */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    cancel_reassignment: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                topic: string;
+                partition: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The reassignment is cancelled */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             "4XX": components["responses"]["ClientError"];
             "5XX": components["responses"]["ServerError"];
@@ -2486,6 +3385,58 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    finish_sign_on: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SignOnCode"];
+            };
+        };
+        responses: {
+            /** @description The new session */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Session"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    begin_sign_on: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewSignOn"];
+            };
+        };
+        responses: {
+            /** @description The provider's page */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SignOn"];
+                };
             };
             "4XX": components["responses"]["ClientError"];
             "5XX": components["responses"]["ServerError"];

@@ -2,13 +2,17 @@
 import { Link, Navigate, Route, Routes } from 'react-router';
 import { Card, Empty, PageHeader } from '../components';
 import { links } from '../lib/url';
+import { BackupsPage } from '../pages/backups/BackupsPage';
 import { BrokerPage } from '../pages/brokers/BrokerPage';
 import { BrokersPage } from '../pages/brokers/BrokersPage';
 import { ConsumersTab } from '../pages/groups/ConsumersTab';
+import { GroupConfigsPage } from '../pages/groups/GroupConfigsPage';
 import { GroupPage } from '../pages/groups/GroupPage';
 import { GroupsPage } from '../pages/groups/GroupsPage';
 import { LinksPage } from '../pages/links/LinksPage';
 import { OverviewPage } from '../pages/overview/OverviewPage';
+import { QuotasPage } from '../pages/quotas/QuotasPage';
+import { ReassignmentsPage } from '../pages/reassignments/ReassignmentsPage';
 import { RecordsTab } from '../pages/records/RecordsTab';
 import { SubjectPage } from '../pages/schemas/SubjectPage';
 import { SubjectsPage } from '../pages/schemas/SubjectsPage';
@@ -50,10 +54,14 @@ export function AppRoutes() {
         </Route>
         <Route path="groups" element={<GroupsPage />} />
         <Route path="groups/:id" element={<GroupPage />} />
+        <Route path="groups/:id/configs" element={<GroupConfigsPage />} />
         <Route path="schemas" element={<SubjectsPage />} />
         <Route path="schemas/:subject" element={<SubjectPage />} />
         <Route path="transactions" element={<TransactionsPage />} />
         <Route path="links" element={<LinksPage />} />
+        <Route path="reassignments" element={<ReassignmentsPage />} />
+        <Route path="backups" element={<BackupsPage />} />
+        <Route path="quotas" element={<QuotasPage />} />
         <Route path="users" element={<UsersPage />} />
         <Route path="acls" element={<AclsPage />} />
         <Route path="login" element={<Navigate to={links.overview} replace />} />

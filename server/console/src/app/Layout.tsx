@@ -18,6 +18,9 @@ const SECTIONS: [string, string, IconName][] = [
   ['Schemas', links.schemas, 'schema'],
   ['Transactions', links.transactions, 'transaction'],
   ['Cluster links', links.clusterLinks, 'copy'],
+  ['Reassignments', links.reassignments, 'refresh'],
+  ['Backups', links.backups, 'clock'],
+  ['Quotas', links.quotas, 'filter'],
   ['Users', links.users, 'user'],
   ['ACLs', links.acls, 'shield'],
 ];

@@ -6,6 +6,7 @@ import { useSession } from '../api/session';
 import type { Login, Session } from '../api/types';
 import { Alert, Button, Card, Field, InlineError, Segmented, useTitle } from '../components';
 import { Brand } from './Brand';
+import { beginSignOn, signOnFailure } from './signOn';
 
 const METHODS = [
   { value: 'password', label: 'Password' },
@@ -24,6 +25,7 @@ export function LoginPage({ hasEnded }: { hasEnded: boolean }) {
   const session = useSession();
   const [method, setMethod] = useState<'password' | 'token'>('password');
   const login = useAction(logIn);
+  const signOn = useAction(beginSignOn);
   useTitle('Log in');
   return (
     <main className="centered">
@@ -39,6 +41,14 @@ export function LoginPage({ hasEnded }: { hasEnded: boolean }) {
         >
           <h1>Log in</h1>
           {hasEnded && <Alert>Your session has ended.</Alert>}
+          {session.single_sign_on && (
+            <>
+              <InlineError error={signOn.isIdle ? signOnFailure() : signOn.error} />
+              <Button variant="primary" busy={signOn.isPending} onClick={() => signOn.mutate()}>
+                Use single sign-on
+              </Button>
+            </>
+          )}
           {session.token_login && (
             <Segmented label="Method" options={METHODS} value={method} onChange={setMethod} />
           )}
@@ -62,7 +72,11 @@ export function LoginPage({ hasEnded }: { hasEnded: boolean }) {
             </Alert>
           )}
           <InlineError error={login.error} />
-          <Button type="submit" variant="primary" busy={login.isPending}>
+          <Button
+            type="submit"
+            variant={session.single_sign_on ? 'default' : 'primary'}
+            busy={login.isPending}
+          >
             Log in
           </Button>
         </form>

@@ -86,6 +86,18 @@ export function Alert({ tone = 'info', children }: { tone?: Tone; children: Reac
   );
 }
 
+/** An alert for each of the node's messages. */
+export function Notices({ tone, texts }: { tone: Tone; texts: (string | null)[] }) {
+  return [...new Set(texts)].map(
+    (text) =>
+      text && (
+        <Alert key={text} tone={tone}>
+          <Visible text={sentence(text)} />
+        </Alert>
+      ),
+  );
+}
+
 /** The error of a form; nothing if there is none. */
 export function InlineError({ error }: { error: unknown }) {
   return error ? (

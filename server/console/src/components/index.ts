@@ -6,7 +6,16 @@ export { Checkbox, Field, PartitionPicker, SearchBox, Segmented } from './Field'
 export { GuardedButton } from './GuardedButton';
 export { Icon, type IconName } from './Icon';
 export { Card, Details, PageHeader, Tabs, useTitle } from './Page';
-export { Alert, Empty, ErrorState, InlineError, Loaded, Loading, Warnings } from './States';
+export {
+  Alert,
+  Empty,
+  ErrorState,
+  InlineError,
+  Loaded,
+  Loading,
+  Notices,
+  Warnings,
+} from './States';
 export { LocalTable, PagedTable, Table, type Column } from './Table';
 export { toast } from './Toasts';
 export { Badge, Meter, Stat, Stats, type Tone } from './Values';

@@ -1,4 +1,4 @@
-// The configs of a topic, a broker or the cluster, beside their defaults.
+// The configs of a topic, a group, a broker or the cluster, beside their defaults.
 import { Fragment, useState } from 'react';
 import { api } from '../../api/client';
 import { useApi } from '../../api/hooks';
@@ -28,8 +28,8 @@ interface Props {
   url: string;
   /** The `source` of a value that is set on this resource. */
   level: ConfigEntry['source'];
-  /** The topic whose ACLs apply, if not the cluster's. */
-  topic?: string;
+  /** The topic or group whose ACLs apply. Those of the cluster apply to the other levels. */
+  name?: string;
 }
 
 /** Lets a line break after each period. */
@@ -126,7 +126,7 @@ function columnsOf(level: Props['level']): Column<ConfigEntry>[] {
   ];
 }
 
-export function ConfigEditor({ title, url, level, topic }: Props) {
+export function ConfigEditor({ title, url, level, name }: Props) {
   const { read_only } = useSession();
   const query = useApi<Configs>(url);
   const [search, setSearch] = useUrlState('q');
@@ -138,7 +138,11 @@ export function ConfigEditor({ title, url, level, topic }: Props) {
     cell: (row) =>
       !row.read_only && (
         <GuardedButton
-          needs={['alter_configs', topic ? 'topic' : 'cluster', topic]}
+          needs={[
+            'alter_configs',
+            level === 'topic' || level === 'group' ? level : 'cluster',
+            name,
+          ]}
           variant="ghost"
           small
           icon="edit"

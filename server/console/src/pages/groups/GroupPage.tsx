@@ -1,6 +1,6 @@
 // One group: its lag over time and by partition, and its members.
 import { useState } from 'react';
-import { useNavigate } from 'react-router';
+import { Link, useNavigate } from 'react-router';
 import { api, path } from '../../api/client';
 import { currentData, useApi } from '../../api/hooks';
 import { useSession } from '../../api/session';
@@ -20,6 +20,7 @@ import {
 } from '../../components';
 import { formatCompact, formatDuration, formatLabel, formatNumber, plural } from '../../lib/format';
 import { links, useName } from '../../lib/url';
+import { DeadLettersCard } from './DeadLettersCard';
 import { GroupState } from './GroupTable';
 import { MembersCard } from './MembersCard';
 import { OffsetsCard } from './OffsetsCard';
@@ -69,6 +70,7 @@ function GroupDetails({ group }: { group: Group }) {
         />
         <Stat label="Coordinator" value={`Broker ${group.coordinator}`} />
       </Stats>
+      {isShare && <DeadLettersCard group={group.id} />}
       <Card title={isShare ? 'Backlog trend' : 'Lag trend'}>
         <Chart
           label={total}
@@ -137,7 +139,14 @@ export function GroupPage() {
         title={id}
         parent={{ label: 'Consumer groups', to: links.groups }}
         badges={group && <GroupState state={group.state} />}
-        actions={actions}
+        actions={
+          <>
+            <Link className="button default" to={links.groupConfigs(id)}>
+              Configs
+            </Link>
+            {actions}
+          </>
+        }
       />
       <Loaded query={query}>{(data) => <GroupDetails group={data} />}</Loaded>
       {group && dialog === 'reset' && <ResetDialog group={group} onClose={close} />}

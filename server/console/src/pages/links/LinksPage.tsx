@@ -1,15 +1,18 @@
 // Cluster links, with the state and lag of each mirror.
+import { useState } from 'react';
 import { Link } from 'react-router';
 import { useApi } from '../../api/hooks';
+import { useSession } from '../../api/session';
 import type { ClusterLink, ClusterLinks, MirrorTopic } from '../../api/types';
 import {
-  Alert,
   Badge,
   Card,
   Empty,
+  GuardedButton,
   Loaded,
   LocalTable,
   Name,
+  Notices,
   PageHeader,
   Stat,
   Stats,
@@ -19,6 +22,8 @@ import {
 } from '../../components';
 import { formatDuration, formatLabel, formatNumber, sentence } from '../../lib/format';
 import { links } from '../../lib/url';
+import { CreateLink } from './CreateLink';
+import { LinkActions } from './LinkActions';
 
 const TONES: Record<string, Tone> = {
   mirroring: 'ok',
@@ -66,11 +71,8 @@ function LinkCard({ link }: { link: ClusterLink }) {
           <Stat label="Lag in records" value={formatNumber(link.lag_records)} />
           <Stat label="Behind by" value={formatDuration(link.lag_ms)} />
         </Stats>
-        {link.problems.map((problem) => (
-          <Alert key={problem} tone="warning">
-            <Visible text={sentence(problem)} />
-          </Alert>
-        ))}
+        {!useSession().read_only && <LinkActions link={link} />}
+        <Notices tone="warning" texts={link.problems} />
         <LocalTable
           label={`Topics of ${link.name}`}
           columns={COLUMNS}
@@ -84,16 +86,30 @@ function LinkCard({ link }: { link: ClusterLink }) {
 }
 
 export function LinksPage() {
+  const [creating, setCreating] = useState(false);
+  const [warnings, setWarnings] = useState<string[]>([]);
+  const create = !useSession().read_only && (
+    <GuardedButton
+      needs={['alter', 'cluster']}
+      variant="primary"
+      icon="plus"
+      onClick={() => setCreating(true)}
+    >
+      Create link
+    </GuardedButton>
+  );
   const empty = (
     <Card>
       <Empty icon="copy" title="No cluster links">
-        <code>jangbu link create</code> mirrors another cluster with the same offsets.
+        A link mirrors another cluster with the same offsets.
       </Empty>
     </Card>
   );
   return (
     <>
-      <PageHeader title="Cluster links" />
+      <PageHeader title="Cluster links" actions={create} />
+      <Notices tone="warning" texts={warnings} />
+      {creating && <CreateLink onCreated={setWarnings} onClose={() => setCreating(false)} />}
       <Loaded query={useApi<ClusterLinks>('/cluster/links')}>
         {({ links: all }) =>
           all.length === 0 ? empty : all.map((link) => <LinkCard key={link.name} link={link} />)

@@ -1,55 +1,13 @@
 // The cluster at a glance. Each panel loads on its own, so one that is forbidden leaves the others.
-import { Link } from 'react-router';
-import { useApi, usePaged } from '../../api/hooks';
-import type { Cluster, Reassignment } from '../../api/types';
-import { Card, Meter, PagedTable, PageHeader, Stat, Stats, type Column } from '../../components';
-import { formatNumber, formatPercent, NONE } from '../../lib/format';
-import { links } from '../../lib/url';
+import { useApi } from '../../api/hooks';
+import type { Cluster } from '../../api/types';
+import { Card, PageHeader, Stat, Stats } from '../../components';
+import { formatNumber, NONE } from '../../lib/format';
 import { BrokerTable } from '../brokers/BrokerTable';
+import { ReassignmentsCard } from '../reassignments/ReassignmentsCard';
 import { BackupStat } from './BackupStat';
 import { HealthCard } from './HealthCard';
 import { Traffic } from './Traffic';
-
-const REASSIGNMENT: Column<Reassignment>[] = [
-  {
-    header: 'Partition',
-    cell: (row) => (
-      <Link className="name" to={links.topic(row.topic, 'partitions')}>
-        {row.topic}-{row.partition}
-      </Link>
-    ),
-  },
-  { header: 'Replicas', optional: true, cell: (row) => row.replicas.join(', ') },
-  { header: 'Adding', cell: (row) => row.adding.join(', ') || NONE },
-  { header: 'Removing', cell: (row) => row.removing.join(', ') || NONE },
-  {
-    header: 'Progress',
-    cell: ({ progress }) =>
-      progress === null ? (
-        NONE
-      ) : (
-        <div className="usage">
-          <Meter value={progress} label="Copied" />
-          {formatPercent(progress)}
-        </div>
-      ),
-  },
-];
-
-function Reassignments() {
-  const paged = usePaged<Reassignment>('/reassignments', {});
-  return (
-    <Card title="Reassignments" flush>
-      <PagedTable
-        paged={paged}
-        label="Reassignments"
-        columns={REASSIGNMENT}
-        rowKey={(row) => `${row.topic} ${row.partition}`}
-        empty={<p className="card-body muted">No partition is being reassigned.</p>}
-      />
-    </Card>
-  );
-}
 
 export function OverviewPage() {
   const cluster = useApi<Cluster>('/cluster').data;
@@ -83,7 +41,7 @@ export function OverviewPage() {
       <Card title="Brokers" flush>
         <BrokerTable />
       </Card>
-      <Reassignments />
+      <ReassignmentsCard />
     </div>
   );
 }

@@ -16,6 +16,8 @@ import {
 } from '../../components';
 import { formatBytes, formatNumber } from '../../lib/format';
 import { links, useName } from '../../lib/url';
+import { ReassignDialog } from '../reassignments/ReassignDialog';
+import { REMOTE_SIZE } from './remoteSize';
 
 function Replicas({ replicas, in_sync, offline }: PartitionSummary) {
   return (
@@ -70,6 +72,7 @@ function columnsOf(topic: string): Column<PartitionSummary>[] {
     },
     { header: 'End offset', numeric: true, cell: (row) => formatNumber(row.end_offset) },
     { header: 'Size', numeric: true, optional: true, cell: (row) => formatBytes(row.size_bytes) },
+    REMOTE_SIZE,
   ];
 }
 
@@ -104,9 +107,25 @@ export function PartitionsTab() {
   const topic = useName();
   const { read_only } = useSession();
   const [adding, setAdding] = useState(false);
+  const [moving, setMoving] = useState<PartitionSummary | null>(null);
   const url = path`/topics/${topic}/partitions`;
   const paged = usePaged<PartitionSummary>(url, {});
   const total = paged.query.data?.total;
+  const reassign: Column<PartitionSummary> = {
+    header: 'Actions',
+    actions: true,
+    optional: true,
+    cell: (row) => (
+      <GuardedButton
+        needs={['alter', 'cluster']}
+        variant="ghost"
+        small
+        icon="transaction"
+        aria-label={`Reassign partition ${row.partition}`}
+        onClick={() => setMoving(row)}
+      />
+    ),
+  };
   return (
     <Card
       title="Partitions"
@@ -128,10 +147,11 @@ export function PartitionsTab() {
       <PagedTable
         paged={paged}
         label="Partitions"
-        columns={columnsOf(topic)}
+        columns={read_only ? columnsOf(topic) : [...columnsOf(topic), reassign]}
         rowKey={(row) => row.partition}
       />
       {adding && <AddPartitions url={url} current={total ?? 0} onClose={() => setAdding(false)} />}
+      {moving && <ReassignDialog topic={topic} current={moving} onClose={() => setMoving(null)} />}
     </Card>
   );
 }

@@ -18,7 +18,9 @@ function Summary({ topic }: { topic: TopicSummary }) {
     plural(topic.partitions, 'partition'),
     `replication factor ${topic.replication_factor}`,
     topic.records !== null && plural(topic.records, 'record'),
-    topic.size_bytes !== null && formatBytes(topic.size_bytes),
+    topic.size_bytes !== null &&
+      formatBytes(topic.size_bytes) + (topic.remote_bytes ? ' local' : ''),
+    Boolean(topic.remote_bytes) && `${formatBytes(topic.remote_bytes)} remote`,
     topic.cleanup_policy && `cleanup: ${topic.cleanup_policy}`,
   ];
   return facts.map(
@@ -34,12 +36,7 @@ function Summary({ topic }: { topic: TopicSummary }) {
 export function ConfigsTab() {
   const topic = useName();
   return (
-    <ConfigEditor
-      title="Configs"
-      url={path`/topics/${topic}/configs`}
-      topic={topic}
-      level="topic"
-    />
+    <ConfigEditor title="Configs" url={path`/topics/${topic}/configs`} name={topic} level="topic" />
   );
 }
 

@@ -16,6 +16,7 @@ import {
 import { formatBytes, formatNumber, NONE, plural } from '../../lib/format';
 import { links, useUrlState } from '../../lib/url';
 import { CreateTopic } from './CreateTopic';
+import { REMOTE_SIZE } from './remoteSize';
 import { TopicBadges } from './TopicBadges';
 
 const COLUMNS: Column<TopicSummary>[] = [
@@ -42,6 +43,7 @@ const COLUMNS: Column<TopicSummary>[] = [
   { header: 'Replication', numeric: true, optional: true, cell: (row) => row.replication_factor },
   { header: 'Records', sort: 'records', numeric: true, cell: (row) => formatNumber(row.records) },
   { header: 'Size', sort: 'size', numeric: true, cell: (row) => formatBytes(row.size_bytes) },
+  REMOTE_SIZE,
 ];
 
 export function TopicsPage() {

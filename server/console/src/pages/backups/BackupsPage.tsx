@@ -1,0 +1,137 @@
+// The state of the backup, its restore points, and the restores of topics.
+import { useState } from 'react';
+import { api } from '../../api/client';
+import { currentData, useAction, useApi, usePaged } from '../../api/hooks';
+import type { Need } from '../../api/permissions';
+import { useSession } from '../../api/session';
+import type { Backup, RestorePoint, StartedRestore } from '../../api/types';
+import {
+  Badge,
+  Card,
+  Empty,
+  GuardedButton,
+  InlineError,
+  Loaded,
+  Notices,
+  PagedTable,
+  PageHeader,
+  Stat,
+  Stats,
+  Visible,
+  type Column,
+} from '../../components';
+import { formatDuration, formatTime } from '../../lib/format';
+import { BackupStat } from '../overview/BackupStat';
+import { RestoreDialog } from './RestoreDialog';
+import { RestoresCard } from './RestoresCard';
+
+const ALTER: Need = ['alter', 'cluster'];
+
+const COLUMNS: Column<RestorePoint>[] = [
+  { header: 'Time', cell: (row) => formatTime(row.time_ms) },
+  { header: 'Point', numeric: true, optional: true, cell: (row) => row.id },
+  {
+    header: 'State',
+    cell: ({ restorable }) => (
+      <Badge tone={restorable ? 'ok' : 'danger'}>{restorable ? 'Restorable' : 'Damaged'}</Badge>
+    ),
+  },
+];
+
+function Status({ backup }: { backup: Backup }) {
+  const { last_error, disagreement, announcement, erasure_delay } = backup;
+  return (
+    <>
+      <Notices tone="warning" texts={[last_error, disagreement, announcement, erasure_delay]} />
+      <Stats>
+        <BackupStat />
+        <Stat label="Interval" value={formatDuration(backup.interval_ms)} />
+        <Stat label="Retention" value={formatDuration(backup.retention_ms)} />
+        <Stat label="Verified" value={formatTime(backup.verified_ms)} />
+      </Stats>
+    </>
+  );
+}
+
+function PointsCard({ onRestore }: { onRestore: (point: RestorePoint) => void }) {
+  // Each request lists the object store, and is audited.
+  const paged = usePaged<RestorePoint>('/cluster/backup/points', {}, { refresh: false });
+  const restore: Column<RestorePoint> = {
+    header: 'Actions',
+    actions: true,
+    cell: (row) => (
+      <GuardedButton needs={ALTER} small onClick={() => onRestore(row)}>
+        Restore from here
+      </GuardedButton>
+    ),
+  };
+  return (
+    <Card title="Restore points" flush>
+      <PagedTable
+        paged={paged}
+        label="Restore points"
+        columns={useSession().read_only ? COLUMNS : [...COLUMNS, restore]}
+        rowKey={({ id }) => id}
+        empty={<Empty icon="clock" title="No restore point yet" />}
+      />
+    </Card>
+  );
+}
+
+const OFF = (
+  <Card>
+    <Empty icon="clock" title="Backups are off">
+      Start the nodes with <code>--object-store</code>.
+    </Empty>
+  </Card>
+);
+
+export function BackupsPage() {
+  const query = useApi<Backup>('/cluster/backup');
+  const store = currentData(query)?.store;
+  const [dialog, setDialog] = useState<{ point?: RestorePoint } | null>(null);
+  const [started, setStarted] = useState<StartedRestore[]>([]);
+  const write = useAction(() => api.post('/cluster/backup/points'), {
+    success: 'Wrote a restore point',
+  });
+  const actions = !useSession().read_only && store && (
+    <>
+      <GuardedButton needs={ALTER} busy={write.isPending} onClick={() => write.mutate()}>
+        Back up now
+      </GuardedButton>
+      <GuardedButton needs={ALTER} variant="primary" onClick={() => setDialog({})}>
+        Restore topic
+      </GuardedButton>
+    </>
+  );
+  return (
+    <>
+      <PageHeader
+        title="Backups"
+        description={store && <Visible text={store} />}
+        actions={actions}
+      />
+      <InlineError error={write.error} />
+      <Loaded query={query}>
+        {(backup) =>
+          backup.store === null ? (
+            OFF
+          ) : (
+            <>
+              <Status backup={backup} />
+              <RestoresCard started={started} />
+              <PointsCard onRestore={(point) => setDialog({ point })} />
+            </>
+          )
+        }
+      </Loaded>
+      {dialog && (
+        <RestoreDialog
+          point={dialog.point}
+          onStarted={(restore) => setStarted([restore, ...started])}
+          onClose={() => setDialog(null)}
+        />
+      )}
+    </>
+  );
+}
