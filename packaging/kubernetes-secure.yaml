@@ -74,7 +74,17 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: http, port: 9600, targetPort: http}
-    # New brokers join through any ready one.
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: jangbu-join
+  labels: {app.kubernetes.io/name: jangbu, app.kubernetes.io/instance: "jangbu"}
+spec:
+  # New brokers join through any ready one. A cluster IP could hide their address from the network policy.
+  clusterIP: None
+  selector: {app.kubernetes.io/name: jangbu}
+  ports:
     - {name: peer, port: 9093, targetPort: peer}
 ---
 apiVersion: v1
@@ -201,7 +211,7 @@ spec:
               if ((POD_INDEX <= 3)); then
                 set -- "$@" "--node=$POD_INDEX" "--cluster=$FOUNDERS"
               else
-                set -- "$@" "--join=jangbu.$NAMESPACE.svc:9093" "--peer-advertise=$POD.$DOMAIN:9093"
+                set -- "$@" "--join=jangbu-join.$NAMESPACE.svc:9093" "--peer-advertise=$POD.$DOMAIN:9093"
               fi
               exec jangbu "$@"
             - jangbu

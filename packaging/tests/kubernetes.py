@@ -56,7 +56,7 @@ def ledgers():
     )
     run(f"chown 10001 /srv/backup; {kubectl} create secret generic passwords --from-literal APP=app-password")
     release.install({**VALUES, "image": {"tag": "0.3.0" if "upgrade" in steps else "0.4.0"}})
-    outside = release.client(f"{HOST}:{ADDRESSES[0]['port']}", "app", "app-password")
+    outside = release.client(",".join(f"{HOST}:{it['port']}" for it in ADDRESSES[:3]), "app", "app-password")
     return [Ledger("inside", release.client()), Ledger("outside", outside)]
 
 

@@ -9,7 +9,17 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: http, port: 9600, targetPort: http}
-    # New brokers join through any ready one.
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-join
+  labels: {{ include "jangbu.labels" . }}
+spec:
+  # New brokers join through any ready one. A cluster IP could hide their address from the network policy.
+  clusterIP: None
+  selector: {app.kubernetes.io/name: {{ $name }}}
+  ports:
     - {name: peer, port: 9093, targetPort: peer}
 ---
 apiVersion: v1

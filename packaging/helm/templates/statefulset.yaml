@@ -101,7 +101,7 @@ spec:
               if ((POD_INDEX <= {{ index $ordinals 2 }})); then
                 set -- "$@" "--node=$POD_INDEX" "--cluster=$FOUNDERS"
               else
-                set -- "$@" "--join={{ $name }}.$NAMESPACE.svc:9093" "--peer-advertise=$POD.$DOMAIN:9093"
+                set -- "$@" "--join={{ $name }}-join.$NAMESPACE.svc:9093" "--peer-advertise=$POD.$DOMAIN:9093"
               fi
               {{- if .Values.external.enabled }}
               external=({{ range .Values.external.brokers }} {{ .host }}:{{ int .port }}{{ end }} )
