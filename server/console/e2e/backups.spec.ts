@@ -8,7 +8,7 @@ const test = base.extend({ cluster: ({ secured }, run) => run(secured) });
 const record = (data: string) => [{ value: { format: 'text', data } } as const];
 
 test('a deleted topic is restored from a chosen point', async ({ page, cluster }) => {
-  const points = rows(page, 'Restore points');
+  const points = [];
   await cluster.createTopic('ledger');
   await page.goto('/ui/backups');
   await logIn(page, ADMIN);
@@ -18,7 +18,9 @@ test('a deleted topic is restored from a chosen point', async ({ page, cluster }
     const written = page.waitForResponse((response) => response.status() === 201);
     await button(page, 'Back up now').click();
     const { id } = (await (await written).json()) as { id: number };
-    await expect(points.first().getByRole('cell').nth(1)).toHaveText(id.toLocaleString('en'));
+    const cell = page.getByRole('cell', { name: String(id), exact: true });
+    points.push(rows(page, 'Restore points').filter({ has: cell }));
+    await expect(cell).toBeVisible();
   }
   await cluster.api('DELETE', '/topics/ledger');
 
@@ -27,6 +29,10 @@ test('a deleted topic is restored from a chosen point', async ({ page, cluster }
   await button(page, 'Restore').click();
   await expect(page.getByRole('dialog').getByRole('alert')).toContainText('never-existed');
   await field(page, 'Topic').fill('ledger');
+  await field(page, 'As of').fill('2001-01-01T00:00');
+  await button(page, 'Restore').click();
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('no restore point');
+  await field(page, 'As of').fill('');
   await field(page, 'Restore as').fill('held');
   await checkPage(page, 'restore');
   await button(page, 'Restore').click();
@@ -36,7 +42,7 @@ test('a deleted topic is restored from a chosen point', async ({ page, cluster }
   await button(page, 'Discard the copy').click();
   await expect(page.getByRole('alert')).toContainText('held was not restored');
 
-  await points.nth(1).getByRole('button').click();
+  await points[0]?.getByRole('button').click();
   await field(page, 'Topic').fill('ledger');
   await button(page, 'Restore').click();
   await link(page, 'ledger').click();

@@ -3,9 +3,10 @@ import { api } from '../../api/client';
 import type { NewRestore, RestorePoint, StartedRestore } from '../../api/types';
 import { Checkbox, Field, FormDialog } from '../../components';
 import { formatTime } from '../../lib/format';
+import { fromLocalInput } from '../../lib/time';
 
 interface Props {
-  /** By default, the newest point that has the topic. */
+  /** Without one, the dialog asks for a time. */
   point?: RestorePoint;
   onStarted: (restore: StartedRestore) => void;
   onClose: () => void;
@@ -14,11 +15,12 @@ interface Props {
 export function RestoreDialog({ point, onStarted, onClose }: Props) {
   const [topic, setTopic] = useState('');
   const [name, setName] = useState('');
+  const [time, setTime] = useState('');
   const [allowGaps, setAllowGaps] = useState(false);
   const body: NewRestore = {
     topic: topic.trim(),
     new_name: name.trim() || null,
-    time_ms: point?.time_ms,
+    time_ms: point?.time_ms ?? fromLocalInput(time),
     allow_gaps: allowGaps,
   };
   return (
@@ -30,8 +32,8 @@ export function RestoreDialog({ point, onStarted, onClose }: Props) {
       onClose={onClose}
     >
       <p className="muted">
-        From {point ? formatTime(point.time_ms) : 'the newest point that has the topic'}. Time-based
-        retention and compaction of the new topic are paused for a day.
+        {point && `From the point of ${formatTime(point.time_ms)}. `}Time-based retention and
+        compaction of the new topic are paused for a day.
       </p>
       <Field label="Topic" hint="Its name in the backup. It may have been deleted since.">
         <input
@@ -51,6 +53,16 @@ export function RestoreDialog({ point, onStarted, onClose }: Props) {
           onChange={(event) => setName(event.target.value)}
         />
       </Field>
+      {!point && (
+        <Field label="As of" hint="By default, the newest point that has the topic.">
+          <input
+            type="datetime-local"
+            step={1}
+            value={time}
+            onChange={(event) => setTime(event.target.value)}
+          />
+        </Field>
+      )}
       <Checkbox
         label="Leave out records whose objects are lost"
         value={allowGaps}

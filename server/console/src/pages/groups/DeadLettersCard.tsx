@@ -32,7 +32,7 @@ function Destination({ group, letters }: { group: string; letters: DeadLetters }
       {letters.obstacles.map(({ records, reason, remedy }) => (
         <Alert key={remedy} tone="warning">
           <b>{plural(records, 'dead letter')} waiting.</b>{' '}
-          <Visible text={`${sentence(reason)}. ${sentence(remedy)}.`} />
+          <Visible text={`${sentence(reason)}. Remedy: ${remedy}`} />
         </Alert>
       ))}
     </div>

@@ -78,7 +78,7 @@ export function QuotasPage() {
   );
   return (
     <>
-      <PageHeader title="Quotas" description="Each broker applies them alone." actions={create} />
+      <PageHeader title="Quotas" description="The limits apply per broker." actions={create} />
       <Card flush>
         <PagedTable
           paged={paged}
