@@ -1,9 +1,11 @@
-//! The file system calls that only Linux has, with fallbacks for other systems.
+//! The system calls that only Linux has, with fallbacks for other systems.
 //!
 //! Invariant: a fallback reports the feature as unsupported, as some file systems on Linux do, so callers have one code path.
 
 pub use self::system::allocate;
-pub(crate) use self::system::{DIRECT, evict, holes_free_space, punch_hole};
+pub(crate) use self::system::{
+    BAD_STRUCTURE, DIRECT, evict, holes_free_space, punch_hole, use_huge_pages,
+};
 
 #[cfg(target_os = "linux")]
 mod system {
@@ -11,10 +13,13 @@ mod system {
     use std::path::Path;
 
     use rustix::fs::{Advice, FallocateFlags, FsWord, OFlags, fadvise, fallocate, statfs};
-    use rustix::io::Result;
+    use rustix::io::{Errno, Result};
 
     /// The flag for direct I/O; empty where there is none.
     pub(crate) const DIRECT: OFlags = OFlags::DIRECT;
+
+    /// How a file system reports damage to its own structures.
+    pub(crate) const BAD_STRUCTURE: Errno = Errno::UCLEAN;
 
     /// File system types, from `linux/magic.h`.
     const BTRFS: FsWord = 0x9123_683e;
@@ -26,6 +31,10 @@ mod system {
     /// `OPNOTSUPP` where that needs writing.
     pub fn allocate(file: &File, start: u64, bytes: u64) -> Result<()> {
         fallocate(file, FallocateFlags::empty(), start, bytes)
+    }
+
+    pub(crate) fn use_huge_pages(memory: &memmap2::MmapMut) -> std::io::Result<()> {
+        memory.advise(memmap2::Advice::HugePage)
     }
 
     pub(crate) fn punch_hole(file: &File, start: u64, bytes: u64) -> Result<()> {
@@ -66,10 +75,15 @@ mod system {
     use rustix::io::{Errno, Result};
 
     pub(crate) const DIRECT: OFlags = OFlags::empty();
+    pub(crate) const BAD_STRUCTURE: Errno = Errno::IO;
 
     /// Always unsupported.
     pub fn allocate(_: &File, _: u64, _: u64) -> Result<()> {
         Err(Errno::OPNOTSUPP)
+    }
+
+    pub(crate) fn use_huge_pages(_: &memmap2::MmapMut) -> std::io::Result<()> {
+        Err(Errno::OPNOTSUPP.into())
     }
 
     pub(crate) fn punch_hole(_: &File, _: u64, _: u64) -> Result<()> {

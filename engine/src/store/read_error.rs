@@ -11,10 +11,11 @@ use rocksdb::ErrorKind;
 use rustix::io::Errno;
 
 use crate::error::{Error, Result};
+use crate::platform::BAD_STRUCTURE;
 
 /// A bad sector (the first three), a checksum or structure that the file system rejects, and a missing file.
 const DAMAGE: [Errno; 6] =
-    [Errno::IO, Errno::NODATA, Errno::ILSEQ, Errno::BADMSG, Errno::UCLEAN, Errno::NOENT];
+    [Errno::IO, Errno::NODATA, Errno::ILSEQ, Errno::BADMSG, BAD_STRUCTURE, Errno::NOENT];
 const SHORTAGE: [Errno; 4] = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN];
 
 /// How long a read is retried on behalf of a write, whose thread may be needed to end the shortage.

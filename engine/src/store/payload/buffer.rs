@@ -8,6 +8,7 @@ use std::io;
 use jangbu_panics::sync::{Condvar, Mutex};
 use memmap2::MmapMut;
 
+use crate::platform::use_huge_pages;
 use crate::store::cores;
 
 /// The alignment of direct I/O, in memory and in the file.
@@ -32,7 +33,7 @@ impl Buffer {
     pub(crate) fn new() -> io::Result<Self> {
         // Twice the size, to contain an aligned huge page. The rest is never touched.
         let memory = MmapMut::map_anon(2 * HUGE_PAGE_BYTES)?;
-        if let Err(error) = memory.advise(memmap2::Advice::HugePage) {
+        if let Err(error) = use_huge_pages(&memory) {
             tracing::debug!(%error, "transparent huge pages are unavailable");
         }
         Ok(Self(memory))
