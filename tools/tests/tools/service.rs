@@ -84,6 +84,8 @@ fn a_failed_start_is_not_reported_as_ready() {
         let mut service = Service::start(config, false);
         assert!(!until(config, || service.process.try_wait().unwrap()).success());
         service.manager.set_nonblocking(true).unwrap();
+        let reason = service.next_state().unwrap();
+        assert!(reason.starts_with("STATUS=") && !reason.contains('\n'), "{reason}");
         assert!(service.next_state().is_err(), "{config}");
     }
 }

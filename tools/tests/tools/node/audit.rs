@@ -3,6 +3,7 @@
 mod kafka;
 mod routes;
 
+use std::fmt::Debug;
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -75,11 +76,14 @@ impl Site {
 
     /// Asserts that `change` has been logged as `action` by the time it returns.
     #[track_caller]
-    fn expect<T>(&mut self, action: &str, change: impl FnOnce(&Self) -> T) -> T {
+    fn expect<T: Debug>(&mut self, action: &str, change: impl FnOnce(&Self) -> T) -> T {
         self.new_actions();
         let result = change(self);
         let actions = self.new_actions();
-        assert!(actions.iter().any(|it| it == action), "{action} is not among {actions:?}");
+        assert!(
+            actions.iter().any(|it| it == action),
+            "{action} is not among {actions:?}: {result:?}"
+        );
         result
     }
 

@@ -87,7 +87,7 @@ impl Walk {
         version: i16,
         request: &R,
     ) {
-        self.site.expect(action, |site| eprintln!("{:?}", ask(site, request, version)));
+        self.site.expect(action, |site| ask(site, request, version));
         self.covered.insert(R::KEY);
     }
 
@@ -180,6 +180,7 @@ impl Walk {
         until("an election", || {
             order.reverse();
             ask(&self.site, &moved(&order), 0);
+            settle(&self.site);
             ask(&self.site, &elect, 2);
             self.site.new_actions().contains(&"elect_leader".to_owned()).then_some(())
         });
