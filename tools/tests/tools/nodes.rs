@@ -93,6 +93,15 @@ impl Cluster {
     pub(crate) fn signal(&self, at: usize, signal: &str) {
         let pid = self.pid(at).to_string();
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        if signal == "-STOP" {
+            // The threads run on until one of them has been scheduled to take the signal.
+            let runs = |thread: std::fs::DirEntry| {
+                let status = std::fs::read_to_string(thread.path().join("status"));
+                status.is_ok_and(|status| !status.contains("State:\tT"))
+            };
+            let threads = || std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+            until("the node has stopped", || (!threads().any(runs)).then_some(()));
+        }
     }
 
     /// Starts a node without waiting until it is ready.
