@@ -5,6 +5,8 @@
 pub(crate) mod offsets;
 mod summary;
 
+pub(super) use self::summary::topic_id;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

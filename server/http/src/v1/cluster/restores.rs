@@ -6,17 +6,15 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use uuid::Uuid;
 
 use crate::Shared;
 use crate::v1::context::{Context, catch_up, require, starting};
 use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path, Query};
 use crate::v1::page::{Page, Paging};
+use crate::v1::topics::topic_id;
 use jangbu_backup::Backups;
 use jangbu_base::protocol::proto::admin::backup_request::Action;
 use jangbu_base::protocol::proto::admin::{BackupRequest, Outcome};
@@ -203,8 +201,4 @@ fn points(outcome: &Outcome) -> Vec<RestorePoint> {
         restorable: !outcome.unrestorable.contains(id),
     };
     outcome.ids.iter().zip(&outcome.times_ms).rev().map(point).collect()
-}
-
-fn topic_id(id: Uuid) -> String {
-    URL_SAFE_NO_PAD.encode(id.as_bytes())
 }

@@ -125,7 +125,7 @@ fn summarize(
     let records = |usage: Usage| usage.0.end.abs_diff(usage.0.start);
     TopicSummary {
         name: topic.name.clone(),
-        id: URL_SAFE_NO_PAD.encode(topic.id.as_bytes()),
+        id: topic_id(topic.id),
         internal: is_internal(&topic.name),
         partitions: topic.partitions.len(),
         replication_factor: topic.partitions.first().map_or(0, |placed| placed.heading().len()),
@@ -162,4 +162,9 @@ fn partition(
         size_bytes: usage.and_then(|(_, size)| size),
         remote_bytes: usage.and_then(|(bounds, _)| bounds.remote_bytes),
     }
+}
+
+/// A topic's id as Kafka prints it.
+pub(in crate::v1) fn topic_id(id: uuid::Uuid) -> String {
+    URL_SAFE_NO_PAD.encode(id.as_bytes())
 }
