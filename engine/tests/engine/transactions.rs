@@ -108,6 +108,8 @@ fn of_a_million_aborted_transactions_only_the_newest_are_in_memory() {
     for (from, until) in [(0, 10), (1_000_000, 1_000_100), (end - 1000, end)] {
         assert_eq!(log.aborted(Offset(from), Offset(until)).unwrap(), all_aborted(from, until));
     }
+    // A background sync releases the bytes that it covers, and may do so after the barrier has returned.
+    engine.close().unwrap();
     assert_eq!(engine.stats().queued_bytes, 0);
 }
 
