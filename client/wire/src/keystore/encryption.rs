@@ -3,10 +3,10 @@
 //! Triple DES and RC2 are weak, but Java 8, Windows and OpenSSL 1 write them. Nothing here encrypts.
 
 use aws_lc_rs::cipher::{self, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
-use aws_lc_rs::digest::SHA1_FOR_LEGACY_USE_ONLY as SHA1;
 use aws_lc_rs::pbkdf2;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
+use sha1::Sha1;
 use x509_cert::der::{Tag, Tagged};
 
 use super::asn1::{self, Value};
@@ -84,8 +84,8 @@ pub(super) fn decrypt(
         _ => return Err(UNSUPPORTED),
     };
     let salting = salting(parameters)?;
-    let key = password.pkcs12(&SHA1, Purpose::Key, salting, key_bytes)?;
-    let iv = password.pkcs12(&SHA1, Purpose::Iv, salting, 8)?;
+    let key = password.pkcs12::<Sha1>(Purpose::EncryptionKey, salting, key_bytes)?;
+    let iv = password.pkcs12::<Sha1>(Purpose::Iv, salting, 8)?;
     cipher.decrypt(&key, &iv, data).ok_or(password.rejected())
 }
 

@@ -4,21 +4,16 @@
 
 use std::num::NonZeroU32;
 
-use aws_lc_rs::{digest, pbkdf2};
+use aws_lc_rs::pbkdf2;
+pub(super) use pkcs12::kdf::Pkcs12KeyType as Purpose;
+use sha1::digest::block_api::BlockSizeUser;
+use sha1::digest::{Digest, FixedOutputReset};
 use zeroize::Zeroizing;
 
 use super::{Error, Result, Secret, UNSUPPORTED};
 
 /// A few seconds. keytool uses 10,000 for each derivation, and OpenSSL 2,048.
 const ITERATIONS_MAX: u32 = 10_000_000;
-
-/// What a PKCS#12 derivation is for (RFC 7292, B.3).
-#[derive(Clone, Copy)]
-pub(super) enum Purpose {
-    Key = 1,
-    Iv = 2,
-    Mac = 3,
-}
 
 /// A missing password is tried as an empty one.
 pub(super) struct Password<'a> {
@@ -62,36 +57,17 @@ impl<'a> Password<'a> {
     }
 
     /// RFC 7292, B.2.
-    pub(super) fn pkcs12(
+    pub(super) fn pkcs12<Hash: Digest + FixedOutputReset + BlockSizeUser>(
         &mut self,
-        hash: &'static digest::Algorithm,
         purpose: Purpose,
         (salt, iterations): (&[u8], u32),
         bytes: usize,
     ) -> Result<Secret> {
-        let block = hash.block_len();
         let units = self.text.encode_utf16().chain(self.is_terminated.then_some(0));
         let text: Secret = Zeroizing::new(units.flat_map(u16::to_be_bytes).collect());
-        let mut input = Zeroizing::new(vec![purpose as u8; block]);
-        for part in [salt, &text] {
-            input.extend(part.iter().cycle().take(part.len().next_multiple_of(block)));
-        }
-        let mut key = Secret::default();
-        while key.len() < bytes {
-            let again = |last: digest::Digest, _| digest::digest(hash, last.as_ref());
-            let part = (1..self.spend(iterations)?.get()).fold(digest::digest(hash, &input), again);
-            let part = part.as_ref();
-            key.extend_from_slice(part);
-            // Each block, as a big-endian number, grows by the repeated hash plus one.
-            for number in input[block..].chunks_mut(block) {
-                let mut carry = true;
-                for (at, byte) in number.iter_mut().enumerate().rev() {
-                    (*byte, carry) = byte.carrying_add(part[at % part.len()], carry);
-                }
-            }
-        }
-        key.truncate(bytes);
-        Ok(key)
+        let rounds = self.spend(iterations)?.get().cast_signed();
+        let key = pkcs12::kdf::derive_key::<Hash>(&text, salt, purpose, rounds, bytes);
+        key.map(Zeroizing::new).map_err(|_| UNSUPPORTED)
     }
 
     /// OpenSSL's `EVP_BytesToKey` with one round of MD5, for PEM blocks with a `DEK-Info` header.

@@ -1,5 +1,7 @@
 //! Reads PKCS#12 key stores and trust stores (RFC 7292). Aliases and other attributes are ignored.
 //!
+//! The crates p12-keystore and pkcs5 read fewer files: no RC2 with 128 bits, no salt above 32 bytes, and no bound on the iterations.
+//!
 //! Invariant: if the store has a MAC, it is verified before anything is decrypted.
 
 use aws_lc_rs::hmac;
@@ -78,16 +80,17 @@ fn verify(mac: Value<'_>, data: &[u8], password: &mut Password<'_>) -> Result<()
     let [digest, salt] = asn1::first(mac)?;
     let iterations = asn1::fields(mac)?.get(2).copied().map_or(Ok(1), asn1::number)?;
     let [algorithm, expected] = asn1::first(digest)?;
-    let algorithm = match asn1::typed(algorithm)?.0.as_str() {
-        "1.3.14.3.2.26" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-        "2.16.840.1.101.3.4.2.1" => hmac::HMAC_SHA256,
-        "2.16.840.1.101.3.4.2.2" => hmac::HMAC_SHA384,
-        "2.16.840.1.101.3.4.2.3" => hmac::HMAC_SHA512,
+    type Derive<'a> = fn(&mut Password<'a>, Purpose, (&[u8], u32), usize) -> Result<Secret>;
+    let (algorithm, derive): (_, Derive<'_>) = match asn1::typed(algorithm)?.0.as_str() {
+        "1.3.14.3.2.26" => (hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, Password::pkcs12::<sha1::Sha1>),
+        "2.16.840.1.101.3.4.2.1" => (hmac::HMAC_SHA256, Password::pkcs12::<sha2_next::Sha256>),
+        "2.16.840.1.101.3.4.2.2" => (hmac::HMAC_SHA384, Password::pkcs12::<sha2_next::Sha384>),
+        "2.16.840.1.101.3.4.2.3" => (hmac::HMAC_SHA512, Password::pkcs12::<sha2_next::Sha512>),
         _ => return Err(UNSUPPORTED),
     };
-    let (hash, salting) = (algorithm.digest_algorithm(), (salt.value(), iterations));
+    let (bytes, salting) = (algorithm.digest_algorithm().output_len(), (salt.value(), iterations));
     loop {
-        let key = password.pkcs12(hash, Purpose::Mac, salting, hash.output_len())?;
+        let key = derive(password, Purpose::Mac, salting, bytes)?;
         if hmac::verify(&hmac::Key::new(algorithm, &key), data, expected.value()).is_ok() {
             return Ok(());
         }
