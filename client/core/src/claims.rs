@@ -1,18 +1,38 @@
 //! Checks what a response claims before kafka-protocol believes it.
 //!
-//! kafka-protocol sets memory aside for as many array elements as a broker claims, so an answer of twenty bytes
+//! kafka-protocol sets memory aside for as many array elements as a broker claims, so a response of twenty bytes
 //! could take gigabytes. What [`check`] lets through takes memory in proportion to its bytes.
 //!
-//! Not here: the layouts (`claims/layouts.rs`); what kafka-protocol says itself: whether text is UTF-8, and
-//! where null may stand.
+//! Not here: the layouts (`claims/layouts.rs`); what kafka-protocol checks itself: whether text is UTF-8, and
+//! in which versions a nullable field may be null.
 
+#[rustfmt::skip]
 pub(crate) mod layouts;
 #[cfg(test)]
 mod tests;
 
-use jangbu_wire::layout::{Malformed, Message, Walker};
+use jangbu_wire::layout::{Layout, Malformed, Message, Walker};
 
-use layouts::Response;
+/// A whole response.
+#[derive(Debug)]
+pub(crate) struct Response {
+    /// The first flexible version.
+    flexible: i16,
+    /// Whether the header of a flexible version is flexible too; that of ApiVersions never is (KIP-511).
+    tagged_header: bool,
+    body: Layout,
+}
+
+impl Response {
+    fn walk(&self, walker: &mut Walker<'_>) -> Result<(), Malformed> {
+        walker.response_header(self.tagged_header)?;
+        walker.layout(&self.body)
+    }
+
+    fn is_flexible(&self, version: i16) -> bool {
+        version >= self.flexible
+    }
+}
 
 /// Checks a response from its header on. Returns its `throttle_time_ms`, or 0 if it has none.
 ///

@@ -51,7 +51,7 @@ pub(crate) trait Api: Request {
     /// The newest version used.
     const MAX: i16;
     /// What its response looks like.
-    const RESPONSE: &'static layouts::Response;
+    const RESPONSE: &'static claims::Response;
 }
 
 /// A request for [`Connection::call`].

@@ -143,6 +143,8 @@ struct Assigned {
     /// seek.
     last_epoch: i32,
     start: Start,
+    /// Whether a time in `start` is that of the subscription, and stands for the records that are new since then.
+    wants_new: bool,
     paused: bool,
     /// The position that was last given to a commit, or that the group began with; none if that is not known.
     committed: Option<i64>,
@@ -164,6 +166,7 @@ impl Assigned {
             next: offset,
             last_epoch: NO_EPOCH,
             start,
+            wants_new: false,
             paused: false,
             committed: None,
             readable_end: None,

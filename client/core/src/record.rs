@@ -4,6 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+/// The wall clock, as a record's timestamp.
+pub(crate) fn now_ms() -> i64 {
+    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
 /// One message, before it has a place in a log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {

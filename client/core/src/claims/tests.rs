@@ -32,8 +32,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use proptest::{collection::vec, prelude::any, proptest, sample::Index};
 
-use super::check;
-use super::layouts::{self, Response};
+use super::{Response, check, layouts};
 use crate::connection::Api;
 
 /// A response that this client reads.

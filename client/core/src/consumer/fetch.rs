@@ -70,9 +70,14 @@ impl Consumer {
                 Start::LookUp(at) => {
                     assigned.start = Start::LookingUp(at);
                     let (client, place) = (self.client.clone(), place.clone());
-                    let isolation = self.config.isolation;
+                    let (isolation, wants_new) = (self.config.isolation, assigned.wants_new);
                     self.tasks.spawn(async move {
-                        let result = client.offset_for(&place, at, isolation).await;
+                        let result = match at {
+                            Position::Timestamp(_) if wants_new => {
+                                new_since(&client, &place, at, isolation).await
+                            }
+                            _ => client.offset_for(&place, at, isolation).await,
+                        };
                         Event::Found { place, at, result }
                     });
                 }
@@ -347,6 +352,23 @@ impl Consumer {
             }
         }
     }
+}
+
+/// The first record since a subscription at the time `at`, or the end if timestamps from the future hide which records are new.
+async fn new_since(
+    client: &crate::Client,
+    place: &TopicPartition,
+    at: Position,
+    isolation: crate::Isolation,
+) -> crate::Result<i64> {
+    /// How far the clock of a producer may be ahead.
+    const SKEW_MS: i64 = 1000;
+    let end = client.offset_for(place, Position::Latest, isolation).await?;
+    let future = Position::Timestamp(crate::record::now_ms() + SKEW_MS);
+    if client.offset_for(place, future, isolation).await? < end {
+        return Ok(end);
+    }
+    Ok(client.offset_for(place, at, isolation).await?.min(end))
 }
 
 impl Assigned {

@@ -70,7 +70,7 @@ impl Consumer {
         let place = TopicPartition::new(topic, partition);
         self.forget(&place);
         if let Some(assigned) = self.assigned.get_mut(&place) {
-            assigned.start = Start::LookUp(at);
+            (assigned.start, assigned.wants_new) = (Start::LookUp(at), false);
         }
     }
 

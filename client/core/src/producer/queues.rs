@@ -12,10 +12,11 @@ use jangbu_wire::partitioner::partition_for_key;
 use super::ProducerConfig;
 use super::delivery::Promise;
 use super::gate::Gate;
-use super::outgoing::{Batch, Outcome, Taken, now_ms};
+use super::outgoing::{Batch, Outcome, Taken};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
 use crate::cluster::{BrokerId, Topic};
+use crate::record::now_ms;
 use crate::{Compression, Error, Record, Result};
 
 /// Memory for a topic's first batch.

@@ -81,7 +81,7 @@ pub(crate) fn describe_offsets<'a>(
         let body =
             connection.submit_pieces::<Request>(body, version, Duration::ZERO)?.body().await?;
         let (mut editor, mut lags) = (Editor::new(&body), Vec::new());
-        // The fields are those of `layouts::share::DESCRIBE_OFFSETS`.
+        // The fields are those of `layouts::DESCRIBE_SHARE_GROUP_OFFSETS`.
         for _group in 0..editor.keep(4)?.length()? {
             for _topic in 0..editor.text()?.length()? {
                 for _partition in 0..editor.text()?.keep(16)?.length()? {

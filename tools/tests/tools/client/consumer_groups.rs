@@ -270,3 +270,23 @@ async fn a_pattern_reads_late_topics_from_their_start_and_others_from_their_end(
         assert_eq!(read[0], [1, 2, 3]);
     }
 }
+
+#[tokio::test]
+async fn latest_does_not_replay_records_with_timestamps_in_the_future() {
+    let broker = Broker::get();
+    // This client does not know the topic.
+    let client = broker.client().await;
+    let (writer, topic) = broker.with_topic(1).await;
+    let mut records = super::numbers(0..3);
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    records[0].timestamp_ms = Some(i64::try_from(now).unwrap() + 1_800_000);
+    let producer = writer.producer(jangbu_client::ProducerConfig::default());
+    producer.send_batch(&topic, None, &records).await.unwrap().await.unwrap();
+
+    let config = member(&broker, |_| {}).with_offset_reset(jangbu_client::OffsetReset::Latest);
+    let mut consumer = client.consumer(config);
+    consumer.subscribe(&[&topic]).unwrap();
+    let has_position = |members: &[&mut Consumer]| members[0].position(&topic, 0).is_some();
+    let read = poll_until(&mut [&mut consumer], |members, _| has_position(members)).await;
+    assert_eq!((read[0].len(), consumer.position(&topic, 0)), (0, Some(3)));
+}

@@ -236,7 +236,10 @@ impl Consumer {
         match (committed, self.config.offset_reset) {
             (Some(offset), _) => Assigned { committed, ..Assigned::new(offset, Start::At) },
             (None, OffsetReset::Earliest) => Assigned::new(-1, Start::LookUp(Position::Earliest)),
-            (None, _) => Assigned::new(-1, Start::LookUp(start.unwrap_or(Position::Latest))),
+            (None, _) => {
+                let start = Start::LookUp(start.unwrap_or(Position::Latest));
+                Assigned { wants_new: true, ..Assigned::new(-1, start) }
+            }
         }
     }
 

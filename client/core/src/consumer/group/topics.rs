@@ -2,13 +2,14 @@
 //!
 //! Invariant: such a partition has only records that are newer than the subscription. Without a commit it is therefore read
 //! from its start, whatever the offset reset policy. Subscribing does not wait for a broker, so a partition that appears
-//! between the cached metadata and the first response may be older or newer. It is read from the time of the subscription.
+//! between the cached metadata and the first response may be older or newer. It is read from the time of the subscription,
+//! or from its end if it has timestamps in the future.
 //!
 //! Not here: the assignment itself (`member.rs`, `heartbeat.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -73,8 +74,7 @@ impl Baseline {
     /// replaces another keeps its baseline, because both may match a topic that is not assigned yet.
     pub(super) fn subscribe(&self, client: &Client, topics: &BTreeSet<String>, is_pattern: bool) {
         let cluster = Arc::clone(client.cluster());
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let subscribed_ms = i64::try_from(now).unwrap_or_default();
+        let subscribed_ms = crate::record::now_ms();
         let initial = |before| Initial { subscribed_ms, before, after: None };
         let mut known = self.lock();
         if !is_pattern {
