@@ -121,7 +121,9 @@ impl Engine {
             thread_ids: threads.iter().map(|thread| thread.thread().id()).collect(),
             threads: Mutex::new(threads),
         };
-        Ok(Self { handle: Arc::new(handle) }.load_incidents())
+        let engine = Self { handle: Arc::new(handle) }.load_incidents();
+        engine.report_accepted_loss()?;
+        Ok(engine)
     }
 
     /// Sets whether large batches are written once, to payload files, or inline like all others: to the journal and
@@ -285,6 +287,16 @@ impl Engine {
         self.handle.core.read_gate.is_written()
     }
 
+    /// Empties the caches of batches and of the key indexes, for a process that is short of memory. No I/O.
+    pub fn clear_caches(&self) {
+        let core = &self.handle.core;
+        if let Ok(db) = core.read() {
+            db.clear_key_cache();
+        }
+        core.read_cache.clear();
+        core.evict_to(0);
+    }
+
     /// As [`Engine::rest`], but keeps memtables that hold little: a flush in every idle period would leave a table file for
     /// each.
     ///
@@ -293,7 +305,6 @@ impl Engine {
     pub fn release_memory(&self) -> Result<()> {
         let core = &self.handle.core;
         core.read()?.payloads.release_memory();
-        core.recent_batches.clear();
         core.read_cache.clear();
         if core.read()?.is_worth_flushing(core.sizes.small_table_bytes() / 16) {
             return self.rest();
@@ -309,7 +320,7 @@ impl Engine {
     pub fn release_space(&self) -> Result<()> {
         let core = &self.handle.core;
         let is_prefilled = core.read()?.journal().is_prefilled();
-        if is_prefilled { checkpoint::take(core, Purpose::Erasure) } else { Ok(()) }
+        if is_prefilled { checkpoint::take(core, Purpose::NewFiles) } else { Ok(()) }
     }
 
     /// Gives back memory that a quiet engine has no use for: flushes what lies in memtables, and drops

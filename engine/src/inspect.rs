@@ -275,7 +275,7 @@ impl Store {
     /// What the watermark says is missing, or that it cannot say.
     fn lost(&self) -> Result<Option<String>> {
         let unreadable =
-            || "cannot decode the watermark file; write-ahead log truncation cannot be detected";
+            || "cannot decode the watermark file; journal truncation cannot be detected";
         let identity = self.db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
         let latest = self.db.raw().latest_sequence_number();
         Ok(match watermark::read(&self.dir) {

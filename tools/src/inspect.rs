@@ -72,6 +72,9 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
             None => format!("  possibly lost: {name} from offset {start}, where it ends now"),
         })?;
     }
+    if losses.iter().any(|loss| loss.end.is_none() && loss.partition.0 != 0) {
+        output::line("offsets that were possibly lost are skipped, except in internal topics")?;
+    }
     for log in unnamed {
         let (id, start, last) = (log.id, log.log_start, log.end.0 - 1);
         output::line(&format!("  lost its topic: log {id}, offsets {start}..{last}"))?;

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use rocksdb::{DBRawIterator, ReadOptions};
 
@@ -23,12 +24,22 @@ use crate::log::PartitionLog;
 use crate::state::Change;
 use crate::state::aborted::{Cache, delete};
 use crate::state::command::{Home, Op, RowChange};
+use crate::state::partition::Partition;
 use crate::store::db::Db;
+use crate::write::core::Core;
 
 /// What a queued row costs in memory, about.
 const QUEUED_BYTES: usize = 384;
 /// Up to this many rows are pruned one by one; a range delete slows every later read a little.
 const POINT_DELETES_MAX: usize = 256;
+
+/// See [`PartitionLog::forget_aborted`].
+pub(super) fn forget(core: &Core, partition: &Arc<Partition>, from: Offset) -> Result<()> {
+    core.submit(partition, 0, None, |state| {
+        let Some(delete) = state.truncate_aborted(partition.id, from) else { return Ok(None) };
+        Ok(Some(Change { op: Op::Rows(vec![delete]), seq: state.next_seq(), cached: 0, freed: 0 }))
+    })
+}
 
 impl PartitionLog {
     /// Adds a transaction to the index; reads see it on return. Lazy: durable with a later sync. Adding it again is harmless. Never
@@ -58,15 +69,7 @@ impl PartitionLog {
     /// # Errors
     /// [`Error::Closed`], [`Error::Deleted`].
     pub fn forget_aborted(&self, from: Offset) -> Result<()> {
-        self.handle.core.submit(&self.partition, 0, None, |state| {
-            let Some(delete) = state.truncate_aborted(self.id(), from) else { return Ok(None) };
-            Ok(Some(Change {
-                op: Op::Rows(vec![delete]),
-                seq: state.next_seq(),
-                cached: 0,
-                freed: 0,
-            }))
-        })
+        forget(&self.handle.core, &self.partition, from)
     }
 
     /// The aborted transactions that begin below `until` and whose markers are at or above both `from` and the

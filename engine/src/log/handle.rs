@@ -16,11 +16,10 @@ use crate::log::read::Walk;
 use crate::log::table::committed;
 use crate::log::{aborted, recovery};
 use crate::options::RetentionClass;
+use crate::state::State;
 use crate::state::aborted::Cache;
 use crate::state::append_times::AppendTimes;
-use crate::state::command::Op;
 use crate::state::partition::Partition;
-use crate::state::{Change, State};
 use crate::write::checkpoint;
 use crate::write::core::Core;
 
@@ -72,20 +71,14 @@ impl Handle {
             .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
         state.append_times = append_times;
         state.aborted = aborted::recover(&*self.core.read()?, id)?;
-        // Only a store that has lost entries has rows beyond its end.
-        let lost = state.truncate_aborted(id, state.end);
         if state.table.keyed {
             state.unindexed = committed::recover(&*self.core.read()?, state.area(id), state.end)?;
             self.core.starts.set(id, state.bounds());
         }
-        let truncated = rows::truncated(&state.truncated);
+        let (truncated, end_offset) = (rows::truncated(&state.truncated), state.end);
         let partition = Arc::new(Partition::new(id, kind, state, segments));
-        if let Some(lost) = lost {
-            self.core.submit(&partition, 0, None, |state| {
-                let seq = state.next_seq();
-                Ok(Some(Change { op: Op::Rows(vec![lost]), seq, cached: 0, freed: 0 }))
-            })?;
-        }
+        // Only a store that has lost entries has rows beyond its end.
+        aborted::forget(&self.core, &partition, end_offset)?;
         if !is_noted {
             let row = (keys::one(Tag::Truncated, id), truncated);
             self.core.submit_row(&partition, row, None, |_, _| ())?;

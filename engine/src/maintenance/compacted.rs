@@ -4,12 +4,13 @@
 //!
 //! Mixing two replicas can revive a key: one may still have a record whose tombstone the other has removed. A complete key index
 //! prevents that, because it names the records that this replica had (`narrow.rs`). Without one, the donor's batches replace the whole
-//! compacted part, except where the donor has faults too.
+//! compacted part. If the donor has faults too, the two replicas are merged (`merge.rs`).
 //!
 //! Invariants:
 //! - The cleaner and the index build pause while a log has compacted faults. The index is rebuilt after the last one.
 //! - Records that a donor has removed are superseded by records that are committed here.
 
+mod merge;
 mod narrow;
 
 use std::ops::Range;
@@ -51,6 +52,8 @@ pub struct CompactedRepair {
     /// In descending order.
     wanted: Vec<Range<Offset>>,
     restored: Vec<Range<Offset>>,
+    /// Whether there is no index, and the donor cannot replace everything.
+    merges: bool,
 }
 
 fn has_index(view: &View) -> bool {
@@ -145,12 +148,22 @@ impl PartitionLog {
         if wanted.is_empty() {
             return Ok(None);
         }
+        let mut merges = false;
         if !has_index(&view) {
             wanted.clear();
             wanted.push(view.log_start..view.table.settled);
+            merges = !without(&wanted, donatable).is_empty();
+        }
+        if merges {
+            tracing::warn!(
+                log = %self.id(),
+                "merging two damaged replicas without a key index; a deleted key can return if its \
+                 value is lost on one and its tombstone on the other"
+            );
         }
         wanted.reverse();
-        Ok(Some(CompactedRepair { log: self.clone(), epoch, wanted, restored: Vec::new() }))
+        let (log, restored) = (self.clone(), Vec::new());
+        Ok(Some(CompactedRepair { log, epoch, wanted, restored, merges }))
     }
 
     /// Accepts the loss of the compacted records at `offsets`, so that reads pass them; false if no fault lies there. Batches that can
@@ -287,6 +300,7 @@ impl CompactedRepair {
     }
 
     fn rows(&self, view: &View, range: &CompactedRange) -> Result<Step> {
+        let merged = self.merges.then(|| self.log.merged(view, range)).transpose()?;
         let (db, mut step) = (self.log.handle.core.read()?, Step::default());
         let mut judge = Judge::new(&db, view);
         if !has_index(view) {
@@ -295,7 +309,7 @@ impl CompactedRepair {
             step.rows.push(RowChange::DeleteRange { home: Home::Compacted, start, end });
         }
         let mut previous = Offset(-1);
-        for batch in &range.batches {
+        for batch in merged.as_ref().unwrap_or(&range.batches) {
             let (header, row) = self.log.compacted_row(view.area, batch, None)?;
             if header.base_offset <= previous || !range.offsets.contains(&header.last_offset()) {
                 return Err(self.refused("a batch is out of order"));

@@ -8,8 +8,6 @@
 //!
 //! Not here: the files (`store/shared.rs`), repairing compacted ranges (`compacted.rs`).
 
-mod cache;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -162,11 +160,7 @@ impl Engine {
         let (core, mut replacements) = (&self.handle.core, BTreeMap::new());
         let mut files = damaged.len() as u64;
         for (file, reason) in damaged {
-            let replacement = Replacement::prepare(dir, &file)?;
-            if replacement.as_ref().is_none_or(|new| !new.lost.is_empty()) {
-                self.rewrite_from_cache(&file.column_family_name)?;
-            }
-            match replacement {
+            match Replacement::prepare(dir, &file)? {
                 _ if !self.has_file(&file)? => {}
                 Some(replacement) => _ = replacements.insert(file.name, replacement),
                 None => {

@@ -1,15 +1,10 @@
 //! Reads rows from a bucket's SST files without RocksDB, which fails a whole block for one bad bit, and a whole bucket for one bad index.
 //!
-//! ```text
-//! row: shared key bytes u8 | other key bytes u8 | value bytes varint | rest of the 20-byte internal key | value
-//! ```
-//!
-//! An entry's CRC covers its key, so rows can be found and verified one by one. A compressed block is a zstd frame, which is found
-//! by its magic number and searched if it still decodes.
+//! An entry's CRC covers its key, so rows can be verified one by one (`carve/blocks.rs`).
 //!
 //! Deletions are ignored and batches are not verified: the caller checks each row's term and batch CRC.
-//!
-//! Source: `table/block_based/block_builder.cc` of RocksDB.
+
+mod blocks;
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Range, RangeInclusive};
@@ -20,24 +15,20 @@ use std::{fs, io};
 
 use jangbu_panics::sync::Mutex;
 use rocksdb::{ReadOptions, ReadTier};
-use zstd::zstd_safe;
 
-use super::db::log_file::varint;
-use super::db::{BLOCK_BYTES, Db, failed};
+use self::blocks::Walk;
+use super::db::{Db, failed};
 use super::read_error::is_file_damage;
 use super::sst::{Extent, Reader};
-use super::write_batch;
 use crate::clock;
 use crate::encoding::keys::{self, BucketId, DATA_KEY_BYTES};
 use crate::encoding::record::{self, Head};
 use crate::error::{Error, Result};
 use crate::ids::{Index, PartitionId};
 
-/// A data key with RocksDB's sequence number and value type.
-const INTERNAL_KEY_BYTES: usize = DATA_KEY_BYTES + 8;
 /// The unit in which a disk fails reads.
 const SECTOR_BYTES: usize = 4 << 10;
-/// A file without an index is searched in pieces of this size, which hold any row.
+/// A file without an index is read in pieces of this size, which hold any block.
 const SEARCH_BYTES: u64 = 128 << 20;
 /// What one call takes from each file, plus one row.
 const WINDOW_BYTES: usize = 1 << 20;
@@ -46,14 +37,13 @@ const CHUNKS_MAX: usize = 128 << 10;
 /// Files are indexed again after this time, because a read error may have gone away.
 const INDEX_AGE_MAX: Duration = Duration::from_secs(30);
 
-const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-
 type Key = [u8; DATA_KEY_BYTES];
 
-/// A part of a file that starts with a row.
+/// A block, or its intact start.
 #[derive(Debug)]
 struct Chunk {
     extent: Extent,
+    is_whole: bool,
     keys: RangeInclusive<Key>,
 }
 
@@ -73,71 +63,6 @@ pub(crate) struct Indexes(Mutex<HashMap<PathBuf, Indexed>>);
 pub(crate) struct Window {
     pub(crate) rows: BTreeMap<Index, (Head, Vec<u8>)>,
     pub(crate) range: Range<Index>,
-}
-
-/// The key, the value and the size of what may be a row at the start of `bytes`.
-fn parse(bytes: &[u8], mut key: Key) -> Option<(Key, &[u8], usize)> {
-    let (lengths, mut rest) = bytes.split_first_chunk::<2>()?;
-    let [shared, own] = lengths.map(usize::from);
-    if shared + own != INTERNAL_KEY_BYTES {
-        return None;
-    }
-    let value_bytes = usize::try_from(varint(&mut rest)?).ok()?;
-    key.iter_mut().skip(shared).zip(rest.split_off(..own)?).for_each(|(to, from)| *to = *from);
-    let value = rest.split_off(..value_bytes)?;
-    Some((key, value, bytes.len() - rest.len()))
-}
-
-/// The contents and the size of the zstd frame at the start of `bytes`.
-fn decompress(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
-    if !bytes.starts_with(&ZSTD_MAGIC) {
-        return None;
-    }
-    let frame = bytes.get(..zstd_safe::find_frame_compressed_size(bytes).ok()?)?;
-    let size =
-        zstd_safe::get_frame_content_size(frame).ok()?.filter(|size| *size <= SEARCH_BYTES)?;
-    Some((zstd::bulk::decompress(frame, usize::try_from(size).ok()?).ok()?, frame.len()))
-}
-
-/// Passes on every entry in `bytes` whose header CRC holds, with its place. `verified` is the first key, or the one before it.
-///
-/// The place of a row in a compressed block is that of the block.
-fn search(bytes: &[u8], verified: Key, mut each: impl FnMut(Key, Range<u64>, &[u8])) {
-    search_rows(bytes, verified, true, &mut each);
-}
-
-type Each<'a> = dyn FnMut(Key, Range<u64>, &[u8]) + 'a;
-
-fn search_rows(bytes: &[u8], mut verified: Key, has_frames: bool, each: &mut Each<'_>) {
-    // Deletions and damaged rows cannot be verified, but later keys may share a prefix with theirs.
-    let (mut at, mut chained, mut chain_end) = (0, verified, 0);
-    while at < bytes.len() {
-        if has_frames && let Some((block, size)) = decompress(&bytes[at..]) {
-            let place = at as u64..(at + size) as u64;
-            search_rows(&block, verified, false, &mut |key, _, value| {
-                each(key, place.clone(), value)
-            });
-            at += size;
-            continue;
-        }
-        let Some(row) = parse(&bytes[at..], chained) else {
-            at += 1;
-            continue;
-        };
-        let mut candidates = [row].into_iter().chain(parse(&bytes[at..], verified));
-        if let Some((key, value, size)) =
-            candidates.find(|(key, value, _)| write_batch::entry(key, value).is_some())
-        {
-            each(key, at as u64..(at + size) as u64, value);
-            at += size;
-            (verified, chained, chain_end) = (key, key, at);
-            continue;
-        }
-        if at == chain_end || (at > chain_end && bytes[at] == 0) {
-            (chained, chain_end) = (row.0, at + row.2);
-        }
-        at += 1;
-    }
 }
 
 /// Reads `extent`, with zeros for the sectors that cannot be read.
@@ -163,44 +88,45 @@ fn read(file: &mut Reader, extent: Extent) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// [`search`] over a whole file.
-pub(crate) fn search_file(path: &Path, mut each: impl FnMut(Key, Extent, &[u8])) -> io::Result<()> {
+/// Passes on every entry of a file whose header CRC holds.
+pub(crate) fn search_file(path: &Path, mut each: impl FnMut(Key, &[u8])) -> io::Result<()> {
     let size = fs::metadata(path)?.len();
-    let (mut file, mut start, mut last) = (Reader::open(path, size)?, 0, Key::default());
-    while start < size {
-        let end = size.min(start + SEARCH_BYTES);
-        let mut next = end;
-        search(&read(&mut file, Extent { start, end })?, last, |key, at, value| {
-            (last, next) = (key, start + at.end);
-            each(key, Extent { start: start + at.start, end: next }, value);
-        });
-        start = if end == size { end } else { next };
+    let mut file = Reader::open(path, size)?;
+    for chunk in chunks(path, size)? {
+        blocks::entries(&read(&mut file, chunk.extent)?, chunk.is_whole, &mut each);
     }
     Ok(())
 }
 
-/// The blocks of a file by its index, or else runs of the rows that a search finds.
+/// The blocks of a file by its index, or else those that a walk finds.
 fn chunks(path: &Path, size: u64) -> io::Result<Vec<Chunk>> {
-    let layout = Reader::open(path, size)?.layout(true);
-    let listed = layout.ok().and_then(|layout| {
+    let mut file = Reader::open(path, size)?;
+    let listed = file.layout(true).ok().and_then(|layout| {
         let chunks = layout.blocks.into_iter().map(|block| {
             let keys = *block.first_key?.first_chunk()?..=*block.last_key.first_chunk()?;
-            Some(Chunk { extent: block.extent, keys })
+            Some(Chunk { extent: block.extent, is_whole: true, keys })
         });
         chunks.collect()
     });
     if let Some(listed) = listed {
         return Ok(listed);
     }
-    let mut found: Vec<Chunk> = Vec::new();
-    search_file(path, |key, extent, _| match found.last_mut() {
-        Some(last)
-            if extent.end - last.extent.start <= 2 * BLOCK_BYTES && key >= *last.keys.end() =>
-        {
-            (last.extent.end, last.keys) = (extent.end, *last.keys.start()..=key);
-        }
-        _ => found.push(Chunk { extent, keys: key..=key }),
-    })?;
+    let (mut found, mut start) = (Vec::new(), 0);
+    let mut walk = Walk::new(file.footer().ok().map(|(salt, _)| salt));
+    while start < size {
+        let end = size.min(start + SEARCH_BYTES);
+        let bytes = read(&mut file, Extent { start, end })?;
+        let done = walk.piece((&bytes, start), end == size, |block, is_whole| {
+            let extent =
+                Extent { start: start + block.start as u64, end: start + block.end as u64 };
+            let mut keys: Option<RangeInclusive<Key>> = None;
+            blocks::entries(&bytes[block], is_whole, &mut |key, _| {
+                keys = Some(keys.as_ref().map_or(key, |keys| *keys.start())..=key);
+            });
+            found.extend(keys.map(|keys| Chunk { extent, is_whole, keys }));
+        });
+        start += done as u64;
+    }
     Ok(found)
 }
 
@@ -280,11 +206,15 @@ impl<F: Fn(&Head) -> bool> Collector<F> {
         self.bytes = 0;
         for chunk in chunks {
             if self.wants(chunk) && chunk.extent.end <= size {
-                search(&read(&mut file, chunk.extent)?, *chunk.keys.start(), |key, _, value| {
-                    if chunk.keys.contains(&key) {
-                        self.offer(&key, value);
-                    }
-                });
+                blocks::entries(
+                    &read(&mut file, chunk.extent)?,
+                    chunk.is_whole,
+                    &mut |key, value| {
+                        if chunk.keys.contains(&key) {
+                            self.offer(&key, value);
+                        }
+                    },
+                );
             }
         }
         Ok(())

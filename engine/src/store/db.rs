@@ -60,6 +60,7 @@ pub(crate) const COMPACTED: &str = "compacted";
 pub(crate) struct Db {
     inner: Families,
     bucket_options: rocksdb::Options,
+    key_cache: rocksdb::Cache,
     /// Counts the memory of all memtables.
     memtables: WriteBufferManager,
     /// None when open read only.
@@ -67,6 +68,8 @@ pub(crate) struct Db {
     /// None when open read only.
     trash: Option<Trash>,
     lost_changes: u64,
+    /// Whether this opening has accepted the loss of the last changes, without a repair.
+    pub(crate) was_cut_short: bool,
     pub(crate) payloads: Payloads,
     /// Where logs with a key index begin, for compaction to drop rows below that.
     pub(crate) starts: Starts,
@@ -124,10 +127,12 @@ impl Db {
         Self {
             inner: Families::of(inner),
             bucket_options: kinds.bucket,
+            key_cache: kinds.key_cache,
             memtables,
             watermark: None,
             trash: None,
             lost_changes: 0,
+            was_cut_short: false,
             payloads,
             starts: kinds.starts,
             budget,
@@ -218,6 +223,15 @@ impl Db {
         let mut options = FlushOptions::default();
         options.set_wait(false);
         self.inner.flush_cf_opt(&family, &options).map_err(failed("flushing a bucket"))
+    }
+
+    /// Evicts the cached blocks of the key indexes.
+    pub(crate) fn clear_key_cache(&self) {
+        if let Some(options) = &self.opened_with {
+            let mut cache = self.key_cache.clone();
+            cache.set_capacity(0);
+            cache.set_capacity(options.key_cache_bytes);
+        }
     }
 
     /// Memory of all memtables, those that are being flushed included.

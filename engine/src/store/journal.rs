@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - A batch has the sequence numbers that RocksDB gives it.
-//! - A segment is released only after a durable [marker](marker) states that it is not needed, and oldest first.
+//! - A segment is released only after a durable [marker] states that it is not needed, and oldest first.
 //! - A spare holds filler or records of a lower segment number, which readers take for the end of the segment.
 //!
 //! Not here: handing batches to RocksDB (`db/commit.rs`), flushing for a checkpoint (`write/checkpoint.rs`).

@@ -114,7 +114,7 @@ impl Reader {
     }
 
     /// The salt of the file's checksums, and where its metaindex is.
-    fn footer(&mut self) -> io::Result<(u32, Extent)> {
+    pub(crate) fn footer(&mut self) -> io::Result<(u32, Extent)> {
         let start = self.size.checked_sub(FOOTER_BYTES).ok_or(io::ErrorKind::UnexpectedEof)?;
         let mut footer = self.read(Extent { start, end: self.size })?.to_vec();
         let field = |at: usize| footer[at..].first_chunk().copied().map_or(0, u32::from_le_bytes);
@@ -164,13 +164,23 @@ pub(crate) fn verify(block: &[u8], offset: u64, salt: u32) -> io::Result<(&[u8],
     Ok((contents, *compression))
 }
 
+/// The salt with which a block that was read at `offset` would be intact.
+pub(crate) fn salt(block: &[u8], offset: u64) -> Option<u32> {
+    let (covered, stored) = block.split_last_chunk()?;
+    Some(u32::from_le_bytes(*stored).wrapping_sub(checksum(covered, offset, 0)?) ^ place(offset))
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "the format keeps the lower 32 bits")]
+fn place(offset: u64) -> u32 {
+    (offset as u32).wrapping_add((offset >> 32) as u32)
+}
+
 #[allow(clippy::cast_possible_truncation, reason = "the format keeps the lower 32 bits")]
 fn checksum(bytes: &[u8], offset: u64, salt: u32) -> Option<u32> {
     let (last, rest) = bytes.split_last()?;
     let hash =
         twox_hash::XxHash3_64::oneshot(rest) as u32 ^ u32::from(*last).wrapping_mul(0x6b90_83d9);
-    let place = (offset as u32).wrapping_add((offset >> 32) as u32);
-    Some(hash.wrapping_add(if salt == 0 { 0 } else { salt ^ place }))
+    Some(hash.wrapping_add(if salt == 0 { 0 } else { salt ^ place(offset) }))
 }
 
 /// The entries of a block, without the restart points that follow them.

@@ -3,6 +3,8 @@
 //!
 //! Invariants:
 //! - What is known here is durable, so that a crash brings no record back whose row is gone.
+//! - A superseded row is dropped only once a checkpoint covers it. Replay would otherwise bring it back, after its key's tombstone
+//!   was removed with the rows that were left.
 //! - A row is dropped for the sake of a newer one only if that was never deleted but with it. A compaction may see a row without
 //!   its deletion, which lies in a newer table: so one at an offset that was truncated proves nothing.
 
@@ -10,7 +12,7 @@ use std::collections::HashMap;
 use std::ffi::CStr;
 use std::sync::Arc;
 
-use jangbu_panics::sync::RwLock;
+use jangbu_panics::sync::{Mutex, RwLock};
 use rocksdb::CompactionDecision;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
@@ -35,7 +37,11 @@ pub(crate) struct Bounds {
 
 /// Where logs begin, and how far they have been cleaned. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Starts(pub(crate) Arc<RwLock<HashMap<PartitionId, Bounds>>>);
+pub(crate) struct Starts {
+    pub(crate) bounds: Arc<RwLock<HashMap<PartitionId, Bounds>>>,
+    /// The passes that wait for a checkpoint.
+    pending: Arc<Mutex<HashMap<PartitionId, Offset>>>,
+}
 
 impl Starts {
     /// A log that is known begins at `start` now, which is durable.
@@ -48,9 +54,32 @@ impl Starts {
         self.change(id, |known| known.passed = known.passed.max(passed));
     }
 
+    /// As [`Starts::pass`], from the end of the next checkpoint on.
+    pub(crate) fn pass_after_checkpoint(&self, id: PartitionId, passed: Offset) {
+        self.pending.lock().insert(id, passed);
+    }
+
+    /// Runs `checkpoint`, and if that succeeds, applies the passes that had ended before it and still stand.
+    pub(crate) fn around<E>(&self, checkpoint: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        let before = self.pending.lock().clone();
+        checkpoint()?;
+        let mut waiting = self.pending.lock();
+        for (id, passed) in before {
+            // A reset has removed its entry, and a later pass has raised it.
+            match waiting.get(&id) {
+                Some(now) if *now == passed => _ = waiting.remove(&id),
+                Some(now) if *now > passed => {}
+                _ => continue,
+            }
+            self.pass(id, passed);
+        }
+        Ok(())
+    }
+
     /// Notes a log, of which all this is durable.
     pub(crate) fn set(&self, id: PartitionId, bounds: Bounds) {
-        self.0.write().insert(id, bounds);
+        self.pending.lock().remove(&id);
+        self.bounds.write().insert(id, bounds);
     }
 
     /// More of a log has been truncated.
@@ -65,12 +94,14 @@ impl Starts {
 
     /// Another table of a log that is known begins.
     pub(crate) fn reset(&self, id: PartitionId) {
+        self.pending.lock().remove(&id);
         self.change(id, |known| (known.start, known.passed) = (Offset(0), Offset(0)));
     }
 
     /// Forgets a log.
     pub(crate) fn forget(&self, id: PartitionId) {
-        self.0.write().remove(&id);
+        self.pending.lock().remove(&id);
+        self.bounds.write().remove(&id);
     }
 
     fn filter(&self) -> Filter {
@@ -78,7 +109,7 @@ impl Starts {
     }
 
     fn change(&self, id: PartitionId, change: impl FnOnce(&mut Bounds)) {
-        if let Some(known) = self.0.write().get_mut(&id) {
+        if let Some(known) = self.bounds.write().get_mut(&id) {
             change(known);
         }
     }
@@ -117,7 +148,7 @@ impl Filter {
         match self.at {
             Some((known, bounds)) if known == id => bounds,
             _ => {
-                let bounds = self.starts.0.read().get(&id).copied();
+                let bounds = self.starts.bounds.read().get(&id).copied();
                 self.at = Some((id, bounds));
                 bounds
             }

@@ -1,4 +1,4 @@
-//! The durable watermark: how far the write-ahead log was known to be synced.
+//! The durable watermark: how far the journal was known to be synced.
 //!
 //! RocksDB does not know what was synced. Its recovery stops at the first record that does not decode, which is
 //! right for the torn end of a log and wrong for a bit that rotted in the middle: what follows would be
@@ -129,7 +129,7 @@ pub(crate) fn loss(stated: &Mark, store: [u8; STORE_BYTES], latest: u64) -> Opti
     }
     (latest < sequence).then(|| {
         format!(
-            "the write-ahead log is shorter than what was acknowledged: sequence number \
+            "the journal is shorter than what was acknowledged: sequence number \
              {sequence} was durable at Unix time {at_ms} ms, but the log ends at {latest}, so \
              at least {} changes are missing",
             sequence - latest

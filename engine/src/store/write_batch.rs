@@ -4,11 +4,13 @@
 
 use crate::encoding::entry::EntryKind;
 use crate::encoding::record::{self, Body, Head};
-use crate::encoding::{at_rest, keys};
+use crate::encoding::{at_rest, batch, keys};
 use crate::ids::PartitionId;
 use crate::store::db::log_file::{prefixed, varint};
 
 const HEADER_BYTES: usize = 12;
+/// An operation of this size ends before the records of an entry would begin.
+const SMALL_BYTES: usize = record::RECORD_HEADER_BYTES + batch::HEADER_BYTES;
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
 const DELETE_IN_FAMILY: u8 = 4;
@@ -54,20 +56,26 @@ pub(crate) fn is_sound(batch: &[u8]) -> bool {
     batch.get(8..HEADER_BYTES) == Some(&count) && puts(batch).all(is_intact)
 }
 
-/// The puts of the intact entries anywhere in the remains of a batch, encoded and decoded.
-pub(crate) fn carve(mut remains: &[u8]) -> impl Iterator<Item = (&[u8], Put<'_>)> {
-    std::iter::from_fn(move || {
-        loop {
-            let mut rest = remains;
-            if let Some((PUT_IN_FAMILY, put)) = operation(&mut rest)
-                && put.family > 0
-                && intact_entry(put.key, put.value).is_some()
-            {
-                return remains.split_off(..remains.len() - rest.len()).zip(Some(put));
-            }
-            remains.split_off_first()?;
+/// The puts of the intact entries at the start of a damaged batch, encoded and decoded. They end where the size of an operation is in doubt,
+/// because a record may contain bytes that look like a put.
+pub(crate) fn carve(batch: &[u8]) -> Vec<(&[u8], Put<'_>)> {
+    let (mut rest, mut found) = (batch.get(HEADER_BYTES..).unwrap_or_default(), Vec::new());
+    loop {
+        let before = rest;
+        let Some((kind, Put { family, key, value })) = operation(&mut rest) else { return found };
+        let encoded = &before[..before.len() - rest.len()];
+        if kind == PUT_IN_FAMILY && family > 0 && intact_entry(key, value).is_some() {
+            found.push((encoded, Put { family, key, value }));
+        } else if !proves_size(key, value) && (key.is_empty() || encoded.len() > SMALL_BYTES) {
+            return found;
         }
-    })
+    }
+}
+
+/// Whether a row is an entry with the size that was written, whatever the state of its records.
+pub(crate) fn proves_size(key: &[u8], value: &[u8]) -> bool {
+    entry(key, value)
+        .is_some_and(|(_, head)| !record::is_compressed(value) || has_intact_batch(&head, value))
 }
 
 fn has_intact_batch(head: &Head, value: &[u8]) -> bool {

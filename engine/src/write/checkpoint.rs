@@ -21,8 +21,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) enum Purpose {
     /// The next start is to replay less.
     Flush,
-    /// No file of the journal may keep an earlier record.
-    Erasure,
+    /// No file of the journal is reused, so that none keeps an earlier record or prefilled space.
+    NewFiles,
 }
 
 #[derive(Debug, Default)]
@@ -82,9 +82,13 @@ fn database(core: &Core) -> Result<Reading<'_>> {
 /// Flushes everything that the log threads have taken from the queue, so that the next start replays none of it. Blocks.
 pub(crate) fn take(core: &Core, purpose: Purpose) -> Result<()> {
     let _running = core.checkpoints.running.lock();
+    core.starts.around(|| take_alone(core, purpose))
+}
+
+fn take_alone(core: &Core, purpose: Purpose) -> Result<()> {
     // Held throughout, because reopening the store starts a new journal.
     let db = database(core)?;
-    if purpose == Purpose::Erasure {
+    if purpose == Purpose::NewFiles {
         db.journal().remove_spares().map_err(db.file_error("deleting a journal segment"))?;
     }
     let Some(boundary) = begin(core, &db, purpose)? else { return Ok(()) };
@@ -98,7 +102,7 @@ pub(crate) fn take(core: &Core, purpose: Purpose) -> Result<()> {
     marked.map_err(db.file_error("writing the journal")).inspect_err(|error| core.fail(error))?;
     sync::now(core, &db)?;
     fail::fail_point!("engine-checkpoint-before-release", |_| Err(Error::Closed));
-    db.release_journal(boundary, purpose != Purpose::Erasure).inspect_err(|error| core.fail(error))
+    db.release_journal(boundary, purpose != Purpose::NewFiles).inspect_err(|error| core.fail(error))
 }
 
 /// Logs the bookkeeping rows and starts a new segment. `None` if there is nothing to flush or erase.

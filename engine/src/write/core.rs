@@ -21,7 +21,6 @@ use crate::metrics::stats::{Counters, DiskUsage};
 use crate::state::command::{Command, Done, Op};
 use crate::state::partition::Partition;
 use crate::state::read_cache::ReadCache;
-use crate::state::recent::RecentBatches;
 use crate::state::reclamation::Reclamation;
 use crate::state::survey::Survey;
 use crate::state::{Change, State};
@@ -102,7 +101,6 @@ pub(crate) struct Core {
     pub(crate) compression: Compression,
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
-    pub(crate) recent_batches: RecentBatches,
     pub(crate) read_cache: ReadCache,
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
@@ -140,7 +138,6 @@ impl Core {
             clock: Clock::load(&db),
             compression: Compression::default(),
             survey: Mutex::default(),
-            recent_batches: RecentBatches::default(),
             read_cache: ReadCache::default(),
             db: RwLock::new(Some(db)),
             pausing: AtomicUsize::new(0),

@@ -190,7 +190,8 @@ fn recover(before: &Files, repairs_first: bool, case: &str) -> tempfile::TempDir
         };
         assert!(before.iter().all(is_kept), "{case}: a refused start changed files");
     }
-    if repairs_first || start(dir.path(), true).is_err() {
+    // RocksDB opens only some SST files at a start, so a later one may be the first to meet the damage.
+    if repairs_first || (0..2).any(|_| start(dir.path(), true).is_err()) {
         repair(dir.path()).expect(case);
         assert_eq!(repair(dir.path()).expect(case), Repair::NotNeeded, "{case}");
     }
@@ -203,6 +204,11 @@ fn recover(before: &Files, repairs_first: bool, case: &str) -> tempfile::TempDir
 fn assert_serves(dir: &Path, history: &History, case: &str) {
     let engine = start(dir, false).expect(case);
     for (id, expected) in LOGS.into_iter().zip(&history.records) {
+        // Without the purge position, reclaimed batches can pass for lost ones.
+        for fault in log(&engine, id).faults().entries {
+            assert!(fault.offsets.end.0 <= expected[0].offset, "{case}: log {id} has {fault:?}");
+            assert!(log(&engine, id).give_up(&fault).unwrap(), "{case}");
+        }
         let found = served(&engine, id);
         // Without its purge position, a log begins where its entries do.
         assert!(found.ends_with(expected), "{case}: log {id} differs");

@@ -1,5 +1,6 @@
 //! Damaged entries become exact faults, replicas restore them from each other, and the damaged files leave the store.
 
+mod forged;
 mod replicas;
 
 use std::fs::{self, File};

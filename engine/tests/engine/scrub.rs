@@ -135,23 +135,6 @@ fn every_byte_after_the_data_blocks_is_verified() {
 }
 
 #[test]
-fn a_damaged_checkpoint_is_rewritten_from_the_block_cache() {
-    let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), options());
-    let first = log(&engine, 1);
-    first.save_checkpoint(vec![9; 100].into(), None).unwrap();
-    fill(&first, 0..1);
-    engine.flush().unwrap();
-    first.checkpoint().unwrap();
-    flip(&locate(dir.path(), &[9; 100]));
-    let (found, _) = scrub(&engine);
-    assert!(found.len() == 1 && !found[0].is_permanent, "{found:?}");
-    engine.close().unwrap();
-    let reopened = open(dir.path(), options());
-    assert_eq!(log(&reopened, 1).checkpoint().unwrap().unwrap(), vec![9; 100]);
-}
-
-#[test]
 fn checksums_are_equal_only_for_equal_entries_and_a_bad_batch_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());

@@ -242,6 +242,47 @@ fn replicas_with_different_damaged_blocks_repair_each_other() {
 }
 
 #[test]
+fn what_a_replica_has_compacted_away_does_not_return_from_a_donor_that_lacks_the_tombstone() {
+    let (mut victim, mut donor) = (replica(3, 0b111), replica(3, 0));
+    damage(&files(&victim, "compacted")[0], Damage::Flip, 5);
+    damage(&files(&victim, "keys")[0], Damage::Flip, 10);
+    start(&mut victim);
+    start(&mut donor);
+    scrub(&victim.engine);
+    let [lost] = &victim.log().faults().compacted[..] else { panic!("one block is damaged") };
+
+    // The donor cannot read the second half, where most tombstones are.
+    let (end, stable) = (victim.end_offset(), donor.stable());
+    let intact = Offset(0)..lost.end.max(Offset(end.0 / 2));
+    let mut repair = victim.log().repair_compacted(std::slice::from_ref(&intact)).unwrap().unwrap();
+    while let Some(wanted) = repair.wanted() {
+        let mut range = CompactedRange { offsets: wanted.end..wanted.end, ..Default::default() };
+        if wanted.start < intact.end {
+            range = donor.log().donate_compacted(wanted.start..intact.end, stable, 30_000).unwrap();
+            range.batches.retain(|batch| {
+                jangbu_engine::batch::Header::parse_stored(batch).unwrap().last_offset()
+                    < intact.end
+            });
+            range.offsets.end = range.offsets.end.min(intact.end);
+        }
+        repair.accept(&range, end).unwrap();
+    }
+    assert!(victim.log().faults().is_empty());
+    let visible = || victim.written.iter().filter(|it| it.is_visible).map(|it| &it.record);
+    let consumed = victim.consume(50_000);
+    for key in (0..=u8::MAX).take(KEYS) {
+        let read = consumed.iter().rfind(|record| record.key == [key]);
+        // A batch has six records, and a fault covers last offsets.
+        if !read.is_some_and(|read| (lost.start.0 - 6..lost.end.0).contains(&read.offset)) {
+            let newest = visible().rfind(|record| record.key == [key]);
+            let value =
+                |record: Option<&crate::keyed::Read>| record.and_then(|it| it.value.clone());
+            assert!(value(read) == value(newest), "key {key}");
+        }
+    }
+}
+
+#[test]
 fn reads_stop_at_lost_records_until_they_are_given_up() {
     let mut replica = replica(2, 0b111);
     damage(files(&replica, "compacted").last().unwrap(), Damage::Zero, 80);

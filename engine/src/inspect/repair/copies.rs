@@ -61,7 +61,7 @@ impl Restorer<'_> {
     fn table(&mut self, name: &str, bucket: BucketId, takes_pointers: bool) -> Result<()> {
         let dir = self.db.payloads.data_dir();
         let (path, mut restored) = (lost::directory(dir).join(name), Ok(()));
-        let read = carve::search_file(&path, |key, _, value| {
+        let read = carve::search_file(&path, |key, value| {
             if restored.is_ok()
                 && (takes_pointers || matches!(record::body(value), Body::Inline(_)))
             {

@@ -45,7 +45,7 @@ impl<'a> Families<'a> {
                 has_rows = true;
                 return self.add_batch(&record.bytes);
             }
-            for (_, put) in write_batch::carve(&record.bytes) {
+            for (_, put) in write_batch::carve(record.in_place()) {
                 has_rows = true;
                 self.add_entry(&put);
             }

@@ -85,7 +85,8 @@ fn survey(all: &BTreeMap<u64, DirEntry>, store: &[u8]) -> io::Result<Vec<WalFile
         };
         log_file::scan(&file.path(), |record| {
             let Some(Range { start, end }) = sequences(&record, store) else {
-                return write_batch::carve(&record.bytes).for_each(|(_, put)| add(put, 0));
+                let puts = write_batch::carve(record.in_place());
+                return puts.into_iter().for_each(|(_, put)| add(put, 0));
             };
             found.get_or_insert(start..end).end = end;
             let is_entry = |put: &Put<'_>| write_batch::entry(put.key, put.value).is_some();

@@ -63,7 +63,7 @@ pub struct Loss {
     pub end: Option<Offset>,
 }
 
-/// The report of the last repair that had to change rows, automatic or not.
+/// The report of the last repair that had to change rows, automatic or not, or of a later start that accepted a loss.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Salvage {
@@ -185,6 +185,23 @@ impl Store {
 }
 
 impl Engine {
+    /// Stores a report in which any log may lack its end, if the store has just been opened without its last changes.
+    pub(crate) fn report_accepted_loss(&self) -> Result<()> {
+        let db = self.handle.core.read()?;
+        if !db.was_cut_short {
+            return Ok(());
+        }
+        let losses = losses(&db, |_| true)?;
+        drop(db);
+        let report = Salvage {
+            at_ms: clock::unsigned_ms(),
+            count: self.salvage_report().map_or(0, |earlier| earlier.count),
+            reason: "the loss of the last changes was accepted".to_owned(),
+            losses,
+        };
+        self.set_node_value(REPORT, &report.encode())
+    }
+
     /// What all repairs since [`Engine::clear_forgotten`] may have lost.
     ///
     /// # Errors

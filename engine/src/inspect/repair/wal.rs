@@ -93,7 +93,8 @@ struct Replay<'a> {
 impl Replay<'_> {
     fn add(&mut self, record: &Record, append: &mut impl FnMut(&[u8])) {
         let Some(sequences) = wal::sequences(record, &self.id) else {
-            return self.remains.extend(write_batch::carve(&record.bytes).map(|it| it.0.to_vec()));
+            let puts = write_batch::carve(record.in_place());
+            return self.remains.extend(puts.into_iter().map(|it| it.0.to_vec()));
         };
         self.add_remains(Some(sequences.start), append);
         if sequences.start > self.next {

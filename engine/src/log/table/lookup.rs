@@ -331,14 +331,9 @@ impl PartitionLog {
             return Ok(found.into_iter().next().filter(holds));
         }
         let generation = self.partition.live()?.generation;
-        let recent = &self.handle.core.recent_batches;
-        if let Some(entry) = recent.get(&self.partition, generation, index) {
-            return Ok(Some(entry).filter(holds));
-        }
         let end = Index(index.0.saturating_add(1));
         let taken = self.walk(generation, 0).run(index, end, |_| Want::Take(PayloadPart::Full))?;
-        let found = taken.and_then(|taken| taken.into_iter().next()).filter(holds);
-        Ok(found.inspect(|entry| recent.keep(&self.partition, generation, entry.clone())))
+        Ok(taken.and_then(|taken| taken.into_iter().next()).filter(holds))
     }
 }
 

@@ -373,7 +373,7 @@ impl<'a> Settling<'a> {
             state.table.horizon = table.horizon;
             state.table.pass_from = table.pass_from;
             state.table.pass_until = table.pass_until;
-            self.log.handle.core.starts.pass(id, table.passed());
+            self.log.handle.core.starts.pass_after_checkpoint(id, table.passed());
             // Its marks lie anywhere.
             state.sweep = Sweep::default();
             if state.log_start <= table.settled {

@@ -36,7 +36,7 @@ fn append(log: &PartitionLog, rounds: Range<i32>, keys: &Range<i32>) {
 }
 
 fn known(log: &PartitionLog) -> Bounds {
-    log.handle.core.starts.0.read()[&ID]
+    log.handle.core.starts.bounds.read()[&ID]
 }
 
 #[test]
@@ -139,10 +139,11 @@ fn newest(log: &PartitionLog) -> Vec<Option<i32>> {
 #[test]
 fn rows_of_records_that_went_stay_until_compaction_and_no_longer() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (_engine, log) = open(dir.path());
+    let (engine, log) = open(dir.path());
     log.set_keyed(true).expect("it gets an index");
     append(&log, 0..20, &KEYS);
     clean(&log, 200);
+    engine.flush().expect("it takes a checkpoint");
     assert_eq!(count_rows(&log), 200, "nobody deletes them");
     compact(&log, None);
     assert_eq!(count_rows(&log), 10, "one for each key");
@@ -160,6 +161,8 @@ fn a_compaction_without_the_deletions_of_truncated_rows_takes_no_others_for_them
     log.truncate_after(Some(Index(1))).expect("it is truncated");
     append(&log, 2..4, &(100..110));
     clean(&log, 42);
+    // A checkpoint would do this, but also flush the deletions.
+    log.handle.core.starts.pass(ID, Offset(42));
     assert_eq!(count_rows(&log), 42, "of two rounds of each");
     // A key that lies in the file with the first rows, and not in the memtable with all that came later.
     let area = log.partition.live().expect("it is there").area(ID);
@@ -167,4 +170,34 @@ fn a_compaction_without_the_deletions_of_truncated_rows_takes_no_others_for_them
     compact(&log, Some((rows.clone(), keys::behind(rows))));
     assert_eq!(count_rows(&log), 31, "the older ones of the first keys are gone");
     assert_eq!(newest(&log), [Some(1); 10]);
+}
+
+#[test]
+fn a_deleted_key_does_not_return_when_the_journal_is_replayed() {
+    let (dir, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (_engine, log) = open(dir.path());
+    log.set_keyed(true).unwrap();
+    append(&log, 0..1, &(0..1));
+    let (mut body, head) = (Vec::new(), Head { timestamp_delta: 0, offset_delta: 0 });
+    NewRecord { head, key: Some(&[0; 4]), value: None }.put_encoded(&mut body, NO_HEADERS);
+    let payload = samples::batch(1, 1, &body).into();
+    let tombstone = NewEntry { index: Index(1), term: Term(1), kind: EntryKind::Batch, payload };
+    wait(|done| log.append(vec![tombstone], done)).unwrap();
+    append(&log, 2..3, &(1..2));
+    for now_ms in [0, 10] {
+        let (until, kept, bytes_max) = (Offset(3), Vec::new(), 1 << 20);
+        let rules = CleanRules { until, now_ms, delete_retention_ms: 5, kept, bytes_max };
+        while !log.clean(&rules).unwrap().is_finished {}
+        if now_ms == 0 {
+            compact(&log, None);
+        }
+    }
+    log.barrier().unwrap();
+    assert_eq!(count_rows(&log), 1, "the tombstone has expired");
+    let mut copy = std::process::Command::new("cp");
+    assert!(
+        copy.arg("-a").arg(dir.path().join(".")).arg(crashed.path()).status().unwrap().success()
+    );
+    let (_engine, log) = open(crashed.path());
+    assert_eq!(newest(&log)[..2], [None, Some(2)]);
 }

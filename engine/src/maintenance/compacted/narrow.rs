@@ -11,6 +11,7 @@ use std::ops::Range;
 use rocksdb::DBRawIterator;
 
 use super::{SCAN_BYTES, has_index, overlaps, without};
+use crate::encoding::records::Record;
 use crate::encoding::table::row::{self, Mark, Part, RowKey};
 use crate::encoding::table::unpacked::{Left, Unpacked};
 use crate::error::{Error, Result};
@@ -71,13 +72,22 @@ impl<'a> Judge<'a> {
             });
         }
         let mut stays = stays.into_iter();
-        match unpacked.filter(true, |_, _| stays.next().unwrap_or(true)) {
-            Ok((Left::Some(left), _)) => Ok(Some(left)),
-            Ok(_) => Ok(None),
-            Err(error) => {
-                let what = format!("compacted batch ({error})").into();
-                Err(Error::Corrupt { partition: view.area.id, index: Index(0), what })
-            }
+        filtered(view, &unpacked, |_, _| stays.next().unwrap_or(true))
+    }
+}
+
+/// The batch with only the records that stay; `None` if all do.
+pub(super) fn filtered(
+    view: &View,
+    unpacked: &Unpacked<'_>,
+    stays: impl FnMut(Offset, &Record<'_>) -> bool,
+) -> Result<Option<Vec<u8>>> {
+    match unpacked.filter(true, stays) {
+        Ok((Left::Some(left), _)) => Ok(Some(left)),
+        Ok(_) => Ok(None),
+        Err(error) => {
+            let what = format!("compacted batch ({error})").into();
+            Err(Error::Corrupt { partition: view.area.id, index: Index(0), what })
         }
     }
 }

@@ -36,7 +36,7 @@ impl Engine {
 
     /// Deletes every file of the journal.
     pub(super) fn wipe_journal(&self) -> Result<()> {
-        checkpoint::take(&self.handle.core, Purpose::Erasure)
+        checkpoint::take(&self.handle.core, Purpose::NewFiles)
     }
 
     /// Has RocksDB start a new MANIFEST: the current one lists the first and last key of every SST file that has existed since it was

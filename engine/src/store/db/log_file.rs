@@ -38,6 +38,24 @@ pub(crate) struct Record {
     pub(crate) is_searched: bool,
     /// The position and the right value of each byte in which a single flipped bit was corrected.
     pub(crate) corrections: Vec<(u64, u8)>,
+    /// How many of its first bytes are known to be where they were written.
+    placed_bytes: usize,
+    /// Whether the next fragment would continue those.
+    is_placed: bool,
+}
+
+impl Record {
+    /// Its start, for as long as no byte is missing or comes from elsewhere. These bytes may still be damaged.
+    pub(crate) fn in_place(&self) -> &[u8] {
+        &self.bytes[..self.placed_bytes]
+    }
+
+    fn extend(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+        if self.is_placed {
+            self.placed_bytes = self.bytes.len();
+        }
+    }
 }
 
 /// The path of the WAL file with this number.
@@ -93,9 +111,9 @@ impl<F: FnMut(Record)> Scan<F> {
             if let Some((kind, bytes)) = fragment(rest, number) {
                 if matches!(kind, FULL | FIRST) {
                     self.end_record(false);
-                    self.record.is_whole = true;
+                    (self.record.is_whole, self.record.is_placed) = (true, !is_searched);
                 }
-                self.record.bytes.extend_from_slice(bytes);
+                self.record.extend(bytes);
                 self.record.is_searched |= is_searched;
                 self.record.corrections.extend(correction.take());
                 if matches!(kind, FULL | LAST) {
@@ -115,11 +133,20 @@ impl<F: FnMut(Record)> Scan<F> {
                 let next = headers
                     .find(|(at, header)| is_own(header) && fragment(&rest[*at..], number).is_some())
                     .map_or(rest.len(), |(at, _)| at);
+                // Up to the next intact fragment, those that kept their header follow each other.
+                let stated = stated_end(rest, number).filter(|end| has_header && *end <= next);
+                let next = stated.unwrap_or(next);
+                let kind = rest[HEADER_BYTES - 1].wrapping_sub(LAST);
+                if has_header && matches!(kind, FULL | FIRST) {
+                    self.end_record(false);
+                    self.record.is_placed = !is_searched;
+                }
                 if let Some(bytes) = rest.get(RECYCLABLE_HEADER_BYTES..next).filter(|_| has_header)
                 {
-                    self.record.bytes.extend_from_slice(bytes);
+                    self.record.extend(bytes);
                 }
-                is_searched |= !has_header || stated_end(rest, number) != Some(next);
+                is_searched |= stated.is_none();
+                self.record.is_placed &= !is_searched;
                 (self.record.is_whole, at) = (false, at + next);
             }
         }

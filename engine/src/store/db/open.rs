@@ -34,7 +34,7 @@ impl Db {
         if wide.is_empty() {
             return Ok((db, buckets));
         }
-        let lost_changes = db.lost_changes;
+        let (lost_changes, was_cut_short) = (db.lost_changes, db.was_cut_short);
         drop(db);
         tracing::info!(buckets = wide.len(), "merging SST files to fit the open files limit");
         if let Err(error) = merge::wide_buckets(dir, options, budget, &wide) {
@@ -42,6 +42,7 @@ impl Db {
         }
         let (mut db, buckets) = Self::open_as_it_is(dir, options, budget, compacts)?;
         db.lost_changes += lost_changes;
+        db.was_cut_short |= was_cut_short;
         Ok((db, buckets))
     }
 
@@ -79,14 +80,15 @@ impl Db {
         db.uncompacted.lock().extend(SHARED.map(str::to_owned).into_iter().filter(|_| !compacts));
         db.start_journal(options)?;
         payload::recovery::replay(&db, options.accept_loss)?;
-        let (watermark, lost_changes) = keep_watermark(dir, &db.inner, options.accept_loss)?;
+        let (watermark, lost_changes, was_cut_short) =
+            keep_watermark(dir, &db.inner, options.accept_loss)?;
         let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
             dir: dir.to_owned(),
             reason: format!("cannot start a thread: {error}"),
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
         let opened_with = Some(options.clone());
-        Ok((Self { watermark, trash, lost_changes, opened_with, ..db }, buckets))
+        Ok((Self { watermark, trash, lost_changes, was_cut_short, opened_with, ..db }, buckets))
     }
 
     /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.
@@ -182,8 +184,8 @@ impl Db {
 }
 
 /// Checks that the store holds what the watermark says it held, and keeps the watermark from now on. Returns
-/// how many changes are missing, if that is accepted.
-fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, u64)> {
+/// how many changes are missing, if that is accepted, and whether they are missing from the end of the same store.
+fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, u64, bool)> {
     let unusable = |error: std::io::Error| Error::Directory {
         dir: dir.to_owned(),
         reason: format!("{}: {error}", watermark::path(dir).display()),
@@ -191,7 +193,7 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
     let identity = db.get_db_identity().map_err(failed("reading the store ID"))?;
     // Starting the journal has taken one.
     let (store, latest) = (watermark::store_id(&identity), db.latest_sequence_number() - 1);
-    let mut lost = 0;
+    let (mut lost, mut is_cut_short) = (0, false);
     match watermark::read(dir).map_err(unusable)? {
         Stated::Mark(mark) => {
             if let Some(reason) = watermark::loss(&mark, store, latest) {
@@ -200,22 +202,23 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
                     return Err(Error::Lost { dir: dir.to_owned(), reason });
                 }
                 lost = mark.sequence.saturating_sub(latest).max(1);
+                is_cut_short = mark.store == store;
             }
         }
         Stated::Unreadable => tracing::error!(
             dir = %dir.display(),
-            "cannot decode the watermark file (durable sequence number); write-ahead log \
+            "cannot decode the watermark file (durable sequence number); journal \
              truncation cannot be detected"
         ),
         Stated::Nothing if latest > 0 => tracing::warn!(
             dir = %dir.display(),
-            "the watermark file (durable sequence number) is missing; write-ahead log \
+            "the watermark file (durable sequence number) is missing; journal \
              truncation cannot be detected"
         ),
         Stated::Nothing => {}
     }
     let watermark = Watermark::start(dir, store, db.latest_sequence_number()).map_err(unusable)?;
-    Ok((watermark, lost))
+    Ok((watermark, lost, is_cut_short))
 }
 
 pub(super) fn refused(dir: &Path, source: rocksdb::Error) -> Error {

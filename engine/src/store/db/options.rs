@@ -106,13 +106,15 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     // The first key of every block lies in the index, so that a seek reads one block and not one of
     // each file. Insertion hints are kept per partition: runs of one partition insert in O(1). Most of the
     // cache is for index blocks, without which a read begins with one from each table of its bucket; few
-    // shards, so that a block with a large batch in it drives out no index.
+    // shards, so that a block with a large batch in it drives out no index. Every row is a restart point, so that a repair
+    // finds those behind a damaged one (`carve/blocks.rs`).
     let mut pinned = rocksdb::Options::default();
     pinned.set_block_based_table_factory(&pinned_table());
     let mut out = pinned.get_options_from_string(format!(
         "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4;compression_opts={{level=1}};\
          block_based_table_factory={{index_type=kBinarySearchWithFirstKey;\
-         index_shortening=kNoShortening;block_size={BLOCK_BYTES};filter_policy=bloomfilter:10:false;\
+         index_shortening=kNoShortening;block_size={BLOCK_BYTES};block_restart_interval=1;\
+         filter_policy=bloomfilter:10:false;\
          whole_key_filtering=false;enable_index_compression=false;num_file_reads_for_auto_readahead=2;\
          initial_auto_readahead_size=262144;max_auto_readahead_size=1048576;cache_index_and_filter_blocks=true;\
          cache_index_and_filter_blocks_with_high_priority=true;\
@@ -162,6 +164,7 @@ pub(super) struct Kinds {
     compacted: rocksdb::Options,
     meta: rocksdb::Options,
     pub(super) starts: Starts,
+    pub(super) key_cache: Cache,
 }
 
 impl Kinds {
@@ -184,7 +187,8 @@ impl Kinds {
         leveled(&mut compacted, options, &table(&shared, 32 << 10));
         // The cleaner stores batches as producers sent them, without compression at rest.
         compacted.set_compression_type(rocksdb::DBCompressionType::Lz4);
-        Ok(Self { bucket, keys, compacted, meta: meta_options(options, &shared), starts })
+        let meta = meta_options(options, &shared);
+        Ok(Self { bucket, keys, compacted, meta, starts, key_cache: own })
     }
 
     pub(super) fn suspend_compactions(&mut self) {

@@ -251,7 +251,7 @@ fn synced_damage(
     let missing = skipped.unwrap_or(latest + 1);
     if missing <= synced {
         return Ok(Some(format!(
-            "the write-ahead log is damaged at sequence number {missing}, and was synced up to {synced}"
+            "the journal is damaged at sequence number {missing}, and was synced up to {synced}"
         )));
     }
     Ok(framed

@@ -88,7 +88,7 @@ impl Db {
         let families = names.into_iter().map(|name| kinds.descriptor(name));
         let inner = DB::open_cf_descriptors(&database, &store, families);
         self.inner = Families::of(inner.map_err(|error| refused(&dir, error))?);
-        self.bucket_options = kinds.bucket;
+        (self.bucket_options, self.key_cache) = (kinds.bucket, kinds.key_cache);
         self.uncompacted.lock().extend(SHARED.map(str::to_owned));
         self.created.lock().clear();
         self.compressing.lock().buckets.clear();

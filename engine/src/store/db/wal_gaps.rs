@@ -32,7 +32,7 @@ pub(super) fn guard(dir: &Path) -> Result<()> {
     };
     let failed = |error: io::Error| Error::Directory {
         dir: dir.to_owned(),
-        reason: format!("preparing the write-ahead log failed: {error}"),
+        reason: format!("preparing the journal failed: {error}"),
     };
     let store = format::store(dir);
     let path = |number| wal_path(&store, number);

@@ -47,3 +47,21 @@ fn another_table_keeps_all_of_its_rows() {
     let mut filter = starts.filter();
     assert!([20, 9, 8].iter().all(|at| !filter.goes(&row::row_key(AREA, b"a", Offset(*at)))));
 }
+
+#[test]
+fn a_superseded_row_stays_until_a_checkpoint_that_began_after_its_pass_has_ended() {
+    let starts = Starts::default();
+    let left = || stay(&mut starts.filter(), b"a", &[40, 20, 10]);
+    starts.set(ID, Bounds::default());
+    starts.pass_after_checkpoint(ID, Offset(30));
+    assert!(starts.around(|| Err(())).is_err());
+    assert_eq!(left(), [40, 20, 10]);
+    let during = || {
+        starts.pass_after_checkpoint(ID, Offset(50));
+        Ok::<_, ()>(())
+    };
+    starts.around(during).unwrap();
+    assert_eq!(left(), [40, 20]);
+    starts.around(|| Ok::<_, ()>(())).unwrap();
+    assert_eq!(left(), [40]);
+}
