@@ -79,6 +79,7 @@ def faults() -> list[Step]:
         part("power cuts during reclamation", f'{POWER_CUTS} --reclaim --minutes "$MINUTES"', 6),
         part("kill -9 under load", f'{CLIENTS}/crash.sh "$JANGBU" --minutes "$MINUTES"', 4),
         part("kill -9 with relaxed durability", f'{CLIENTS}/crash.sh "$JANGBU" --config jangbu.durability=relaxed'),
+        part("memory bound", f'{CLIENTS}/memory.py "$JANGBU"'),
         part("kill -9 during compaction", f'{CLIENTS}/compaction.sh "$JANGBU"'),
     ]
 

@@ -13,7 +13,7 @@ pub use jangbu_base::config;
 pub use jangbu_base::protocol::bytes_in_json;
 pub use jangbu_controller::topic_names;
 pub use jangbu_panics::ExitOnPanic;
-pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Node, recover};
+pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Memory, Node, recover};
 #[doc(hidden)]
 pub use node::{Local, restore};
 #[cfg(feature = "simulation")]

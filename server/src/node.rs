@@ -8,6 +8,7 @@ mod error;
 mod fence;
 mod listeners;
 mod local;
+mod memory;
 mod opened;
 mod parts;
 pub mod recover;
@@ -50,7 +51,8 @@ use jangbu_boxed::boxed;
 use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
 use jangbu_broker::replicas::Replicas;
 use jangbu_broker::tasks::{
-    compaction, compression, conflicts, health, housekeeping, idle, scrub, shared_files, tiering,
+    compaction, compression, conflicts, health, housekeeping, idle, metadata_checkpoints, scrub,
+    shared_files, tiering,
 };
 use jangbu_broker::{Broker, leadership};
 use jangbu_controller::Controller;
@@ -63,6 +65,7 @@ use jangbu_links::Links;
 use jangbu_replication::partition::RemoteReads;
 pub use listeners::BoundListener;
 pub use local::Local;
+pub use memory::Memory;
 use opened::{Opened, Ports};
 
 /// How long an idle payload validator thread keeps its compiled schemas.
@@ -347,6 +350,7 @@ impl Node {
         )));
         self.tasks.spawn(platform::task(topic_restore::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(idle::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(metadata_checkpoints::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(tiering::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(housekeeping::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(compaction::background::run(Arc::clone(broker))));

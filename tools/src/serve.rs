@@ -5,6 +5,7 @@
 
 mod checksums;
 pub(crate) mod failure;
+mod memory;
 mod security;
 mod signals;
 mod systemd;
@@ -51,7 +52,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let mut stop = signals::Stop::listen()?;
     let mut reload = signals::Reload::listen(args.config.as_deref())?;
     raise_file_limit();
-    return_memory_when_idle();
+    memory::return_when_idle();
     let mut signalled = async || stop.requested().await;
     let (mut salvages, mut has_restarted) = (Vec::new(), false);
     loop {
@@ -64,6 +65,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
         match started {
             Ok(None) => return Ok(()),
             Ok(Some(node)) => {
+                let _watching = memory::watch(node.memory())?;
                 checksums::warn_if_slow(&data);
                 let shown = banner(&node, &data, http_scheme, has_console, json);
                 // Whoever read the first banner may have closed the pipe.
@@ -112,14 +114,6 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
 fn raise_file_limit() {
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
         tracing::warn!(%error, "cannot raise the open file limit");
-    }
-}
-
-/// jemalloc gives freed memory back when it is called again, which an idle process does not do: a thread
-/// of its own does it instead.
-fn return_memory_when_idle() {
-    if let Err(error) = tikv_jemalloc_ctl::background_thread::write(true) {
-        tracing::debug!(%error, "cannot enable jemalloc's background thread; freed memory is released with a delay");
     }
 }
 

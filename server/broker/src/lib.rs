@@ -346,7 +346,7 @@ impl Broker {
 
     /// The partition of a topic, if the topic has it and it runs here.
     pub fn partition(&self, topic: &Topic, index: i32) -> Lookup {
-        let found = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
+        let found = topic.partition(index);
         match found {
             None => Lookup::Unknown,
             Some(partition) => match self.replicas.get(partition.group) {

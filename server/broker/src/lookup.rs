@@ -160,7 +160,7 @@ pub async fn serve(broker: &Broker, get: Get) -> Result<Got, String> {
 
 fn leader_of(broker: &Broker, topic: &str, index: i32) -> Option<i32> {
     let topic = broker.topic(topic)?;
-    let placed = usize::try_from(index).ok().and_then(|index| topic.partitions.get(index))?;
+    let placed = topic.partition(index)?;
     broker.leader_of(placed.group).map(|leader| leader.broker)
 }
 

@@ -10,6 +10,7 @@
 //! Not here: elections, and moving replicas (`health.rs`).
 
 pub mod delta;
+mod losses;
 mod queue;
 mod renewal;
 mod seeding;
@@ -56,6 +57,7 @@ pub struct Replicas {
     keyed: RwLock<BTreeSet<PartitionId>>,
     tracker: tokio::sync::Mutex<Tracker>,
     renewals: jangbu_panics::sync::Mutex<renewal::Renewals>,
+    losses: jangbu_panics::sync::Mutex<losses::Losses>,
     queue: jangbu_panics::sync::Mutex<queue::Queue>,
     shared: Shared,
     version: watch::Sender<u64>,
@@ -85,6 +87,7 @@ impl Replicas {
             remote,
         };
         Ok(Self {
+            losses: jangbu_panics::sync::Mutex::new(losses::Losses::load(&engine)),
             broker,
             engine,
             controller,
@@ -322,6 +325,7 @@ impl Replicas {
             let begun = consensus::begin(&log, wanted.replica, &members, last).await;
             begun.map_err(|e| failed(e.to_string()))?;
         }
+        self.skip_lost_offsets(&log, &wanted).await.map_err(|e| failed(e.to_string()))?;
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
         if let Some((topic, _)) = self.controller.image().partition(id) {
@@ -372,6 +376,7 @@ impl Replicas {
     async fn delete(&self, id: PartitionId) -> Result<(), String> {
         self.stop(id).await;
         self.renewals.lock().forget(id);
+        self.losses.lock().forget(id);
         let engine = self.engine.clone();
         let deleting = spawn_blocking(move || delete_log(&engine, id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;
@@ -440,6 +445,7 @@ fn delete_log(engine: &Engine, id: PartitionId) -> jangbu_engine::Result<()> {
         engine.forget_rebuilt(id)?;
     }
     repaired::copy_checkpoint(engine, id, None)?;
+    losses::delete(engine, id)?;
     engine.delete(id)
 }
 

@@ -8,6 +8,7 @@ pub mod conflicts;
 pub mod health;
 pub mod housekeeping;
 pub mod idle;
+pub mod metadata_checkpoints;
 pub mod repair;
 pub mod scrub;
 pub mod shared_files;

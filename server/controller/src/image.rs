@@ -110,6 +110,11 @@ pub struct Topic {
 }
 
 impl Topic {
+    /// The partition with this index of Kafka's protocol.
+    pub fn partition(&self, index: i32) -> Option<&TopicPartition> {
+        self.partitions.get(usize::try_from(index).ok()?)
+    }
+
     /// The settings that retention follows at `now_ms`. A mirror follows its source's log start instead.
     pub fn retention_at(&self, now_ms: i64) -> TopicSettings {
         if self.is_mirror() {

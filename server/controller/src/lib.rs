@@ -465,7 +465,13 @@ impl Controller {
         self.group.trim().await
     }
 
-    /// The same for all applied entries up to and including `upto`.
+    /// Stores a checkpoint of the metadata if it has changed, and returns about its size. May block.
+    pub fn save_checkpoint(&self) -> u64 {
+        self.group.save_checkpoint();
+        self.image().checkpoint_bytes()
+    }
+
+    /// Like [`Controller::trim_log`], for all applied entries up to and including `upto`.
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].

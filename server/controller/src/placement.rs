@@ -1,13 +1,14 @@
 //! Which brokers hold a partition's replicas, and which of them is preferred as leader. Pure.
 //!
 //! In this order: brokers that are alive and not draining, then as many racks as possible, then the same number of
-//! replicas (and of leaders) of this topic on each broker, then the same over all topics, then in turns.
+//! replicas (and of leaders) of this topic on each broker, then brokers that share few of its partitions, then the same load over
+//! all topics, then in turns. So each broker has many neighbours, which heal it in parallel.
 //!
 //! Invariant: a partition's replicas are on different brokers.
 //!
 //! Not here: whether there are enough brokers (`server/broker/src/topics.rs`), moving replicas (`health/moves.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use super::image::Data;
 
@@ -51,7 +52,7 @@ pub fn place(
     count: usize,
 ) -> Vec<Vec<i32>> {
     let mut round = Round::new(candidates, existing);
-    (0..count).map(|_| round.next(replication_factor)).collect()
+    (0..count).map(|done| round.next(replication_factor, count - done)).collect()
 }
 
 /// The replicas with those that are lost replaced by usable brokers, each in its place; the candidates take note of it.
@@ -134,6 +135,8 @@ struct Round<'a> {
     candidates: &'a [Candidate],
     leaders: Vec<usize>,
     replicas: Vec<usize>,
+    /// How many partitions two brokers share, in both orders.
+    shared: HashMap<(usize, usize), usize>,
     /// The leader of the partition before.
     last: Option<usize>,
 }
@@ -141,8 +144,8 @@ struct Round<'a> {
 impl<'a> Round<'a> {
     fn new(candidates: &'a [Candidate], existing: &[Vec<i32>]) -> Self {
         let nothing = vec![0; candidates.len()];
-        let mut round =
-            Self { candidates, leaders: nothing.clone(), replicas: nothing, last: None };
+        let (leaders, shared) = (nothing.clone(), HashMap::new());
+        let mut round = Self { candidates, leaders, replicas: nothing, shared, last: None };
         let at = |id: &i32| candidates.iter().position(|candidate| candidate.id == *id);
         for partition in existing {
             let places: Vec<usize> = partition.iter().filter_map(at).collect();
@@ -158,14 +161,18 @@ impl<'a> Round<'a> {
         }
         for place in places {
             self.replicas[*place] += 1;
+            for other in places {
+                *self.shared.entry((*place, *other)).or_default() += 1;
+            }
         }
     }
 
-    fn next(&mut self, replication_factor: usize) -> Vec<i32> {
+    /// The replicas of the first of `left` more partitions.
+    fn next(&mut self, replication_factor: usize, left: usize) -> Vec<i32> {
         let Some(leader) = self.leader() else { return Vec::new() };
         let mut places = vec![leader];
         while places.len() < replication_factor.min(self.candidates.len()) {
-            let Some(next) = self.follower(&places) else { break };
+            let Some(next) = self.follower(&places, replication_factor, left) else { break };
             places.push(next);
         }
         self.take(&places);
@@ -184,20 +191,26 @@ impl<'a> Round<'a> {
         })
     }
 
-    fn follower(&self, places: &[usize]) -> Option<usize> {
+    fn follower(&self, places: &[usize], replication_factor: usize, left: usize) -> Option<usize> {
         let count = self.candidates.len();
         let leader = *places.first()?;
         let racks: BTreeSet<&str> = places.iter().map(|p| self.rack(*p)).collect();
         // Each time a broker leads, another one stands behind it: if it dies, all of them share what it led.
+        let earlier = if count > replication_factor { self.candidates[leader].leaders } else { 0 };
+        let led = self.leaders[leader] + earlier;
         let turn = |place: usize| {
             let distance = (place + count - leader) % count;
             let others = (count - 1).max(1);
-            (distance + others - 1 + self.leaders[leader] % others) % others
+            (distance + others - 1 + led % others) % others
         };
+        // Until the last lap every broker gets its turn anyway, and the load would pair the same ones in each topic.
+        let is_last_lap = left * replication_factor <= count || count <= replication_factor;
         (0..count).filter(|place| !places.contains(place)).min_by_key(|place| {
             let candidate = &self.candidates[*place];
             let shares_rack = !candidate.rack.is_empty() && racks.contains(self.rack(*place));
-            let here = (self.replicas[*place], candidate.replicas);
+            let shared = places.iter().filter_map(|other| self.shared.get(&(*place, *other)));
+            let load = if is_last_lap { candidate.replicas } else { 0 };
+            let here = (self.replicas[*place], shared.sum::<usize>(), load);
             (!candidate.usable, shares_rack, here, turn(*place))
         })
     }
@@ -274,6 +287,30 @@ mod tests {
         assert_eq!(replace(&mut brokers, &[1, 3, 2], lost), Some(vec![1, 4, 2]), "no rack is free");
         assert_eq!(replace(&mut brokers[..3], &[1, 3, 2], lost), None, "no broker is free");
         assert_eq!(replace(&mut brokers, &[1, 2], lost), None, "nothing is lost");
+    }
+
+    #[test]
+    fn a_broker_shares_its_partitions_with_most_others() {
+        for (count, topics, partitions) in [(12, 1, 240), (12, 240, 1), (12, 20, 12), (30, 1, 600)]
+        {
+            let (mut brokers, mut all) = (brokers(&vec![""; count]), Vec::new());
+            for (broker, replicas) in brokers.iter_mut().zip(0..) {
+                broker.replicas = replicas;
+            }
+            for _ in 0..topics {
+                for replicas in place(&brokers, &[], 3, partitions) {
+                    for broker in &mut brokers {
+                        broker.leaders += usize::from(replicas[0] == broker.id);
+                        broker.replicas += usize::from(replicas.contains(&broker.id));
+                    }
+                    all.push(replicas);
+                }
+            }
+            for Candidate { id, .. } in &brokers {
+                let with: BTreeSet<_> = all.iter().filter(|it| it.contains(id)).flatten().collect();
+                assert!(4 * with.len() > 3 * count, "{topics} x {partitions}: {id} has {with:?}");
+            }
+        }
     }
 
     fn clusters() -> impl Strategy<Value = (Vec<Candidate>, usize, usize)> {

@@ -38,7 +38,7 @@ mod records;
 pub mod replies;
 mod settings;
 mod shard;
-mod share;
+pub(crate) mod share;
 pub mod streams;
 mod sync;
 mod table;

@@ -10,6 +10,7 @@
 //! Not here: what a marker does to a partition (`server/replication/src/partition.rs`), error codes by API version (the handlers).
 
 mod driver;
+mod eviction;
 mod machine;
 mod markers;
 mod pause;
@@ -34,7 +35,8 @@ use tokio::task::JoinSet;
 #[cfg(test)]
 pub(crate) use self::driver::Settings;
 pub use self::driver::{Driver, find_or_create};
-use self::driver::{Job, Shared, code};
+use self::driver::{Job, Shared};
+pub use self::eviction::Creator;
 use self::machine::Reply;
 pub use self::markers::{append_markers, serve_markers};
 pub use self::rules::{Operation, Outcome};
@@ -95,26 +97,42 @@ impl Coordinator {
     /// Kafka's code, with `PRODUCER_FENCED` for every API version.
     #[boxed]
     pub async fn call(&self, id: &str, operation: Operation) -> Result<Outcome, ResponseError> {
+        self.call_as(id, operation, Creator::default()).await
+    }
+
+    /// As [`Self::call`], for an operation that may add the id.
+    #[boxed]
+    pub async fn call_as(
+        &self,
+        id: &str,
+        operation: Operation,
+        creator: Creator,
+    ) -> Result<Outcome, ResponseError> {
         tokio::select! {
             biased;
-            result = tokio::time::timeout(REQUEST_TIMEOUT, self.execute(id, operation)) => {
+            result = tokio::time::timeout(REQUEST_TIMEOUT, self.execute(id, operation, creator)) => {
                 result.unwrap_or(Err(ResponseError::CoordinatorNotAvailable))
             }
             () = self.broker.draining.cancelled() => Err(ResponseError::NotCoordinator),
         }
     }
 
-    async fn execute(&self, id: &str, operation: Operation) -> Result<Outcome, ResponseError> {
+    async fn execute(
+        &self,
+        id: &str,
+        operation: Operation,
+        creator: Creator,
+    ) -> Result<Outcome, ResponseError> {
         let shard = self.shard(id)?;
         let partition = self.partition(id).ok_or(ResponseError::NotCoordinator)?;
         let mut fresh_id = None;
         loop {
             let epoch = partition.epoch();
             let asked = shard.ask(|request| {
-                Driver::submit(request, id, operation.clone(), fresh_id);
+                Driver::submit(request, id, operation.clone(), (fresh_id, creator));
                 Ok::<(), ResponseError>(())
             });
-            let reply = asked.map_err(code)??.await;
+            let reply = asked.map_err(crate::runtime::Error::code)??.await;
             let Reply { result, is_written } = reply.map_err(|_| ResponseError::NotCoordinator)?;
             match result {
                 Ok(Outcome::NeedsProducerId) => {
@@ -126,7 +144,7 @@ impl Coordinator {
                 _ if is_written => return result,
                 _ => {
                     // A deposed coordinator would verify an ended transaction, or fence the current producer.
-                    shard.linearize().await.map_err(code)?;
+                    shard.linearize().await.map_err(crate::runtime::Error::code)?;
                     let is_same_epoch = partition.epoch() == epoch;
                     return if is_same_epoch { result } else { Err(ResponseError::NotCoordinator) };
                 }
@@ -158,7 +176,9 @@ impl Coordinator {
             };
             let found = leads.and_then(|()| shard.act(|request| request.table.get(id).cloned()));
             let missing = ResponseError::TransactionalIdNotFound;
-            described.push(found.map_err(code).and_then(|found| found.ok_or(missing)));
+            described.push(
+                found.map_err(crate::runtime::Error::code).and_then(|found| found.ok_or(missing)),
+            );
         }
         described
     }
@@ -203,7 +223,7 @@ impl Coordinator {
     fn shard(&self, id: &str) -> Result<Arc<Shard<Driver>>, ResponseError> {
         check_id(id)?;
         check_enabled(&self.broker)?;
-        self.shards.find(id).map_err(code)
+        self.shards.find(id).map_err(crate::runtime::Error::code)
     }
 
     /// The Raft group of the partition that stores `id`.

@@ -62,13 +62,15 @@ struct Shared {
     changes: Arc<Semaphore>,
 }
 
-/// Serves until the node drains, also while it is not ready yet. `names` are its advertised addresses.
+/// Serves until the node drains, also while it is not ready yet. `names` are its advertised addresses, and `request_bytes` is its
+/// memory for requests.
 #[boxed]
 pub async fn run(
     status: Arc<Status>,
     listener: TcpListener,
     registry_listener: Option<TcpListener>,
     mut names: Vec<String>,
+    request_bytes: usize,
     draining: CancellationToken,
 ) {
     let has_registry_port = registry_listener.is_some();
@@ -78,7 +80,7 @@ pub async fn run(
         origins: Arc::new(Origins::new(&names, status.security().config.http_tls)),
         status,
         draining: draining.clone(),
-        uploads: Uploads::default(),
+        uploads: Uploads::new(request_bytes),
         changes: Arc::new(Semaphore::new(CHANGES_MAX)),
     };
     let routes = routes::router(shared);

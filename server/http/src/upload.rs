@@ -11,8 +11,9 @@ use tokio::time::{Instant, timeout_at};
 
 /// Bodies up to this size need no share of the budget: the connection limit bounds them.
 const SMALL_BYTES: usize = 64 << 10;
-/// All larger bodies of requests in progress.
-const BUDGET_BYTES: usize = 32 << 20;
+/// The bounds of the budget for all larger bodies of requests in progress.
+const BUDGET_BYTES_MIN: usize = 16 << 20;
+const BUDGET_BYTES_MAX: usize = 32 << 20;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a body was not read.
@@ -39,13 +40,12 @@ pub(crate) struct Upload {
     _share: Option<OwnedSemaphorePermit>,
 }
 
-impl Default for Uploads {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BUDGET_BYTES)))
-    }
-}
-
 impl Uploads {
+    /// `bytes` is the node's memory for requests.
+    pub(super) fn new(bytes: usize) -> Self {
+        Self(Arc::new(Semaphore::new(bytes.clamp(BUDGET_BYTES_MIN, BUDGET_BYTES_MAX))))
+    }
+
     pub(super) async fn read(&self, body: Body, limit: usize) -> Result<Upload, Failure> {
         if body.is_end_stream() {
             return Ok(Upload::default());

@@ -243,7 +243,7 @@ impl Context<'_> {
 
     /// Checks that as many replicas are in sync as the topic wants for acks=all.
     fn check_in_sync(self, batch: &Batch, topic: &Topic, index: i32) -> Result<(), Rejection> {
-        let placed = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
+        let placed = topic.partition(index);
         let Some(placed) = placed.filter(|_| self.acks == -1) else { return Ok(()) };
         // Capped at the replication factor, as by Kafka's `Partition.effectiveMinIsr`.
         let configured = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);

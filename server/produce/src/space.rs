@@ -27,7 +27,7 @@ pub(super) async fn admit(
     index: i32,
 ) -> Result<Grant, Rejection> {
     let broker = context.broker;
-    let placed = usize::try_from(index).ok().and_then(|index| topic.partitions.get(index));
+    let placed = topic.partition(index);
     let replicas = placed.map_or(&[][..], |placed| &placed.brokers);
     let cost = broker.disk.cost_of(&batch.bytes, topic.settings.keyed());
     let mut deadline = None;

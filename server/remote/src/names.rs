@@ -55,10 +55,6 @@ pub fn manifest(sequence: u64) -> String {
     numbered(MANIFESTS, sequence)
 }
 
-pub fn parse_manifest(name: &str) -> Option<u64> {
-    parse_numbered(MANIFESTS, name)
-}
-
 pub(crate) fn marker(sequence: u64) -> String {
     numbered(MARKERS, sequence)
 }

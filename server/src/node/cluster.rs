@@ -200,8 +200,7 @@ impl Cluster {
                 voters if voters.contains(&node) => self.wait_to_be_formed(nodes).await,
                 _ => self.join(nodes.values().cloned().collect()).await,
             },
-            // Its directory says all there is to say.
-            Role::Alone => Err(Error::Start("a standalone node cannot form a cluster".to_owned())),
+            Role::Alone => self.rejoin_if_expected().await,
         }
     }
 

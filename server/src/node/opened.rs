@@ -96,6 +96,7 @@ impl Opened {
             http,
             registry,
             names,
+            Sizes::of(&config).requests,
             draining.clone(),
         )));
         let opening = async {

@@ -141,7 +141,8 @@ def read_librdkafka(address, topic, partitions):
 
 
 def read_kafka_python(address, topic, partitions):
-    consumer = KafkaConsumer(bootstrap_servers=address, enable_auto_commit=False)
+    # end_offsets retries a former leader without refreshing its metadata.
+    consumer = KafkaConsumer(bootstrap_servers=address, enable_auto_commit=False, metadata_max_age_ms=1000)
     assigned = [PyPartition(topic, p) for p in range(partitions)]
     consumer.assign(assigned)
     consumer.seek_to_beginning(*assigned)

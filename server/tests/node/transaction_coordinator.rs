@@ -359,3 +359,22 @@ async fn ids_beyond_a_lowered_memory_budget_keep_working_and_new_ones_are_refuse
     assert_eq!(refused.error_code, super::groups::NOT_AVAILABLE);
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_client_cannot_use_up_the_transactional_ids() {
+    let dir = tempdir().unwrap();
+    let config = Config { memory: Some(32 << 20), ..config(dir.path()) };
+    let nodes = vec![Node::start(config).await.unwrap()];
+    let mut client = Client::connect(&nodes[0]).await;
+    set(&mut client, BROKER, "", STATE_PARTITIONS, "1").await;
+    client.create_topic("t", 1).await;
+    let mut known = Producer::init(&nodes, "known", Protocol::V1).await;
+    // Twice the budget.
+    for number in 0..260 {
+        client.ask(&init_request(&format!("{number:0>32000}"), 60_000), 4).await;
+    }
+    Producer::init(&nodes, "new", Protocol::V1).await;
+    known.add(&nodes, "t", 0).await;
+    known.commit(&nodes).await;
+    stop_all(nodes).await;
+}

@@ -204,9 +204,14 @@ fn the_last_administrator_is_kept_or_restored() {
     site.restart("");
     assert!(!site.ok(&format!("jangbu user list {ALICE}")).contains("admin"));
 
-    site.ok(&format!(
-        "jangbu acl add --deny-principal * --operation alter --cluster-resource {ALICE}"
-    ));
+    let on_cluster = format!("--operation alter --cluster-resource {ALICE}");
+    for change in ["add --deny-principal *", "remove --allow-principal alice"] {
+        site.fails(&format!("jangbu acl {change} {on_cluster}"), "last administrator");
+    }
+
+    // Without the flag, the cluster is left without an administrator.
+    site.restart("--super-users User:alice");
+    site.ok(&format!("jangbu acl add --deny-principal * {on_cluster}"));
     site.restart("");
     assert_eq!(site.ok("jangbu user list"), users);
 }

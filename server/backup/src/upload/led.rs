@@ -123,7 +123,7 @@ impl Led {
     async fn reconcile(&mut self, objects: &Objects) -> Result<(), Failure> {
         if !self.matches() {
             // A deposed leader must not undo the uploads of its successor.
-            Box::pin(self.partition.linearize()).await?;
+            self.partition.linearize().await?;
             if !self.matches() {
                 self.cut_back();
             }
@@ -139,7 +139,7 @@ impl Led {
         chain::trim(&mut self.chain, start);
         if self.partition.tier_gap().is_some() {
             // A new leader may not have applied the latest tier yet.
-            Box::pin(self.partition.linearize()).await?;
+            self.partition.linearize().await?;
         }
         // Uploads fill a gap, and its segments then join the tier like any others.
         let local_start = self.partition.tier_gap().map_or(local_start, |gap| gap.start);

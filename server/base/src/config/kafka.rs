@@ -67,6 +67,6 @@ pub use topic::{
 };
 #[doc(hidden)]
 pub use topic::{FOLLOWER_REPLICAS, LEADER_REPLICAS};
-#[doc(hidden)]
-pub use value::names_replica;
 pub use value::{ConfigDef, Invalid, Kind, Valid};
+#[doc(hidden)]
+pub use value::{elements, is_same_list, is_throttle, names_replica};

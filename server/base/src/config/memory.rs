@@ -1,8 +1,7 @@
 //! How a node's memory is shared out: from `--memory`, or from what the machine has.
 //!
-//! Every part is a bound that is kept under overload; beside them stand what a connection and a
-//! partition cost (`docs/reference/resources.md`). The kernel's page cache is not counted: it holds the
-//! write-ahead log, and stored data that was read.
+//! Every part is a bound that is kept under overload. The parts that are not caches add up to 1.5 times `--memory`, and the caches
+//! are emptied when the process nears [`Sizes::resident`] (`docs/reference/resources.md`). The kernel's page cache is not counted.
 
 use std::fs;
 
@@ -13,6 +12,9 @@ const MIB: usize = 1 << 20;
 const DEFAULT_MAX: usize = 4 << 30;
 /// What is taken without being told to, where an eighth of the machine is more than this.
 const DEFAULT_MIN: usize = 256 * MIB;
+
+/// The program itself and its fixed buffers.
+const PROCESS_BYTES: usize = 100 * MIB;
 
 /// The most that look-ups by key fill without being told to.
 const KEY_CACHE_MAX: usize = 2 << 30;
@@ -26,8 +28,10 @@ const TRANSACTIONS_MAX: usize = 512 * MIB;
 /// The parts of a node's memory, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sizes {
-    /// All of it.
+    /// `--memory`, or its default.
     pub memory: usize,
+    /// The bound on the resident size of the process.
+    pub resident: usize,
     /// All memtables of RocksDB.
     pub memtables: usize,
     /// One of them.
@@ -61,16 +65,26 @@ pub struct Sizes {
 impl Sizes {
     /// The sizes a node runs with: what is configured, else its share of the memory.
     pub fn of(config: &Config) -> Self {
-        let memory = config.memory.unwrap_or_else(|| default_memory(machine_bytes()));
-        let mut sizes = Self::share_out(memory);
-        let known = config.memory.or_else(machine_bytes).unwrap_or(memory);
-        sizes.key_cache = config.key_cache_bytes.unwrap_or((known / 8).clamp(MIB, KEY_CACHE_MAX));
-        if config.memory.is_none() {
-            sizes.read_cache = (known / 16).min(READ_CACHE_MAX);
-            sizes.transactions = (known / 16).min(TRANSACTIONS_MAX);
+        Self::on_machine(config, machine_bytes())
+    }
+
+    fn on_machine(config: &Config, machine: Option<usize>) -> Self {
+        let shares = Self::share_out(config.memory.unwrap_or_else(|| default_memory(machine)));
+        let mut sizes = shares;
+        if let Some(machine) = machine.filter(|_| config.memory.is_none()) {
+            // A quarter of the machine, as far as it has room beside the rest.
+            let spare = (machine / 4).min(machine.saturating_sub(shares.resident));
+            sizes.key_cache = (spare / 2).max(shares.key_cache).min(KEY_CACHE_MAX);
+            sizes.read_cache = (spare / 4).max(shares.read_cache).min(READ_CACHE_MAX);
+            sizes.transactions = (spare / 4).max(shares.transactions).min(TRANSACTIONS_MAX);
         }
+        sizes.key_cache = config.key_cache_bytes.unwrap_or(sizes.key_cache);
         sizes.cache = config.cache_bytes.unwrap_or(sizes.cache);
         sizes.requests = config.produce_bytes_max.unwrap_or(sizes.requests);
+        let parts =
+            |of: Self| [of.key_cache, of.read_cache, of.transactions, of.cache, of.requests];
+        let excess = parts(sizes).into_iter().zip(parts(shares));
+        sizes.resident += excess.map(|(size, share)| size.saturating_sub(share)).sum::<usize>();
         sizes
     }
 
@@ -86,6 +100,7 @@ impl Sizes {
         let blocks = memory.saturating_sub(taken);
         Self {
             memory,
+            resident: PROCESS_BYTES + memory + memory / 2,
             memtables,
             memtable,
             queue,
@@ -96,7 +111,7 @@ impl Sizes {
             tls: memory / 16,
             answers,
             block_cache: (blocks / 2).max(MIB),
-            key_cache: (memory / 8).max(MIB),
+            key_cache: (memory / 8).clamp(MIB, KEY_CACHE_MAX),
             read_cache: (memory / 8).max(2 * MIB),
             remote_cache: (memory / 4).min(REMOTE_CACHE_MAX),
             bucket: (64 * memtable as u64).min(4 << 30),
@@ -127,6 +142,7 @@ impl Sizes {
         let mib = |bytes: usize| format!("{} MiB", bytes / MIB);
         jangbu_log::info!(
             memory = mib(self.memory),
+            resident_max = mib(self.resident),
             memtables = mib(self.memtables),
             memtable = mib(self.memtable),
             queue = mib(self.queue),
@@ -188,6 +204,16 @@ mod tests {
         assert_eq!(default_memory(Some(512 * MIB)), 64 * MIB);
         assert_eq!(default_memory(Some(1 << 40)), 4 << 30);
         assert_eq!(default_memory(None), 256 * MIB);
+    }
+
+    #[test]
+    fn the_default_bound_fits_the_machine() {
+        for mib in [150, 200, 256, 512, 2048, 1 << 20] {
+            let sizes = Sizes::on_machine(&Config::default(), Some(mib * MIB));
+            assert!(sizes.resident <= mib * MIB, "{mib} MiB: {sizes:?}");
+        }
+        let config = Config { memory: Some(256 * MIB), ..Config::default() };
+        assert_eq!(Sizes::on_machine(&config, Some(64 << 30)).resident, 484 * MIB);
     }
 
     #[test]

@@ -9,6 +9,8 @@
 //!
 //! Not here: when a response (`output.rs`) or a request (`input.rs`) is spilled.
 
+mod mapping;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -29,6 +31,8 @@ const FILE_NAME: &str = "spill.tmp";
 const BLOCK_BYTES: usize = 64 << 10;
 /// 4 GiB.
 const BLOCKS_MAX: usize = 64 << 10;
+/// Only an extent above this size can be [mapped](Extent::map).
+pub const MAPPED_BYTES_MIN: usize = 16 << 20;
 /// Reads at a time, and writes at a time.
 const CONCURRENCY: usize = 4;
 
@@ -122,10 +126,21 @@ impl Drop for SpillFile {
 }
 
 impl Blocks {
-    /// The lowest `count` free blocks, if there are as many.
+    /// `count` free blocks, if there are as many: the lowest, or for a large extent the first adjacent ones.
     fn take(&mut self, count: usize) -> Option<Vec<usize>> {
         if count > self.free.len() + (BLOCKS_MAX - self.end) {
             return None;
+        }
+        let mut run = 0..0;
+        if count * BLOCK_BYTES > MAPPED_BYTES_MIN
+            && self.free.iter().copied().chain(self.end..BLOCKS_MAX).any(|block| {
+                run = (if block == run.end { run.start } else { block })..block + 1;
+                run.len() == count
+            })
+        {
+            self.free.retain(|block| !run.contains(block));
+            self.end = self.end.max(run.end);
+            return Some(run.collect());
         }
         let mut next = || {
             self.free.pop_first().unwrap_or_else(|| {

@@ -23,7 +23,6 @@ use jangbu_replication::partition::Partition;
 pub(super) struct Renewals {
     /// The last epoch that uses the log.
     discarded: BTreeMap<PartitionId, u32>,
-    restarted: BTreeMap<PartitionId, Offset>,
     /// The local start of a sole replica when its checkpoint was last copied.
     copied: BTreeMap<PartitionId, Offset>,
 }
@@ -31,7 +30,6 @@ pub(super) struct Renewals {
 impl Renewals {
     pub(super) fn forget(&mut self, id: PartitionId) {
         self.discarded.remove(&id);
-        self.restarted.remove(&id);
         self.copied.remove(&id);
     }
 }
@@ -60,11 +58,6 @@ impl Replicas {
         } else {
             discarded.remove(&id);
         }
-    }
-
-    /// The partitions whose only replica may have lost records since the process started, and the offsets at which they continued.
-    pub fn restarted(&self) -> Vec<(PartitionId, Offset)> {
-        self.renewals.lock().restarted.iter().map(|(id, end)| (*id, *end)).collect()
     }
 
     /// Stops the predecessor of a replica, and prepares the log.
@@ -156,24 +149,13 @@ impl Replicas {
         replica: ReplicaId,
     ) -> Result<(), String> {
         let (id, end, term) = (log.id(), log.state().end_offset, self.last_term(log.id()));
-        self.restart(id, move || force::restart(&log, replica, term)).await?;
-        self.note_restart(id, end);
-        Ok(())
+        self.note_loss(id, end).await.map_err(|error| error.to_string())?;
+        self.restart(id, move || force::restart(&log, replica, term)).await
     }
 
     fn last_term(&self, id: PartitionId) -> Term {
         let image = self.controller.image();
         image.leader(id).map_or(image.last_term, |(_, term)| term)
-    }
-
-    fn note_restart(&self, id: PartitionId, end: Offset) {
-        let name =
-            self.controller.image().partition(id).map(|(topic, at)| format!("{}-{at}", topic.name));
-        jangbu_log::error!(
-            partition = name,
-            "the only replica was on a lost, salvaged or restored disk; any records from offset {end} on are lost"
-        );
-        self.renewals.lock().restarted.insert(id, end);
     }
 
     /// Lets the only replica of a partition continue from what its log still has.
@@ -182,10 +164,8 @@ impl Replicas {
         log: &PartitionLog,
         replica: ReplicaId,
     ) -> io::Result<()> {
-        let (id, end, log) = (log.id(), log.state().end_offset, log.clone());
-        let term = self.last_term(id);
-        spawn_blocking(move || force::restart(&log, replica, term)).await??;
-        self.note_restart(id, end);
-        Ok(())
+        self.note_loss(log.id(), log.state().end_offset).await?;
+        let (term, log) = (self.last_term(log.id()), log.clone());
+        spawn_blocking(move || force::restart(&log, replica, term)).await?
     }
 }

@@ -93,7 +93,7 @@ fn find(broker: &Broker, name: &str, index: i32) -> Result<TopicPartition, Refus
     let missing = |text: String| Refusal::new(ResponseError::UnknownTopicOrPartition, text);
     let topic = broker.topic(name);
     let topic = topic.ok_or_else(|| missing(format!("Unable to find a topic named {name}.")))?;
-    let placed = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
+    let placed = topic.partition(index);
     placed.cloned().ok_or_else(|| missing(format!("Unable to find partition {name}:{index}.")))
 }
 

@@ -1946,6 +1946,11 @@ export interface components {
             duplicates: number;
             /**
              * Format: int64
+             * @description Letters that were skipped because they differ from their original, or name a topic that the group does not read.
+             */
+            forged?: number;
+            /**
+             * Format: int64
              * @description Records that are not dead letters of this group.
              */
             other_records: number;
@@ -1957,6 +1962,11 @@ export interface components {
              * @description Letters that were skipped because their source is gone.
              */
             source_gone: number;
+            /**
+             * Format: int64
+             * @description Records that were sent although their original is gone, or the group's topics could not be checked.
+             */
+            unverified?: number;
         };
         /** @description The records that went to one partition. */
         RedrivenPartition: {

@@ -9,7 +9,7 @@ use jangbu_boxed::boxed;
 use jangbu_engine::clock;
 use kafka_protocol::ResponseError;
 
-use super::driver::{Shared, code};
+use super::driver::Shared;
 use super::streams::Creations;
 use super::trend::Trends;
 use super::{Kept, Limits, Machine, Shard, check_interval};
@@ -68,7 +68,7 @@ impl Coordinator {
         if group.len() > STRING_BYTES_MAX {
             return Err(ResponseError::InvalidGroupId);
         }
-        self.shards.find(group).map(Shard).map_err(code)
+        self.shards.find(group).map(Shard).map_err(crate::runtime::Error::code)
     }
 
     /// All shards that run here.

@@ -105,7 +105,7 @@ impl StateMachine for Machine {
     ) {
         let result = result.map_err(|error| match (error, &then) {
             (Error::TooLarge, Then::Committed { .. }) => ResponseError::InvalidCommitOffsetSize,
-            _ => code(error),
+            _ => error.code(),
         });
         self.stored(then, result, table, now, &shared.limits(), fx);
     }
@@ -164,18 +164,6 @@ impl StateMachine for Machine {
     }
 }
 
-/// The code with which Kafka's group coordinator reports the same condition.
-pub(super) fn code(error: Error) -> ResponseError {
-    match error {
-        Error::NotLeader | Error::DiskFull => ResponseError::NotCoordinator,
-        Error::Loading => ResponseError::CoordinatorLoadInProgress,
-        Error::NoTopic | Error::Overloaded | Error::Timeout | Error::ChainBroken => {
-            ResponseError::CoordinatorNotAvailable
-        }
-        Error::TooLarge | Error::Unencodable => ResponseError::UnknownServerError,
-    }
-}
-
 fn shape(configs: &BrokerConfigs) -> (usize, usize) {
     let number = |name: &str| configs.number::<i64>(name).and_then(|n| usize::try_from(n).ok());
     let partitions =
@@ -189,5 +177,5 @@ fn shape(configs: &BrokerConfigs) -> (usize, usize) {
 /// `COORDINATOR_NOT_AVAILABLE` when it cannot be created now; clients retry.
 #[boxed]
 pub async fn find_or_create(broker: &Broker) -> Result<Arc<Topic>, ResponseError> {
-    Machine::TOPIC.find_or_create(broker).await.map_err(code)
+    Machine::TOPIC.find_or_create(broker).await.map_err(Error::code)
 }

@@ -208,7 +208,7 @@ fn topics<'a>(
 }
 
 fn current(topic: &Topic, index: i32, committed: &Committed) -> Option<PartitionOffset> {
-    let placed = topic.partitions.get(usize::try_from(index).ok()?)?;
+    let placed = topic.partition(index)?;
     let offset = committed.offset;
     let is_current = committed.is_of(topic.id) && offset >= 0;
     is_current.then_some(PartitionOffset { index, id: placed.group, offset })

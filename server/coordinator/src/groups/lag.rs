@@ -102,7 +102,7 @@ impl TopicLag {
     fn resolve(&mut self, broker: &Broker) -> bool {
         let Some(topic) = broker.topic(&self.topic) else { return false };
         self.commits.retain_mut(|commit| {
-            let placed = usize::try_from(commit.index).ok().and_then(|at| topic.partitions.get(at));
+            let placed = topic.partition(commit.index);
             commit.partition = placed.map(|placed| placed.group);
             let is_current = commit.topic_id.is_nil() || commit.topic_id == topic.id;
             placed.is_some() && is_current && commit.offset >= 0

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use tokio::sync::oneshot;
 
-use super::driver::code;
 use super::effects::{Effects, Reply};
 use super::{Limits, Machine, Now, Table, Token};
 use crate::runtime::{self, Request};
@@ -45,7 +44,7 @@ impl Shard {
         &self,
         work: impl FnOnce(Ask<'_>) -> Result<(), E>,
     ) -> Result<oneshot::Receiver<Reply>, E> {
-        self.0.ask(|request| run(request, work)).map_err(code)?
+        self.0.ask(|request| run(request, work)).map_err(crate::runtime::Error::code)?
     }
 
     /// Runs a request whose result is known at once.
@@ -53,7 +52,7 @@ impl Shard {
     /// # Errors
     /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn act<R>(&self, work: impl FnOnce(Ask<'_>) -> R) -> Result<R, ResponseError> {
-        self.0.act(|request| run(request, work)).map_err(code)
+        self.0.act(|request| run(request, work)).map_err(crate::runtime::Error::code)
     }
 
     /// Whether this node coordinates a share group of this shard.
@@ -87,7 +86,7 @@ impl Shard {
     /// `NOT_COORDINATOR` when another node may lead; `COORDINATOR_NOT_AVAILABLE` without a majority.
     #[boxed]
     pub async fn linearize(&self) -> Result<(), ResponseError> {
-        self.0.linearize().await.map_err(code)
+        self.0.linearize().await.map_err(crate::runtime::Error::code)
     }
 }
 

@@ -22,6 +22,7 @@ pub use membership::ShareBeat;
 pub(super) use records::{KEYS, Key, Piece};
 pub use requests::{ShareDescription, ShareMember};
 pub use states::Unstarted;
+pub(crate) use states::has_dead_letters;
 pub(super) use stored::Stored;
 
 use jangbu_base::config::kafka::share::ShareSettings;

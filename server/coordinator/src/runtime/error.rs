@@ -1,4 +1,6 @@
-//! The errors of the runtime. Each coordinator maps them to its own Kafka error codes.
+//! The errors of the runtime, and their Kafka error codes.
+
+use kafka_protocol::ResponseError;
 
 /// Why the runtime refused a request or did not store a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,4 +23,18 @@ pub enum Error {
     ChainBroken,
     /// The records do not form a valid batch.
     Unencodable,
+}
+
+impl Error {
+    /// The code with which Kafka's coordinators report the same condition.
+    pub(crate) fn code(self) -> ResponseError {
+        match self {
+            Self::NotLeader | Self::DiskFull => ResponseError::NotCoordinator,
+            Self::Loading => ResponseError::CoordinatorLoadInProgress,
+            Self::NoTopic | Self::Overloaded | Self::Timeout | Self::ChainBroken => {
+                ResponseError::CoordinatorNotAvailable
+            }
+            Self::TooLarge | Self::Unencodable => ResponseError::UnknownServerError,
+        }
+    }
 }

@@ -25,7 +25,7 @@ pub struct InternalTopic {
 
 /// The log of a topic's partition, if both exist.
 pub fn log_of(broker: &Broker, topic: Uuid, index: i32) -> Option<PartitionId> {
-    Some(broker.topic_by_id(topic)?.partitions.get(usize::try_from(index).ok()?)?.group)
+    Some(broker.topic_by_id(topic)?.partition(index)?.group)
 }
 
 /// The partition that a key, such as a group id, belongs to, as in Kafka: by Java's hash of it.

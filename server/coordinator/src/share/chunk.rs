@@ -53,7 +53,7 @@ impl Chunk {
         };
         let needs_decompression = |batch: &Entry| {
             Header::parse_stored(&batch.payload)
-                .is_ok_and(|header| has_gaps(&header) && header.codec() != 0)
+                .is_ok_and(|header| header.is_thinned() && header.codec() != 0)
         };
         if !batches.iter().any(needs_decompression) {
             return Ok(Self::new(from, batches, aborted));
@@ -68,7 +68,7 @@ impl Chunk {
         for (batch, entry) in batches.iter().enumerate() {
             let present = match Header::parse_stored(&entry.payload) {
                 Ok(header) if !is_deliverable(&header, &aborted) => continue,
-                Ok(header) if has_gaps(&header) => present_offsets(&header, entry),
+                Ok(header) if header.is_thinned() => present_offsets(&header, entry),
                 _ => None,
             };
             match present {
@@ -99,12 +99,8 @@ impl Chunk {
     }
 }
 
-fn has_gaps(header: &Header) -> bool {
-    header.record_count <= header.last_offset_delta
-}
-
 /// `aborted` is sorted by producer and marker.
-fn is_deliverable(header: &Header, aborted: &[Aborted]) -> bool {
+pub(super) fn is_deliverable(header: &Header, aborted: &[Aborted]) -> bool {
     let (producer, offset) = (header.producer_id, header.base_offset);
     let next = aborted
         .get(aborted.partition_point(|txn| (txn.producer_id, txn.marker) < (producer, offset)));

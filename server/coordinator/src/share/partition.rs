@@ -145,7 +145,7 @@ impl SharePartition {
         };
         Self {
             node: Arc::clone(node),
-            key: Key { group, topic_id: topic.as_bytes().to_vec(), partition },
+            key: super::store::key_of(&group, topic, partition),
             topic,
             topic_name: node
                 .broker

@@ -137,7 +137,7 @@ impl Store {
     fn archiving(&self) -> Vec<Key> {
         let mut keys = Vec::new();
         self.groups.each_share_state(|group, topic, partition, state| {
-            if state.unfinished.iter().any(|range| range.archiving.is_some()) {
+            if crate::groups::share::has_dead_letters(state) {
                 keys.push(key_of(group, topic, partition));
             }
         });

@@ -85,10 +85,13 @@ impl Driver {
         request: Request<'_, Self>,
         id: &str,
         operation: Operation,
-        fresh_id: Option<i64>,
+        (fresh_id, creator): (Option<i64>, super::Creator),
     ) {
-        let submitted = machine::Request { token: request.token, operation, fresh_id };
-        Self::run(request, |machine, step| machine.submit(id, submitted, step));
+        let submitted = machine::Request { token: request.token, operation, fresh_id, creator };
+        let engine = &request.context.broker.engine;
+        Self::run(request, |machine, step| {
+            machine.submit(id, submitted, || engine.clock_history(), step)
+        });
     }
 
     /// Completes the transaction of `job`, unless the job is that of an earlier state machine.
@@ -177,7 +180,7 @@ impl StateMachine for Driver {
         now: Now,
         fx: &mut Effects,
     ) {
-        self.machine.stored(then, result.map_err(code), &mut shared.step(table, now, fx));
+        self.machine.stored(then, result.map_err(Error::code), &mut shared.step(table, now, fx));
         self.send_jobs(shared);
     }
 
@@ -188,18 +191,6 @@ impl StateMachine for Driver {
 
     fn next_deadline(&self) -> Option<u64> {
         self.machine.next_deadline()
-    }
-}
-
-/// The code with which Kafka's transaction coordinator reports the same condition.
-pub(super) fn code(error: Error) -> ResponseError {
-    match error {
-        Error::NotLeader | Error::DiskFull => ResponseError::NotCoordinator,
-        Error::Loading => ResponseError::CoordinatorLoadInProgress,
-        Error::NoTopic | Error::Overloaded | Error::Timeout | Error::ChainBroken => {
-            ResponseError::CoordinatorNotAvailable
-        }
-        Error::TooLarge | Error::Unencodable => ResponseError::UnknownServerError,
     }
 }
 
@@ -221,5 +212,5 @@ pub(super) fn expiry_interval(broker: &Broker) -> Duration {
 #[boxed]
 pub async fn find_or_create(broker: &Broker) -> Result<Arc<Topic>, ResponseError> {
     check_enabled(broker)?;
-    Driver::TOPIC.find_or_create(broker).await.map_err(code)
+    Driver::TOPIC.find_or_create(broker).await.map_err(Error::code)
 }

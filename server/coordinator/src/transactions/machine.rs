@@ -15,6 +15,7 @@ use std::sync::Arc;
 use jangbu_engine::clock::History;
 use kafka_protocol::ResponseError;
 
+use super::eviction::{Creator, Creators};
 use super::records::Record;
 use super::rules::{self, Circumstances, Decision, Operation, Outcome};
 use super::state::{Partitions, State, Table, Transaction, entry_bytes};
@@ -28,6 +29,8 @@ pub(super) const WAITING_MAX: usize = 64;
 pub(super) const REWRITE_MS: u64 = 500;
 /// The memory of the ids that one expiry pass removes.
 const EXPIRED_BYTES_MAX: usize = 1 << 20;
+/// After a search for ids to evict, which reads the whole table.
+const EVICTION_PAUSE_MS: u64 = 100;
 
 pub(super) type Effects = runtime::Effects<Record, Reply, Then>;
 
@@ -53,7 +56,7 @@ pub(super) struct Limits {
     pub(super) timeout_ms_max: i32,
     /// `transactional.id.expiration.ms`.
     pub(super) expiration_ms: i64,
-    /// New ids are refused at three quarters of this, so that known ids can go on.
+    /// New ids are refused at three quarters of this, so that known ids can go on. Idle ones are evicted a little earlier.
     pub(super) bytes_max: usize,
 }
 
@@ -72,6 +75,7 @@ pub(super) struct Request {
     pub(super) operation: Operation,
     /// An unused producer id, after [`Outcome::NeedsProducerId`].
     pub(super) fresh_id: Option<i64>,
+    pub(super) creator: Creator,
 }
 
 /// The progress of a prepared transaction's markers.
@@ -107,6 +111,9 @@ pub(super) struct Machine {
     writing_bytes: usize,
     /// When it began to coordinate, on the clock of [`Now::ms`].
     loaded_ms: u64,
+    creators: Creators,
+    /// When ids may be evicted again, on the same clock.
+    evict_at: u64,
     /// Transactions whose markers are to be sent. The caller takes them, and reports with [`Self::markers_written`].
     pub(super) prepared: Vec<(Arc<str>, Arc<Transaction>)>,
 }
@@ -123,7 +130,16 @@ impl Machine {
     }
 
     /// Takes a request. Its reply follows in the effects of this step or a later one.
-    pub(super) fn submit(&mut self, id: &str, request: Request, step: &mut Step<'_>) {
+    pub(super) fn submit(
+        &mut self,
+        id: &str,
+        request: Request,
+        history: impl FnOnce() -> History,
+        step: &mut Step<'_>,
+    ) {
+        if matches!(request.operation, Operation::Init { .. }) && step.table.get(id).is_none() {
+            self.make_room(request.creator, history, step);
+        }
         let (id, mut active) = self.take(id);
         let result = immediate(&request.operation, step.table.get(&id), &active);
         match result {
@@ -191,11 +207,42 @@ impl Machine {
                 return true;
             }
             bytes += entry_bytes(id, transaction);
-            let mut active = Active::default();
-            self.write(Record { id: Arc::clone(id), state: None }, Vec::new(), &mut active, step);
-            self.active.insert(Arc::clone(id), active);
+            self.remove(Arc::clone(id), step);
         }
         false
+    }
+
+    /// Evicts idle ids if new ones are about to be refused.
+    fn make_room(
+        &mut self,
+        asking: Creator,
+        history: impl FnOnce() -> History,
+        step: &mut Step<'_>,
+    ) {
+        let sixteenth = step.limits.bytes_max / 16;
+        if step.table.bytes() < 11 * sixteenth || step.now.ms < self.evict_at {
+            return;
+        }
+        self.evict_at = step.now.ms + EVICTION_PAUSE_MS;
+        let history = step.now.since_load(&history(), self.loaded_ms);
+        let idle_ms = |id: &str, updated_ms| {
+            (!self.active.contains_key(id)).then(|| history.age_ms(updated_ms, step.now.wall_ms))
+        };
+        let ids =
+            self.creators.victims(step.table, asking, sixteenth.min(EXPIRED_BYTES_MAX), idle_ms);
+        if let Some(first) = ids.first() {
+            let (ids, first) = (ids.len(), format!("{first:.100}"));
+            jangbu_log::warn!(ids, first, "too many transactional ids; expiring idle ones early");
+        }
+        ids.into_iter().for_each(|id| self.remove(id, step));
+    }
+
+    /// Removes an id that is not active.
+    fn remove(&mut self, id: Arc<str>, step: &mut Step<'_>) {
+        let mut active = Active::default();
+        self.write(Record { id: Arc::clone(&id), state: None }, Vec::new(), &mut active, step);
+        self.creators.0.remove(&id);
+        self.active.insert(id, active);
     }
 
     /// The start times of the open transactions.
@@ -303,6 +350,9 @@ impl Machine {
             };
             let Decision { next: changed, result } =
                 rules::decide(next.as_ref().or(stored), &request.operation, given);
+            if changed.is_some() && next.is_none() && stored.is_none() {
+                self.creators.0.insert(Arc::clone(id), request.creator);
+            }
             next = changed.or(next);
             if next.is_some() {
                 replies.push((request.token, result));

@@ -137,8 +137,7 @@ impl Coordinator {
         index: i32,
     ) -> Result<(), ResponseError> {
         let (broker, moved) = (&self.broker, ResponseError::NotLeaderOrFollower);
-        let find =
-            || Some(broker.topic(topic)?.partitions.get(usize::try_from(index).ok()?)?.group);
+        let find = || Some(broker.topic(topic)?.partition(index)?.group);
         if find().is_none() {
             // Metadata that lags would take a new partition for a deleted one.
             broker.controller.linearize().await.map_err(|_| ResponseError::NotController)?;

@@ -32,6 +32,7 @@ struct World {
     jobs: VecDeque<Listed>,
     replies: BTreeMap<Token, Reply>,
     last_token: Token,
+    creator: super::Creator,
     last_producer_id: i64,
 }
 
@@ -48,6 +49,7 @@ impl World {
             jobs: VecDeque::new(),
             replies: BTreeMap::new(),
             last_token: 0,
+            creator: super::Creator::default(),
             last_producer_id: 0,
         }
     }
@@ -86,8 +88,10 @@ impl World {
         self.last_token += 1;
         self.last_producer_id += i64::from(has_fresh_id);
         let fresh_id = has_fresh_id.then_some(self.last_producer_id);
-        let request = Request { token: self.last_token, operation: operation.clone(), fresh_id };
-        self.run(|machine, step| machine.submit(id, request, step));
+        let (token, creator) = (self.last_token, self.creator);
+        let request = Request { token, operation: operation.clone(), fresh_id, creator };
+        let history = self.history.clone();
+        self.run(|machine, step| machine.submit(id, request, || history, step));
         self.last_token
     }
 

@@ -15,12 +15,14 @@ use tokio::time::timeout_at;
 use super::{Error, idle_max};
 use jangbu_base::protocol::frame::{self, FrameReader};
 use jangbu_base::resources::admission::SMALL_FRAME_BYTES;
-use jangbu_base::resources::spill::Extent;
+use jangbu_base::resources::spill::{Extent, MAPPED_BYTES_MIN};
 use jangbu_base::security::stream::ReadHalf;
 use jangbu_broker::Broker;
 
 /// A large request is given memory once so much of it is here.
 const BEGUN_BYTES: usize = 8 << 10;
+/// A request is spilled in pieces of this size.
+const PIECE_BYTES: usize = 64 << 10;
 /// The interval at which the pace of a request is checked that could not be spilled.
 const PACE_TIME: Duration = Duration::from_secs(2);
 
@@ -47,6 +49,11 @@ pub(super) async fn receive(
     if !frames.is_here(first) {
         Arrival::begin(broker, bytes).fill(frames, first).await?;
     }
+    if is_oversized(broker, bytes)
+        && let Ok(extent) = broker.spill.allocate(&broker.config.data, &broker.disk, bytes).await
+    {
+        return Arrival::begin(broker, bytes).receive_spilled(broker, frames, &extent, None).await;
+    }
     let permit = admit(broker, bytes).await;
     if !frames.is_here(bytes) {
         let arrival = Arrival::begin(broker, bytes);
@@ -55,6 +62,11 @@ pub(super) async fn receive(
         }
     }
     Ok((frames.body().ok_or(frame::Error::Truncated)?, permit))
+}
+
+/// Whether a request is kept in the spill file while it is handled.
+fn is_oversized(broker: &Broker, bytes: usize) -> bool {
+    bytes > MAPPED_BYTES_MIN.max(broker.admission.bytes_max())
 }
 
 async fn admit(broker: &Broker, bytes: usize) -> Option<OwnedSemaphorePermit> {
@@ -140,9 +152,14 @@ impl Arrival {
             // Waiting for the disk is not the client's delay.
             self.allowed += writing.elapsed();
             stored += length;
-            self.fill(frames, (self.bytes - stored).min(SMALL_FRAME_BYTES)).await?;
+            self.fill(frames, (self.bytes - stored).min(PIECE_BYTES)).await?;
         }
         let permit = admit(broker, self.bytes).await;
+        if is_oversized(broker, self.bytes)
+            && let Ok(mapped) = extent.map(self.bytes)
+        {
+            return Ok((mapped, permit));
+        }
         Ok((extent.read(0, self.bytes, Bytes::from).await.map_err(Error::Spill)?, permit))
     }
 }

@@ -115,7 +115,7 @@ fn entry(
 
 fn partition(broker: &Broker, topic: &Topic, index: i32) -> Partition {
     let entry = Partition::default().with_partition_index(index);
-    let placed = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
+    let placed = topic.partition(index);
     let Some(placed) = placed else {
         return entry.with_error_code(ResponseError::UnknownTopicOrPartition.code());
     };

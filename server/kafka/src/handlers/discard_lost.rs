@@ -83,9 +83,7 @@ fn find(broker: &Broker, request: &DiscardRequest) -> Result<PartitionId, Failur
         then run `jangbu cluster finalize`";
         return Err((ResponseError::UnsupportedVersion, message.to_owned()));
     }
-    let placed = image
-        .topic(&request.topic)
-        .and_then(|topic| topic.partitions.get(usize::try_from(request.partition).ok()?));
+    let placed = image.topic(&request.topic).and_then(|topic| topic.partition(request.partition));
     placed.map(|placed| placed.group).ok_or_else(|| match request.topic == METADATA_TOPIC {
         true => (ResponseError::InvalidRequest, "metadata entries cannot be discarded".to_owned()),
         false => (ResponseError::UnknownTopicOrPartition, "no such partition".to_owned()),

@@ -113,7 +113,7 @@ async fn elect(
 ) -> Result<(), Refusal> {
     let missing = |what: String| Refusal::new(ResponseError::UnknownTopicOrPartition, what);
     let topic = topic.ok_or_else(|| missing(format!("No such topic as {name}")))?;
-    let placed = usize::try_from(index).ok().and_then(|i| topic.partitions.get(i));
+    let placed = topic.partition(index);
     let placed = placed.ok_or_else(|| missing(format!("No such partition as {name}-{index}")))?;
     if kind == PREFERRED {
         return elect_preferred(broker, placed, deadline).await;

@@ -32,7 +32,10 @@ pub(crate) async fn handle(
     } else if let Some(id) = transactional_id {
         let expected = (given != Producer::NONE).then_some(given);
         let operation = Operation::Init { timeout_ms: request.transaction_timeout_ms, expected };
-        call.transactions().call(id, operation).await
+        let (principal, address) = (&call.origin.principal, call.origin.address);
+        let creator =
+            jangbu_coordinator::transactions::Creator::new((principal, address.ip()), address);
+        call.transactions().call_as(id, operation, creator).await
     } else {
         idempotent(broker).await
     };

@@ -27,7 +27,7 @@ impl Leaders {
         if !tells.iter().any(|tells| tells.code() == code) {
             return None;
         }
-        let placed = usize::try_from(index).ok().and_then(|i| topic?.partitions.get(i))?;
+        let placed = topic?.partition(index)?;
         let leader = broker.leader_of(placed.group)?;
         self.named.insert(leader.broker);
         Some(leader)

@@ -7,6 +7,7 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::groups::text;
+use super::share_requests::MEMBER_ID_CHARS_MAX;
 use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -17,8 +18,6 @@ use jangbu_coordinator::share::store::require_version;
 
 /// The longest group id, rack or topic name.
 const NAME_BYTES_MAX: usize = 1 << 10;
-/// As in Kafka: the length of a UUID.
-const MEMBER_ID_CHARS_MAX: usize = 36;
 /// A subscription is one record, which must fit the smallest write limit.
 const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
 

@@ -21,7 +21,7 @@ use jangbu_broker::error_codes::denial_message;
 use jangbu_coordinator::share::store::require_version;
 
 /// Kafka's limit, the length of a UUID.
-const MEMBER_ID_CHARS_MAX: usize = 36;
+pub(super) const MEMBER_ID_CHARS_MAX: usize = 36;
 /// How long a response without records waits for an election, so that it can name the new leader.
 const ELECTION_WAIT: Duration = Duration::from_millis(100);
 const ELECTION_POLL: Duration = Duration::from_millis(5);

@@ -84,7 +84,7 @@ fn target(
     if is_internal(topic) && topic != OFFSETS_TOPIC {
         return Err(ResponseError::InvalidTopicException);
     }
-    let find = || Some(broker.topic(topic)?.partitions.get(usize::try_from(index).ok()?)?.group);
+    let find = || Some(broker.topic(topic)?.partition(index)?.group);
     Ok(TransactionMarker {
         group: find().ok_or(ResponseError::UnknownTopicOrPartition)?.0,
         decided_ms: None,

@@ -107,7 +107,7 @@ impl Copier {
 
     async fn admit(&self, topic: &Topic, bytes: &Bytes) -> Result<Grant, Stop> {
         let broker = self.runner.broker();
-        let placed = usize::try_from(self.place.1).ok().and_then(|at| topic.partitions.get(at));
+        let placed = topic.partition(self.place.1);
         let replicas = placed.map_or(&[][..], |placed| &placed.brokers);
         let (cost, mut deadline) = (broker.disk.cost_of(bytes, topic.settings.keyed()), None);
         loop {

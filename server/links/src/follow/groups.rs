@@ -142,5 +142,5 @@ impl Runner {
 }
 
 fn id_of(mirrors: &Mirrors, (name, index): &(String, i32)) -> Option<PartitionId> {
-    Some(mirrors.get(name)?.partitions.get(usize::try_from(*index).ok()?)?.group)
+    Some(mirrors.get(name)?.partition(*index)?.group)
 }

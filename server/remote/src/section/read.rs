@@ -55,16 +55,6 @@ impl SectionIndex {
         Ok(Self::load_from(store, extent, extent.stored_bytes).await?.0)
     }
 
-    /// The index and, for a section of at most [`SMALL_BYTES`], all its blocks, in one request.
-    #[boxed]
-    pub async fn load_small(store: &Store, extent: &Extent) -> Result<(Self, Option<Bytes>)> {
-        if extent.stored_bytes > SMALL_BYTES {
-            return Ok((Self::load(store, extent).await?, None));
-        }
-        let (index, blocks) = Self::load_from(store, extent, 0).await?;
-        Ok((index, Some(blocks)))
-    }
-
     /// Reads the section without its first `skipped` bytes. Also returns what precedes the index.
     pub(crate) async fn load_from(
         store: &Store,

@@ -60,9 +60,9 @@ async fn a_small_section_is_compressed_and_costs_one_request() {
     assert_eq!(store.stats().gets, 1);
     assert!(extent.bytes == 2400 && extent.stored_bytes < 600, "{extent:?}");
     assert_eq!((extent.end, extent.max_timestamp, extent.retention_timestamp), (16, 100, 500));
-    let (index, blocks) = SectionIndex::load_small(&store, &extent).await.unwrap();
+    let (index, blocks) = SectionIndex::load_from(&store, &extent, 0).await.unwrap();
     assert_eq!((&index.aborted, &index.epochs), (&vec![ABORTED], &vec![(0, 0), (1, 8)]));
-    assert_eq!(index.entries(0, blocks.unwrap()).unwrap()[1].payload, batch(4, 3, 0, 99, 600));
+    assert_eq!(index.entries(0, blocks).unwrap()[1].payload, batch(4, 3, 0, 99, 600));
 }
 
 #[tokio::test]

@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
-use jangbu_engine::{Index, LogId as EngineLogId, LogState, Offset, PartitionLog, Term};
+use jangbu_engine::{
+    EntryKind, Index, LogId as EngineLogId, LogState, NewEntry, Offset, PartitionLog, Term,
+};
 use openraft::EntryPayload;
 
 use super::ReplicaId;
@@ -123,6 +125,17 @@ pub fn restart(log: &PartitionLog, replica: ReplicaId, reported: Term) -> io::Re
     let term = Term(reported.max(stored).0.saturating_add(UNREPORTED_TERMS));
     raise_term(log, replica, term)?;
     set_voters(log, &[replica], term)
+}
+
+/// Moves the end of a sole replica's log ahead by `offsets`, which then hold no records.
+///
+/// # Errors
+/// If the engine has failed.
+pub fn skip_offsets(log: &PartitionLog, offsets: i32) -> io::Result<()> {
+    let Some(EngineLogId { term, index }) = log.state().last else { return Ok(()) };
+    let payload = Bytes::copy_from_slice(&jangbu_engine::batch::gap(offsets));
+    let entry = NewEntry { index: Index(index.0 + 1), term, kind: EntryKind::Batch, payload };
+    log.append(vec![entry], Box::new(|_| {})).map_err(to_io)
 }
 
 /// Starts an empty log from a snapshot of `machine`. Every survivor installs the same one.

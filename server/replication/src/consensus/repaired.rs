@@ -84,13 +84,8 @@ pub fn copy_checkpoint(
 fn log_losses(engine: &Engine, log: &PartitionLog) {
     let (partition, report) = (log.id(), engine.salvage_report().unwrap_or_default());
     for loss in report.losses.iter().filter(|loss| loss.partition == partition) {
-        match loss.end {
-            Some(end) => {
-                jangbu_log::error!(%partition, start = %loss.start, %end, "the only replica has lost these offsets")
-            }
-            None => {
-                jangbu_log::warn!(%partition, end = %loss.start, "the only replica may have lost records at its end")
-            }
+        if let Some(end) = loss.end {
+            jangbu_log::error!(%partition, start = %loss.start, %end, "the only replica has lost these offsets");
         }
     }
 }

@@ -138,8 +138,8 @@ impl Peers {
         self.route(to, lane, request, Vec::new(), timeout).await
     }
 
-    /// Like [`Self::call`], but through another node if `to` does not respond to pings, or its link is saturated. Dropping the
-    /// future of a relay cancels it at the destination.
+    /// Like [`Self::call`], but through another node if `to` does not respond to pings, or its link is saturated or lacks the
+    /// control connection. Dropping the future of a relay cancels it at the destination.
     ///
     /// # Errors
     /// [`ForwardError`].
@@ -166,12 +166,15 @@ impl Peers {
         if !self.is_direct(to) {
             return self.intermediary(to, request);
         }
-        let is_saturated =
-            |node| self.book.peer(node).is_some_and(|peer| peer.congestion() > QUEUE_TIME_MAX);
-        if !is_saturated(to) || matches!(request, Request::Append(_)) {
+        let is_impaired = |node| {
+            self.book.peer(node).is_some_and(|peer| {
+                peer.congestion() > QUEUE_TIME_MAX || peer.link(Lane::Control).is_closed()
+            })
+        };
+        if !is_impaired(to) || matches!(request, Request::Append(_)) {
             return Some(to);
         }
-        let is_better = |via: &i32| !is_saturated(*via) && self.reaches(*via, to) == Some(true);
+        let is_better = |via: &i32| !is_impaired(*via) && self.reaches(*via, to) == Some(true);
         self.intermediary(to, request).filter(is_better).or(Some(to))
     }
 

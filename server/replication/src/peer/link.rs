@@ -240,6 +240,11 @@ impl Link {
         matches!(self.inner.lock().state, State::Open)
     }
 
+    /// Whether requests fail at once.
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.inner.lock().state, State::Closed(_))
+    }
+
     /// How many responses have arrived, and for how long the requests in flight may be on the wire without a sign.
     pub(super) fn progress(&self) -> (u64, Duration) {
         let (is_reported, inner) = (self.reports_transfers(), self.inner.lock());

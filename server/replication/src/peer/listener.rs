@@ -223,6 +223,10 @@ impl Host {
                 Err(reason) => (judged, outdated) = (Err(reason), true),
             }
         }
+        let is_expected = member.is_some() && hello.to.is_some() && identity.cluster_id.is_empty();
+        if judged.is_ok() && is_expected && super::is_address(&hello.address) {
+            *self.core.past.expected_by.lock() = Some(hello.address.clone());
+        }
         let place = match &judged {
             Ok(other) if hello.lane != handshake::ONCE => {
                 let terms = handshake::terms(&identity.cluster_id, &other.cluster_id);

@@ -24,6 +24,8 @@ pub(super) struct Past {
     seen: Mutex<BTreeMap<i32, History>>,
     has_changed: AtomicBool,
     pub(super) outdated: CancellationToken,
+    /// The address of a member that has called this node by its id while it belonged to no cluster.
+    pub(super) expected_by: Mutex<Option<String>>,
 }
 
 impl Past {
@@ -111,6 +113,11 @@ impl Peers {
     pub fn withdraw(&self) {
         self.set_addresses(BTreeMap::new());
         self.identify(self.identity().node, String::new());
+    }
+
+    /// The address of a member of a cluster that expects this node, which belongs to none.
+    pub fn expected_by(&self) -> Option<String> {
+        self.core().past.expected_by.lock().clone()
     }
 
     /// Cancelled once a peer has reported that it has seen this node in a later state.

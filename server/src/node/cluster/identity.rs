@@ -225,15 +225,19 @@ impl Directory {
                 let node = stored.ok_or_else(|| undecodable(NODE))?;
                 self.known(node, cluster_id, nodes, config, role).map(Some)
             }
-            (_, cluster_id) if *role == Role::Alone => {
-                let node = stored.or(config.node).unwrap_or(1);
-                self.set(NODE, &node.to_string())?;
-                let (cluster_id, voters) = (cluster_id.unwrap_or_default(), vec![node]);
-                Ok(Some(Standing { node, cluster_id, voters, nodes: BTreeMap::new() }))
-            }
+            // It may be the first node of a cluster that has grown by --join, on a new disk.
+            (_, None) if *role == Role::Alone && listens && stored.is_none() => Ok(None),
+            _ if *role == Role::Alone => self.alone(stored.or(config.node).unwrap_or(1)).map(Some),
             (_, cluster_id) if cluster_id.is_some() || self.has_metadata()? => Err(Error::OneNode),
             _ => Ok(None),
         }
+    }
+
+    /// Makes the directory that of a cluster of one.
+    pub(super) fn alone(&self, node: i32) -> Result<Standing, Error> {
+        self.set(NODE, &node.to_string())?;
+        let (cluster_id, voters) = (self.cluster_id()?.unwrap_or_default(), vec![node]);
+        Ok(Standing { node, cluster_id, voters, nodes: BTreeMap::new() })
     }
 
     fn known(

@@ -22,6 +22,8 @@ use jangbu_controller::{Controller, METADATA};
 const EPOCHS_PER_GENERATION: u32 = 1 << 12;
 
 const PAUSE: Duration = Duration::from_millis(100);
+/// How many pauses a first node waits for a former peer, which dials it twice a second.
+const EXPECTING_PAUSES: u32 = 15;
 
 impl Cluster {
     /// Joins through every node that the arguments or the data directory name.
@@ -35,6 +37,24 @@ impl Cluster {
         addresses.sort();
         addresses.dedup();
         self.join(addresses).await
+    }
+
+    /// An empty node that names no other: rejoins if a member of a cluster calls it, and otherwise becomes a cluster of one.
+    pub(super) async fn rejoin_if_expected(self: &Arc<Self>) -> Result<Standing, Error> {
+        for _ in 0..EXPECTING_PAUSES {
+            tokio::time::sleep(PAUSE).await;
+            if let Some(address) = self.peers.expected_by() {
+                jangbu_log::warn!(
+                    address,
+                    "the data directory is empty, but a cluster expects this node; rejoining it"
+                );
+                return self.join(vec![address]).await;
+            }
+        }
+        jangbu_log::info!(
+            "forming a new cluster; to return to an existing one instead, start with --join and an empty data directory"
+        );
+        self.directory.alone(self.own.node)
     }
 
     /// Stores what the controller has granted. The metadata replica keeps its log, under a new epoch.

@@ -39,7 +39,7 @@ API = re.compile(r"\t(\w+)\((\d+)\): (\d+)(?: to (\d+))?")
 DOCUMENTED = re.compile(r"^\| (\d+) \| (\w+) \| [^|]* \| (\d+)-(\d+) \|", re.M)
 
 # The newest served version by API key, as docs/reference/protocol.md lists them.
-OLDER_THAN_KAFKA = {18: 4, 27: 1, 28: 5, 42: 2}
+OLDER_THAN_KAFKA = {27: 1}
 
 WRONG_FEATURE = ("Could not upgrade nonsense to N. The update failed for all features since the following feature had an error: Invalid update "
                  "version N for feature nonsense. ")

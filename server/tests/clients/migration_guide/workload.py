@@ -30,7 +30,9 @@ SETUP = [
 
 def read(cluster: dict, topic: str, partition: int = 0, group: str | None = None) -> list[tuple]:
     """The committed records from the start, or from the group's position, which must exist."""
-    settings = {"enable.partition.eof": True, "enable.auto.commit": False, "auto.offset.reset": "error"}
+    # The start of a new mirror moves when it follows the source's.
+    reset = "error" if group else "earliest"
+    settings = {"enable.partition.eof": True, "enable.auto.commit": False, "auto.offset.reset": reset}
     consumer = Consumer({**cluster, **settings, "group.id": group or "check", "isolation.level": "read_committed"})
     consumer.assign([TopicPartition(topic, partition, OFFSET_STORED if group else OFFSET_BEGINNING)])
     records = []

@@ -42,13 +42,18 @@ async fn a_node_that_lacks_inodes_refuses_records_and_restarts_without_any() {
     write(&client, "events", 0..10).await;
     site.volumes[0].occupy_inodes(20);
     assert!(fill(&client, "refused").await.len() < 500, "free bytes are left");
-    for round in 1..=2 {
+    let restart_without_inodes = |site: &mut Site| {
         site.cluster.kill(0);
         site.volumes[0].occupy_inodes(0);
         site.cluster.restart(0);
-        commit(&site.client().await, "events", round).await;
-    }
+    };
+    restart_without_inodes(&mut site);
+    commit(&site.client().await, "events", 1).await;
+    // Each round halves the ballast. Whether a commit still fits depends on the number of files that recovery writes.
+    restart_without_inodes(&mut site);
+    assert_eq!(numbers(&site.client().await, "events").await, Vec::from_iter(0..10));
     site.volumes[0].vacate_inodes();
+    commit(&site.client().await, "events", 2).await;
     write(&client, "events", 10..20).await;
     assert_eq!(numbers(&client, "events").await, Vec::from_iter(0..20));
 }

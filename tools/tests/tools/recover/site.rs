@@ -43,7 +43,7 @@ pub(super) fn stdout(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Machines numbered from 1. The first `founders` are started with `--cluster`, the others with `--join`.
+/// Machines numbered from 1. The first `founders` are started with `--cluster`, unless that is one, and the others with `--join`.
 pub(super) struct Site {
     root: TempDir,
     founders: usize,
@@ -118,7 +118,9 @@ impl Site {
         let mut command = jangbu();
         command.args(["serve", "--json", "--http", "127.0.0.1:0", "--memory", "64MiB"]);
         command.args(["--listen", client]).arg("--data").arg(self.data(machine));
-        if machine <= self.founders {
+        if (machine, self.founders) == (1, 1) {
+            command.args(["--peer-listen", peer]);
+        } else if machine <= self.founders {
             let list = (1..=self.founders).map(|id| format!("{id}@{}", self.addresses[&id][1]));
             let list = list.collect::<Vec<_>>().join(",");
             command.args(["--node", &machine.to_string(), "--cluster", &list]);
@@ -200,6 +202,11 @@ impl Site {
     /// The output of a client command with `--json`, if it succeeds.
     pub(super) fn json(&self, args: &str) -> Option<Value> {
         serde_json::from_slice(&self.client(args).arg("--json").output().unwrap().stdout).ok()
+    }
+
+    /// What `jangbu cluster health` prints, whatever its verdict.
+    pub(super) fn health(&self) -> String {
+        String::from_utf8(self.client("cluster health").output().unwrap().stdout).unwrap()
     }
 
     pub(super) fn status(&self) -> Option<Value> {

@@ -254,8 +254,18 @@ impl Valid {
     }
 }
 
+/// Whether reassignment tools manage this config. Its value refers to one cluster's brokers.
+pub fn is_throttle(name: &str) -> bool {
+    name.contains(".replication.throttled.")
+}
+
+/// Whether two list values have the same elements, in any order.
+pub fn is_same_list(a: &str, b: &str) -> bool {
+    elements(a).collect::<std::collections::BTreeSet<_>>() == elements(b).collect()
+}
+
 /// The elements of a list value.
-pub(super) fn elements(text: &str) -> impl Iterator<Item = &str> {
+pub fn elements(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 

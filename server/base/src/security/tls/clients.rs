@@ -2,10 +2,11 @@
 //!
 //! Invariants:
 //! - A pinned certificate matches byte for byte, is within its validity, and its holder signs the handshake.
-//! - Pinning a certificate that is issued by another, or marked as no CA, does not let its holder issue certificates.
+//! - As in Java, a trusted certificate can issue others only if it is marked as a CA, or is self-signed and of version 1.
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -31,6 +32,7 @@ pub(super) struct Verifier {
     /// Java and Go send only a certificate whose issuer is among these.
     hints: Vec<DistinguishedName>,
     is_required: bool,
+    has_warned: AtomicBool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -39,7 +41,7 @@ impl Verifier {
         let (mut roots, mut issuers) = (RootCertStore::empty(), HashSet::new());
         for der in &trusted.encoded {
             match Certificate::from_der(der) {
-                Ok(leaf) if !x509::is_ca(&leaf).unwrap_or(x509::is_self_issued(&leaf)) => {
+                Ok(leaf) if !x509::may_issue(&leaf) => {
                     issuers.extend(leaf.tbs_certificate().issuer().to_der());
                 }
                 _ => _ = roots.add_parsable_certificates([der.as_slice().into()]),
@@ -52,6 +54,7 @@ impl Verifier {
             pinned: trusted.encoded.iter().cloned().collect(),
             hints: hints.collect(),
             is_required,
+            has_warned: AtomicBool::new(false),
             algorithms: provider().signature_verification_algorithms,
         }
     }
@@ -88,6 +91,13 @@ impl ClientCertVerifier for Verifier {
         x509::check_validity(&pinned, now)?;
         if !x509::serves(&pinned, ID_KP_CLIENT_AUTH) {
             return Err(CertificateError::InvalidPurpose.into());
+        }
+        if x509::may_issue(&pinned) && !self.has_warned.swap(true, Ordering::Relaxed) {
+            jangbu_log::warn!(
+                subject = %pinned.tbs_certificate().subject(),
+                "a client logs in with a pinned certificate that can issue others, for any name; \
+                 reissue it with basicConstraints=CA:FALSE"
+            );
         }
         Ok(ClientCertVerified::assertion())
     }

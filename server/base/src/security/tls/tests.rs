@@ -248,13 +248,20 @@ async fn a_pinned_certificate_admits_its_holder_and_nobody_else() {
     let alice = rcgen::Issuer::new(params("alice"), KeyPair::from_pem(&key).unwrap());
     let other_key = KeyPair::generate().unwrap();
     let from_alice = params("admin").signed_by(&other_key, &alice).unwrap().pem();
+    // Self-signed and without basic constraints, as keytool writes it.
+    let carol_key = KeyPair::generate().unwrap();
+    let carol = params("carol").self_signed(&carol_key).unwrap().pem();
+    let issuer = rcgen::Issuer::new(params("carol"), &carol_key);
+    let from_carol = params("admin").signed_by(&other_key, &issuer).unwrap().pem();
     let server = load(&SecurityConfig {
-        tls_ca: ca.write("trust.pem", format!("{cert}{marked}{expired}{web}")),
+        tls_ca: ca.write("trust.pem", format!("{cert}{marked}{expired}{web}{carol}")),
         ..settings(&ca, issued(&ca, "localhost", |_| ()), None)
     });
     for (identity, outcome) in [
         (format!("{cert}{key}"), "User:CN=alice"),
         (marked, "User:CN=bob"),
+        (carol + &carol_key.serialize_pem(), "User:CN=carol"),
+        (from_carol + &other_key.serialize_pem(), "unknown CA"),
         (expired, "expired at"),
         (web, "extended key usage"),
         (cert + &other_key.serialize_pem(), "wrong key"),

@@ -216,7 +216,7 @@ impl Group {
     }
 }
 
-fn has_dead_letters(state: &State) -> bool {
+pub(crate) fn has_dead_letters(state: &State) -> bool {
     state.unfinished.iter().any(|range| range.archiving.is_some())
 }
 

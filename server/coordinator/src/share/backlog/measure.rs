@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::length;
+use crate::share::chunk::is_deliverable;
 use crate::share::lazy_cache;
 use crate::share::persist::start_offset;
 use crate::share::store::source_of;
@@ -153,11 +154,12 @@ impl Measurer {
         skips_aborted: bool,
     ) -> Result<Option<Position>, Error> {
         let _turn = self.reads.acquire().await;
-        let (batches, aborted) = if skips_aborted {
+        let (batches, mut aborted) = if skips_aborted {
             partition.read_committed(from, READ_BYTES).await?
         } else {
             (partition.read(from, READ_BYTES).await?, Vec::new())
         };
+        aborted.sort_unstable_by_key(|txn| (txn.producer_id, txn.marker));
         if let Some(record) = batches.iter().find_map(|batch| first_record(batch, from, &aborted)) {
             return Ok(Some(Position {
                 offset: record.offset.0,
@@ -172,12 +174,7 @@ impl Measurer {
 /// The first record of `batch` at or after `from` that a consumer would get.
 fn first_record(batch: &Entry, from: Offset, aborted: &[Aborted]) -> Option<RecordAt> {
     let header = Header::parse_stored(&batch.payload).ok()?;
-    let covers = |txn: &Aborted| {
-        txn.producer_id == header.producer_id
-            && (txn.first..txn.marker).contains(&batch.base_offset)
-    };
-    let is_aborted = header.is_transactional() && aborted.iter().any(covers);
-    if header.is_control() || header.record_count == 0 || is_aborted {
+    if !is_deliverable(&header, aborted) {
         return None;
     }
     // A batch that is too large to scan still counts, unless compaction may have removed its last records.

@@ -53,7 +53,7 @@ impl Target {
         }
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let partition = origin.partition % count.max(1);
-        let placed = usize::try_from(partition).ok().and_then(|at| topic.partitions.get(at));
+        let placed = topic.partition(partition);
         // The writer would wait for a leader, and keep other groups from their attempts.
         if placed.and_then(|placed| broker.leader_of(placed.group)).is_none() {
             return Err(Obstacle::new(&format!("{name}-{partition} has no leader"), OTHER_CHECKS));

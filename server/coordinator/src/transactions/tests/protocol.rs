@@ -295,6 +295,29 @@ fn the_markers_of_a_new_epoch_follow_a_clock_that_was_set_back() {
 }
 
 #[test]
+fn a_client_with_many_ids_loses_its_own_and_blocks_no_other() {
+    use crate::transactions::Creator;
+    for has_one_connection in [true, false] {
+        let mut world = World::new();
+        world.creator = Creator::new(if has_one_connection { "greedy" } else { "modest" }, -1);
+        let known = world.grant(&init(None));
+        for number in 0..1_000 {
+            world.creator = Creator::new("greedy", if has_one_connection { 0 } else { number });
+            let _ = world.call_for(&format!("{number:0>30000}"), &init(None));
+            world.pass(10);
+        }
+        assert!(world.table.bytes() < world.limits.bytes_max);
+        world.creator = Creator::new("modest", -2);
+        let granted = (0..2).any(|_| {
+            world.pass(100);
+            world.call_for("new", &init(None)).is_ok()
+        });
+        assert!(granted);
+        world.begin(known);
+    }
+}
+
+#[test]
 fn new_ids_are_refused_at_the_memory_budget_until_old_ones_expire() {
     let (mut world, producer) = World::at_epoch(0);
     let long_id = |number: usize| format!("{number:0>30000}");

@@ -72,6 +72,12 @@ pub(super) struct Redriven {
     other_records: u64,
     /// Letters that were skipped because their source is gone.
     source_gone: u64,
+    /// Letters that were skipped because they differ from their original, or name a topic that the group does not read.
+    #[serde(default)]
+    forged: u64,
+    /// Records that were sent although their original is gone, or the group's topics could not be checked.
+    #[serde(default)]
+    unverified: u64,
     /// False if the run ended after 20 s. Another one continues from there.
     #[serde(default)]
     complete: bool,

@@ -58,7 +58,7 @@ pub(super) async fn deliver(
             return progress.finish(&ApiError::not_found("the topic was deleted"));
         };
         let calls = progress.plan(|partition| {
-            let placed = current.partitions.get(usize::try_from(partition).ok()?)?;
+            let placed = current.partition(partition)?;
             broker.leader_of(placed.group).map(|leader| leader.broker)
         });
         let sending: Vec<_> = calls

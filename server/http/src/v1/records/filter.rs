@@ -24,6 +24,7 @@ use jangbu_panics::sync::Mutex;
 use lru::LruCache;
 
 use self::compile::Program;
+pub(super) use self::meter::stop_at;
 use self::variables::Sources;
 use super::payload::{Decoder, RawRecord};
 use crate::v1::error::ApiError;

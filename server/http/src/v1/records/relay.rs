@@ -33,7 +33,7 @@ pub(super) fn by_leader(
 ) -> BTreeMap<Option<i32>, Vec<Span>> {
     let mut groups: BTreeMap<_, Vec<Span>> = BTreeMap::new();
     for span in spans.iter().filter(|span| !span.is_finished()) {
-        let placed = usize::try_from(span.partition).ok().and_then(|i| topic.partitions.get(i));
+        let placed = topic.partition(span.partition);
         let leader = placed.and_then(|placed| broker.leader_of(placed.group));
         groups.entry(leader.map(|leader| leader.broker)).or_default().push(*span);
     }

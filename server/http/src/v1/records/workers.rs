@@ -9,9 +9,10 @@ use std::sync::OnceLock;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Duration, timeout};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::filter::Filter;
+use super::filter::{self, Filter};
 use crate::v1::error::ApiError;
 use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::pool::Pool;
@@ -47,7 +48,7 @@ impl Default for Workers {
 }
 
 impl Workers {
-    /// Runs `work`, unless the future is dropped before it has begun.
+    /// Runs `work`, unless the future is dropped before it has begun. Dropping it later ends its filter.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         lane: Lane,
@@ -56,7 +57,14 @@ impl Workers {
         let pool = self.pools[lane as usize].get_or_init(start).as_ref().map_err(|error| {
             ApiError::internal(format!("cannot start the threads that scan records: {error}"))
         })?;
-        let running = AbortOnDropHandle::new(pool.spawn(work));
+        let abandoned = CancellationToken::new();
+        let _guard = abandoned.clone().drop_guard();
+        let running = AbortOnDropHandle::new(pool.spawn(move || {
+            filter::stop_at(abandoned);
+            let result = work();
+            filter::stop_at(CancellationToken::new());
+            result
+        }));
         running.await.map_err(|error| ApiError::internal(format!("a scan failed: {error}")))
     }
 

@@ -93,7 +93,7 @@ fn groups_of<S: AsRef<str>>(
     let image = context.broker.controller.image();
     let group = |(name, index): &(S, i32)| {
         let topic = image.topic(name.as_ref())?;
-        let placed = topic.partitions.get(usize::try_from(*index).ok()?)?;
+        let placed = topic.partition(*index)?;
         may_describe(context, &topic.name).then_some(placed.group)
     };
     partitions.iter().map(group).collect()

@@ -75,6 +75,11 @@ impl RemoteReads {
         self.pages.bytes() + self.indexes.bytes() + self.blocks.bytes()
     }
 
+    /// Evicts the cached records, for a process that is short of memory.
+    pub fn clear(&self) {
+        self.blocks.age(Duration::ZERO);
+    }
+
     /// Releases what readers no longer use. To be called periodically.
     pub fn age(&self) {
         self.pages.age(INDEX_IDLE);

@@ -76,3 +76,18 @@ async fn appends_keep_their_payloads_and_their_order() {
         assert_eq!(receive(&mut three).await.0.payloads, payload);
     }
 }
+
+#[tokio::test]
+async fn a_request_goes_around_a_blocked_control_connection() {
+    let [one, mut two, three] = chain().await;
+    one.knows(&[&two, &three]);
+    one.sees(3, true).await;
+    while one.peers.reaches(2, 3) != Some(true) || !one.peers.is_open(3, Lane::Control) {
+        tokio::task::yield_now().await;
+    }
+    one.peers.book.peer(3).unwrap().link(Lane::Control).close("blocked");
+    tokio::select! {
+        (envelope, _) = receive(&mut two) => assert_eq!(envelope.to, 3),
+        direct = send(&one, forward(1)) => panic!("{direct:?}"),
+    }
+}

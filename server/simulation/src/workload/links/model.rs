@@ -63,12 +63,10 @@ impl Log {
         self.open.values().filter_map(|offsets| offsets.first().copied()).min().unwrap_or(self.end)
     }
 
-    /// Where the next epoch begins.
+    /// Where the log ended when the next epoch began. As in Kafka, a gap at the start of that epoch does not move it.
     pub(super) fn epoch_end(&self, epoch: i32) -> i64 {
-        self.batches
-            .iter()
-            .find(|batch| batch.epoch > epoch)
-            .map_or(self.end, |batch| batch.offsets.start)
+        let last = self.batches.iter().rfind(|batch| batch.epoch <= epoch);
+        last.map_or(self.start, |batch| batch.offsets.end)
     }
 
     fn append(&mut self, producer: Option<i64>, entries: &[(i64, Entry)]) {

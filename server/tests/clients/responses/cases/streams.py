@@ -1,6 +1,6 @@
 """Streams groups."""
 
-from ..session import GROUP, scenario, until
+from ..session import GROUP, error_codes, scenario, until
 from .groups import committing, every_kind, joining, sharing, stable, subscribing
 
 NO_TASKS = dict(ActiveTasks=[], StandbyTasks=[], WarmupTasks=[])
@@ -30,8 +30,8 @@ def counting(s, topic):
     )
 
 
-def running(s, first):
-    """Returns the member once it has tasks, and has reported them."""
+def running(s, first, internal=()):
+    """Returns the member once it has tasks, and has reported them. Its first heartbeat creates the `internal` topics."""
     member = dict(GroupId=first["GroupId"], MemberId=first["MemberId"], MemberEpoch=0)
 
     def heartbeat():
@@ -39,7 +39,13 @@ def running(s, first):
         member["MemberEpoch"] = response["MemberEpoch"]
         return response["ActiveTasks"]
 
-    tasks = until(heartbeat, bool)
+    def missing():
+        return error_codes(s.send("Metadata", 12, Topics=topics, AllowAutoTopicCreation=False))
+
+    # A heartbeat between the creation of two topics would add an epoch.
+    topics, tasks = [dict(Name=s.name(base)) for base in internal], heartbeat()
+    until(missing, lambda codes: not codes)
+    tasks = tasks or until(heartbeat, bool)
     s.must("StreamsGroupHeartbeat", 0, **member | NO_TASKS | dict(ActiveTasks=tasks))
     return member
 
@@ -107,7 +113,7 @@ def streams_group_describe(s):
     details = dict(
         InstanceId="i", RackId="r", UserEndpoint=dict(Host="a", Port=1), ClientTags=[dict(Key="k", Value="v")]
     )
-    member = running(s, starting(s, *counting(s, topic), **details))
+    member = running(s, starting(s, *counting(s, topic), **details), ("shuffled", "changelog"))
     s.check("valid", GroupIds=[group])
     s.check("operations", GroupIds=[group, s.name("missing")], IncludeAuthorizedOperations=True)
     assert s.send("JoinGroup", 3, **joining(s, "app"))["ErrorCode"] == 23

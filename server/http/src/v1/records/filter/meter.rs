@@ -5,13 +5,14 @@
 //!
 //! Invariant: a loop is paid for before it starts, because `all` and `exists` continue after an error.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::{Arc, LazyLock};
 
 use cel::common::ast::{Expr, LiteralValue};
 use cel::common::types::{CelBytes, CelInt, CelList, CelMap, CelString, DYN_TYPE, INT_TYPE};
 use cel::common::value::{CowVal, Val};
 use cel::{Env, ExecutionError};
+use tokio_util::sync::CancellationToken;
 
 use super::coerce::{self, NUMBER, TIME};
 
@@ -30,10 +31,14 @@ const COPY_FACTOR: usize = 8;
 const VALUE_BYTES: usize = 32;
 /// The units for evaluating a node of the expression.
 const NODE_COST: usize = 64;
+/// An evaluation checks whether it is abandoned after this many units.
+const CHECK_UNITS: usize = 1 << 20;
 
 thread_local! {
     /// `None` once the budget is exceeded. The interpreter's functions are plain pointers, without a place for state.
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
+    /// Cancelled once nobody waits for what this thread evaluates.
+    static ABANDONED: RefCell<CancellationToken> = RefCell::default();
 }
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
@@ -55,6 +60,11 @@ pub(super) fn environment() -> Arc<Env> {
     Arc::clone(&ENVIRONMENT)
 }
 
+/// Makes the evaluations on this thread fail once `abandoned` is cancelled.
+pub(in crate::v1::records) fn stop_at(abandoned: CancellationToken) {
+    ABANDONED.set(abandoned);
+}
+
 /// Runs one evaluation with a full budget.
 pub(super) fn run<T>(evaluate: impl FnOnce() -> T) -> Result<T, String> {
     LEFT.set(Some(BUDGET));
@@ -66,7 +76,10 @@ pub(super) fn run<T>(evaluate: impl FnOnce() -> T) -> Result<T, String> {
 
 /// Takes `cost()` units. It is not called once the budget is exceeded.
 pub(super) fn charge(cost: impl FnOnce() -> usize) -> Result<(), ExecutionError> {
-    LEFT.set(LEFT.get().and_then(|left| left.checked_sub(cost())));
+    let before = LEFT.get();
+    let left = before.and_then(|left| left.checked_sub(cost()));
+    let is_due = left.map(|left| left / CHECK_UNITS) != before.map(|left| left / CHECK_UNITS);
+    LEFT.set(left.filter(|_| !is_due || !ABANDONED.with_borrow(CancellationToken::is_cancelled)));
     LEFT.get().map(drop).ok_or_else(|| ExecutionError::InternalError(String::new()))
 }
 

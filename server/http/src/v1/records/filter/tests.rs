@@ -232,3 +232,25 @@ proptest! {
         assert_eq!(run(&condition.replace('V', "value"), ORDER), whole);
     }
 }
+
+#[tokio::test]
+async fn an_evaluation_ends_when_its_request_is_abandoned() {
+    use crate::v1::records::workers::{Lane, Workers};
+    const SOURCE: &str = "value.all(x, value.all(y, x + y >= 0))";
+    let value = format!("{:?}", [1; 100]);
+    assert_eq!(run(SOURCE, value.as_bytes()), Ok(true));
+    let (workers, (begun, has_begun)) = (Workers::default(), tokio::sync::oneshot::channel());
+    let ((abandon, abandoned), (end, ended)) =
+        (std::sync::mpsc::channel(), std::sync::mpsc::channel());
+    let work = move || {
+        begun.send(()).unwrap();
+        abandoned.recv().unwrap();
+        end.send(run(SOURCE, value.as_bytes())).unwrap();
+    };
+    tokio::select! {
+        _ = workers.run(Lane::Filtered, work) => panic!("it waits"),
+        _ = has_begun => {}
+    }
+    abandon.send(()).unwrap();
+    assert!(ended.recv().unwrap().is_err());
+}

@@ -1,0 +1,117 @@
+//! What a sole replica does about records that it may have lost at its end: it remembers the loss, and skips their offsets.
+//!
+//! Invariant: a loss is durable before its replica continues.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use jangbu_engine::{Engine, Offset, PartitionId, PartitionLog};
+
+use super::Replicas;
+use super::delta::Wanted;
+use crate::{now_ms, topics};
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::version;
+use jangbu_replication::consensus::force;
+
+/// More records than a lost journal or SST file can have held.
+const SKIPPED_OFFSETS: i32 = 1_000_000_000;
+
+/// A partition that has continued at `offset` since `at_ms`, and may have been longer.
+#[derive(Debug, Clone, Copy)]
+pub struct SoleLoss {
+    pub offset: Offset,
+    pub at_ms: i64,
+}
+
+/// At most one entry per local log in each field.
+#[derive(Debug)]
+pub(super) struct Losses {
+    known: BTreeMap<PartitionId, SoleLoss>,
+    /// Where the last repair has left the logs that may have been longer.
+    uncertain_ends: BTreeMap<PartitionId, Offset>,
+}
+
+fn name(id: PartitionId) -> String {
+    format!("lost_end.{id}")
+}
+
+fn stored(engine: &Engine, id: PartitionId) -> Option<SoleLoss> {
+    let value = engine.node_value(&name(id)).ok()??;
+    let [offset, at_ms] = value.as_chunks().0.first_chunk()?.map(i64::from_be_bytes);
+    Some(SoleLoss { offset: Offset(offset), at_ms })
+}
+
+/// Removes what is stored about a log. Blocks.
+pub(super) fn delete(engine: &Engine, id: PartitionId) -> jangbu_engine::Result<()> {
+    stored(engine, id).map_or(Ok(()), |_| engine.set_node_value(&name(id), &[]))
+}
+
+impl Losses {
+    pub(super) fn load(engine: &Engine) -> Self {
+        let known =
+            engine.partitions().into_iter().filter_map(|id| Some((id, stored(engine, id)?)));
+        let losses = engine.salvage_report().unwrap_or_default().losses.into_iter();
+        let ends = losses.filter(|loss| loss.end.is_none()).map(|it| (it.partition, it.start));
+        Self { known: known.collect(), uncertain_ends: ends.collect() }
+    }
+
+    pub(super) fn forget(&mut self, id: PartitionId) {
+        self.known.remove(&id);
+        self.uncertain_ends.remove(&id);
+    }
+}
+
+impl Replicas {
+    /// The last loss of each local partition whose only replica may have lost records.
+    pub fn sole_losses(&self) -> Vec<(PartitionId, SoleLoss)> {
+        self.losses.lock().known.iter().map(|(id, loss)| (*id, *loss)).collect()
+    }
+
+    /// Records that the only replica of a log continues at `offset`.
+    pub(super) async fn note_loss(&self, id: PartitionId, offset: Offset) -> io::Result<()> {
+        let partition =
+            self.controller.image().partition(id).map(|(topic, at)| format!("{}-{at}", topic.name));
+        jangbu_log::error!(
+            partition,
+            "the only replica was on a lost, damaged or restored disk; records from offset {offset} on may be lost"
+        );
+        let (engine, at_ms) = (self.engine.clone(), now_ms());
+        let value = [offset.0, at_ms].map(i64::to_be_bytes).concat();
+        let storing = spawn_blocking(move || engine.set_node_value(&name(id), &value));
+        storing.await?.map_err(io::Error::other)?;
+        self.losses.lock().known.insert(id, SoleLoss { offset, at_ms });
+        Ok(())
+    }
+
+    /// Keeps a sole replica from assigning the offsets of lost records again, which consumers may have passed. The log must
+    /// have begun.
+    pub(super) async fn skip_lost_offsets(
+        &self,
+        log: &PartitionLog,
+        wanted: &Wanted,
+    ) -> io::Result<()> {
+        let (id, end) = (log.id(), log.state().end_offset);
+        let is_uncertain = self.losses.lock().uncertain_ends.remove(&id) == Some(end);
+        if !is_uncertain
+            || wanted.partition.brokers != [self.broker]
+            || wanted.partition.is_moving()
+        {
+            return Ok(());
+        }
+        // A restart may have recorded it, and a log without a gap may still end there at later starts.
+        let is_known = self.losses.lock().known.get(&id).is_some_and(|loss| loss.offset == end);
+        if !is_known {
+            self.note_loss(id, end).await?;
+        }
+        let image = self.controller.image();
+        // A mirror fetches the same records again, and coordinators keep no offsets of their own topics.
+        let has_own_offsets = (image.partition(id))
+            .is_some_and(|(topic, _)| !topic.is_mirror() && !topics::is_internal(&topic.name));
+        // After a rollback, 0.2.0 would take the gap for corruption.
+        if has_own_offsets && image.metadata_version >= version::REPAIR {
+            force::skip_offsets(log, SKIPPED_OFFSETS)?;
+        }
+        Ok(())
+    }
+}
