@@ -21,8 +21,8 @@ pub(crate) fn install() {
 
 fn run(tunnel: Tunnel, group: String, options: Redrive, stopped: Arc<AtomicBool>) -> Running {
     let Redrive { from, limit, only_group, dry_run } = options;
-    let brokers = Brokers { brokers: None, cluster: None, security: Box::default() };
-    let args = RedriveArgs { group, from, limit, only_group, dry_run, brokers };
+    let (trust_letters, brokers) = (false, Brokers::default());
+    let args = RedriveArgs { group, from, limit, only_group, trust_letters, dry_run, brokers };
     let running = async move {
         let config = Config::for_brokers(BOOTSTRAP).with_client_id("jangbu-http");
         let client =

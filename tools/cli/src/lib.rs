@@ -203,7 +203,7 @@ impl Command {
 }
 
 /// The brokers a client command talks to.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct Brokers {
     /// Comma-separated bootstrap brokers [env: JANGBU_BROKERS=] [default: those of the named cluster, otherwise
     /// 127.0.0.1:9092]

@@ -33,6 +33,9 @@ pub struct RedriveArgs {
     /// Deliver the records to this group alone, at their original offsets
     #[arg(long)]
     pub only_group: bool,
+    /// Also send letters that differ from their original, or name a topic for which the group has no offsets
+    #[arg(long)]
+    pub trust_letters: bool,
     /// Show what would be sent back, and change nothing
     #[arg(long)]
     pub dry_run: bool,

@@ -3,6 +3,8 @@
 //! Invariants:
 //! - Records commit in one transaction with the offset after their letters, so no run repeats or skips one. Records for one
 //!   group are requeued before that commit, so an interrupted run can repeat them.
+//! - Anyone who may write to the dead-letter topic can forge a letter. So a record goes only to a topic of the group, and a copy is
+//!   sent only if its original is gone, unless the letters are trusted.
 //! - It stops at the end offsets of its start, so a record that fails again is not sent twice by one run.
 
 mod letter;
@@ -11,6 +13,7 @@ mod sources;
 mod summary;
 mod writer;
 
+use std::collections::HashSet;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +30,7 @@ use jangbu_terminal::stop;
 
 use self::letter::{Letter, SEEN_MAX, Seen, Source};
 use self::reader::Reader;
-use self::sources::Sources;
+use self::sources::{Original, Sources};
 use self::summary::Summary;
 use self::writer::Writer;
 
@@ -64,16 +67,20 @@ async fn redrive(
     is_command: bool,
 ) -> anyhow::Result<(Summary, String)> {
     let target = client.topic(&target(client, args).await?).await?;
-    // The coordinator exempts groups with this prefix from offset expiry.
-    let id = format!("jangbu-redrive-{}", args.group);
+    let id = progress_group(&args.group);
     // First, because it ends the transaction of an interrupted run.
     let writer = Writer::new(client, &id, args).await?;
     let spans = pending(client, &target, &id).await?;
     let total = spans.iter().map(|(_, span)| span.end.abs_diff(span.start)).sum();
+    let offsets = match client.share_offsets(&args.group).await {
+        Err(error) if !error.is_retriable() => Default::default(),
+        offsets => offsets?,
+    };
     let mut redrive = Redrive {
         args,
         letters: Reader::new(client, Isolation::Committed),
         sources: Sources::new(client),
+        topics: offsets.into_keys().map(|place| place.topic).collect(),
         writer,
         summary: Summary::default(),
         progress: is_command.then(|| Progress::new(total, Unit::Records)),
@@ -98,6 +105,11 @@ async fn redrive(
         format!("the redrive stopped after {committed} records; another run continues from there")
     })?;
     Ok((redrive.summary, target.name.clone()))
+}
+
+/// The consumer group whose offsets are the progress. The coordinator exempts its prefix from offset expiry.
+fn progress_group(group: &str) -> String {
+    format!("jangbu-redrive-{group}")
 }
 
 async fn target(client: &Client, args: &RedriveArgs) -> anyhow::Result<String> {
@@ -133,6 +145,8 @@ struct Redrive<'a> {
     args: &'a RedriveArgs,
     letters: Reader,
     sources: Sources,
+    /// Those for which the group has offsets; empty if that is unknown.
+    topics: HashSet<Arc<str>>,
     writer: Writer,
     summary: Summary,
     progress: Option<Progress>,
@@ -189,34 +203,55 @@ impl Redrive<'_> {
         }
         match Letter::parse(received.record, &self.args.group) {
             None => self.summary.others += 1,
-            Some(letter) if !seen.insert(&letter.source) => self.summary.duplicates += 1,
-            Some(letter) if self.args.only_group => self.requeue(letter).await?,
-            Some(Letter { source, copy }) => match self.sources.record(&source, copy).await? {
-                Some(record) => {
-                    self.writer.send(&source.place, record).await?;
-                    self.summary.add_redriven(source.place);
-                }
-                None => self.summary.add_gone(source),
-            },
+            Some(letter) => self.send_back(letter, seen).await?,
         }
         Ok(())
     }
 
-    async fn requeue(&mut self, Letter { source, copy }: Letter) -> anyhow::Result<()> {
-        if self.sources.record(&source, None).await?.is_some() {
-            self.writer.requeue(&source);
-            self.summary.add_redriven(source.place);
-        } else if self.sources.record(&source, copy).await?.is_some() {
-            // Skipping it would pass the only copy for good.
-            return Err(OnlyCopy(source).into());
-        } else {
-            self.summary.add_gone(source);
+    async fn send_back(&mut self, letter: Letter, seen: &mut Seen) -> anyhow::Result<()> {
+        let Letter { source, copy } = letter;
+        let mut original = self.sources.original(&source).await?;
+        let is_foreign = !self.topics.is_empty() && !self.topics.contains(&source.place.topic);
+        let differs = matches!((&original, &copy), (Original::Found(found), Some(copy))
+            if (&found.key, &found.value) != (&copy.key, &copy.value));
+        let looks_forged = differs || (is_foreign && !matches!(original, Original::NoPartition));
+        if looks_forged && !self.args.trust_letters {
+            self.summary.forged += 1;
+            return Ok(());
         }
+        if differs {
+            original = Original::Deleted;
+        }
+        let is_verified =
+            matches!(original, Original::Found(_)) && self.topics.contains(&source.place.topic);
+        let is_new = match &original {
+            Original::Found(found) => seen.insert_found(&source, found),
+            Original::Deleted | Original::NoPartition => seen.insert(&source),
+        };
+        if !is_new {
+            self.summary.duplicates += 1;
+            return Ok(());
+        }
+        match (original, copy) {
+            (Original::Found(_), _) if self.args.only_group => self.writer.requeue(&source),
+            (Original::Found(record), _) => self.writer.send(&source.place, record).await?,
+            // Skipping it would pass the only copy for good.
+            (Original::Deleted, Some(_)) if self.args.only_group => {
+                return Err(OnlyCopy(source).into());
+            }
+            (Original::Deleted, Some(copy)) => self.writer.send(&source.place, copy).await?,
+            (Original::Deleted | Original::NoPartition, _) => {
+                self.summary.add_gone(source);
+                return Ok(());
+            }
+        }
+        self.summary.unverified += u64::from(!is_verified);
+        self.summary.add_redriven(source.place);
         Ok(())
     }
 }
 
-/// A letter whose original is deleted, in a run for one group.
+/// A letter whose original is deleted or differs from its copy, in a run for one group.
 #[derive(Debug)]
 struct OnlyCopy(Source);
 
@@ -225,7 +260,7 @@ impl fmt::Display for OnlyCopy {
         let Source { place: TopicPartition { topic, partition }, offset, .. } = &self.0;
         write!(
             f,
-            "offset {offset} of {topic}-{partition} has been deleted; without --only-group, its copy is sent to every group"
+            "offset {offset} of {topic}-{partition} has been deleted or differs from its letter; without --only-group, its copy is sent to every group"
         )
     }
 }

@@ -31,6 +31,9 @@ pub(super) async fn run(args: &DiscardArgs, json: bool) -> anyhow::Result<()> {
     if lost.is_empty() {
         return Ok(print("unchanged", "nothing to discard: no records are known to be lost")?);
     }
+    output::note(
+        "warning: in a compacted topic, a key whose newest record or tombstone is discarded can revert to an older value",
+    );
     if args.dry_run {
         return Ok(print("dry-run", "dry run: nothing was changed")?);
     }

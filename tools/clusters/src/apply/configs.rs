@@ -2,9 +2,10 @@
 //!
 //! Values are compared by effect: an inherited value that equals the file's needs no override.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jangbu_base::config::kafka::{Kind as Type, broker_config, topic_config};
+use jangbu_base::config::kafka::{is_same_list, is_throttle};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 
@@ -124,20 +125,11 @@ pub(super) fn new_default<'a>(defaults: &'a [Field], name: &str) -> Option<&'a F
     })
 }
 
-/// Whether reassignment tools manage this config. Its value refers to one cluster's brokers.
-pub(super) fn is_throttle(name: &str) -> bool {
-    name.contains(".replication.throttled.")
-}
-
-pub(super) fn elements(list: &str) -> BTreeSet<&str> {
-    list.split(',').map(str::trim).filter(|element| !element.is_empty()).collect()
-}
-
 /// Whether two spellings are one value. Brokers report their own spelling.
 pub(super) fn is_same(name: &str, a: &str, b: &str) -> bool {
     a == b
         || match topic_config(name).or_else(|| broker_config(name)).map(|config| config.kind) {
-            Some(Type::List) => elements(a) == elements(b),
+            Some(Type::List) => is_same_list(a, b),
             Some(Type::Boolean) => a.eq_ignore_ascii_case(b),
             Some(Type::Double) => a.parse::<f64>().is_ok_and(|a| b.parse() == Ok(a)),
             _ => a.parse::<i64>().is_ok_and(|a| b.parse() == Ok(a)),

@@ -11,6 +11,7 @@ use anyhow::Context;
 use futures_util::future::LocalBoxFuture;
 use jangbu_base::config::Config;
 use jangbu_base::config::kafka::fate::{self, Fate};
+use jangbu_base::config::kafka::is_throttle;
 use jangbu_base::config::kafka::{
     Change, LEADER_RATE, Scope, broker_config, is_dynamic, topic_config,
 };
@@ -25,7 +26,7 @@ use jangbu_connection::registry::{self, NotServed};
 use jangbu_terminal::output::{self, counted, say};
 use serde_json::{Map, Value, json};
 
-use super::configs::{Current, is_same, is_throttle};
+use super::configs::{Current, is_same};
 use super::document::{render::render, syntax_of};
 use super::file::access::{DEFAULT_ENTITY, RESOURCES};
 use super::file::is_internal;

@@ -3,7 +3,9 @@
 //! Effective values count, so a new broker default or a removed override is such a change too. A value that cannot be
 //! known in advance counts as shorter.
 
-use super::configs::{Current, elements, new_default, synonym};
+use jangbu_base::config::kafka::elements;
+
+use super::configs::{Current, new_default, synonym};
 use super::review::{Field, Review};
 
 /// The topic configs that decide which records remain.
@@ -37,8 +39,9 @@ impl Defaults {
 fn shortens(name: &str, from: Option<&str>, to: Option<&str>) -> bool {
     let (Some(from), Some(to)) = (from, to) else { return true };
     if name == "cleanup.policy" {
-        let (from, to) = (elements(from), elements(to));
-        return ["compact", "delete"].iter().any(|it| to.contains(it) && !from.contains(it));
+        let is_new = |policy| elements(from).all(|old| old != policy);
+        return elements(to)
+            .any(|policy| ["compact", "delete"].contains(&policy) && is_new(policy));
     }
     // A negative number is no limit. The broker refuses what is not a number.
     let limit = |value: &str| value.parse::<i64>().ok().filter(|it| *it >= 0).unwrap_or(i64::MAX);

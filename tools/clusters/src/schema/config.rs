@@ -5,7 +5,7 @@ use jangbu_client::schema::{Mode, Registry, Settings};
 use jangbu_terminal::output;
 use serde_json::{Map, Value, json};
 
-use super::connect;
+use super::{connect, import};
 
 /// The API's name for `--policy`.
 const POLICY: &str = "compatibilityPolicy";
@@ -21,6 +21,9 @@ pub(super) async fn run(args: &ConfigArgs, json: bool) -> anyhow::Result<()> {
         registry.reset_settings(subject).await?;
     } else {
         change(&registry, args).await?;
+    }
+    if args.reset || args.mode.is_some() {
+        import::remove_note(&registry, subject).await;
     }
     show(&registry, subject, json).await
 }

@@ -3,7 +3,8 @@
 //! Invariants:
 //! - Nothing is written if the plan has a conflict.
 //! - The global mode is IMPORT during the writes, so that no registration takes an id that is still to come.
-//! - Every mode that was changed for that is restored, also after a failure or a first interrupt.
+//! - Every mode that was changed for that is restored, also after a failure or a first interrupt. Meanwhile it is noted in the
+//!   registry, so that the next run restores it after a kill.
 //!
 //! The source's global mode is not copied: a registry is usually made read-only to be migrated.
 
@@ -33,12 +34,15 @@ pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
         context::select(&mut source, name)?;
     }
     let target = connect(&args.target).await?;
-    let plan = Plan::new(&source, &target, !args.schemas_only).await?;
+    let mut plan = Plan::new(&source, &target, !args.schemas_only).await?;
     if !plan.conflicts.is_empty() {
         return refuse(&plan, json);
     }
     if !args.dry_run {
         apply(&plan, &target, json).await?;
+    }
+    if plan.old_modes.get(&None) == Some(&Mode::Import) {
+        plan.old_modes.extend(target.mode(None).await?.map(|mode| (None, mode)));
     }
     warn(&source, &plan);
     report(&source, &plan, args.dry_run, json)
@@ -63,7 +67,7 @@ fn refuse(plan: &Plan<'_>, json: bool) -> anyhow::Result<()> {
 }
 
 pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
-    let (is_stopped, mut changed) = (stop::noted(), Vec::new());
+    let (is_stopped, mut changed) = (stop::noted(), left_by_killed_run(plan, target).await);
     let mut progress = Progress::new(plan.steps.len() as u64, Unit::Items("changes applied"));
     let mut outcome = write(plan, target, &mut changed, &mut progress, &is_stopped).await;
     progress.finish();
@@ -72,6 +76,9 @@ pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> any
             let subject = subject.map(|subject| format!(" {subject:?}")).unwrap_or_default();
             format!("cannot restore the mode (run `jangbu schema config{subject} --mode {mode}`)")
         });
+        if restored.is_ok() {
+            remove_note(target, subject).await;
+        }
         explain::go_on(restored, &mut outcome, json);
     }
     outcome?;
@@ -80,6 +87,37 @@ pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> any
         set.with_context(|| format!("cannot copy the mode of {subject:?}"))?;
     }
     Ok(())
+}
+
+/// The subject, without versions, whose mode is the one that `scope` had before an import.
+fn note_name(scope: Option<&str>) -> String {
+    scope.map_or_else(
+        || "__jangbu_before_import".to_owned(),
+        |it| format!("{it}.__jangbu_before_import"),
+    )
+}
+
+/// Keeps the next import from restoring the mode of `scope`. A note that stays is harmless outside IMPORT mode.
+pub(super) async fn remove_note(target: &Registry, scope: Option<&str>) {
+    let name = note_name(scope);
+    if let Ok(Some(_)) = target.mode(Some(&name)).await {
+        let _ = target.reset_mode(&name).await;
+    }
+}
+
+/// The scopes that an earlier import has left in IMPORT mode, and their modes before it.
+async fn left_by_killed_run<'a>(
+    plan: &Plan<'a>,
+    target: &Registry,
+) -> Vec<(Option<&'a str>, Mode)> {
+    let mut left = Vec::new();
+    for (&scope, _) in plan.old_modes.iter().filter(|(_, mode)| **mode == Mode::Import) {
+        if let Ok(Some(mode)) = target.mode(Some(&note_name(scope))).await {
+            output::note(&format!("note: an earlier import was killed; restoring the mode {mode}"));
+            left.push((scope, mode));
+        }
+    }
+    left
 }
 
 /// Runs the steps. A mode is added to `changed` before it is replaced, because a failed request may have taken effect.
@@ -98,6 +136,8 @@ async fn write<'a>(
         );
         for scope in [None, step.subject()] {
             if let Some(mode) = modes.remove(&scope).filter(|mode| *mode != Mode::Import) {
+                // It may lack the ACL for that subject.
+                let _ = target.set_mode(Some(&note_name(scope)), mode, true).await;
                 changed.push((scope, mode));
                 let entered = target.set_mode(scope, Mode::Import, true).await;
                 if entered.as_ref().is_err_and(|error| !error.is_retriable()) {

@@ -45,7 +45,7 @@ impl Cluster {
         let hosts = addresses(set, "", ":9092");
         if self.client.as_ref().is_none_or(|(given, _)| *given != hosts) {
             self.write_profile(api, set).await?;
-            self.client = Some((hosts, connect(&flags()).await?));
+            self.client = Some((hosts, connect(&Flags::default()).await?));
         }
         let client = self.client()?;
         let all = client.describe_cluster_at_controller().await?.brokers;
@@ -103,7 +103,7 @@ impl Cluster {
 
     /// As `jangbu cluster health --can-stop`.
     pub(super) async fn can_stop(&self, broker: i32, ignored: &[String]) -> anyhow::Result<()> {
-        let cluster = clusters::meant(&flags())?;
+        let cluster = clusters::meant(&Flags::default())?;
         let config = Config::for_brokers(&cluster.brokers).with_client_id("jangbu");
         let health = ClusterHealth::fetch_with(&config, &cluster.security()?).await?;
         let checks =
@@ -140,7 +140,7 @@ impl Cluster {
             self.client()?.set_draining(BrokerId(*broker), true).await?;
         }
         let Some(&broker) = brokers.last() else { return Ok(()) };
-        let broker = BrokerArgs { broker, brokers: flags() };
+        let broker = BrokerArgs { broker, brokers: Flags::default() };
         run(&ClusterCommand::Drain(DrainArgs { broker, cancel: false })).await.map(drop)
     }
 
@@ -150,7 +150,7 @@ impl Cluster {
 
     /// Returns whether it has finished.
     pub(super) async fn rebalance(&self) -> anyhow::Result<bool> {
-        run(&ClusterCommand::Rebalance(flags())).await
+        run(&ClusterCommand::Rebalance(Flags::default())).await
     }
 }
 
@@ -158,10 +158,6 @@ impl Cluster {
 async fn run(command: &ClusterCommand) -> anyhow::Result<bool> {
     let running = timeout(MOVE_TIMEOUT, jangbu_admin::cluster::run(command, true));
     running.await.map_or(Ok(false), |result| result.map(|()| true))
-}
-
-fn flags() -> Flags {
-    Flags { brokers: None, cluster: None, security: Box::default() }
 }
 
 fn addresses(set: &Workload, before: &str, after: &str) -> String {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
+use jangbu_base::config::kafka::{elements, is_same_list, is_throttle};
 use jangbu_cli::compare::Check;
 use jangbu_client::{ConfigEntry, ConfigResource, ConfigSource, Error, TopicPartition};
 
@@ -83,8 +84,8 @@ impl Comparison<'_> {
             let values = [entry.value.as_deref(), value(&target, name)];
             let agrees = match values {
                 // Throttles name the brokers of one cluster.
-                _ if name.contains(".replication.throttled.") => true,
-                [Some(a), Some(b)] => elements(a) == elements(b),
+                _ if is_throttle(name) => true,
+                [Some(a), Some(b)] => is_same_list(a, b),
                 // Each broker version has configs that others lack.
                 [a, b] => a == b || entry.source == ConfigSource::Default,
             };
@@ -107,7 +108,8 @@ impl Comparison<'_> {
                 "topic {topic}: timestamps are not compared, because the target uses LogAppendTime"
             ));
         }
-        let policy = elements(value(source, "cleanup.policy").unwrap_or_default());
+        let policy: BTreeSet<_> =
+            elements(value(source, "cleanup.policy").unwrap_or_default()).collect();
         let limit = |name| {
             let limit = value(source, name)?.parse::<i64>().ok()?;
             (limit >= 0 && policy.contains("delete")).then_some(limit)
@@ -131,9 +133,4 @@ fn overridden([mut source, target]: Configs) -> Configs {
 
 fn value<'a>(configs: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
     configs.iter().find(|entry| entry.name == name)?.value.as_deref()
-}
-
-/// Brokers normalise numbers and booleans, but keep the order of a list.
-fn elements(value: &str) -> BTreeSet<&str> {
-    value.split(',').map(str::trim).collect()
 }

@@ -24,8 +24,6 @@ use super::print::Printer;
 const HELD_MAX: usize = 500;
 /// How often locks are renewed if due, acknowledgements are checked, and the end is looked for.
 const TICK: Duration = Duration::from_millis(200);
-/// Without `--follow`, the command ends when it gets no record for this long. Other members may hold the rest.
-const QUIET: Duration = Duration::from_secs(3);
 /// How long the command is without partitions before it says so.
 const UNASSIGNED: Duration = Duration::from_secs(10);
 
@@ -48,13 +46,13 @@ pub(super) async fn run(
     printer: Printer,
     decoder: Decoder,
 ) -> anyhow::Result<()> {
-    let ends = offsets::prepare(client, args, group).await?;
+    let mut ends = offsets::prepare(client, args, group).await?;
     let consumer = client.share_consumer(ShareConfig::new(group), [&args.topic])?;
     let writer = Writer::start(printer);
     let mut run =
         Run { consumer, decoder, writer, held: VecDeque::new(), printed: 0, failure: None };
     let read = tokio::select! {
-        read = run.read(args.count.unwrap_or(u64::MAX), ends.as_ref()) => read,
+        read = run.read(args.count.unwrap_or(u64::MAX), ends.as_mut()) => read,
         () = stop::asked() => Ok(()),
     };
     let written = run.writer.stop().await;
@@ -66,7 +64,11 @@ pub(super) async fn run(
 }
 
 impl Run {
-    async fn read(&mut self, mut count: u64, mut ends: Option<&Ends<'_>>) -> anyhow::Result<()> {
+    async fn read(
+        &mut self,
+        mut count: u64,
+        mut ends: Option<&mut Ends<'_>>,
+    ) -> anyhow::Result<()> {
         let (mut active, mut assigned) = (Instant::now(), Some(Instant::now()));
         loop {
             let before = self.printed;
@@ -87,8 +89,8 @@ impl Run {
             if self.printed > before || !self.held.is_empty() {
                 active = Instant::now();
             }
-            if let Some(awaited) = ends
-                && awaited.are_reached(active.elapsed() >= QUIET, self.printed).await?
+            if let Some(awaited) = &mut ends
+                && awaited.are_reached(active.elapsed(), self.printed).await?
             {
                 // Releasing what it holds would use up a delivery of each record.
                 (count, ends) = (self.printed + self.held.len() as u64, None);

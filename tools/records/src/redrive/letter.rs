@@ -3,6 +3,7 @@
 //! Invariant: only the last header of each name counts. The broker appends its own after the producer's.
 
 use std::collections::{HashSet, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use jangbu_client::{Record, TopicPartition};
 
@@ -20,6 +21,12 @@ pub(super) struct Source {
     pub(super) topic_id: Option<String>,
     /// How often it was requeued before. A record that fails again is not a duplicate.
     pub(super) redrives: u16,
+    /// A hash of the copy, so that a forged letter does not make the real one a duplicate.
+    content: u64,
+}
+
+fn content_hash(record: &Record) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one((&record.key, &record.value))
 }
 
 pub(super) struct Letter {
@@ -34,6 +41,7 @@ impl Letter {
         // The broker omits 0, so only the very last header is known to be its own.
         let redrives = record.headers.pop_if(|last| &*last.name == "__dlq.errors.redrives");
         let redrives = redrives.and_then(|it| str::from_utf8(&it.value?).ok()?.parse().ok());
+        let content = content_hash(&record);
         let mut take = |name: &str| {
             let mut names = record.headers.iter().map(|it| it.name.strip_prefix("__dlq.errors."));
             let last = names.rposition(|it| it == Some(name))?;
@@ -42,6 +50,7 @@ impl Letter {
         take("group").filter(|name| name == group)?;
         let topic = take("topic").filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()))?;
         let source = Source {
+            content,
             place: TopicPartition::new(topic, take("partition")?.parse().ok()?),
             offset: take("offset")?.parse().ok().filter(|offset: &i64| *offset >= 0)?,
             topic_id: take("topic.id").filter(|id| id.len() <= NAME_BYTES_MAX),
@@ -62,6 +71,12 @@ pub(super) struct Seen {
 }
 
 impl Seen {
+    /// As [`Self::insert`], but a letter without a copy counts as one with a copy of `original`.
+    pub(super) fn insert_found(&mut self, source: &Source, original: &Record) -> bool {
+        !self.all.contains(source)
+            && self.insert(&Source { content: content_hash(original), ..source.clone() })
+    }
+
     /// Returns whether it is new.
     pub(super) fn insert(&mut self, source: &Source) -> bool {
         if !self.all.insert(source.clone()) {

@@ -1,4 +1,4 @@
-//! Finds the record to send back: a letter's copy, or else the original in the source partition.
+//! Finds the original of a letter in its source partition.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -21,6 +21,12 @@ struct Log {
     offsets: Range<i64>,
 }
 
+pub(super) enum Original {
+    Found(Record),
+    Deleted,
+    NoPartition,
+}
+
 pub(super) struct Sources {
     client: Client,
     reader: Reader,
@@ -35,17 +41,13 @@ impl Sources {
         Self { client: client.clone(), reader, logs: HashMap::new(), reads: HashMap::new() }
     }
 
-    /// `None` if the partition is gone, or the original is needed and gone.
-    pub(super) async fn record(
-        &mut self,
-        source: &Source,
-        copy: Option<Record>,
-    ) -> anyhow::Result<Option<Record>> {
+    /// What the source partition has at the letter's offset.
+    pub(super) async fn original(&mut self, source: &Source) -> anyhow::Result<Original> {
         let Source { place, offset, topic_id, .. } = source;
-        let Some(log) = self.log(place).await? else { return Ok(None) };
+        let Some(log) = self.log(place).await? else { return Ok(Original::NoPartition) };
         let is_recreated = topic_id.is_some() && *topic_id != log.topic_id;
-        if copy.is_some() || is_recreated || !log.offsets.contains(offset) {
-            return Ok(copy);
+        if is_recreated || !log.offsets.contains(offset) {
+            return Ok(Original::Deleted);
         }
         if !self.reads.get(place).is_some_and(|(span, _)| span.contains(offset)) {
             let (records, end) = self.reader.read(place, *offset..log.offsets.end).await?;
@@ -56,7 +58,7 @@ impl Sources {
         }
         let (_, records) = &self.reads[place];
         let found = records.binary_search_by_key(offset, |received| received.offset);
-        Ok(found.ok().map(|at| records[at].record.clone()))
+        Ok(found.map_or(Original::Deleted, |at| Original::Found(records[at].record.clone())))
     }
 
     async fn log(&mut self, place: &TopicPartition) -> anyhow::Result<Option<Log>> {

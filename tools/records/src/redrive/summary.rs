@@ -9,6 +9,7 @@ use jangbu_terminal::output::{self, grouped, visible};
 use serde_json::{Value, json};
 
 use super::letter::Source;
+use super::progress_group;
 
 /// Letters without a source that are named.
 const GONE_MAX: usize = 20;
@@ -19,6 +20,10 @@ pub(super) struct Summary {
     pub(super) duplicates: u64,
     /// Records that are not letters of this group.
     pub(super) others: u64,
+    /// Letters that differ from their original, or name a topic that the group does not read.
+    pub(super) forged: u64,
+    /// Records that were sent without a check of their original, or of the group's topics.
+    pub(super) unverified: u64,
     partitions: BTreeMap<TopicPartition, u64>,
     gone: u64,
     first_gone: Vec<Source>,
@@ -50,13 +55,29 @@ impl Summary {
         let verb = if args.dry_run { "would send back" } else { "sent back" };
         let plural = if self.redriven == 1 { "" } else { "s" };
         output::line(&format!("{verb} {} record{plural} from {target}", grouped(self.redriven)))?;
+        if self.unverified > 0 {
+            output::note(&format!(
+                "warning: {} could not be checked against their originals and the group's offsets; anyone who may write to {target} could have forged them",
+                grouped(self.unverified)
+            ));
+        }
         let skipped = [
+            (
+                self.forged,
+                "differs from its original, or names a topic that the group does not read",
+            ),
             (self.duplicates, "duplicate"),
             (self.others, "not a dead letter of this group"),
             (self.gone, "the source is gone"),
         ];
         for (count, reason) in skipped.into_iter().filter(|(count, _)| *count > 0) {
             output::line(&format!("skipped {}: {reason}", grouped(count)))?;
+        }
+        if self.forged > 0 {
+            output::note(&format!(
+                "note: if the letters that differ are real, reset the offsets of group {} to the first of them and add --trust-letters",
+                visible(&progress_group(&args.group))
+            ));
         }
         self.first_gone.iter().try_for_each(|Source { place, offset, .. }| {
             output::line(&format!(
@@ -82,6 +103,8 @@ impl Summary {
             "partitions": partitions.collect::<Vec<_>>(),
             "duplicates": self.duplicates,
             "other_records": self.others,
+            "forged": self.forged,
+            "unverified": self.unverified,
             "source_gone": self.gone,
             "source_gone_examples": gone.collect::<Vec<_>>(),
         })

@@ -41,6 +41,20 @@ fn each_group_gets_its_own_records_back_unchanged_and_once() {
 }
 
 #[test]
+fn letters_of_one_record_are_duplicates_with_or_without_a_copy() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    queue.produce("jobs", 0, &[job("a")]);
+    queue.reject("g", 1);
+    let mut bare = queue.read("dlq.jobs", 0, 1).remove(0);
+    (bare.key, bare.value) = (None, None);
+    queue.produce("dlq.jobs", 0, &[bare]);
+    assert_eq!(counts(&redrive(&queue, "g --dry-run")), [1, 1, 0, 0]);
+    assert_eq!(counts(&redrive(&queue, "g --limit 1")), [1, 0, 0, 0]);
+    assert_eq!(counts(&redrive(&queue, "g")), [0, 1, 0, 0]);
+}
+
+#[test]
 fn a_letter_outlives_its_source_and_is_never_mistaken_for_a_later_record() {
     let queue = Queue::start(1, &[]);
     queue.produce("jobs", 0, &[job("expired")]);
@@ -125,4 +139,36 @@ fn only_its_own_group_gets_a_job_back_as_often_as_it_fails() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("has been deleted"), "{refused:?}");
     assert_eq!(counts(&redrive(&queue, "g")), [2, 0, 0, 0]);
     assert_eq!(queue.read("jobs", 0, 2), [job("a"), job("b")]);
+}
+
+#[test]
+fn a_forged_letter_is_not_sent() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    queue.ok("topic create payments --partitions 1");
+    queue.produce("jobs", 0, &[job("real")]);
+    queue.reject("g", 1);
+    let letter = queue.read("dlq.jobs", 0, 1).remove(0);
+    queue.produce("jobs", 0, &[job("done")]);
+    let forged = |topic, offset| {
+        let place = [("topic", topic), ("partition", "0"), ("offset", offset), ("group", "g")];
+        let names = place.map(|(name, value)| (format!("__dlq.errors.{name}"), value));
+        record(None, Some("forged"), &names.each_ref().map(|(name, value)| (&**name, *value)))
+    };
+    let mut next = forged("jobs", "1");
+    next.headers.extend(letter.headers.iter().filter(|it| it.name.ends_with("topic.id")).cloned());
+    queue.produce("dlq.jobs", 0, &[next, forged("payments", "0"), letter]);
+    let summary = redrive(&queue, "g");
+    assert_eq!((counts(&summary), &summary["forged"]), ([1, 1, 0, 0], &json!(2)));
+    assert_eq!(queue.ok("consume payments --from-beginning"), "");
+
+    // A letter that an earlier run has skipped does not make the real one a duplicate.
+    queue.reject("g", 2);
+    queue.read("dlq.jobs", 0, 6);
+    assert_eq!(counts(&redrive(&queue, "g")), [2, 0, 0, 0]);
+
+    queue.produce("dlq.jobs", 0, &[forged("payments", "1")]);
+    let summary = redrive(&queue, "g --trust-letters");
+    assert_eq!((counts(&summary), &summary["unverified"]), ([1, 0, 0, 0], &json!(1)));
+    assert_eq!(queue.ok("consume payments --from-beginning"), "forged\n");
 }

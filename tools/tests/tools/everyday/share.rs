@@ -1,6 +1,6 @@
 //! `jangbu consume --share`, and share groups in the other commands. A group has the name of its topic.
 
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -76,6 +76,26 @@ fn a_closed_pipe_or_an_interrupt_accepts_only_what_was_written() {
     let rest = broker.ok(&consume(&broker, &[]));
     let rest: Vec<usize> = rest.lines().map(|line| line.trim().parse().unwrap()).collect();
     assert_eq!(rest, Vec::from_iter(written..10));
+}
+
+#[test]
+fn a_run_waits_for_the_jobs_that_another_member_holds() {
+    let broker = queue(60_000);
+    let name = &*broker.name;
+    broker.ok(&["group", "reset", name, "--share", "--topic", name, "--to-earliest"]);
+    let mut holder = broker.spawn(&consume(&broker, &["--follow"]));
+    holder.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+
+    let mut waiting = broker.spawn(&consume(&broker, &[]));
+    let mut stdout = waiting.stdout.take().unwrap();
+    let reader = std::thread::spawn(move || std::io::copy(&mut stdout, &mut std::io::sink()));
+    let mut note = String::new();
+    BufReader::new(waiting.stderr.as_mut().unwrap()).read_line(&mut note).unwrap();
+    drop(holder.stdout.take());
+    holder.wait().unwrap();
+    assert!(waiting.wait().unwrap().success(), "{note}");
+    reader.join().unwrap().unwrap();
+    assert_eq!(described(&broker)["lag"], 0, "{note}");
 }
 
 #[test]

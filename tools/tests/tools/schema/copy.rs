@@ -134,3 +134,31 @@ fn an_import_keeps_the_guid_that_record_headers_name() {
     node.ok("import", file.to_string());
     assert_eq!(node.json("export", "")[0]["subjects"][0]["versions"][0]["guid"], guid);
 }
+
+#[test]
+fn the_run_after_a_killed_import_leaves_import_mode_unless_an_operator_has_set_it() {
+    for is_set in [false, true] {
+        let (node, file) = (Node::start(), tempfile::NamedTempFile::new().unwrap());
+        let names: Vec<_> = (0..300).map(|at| format!("s{at}")).collect();
+        let versions: Vec<_> =
+            (1..).zip(&names).map(|(id, name)| (&**name, 1, id, r#""int""#)).collect();
+        std::fs::write(&file, export(&versions)).unwrap();
+        let mut import = std::process::Command::new(env!("CARGO_BIN_EXE_jangbu"));
+        import.args(["schema", "import", "--registry", &node.url()]).arg(file.path());
+        let mut import = import.spawn().unwrap();
+        while !node.setting("config", "mode").starts_with("IMPORT") {
+            assert_eq!(import.try_wait().unwrap(), None, "the import has ended too soon");
+        }
+        import.kill().unwrap();
+        import.wait().unwrap();
+        if is_set {
+            node.ok("config --mode import --force", "");
+        }
+        node.ok("import", export(&versions));
+        assert!(node.setting("config", "mode").starts_with(if is_set {
+            "IMPORT"
+        } else {
+            "READWRITE"
+        }));
+    }
+}

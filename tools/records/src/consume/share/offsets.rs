@@ -1,12 +1,12 @@
 //! Where `consume --share` starts, and when it has finished the backlog.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use jangbu_cli::ConsumeArgs;
 use jangbu_client::{Client, ConfigResource, ErrorCode, Position, TopicPartition};
-use jangbu_terminal::explain::ensure_share;
+use jangbu_terminal::explain::{Late, ensure_share};
 use jangbu_terminal::output;
 use tokio::time::timeout;
 
@@ -15,6 +15,10 @@ use crate::consume::spans;
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 /// How long a slow coordinator may hold up a member that still gets records.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
+/// After this long without a record, the command says what it waits for, ...
+const QUIET: Duration = Duration::from_secs(3);
+/// ... and it fails if that does not shrink for this long, which outlasts the longest default lock.
+const PATIENCE: Duration = Duration::from_secs(70);
 
 /// The end offsets when the command began.
 pub(super) struct Ends<'a> {
@@ -22,6 +26,8 @@ pub(super) struct Ends<'a> {
     group: &'a str,
     topic: &'a str,
     offsets: BTreeMap<TopicPartition, i64>,
+    /// The lowest lag while it was idle, and since when.
+    waiting: Option<(i64, Instant)>,
 }
 
 /// Checks the topic and the group, and applies `--from-beginning`. Returns nothing with `--follow`.
@@ -41,7 +47,7 @@ pub(super) async fn prepare<'a>(
     if args.from_beginning {
         start_at(client, group, starts).await?;
     }
-    Ok((!args.follow).then_some(Ends { client, group, topic: &args.topic, offsets }))
+    Ok((!args.follow).then_some(Ends { client, group, topic: &args.topic, offsets, waiting: None }))
 }
 
 /// Sets the start offsets that the group lacks. Unlike the group config, this needs only the right to consume, and does
@@ -74,10 +80,14 @@ async fn start_at(
 }
 
 impl Ends<'_> {
-    /// Whether to stop: the group has finished everything below the ends, or this member `is_idle`. Explains a stop that
-    /// may surprise.
-    pub(super) async fn are_reached(&self, is_idle: bool, printed: u64) -> anyhow::Result<bool> {
-        let Self { client, group, topic, offsets } = self;
+    /// Whether the group has finished everything below the ends. This member has been `idle` for so long. Fails if the rest does
+    /// not shrink.
+    pub(super) async fn are_reached(
+        &mut self,
+        idle: Duration,
+        printed: u64,
+    ) -> anyhow::Result<bool> {
+        let (Self { client, group, topic, offsets, waiting }, is_idle) = (self, idle >= QUIET);
         let known = if is_idle {
             client.share_offsets(group).await?
         } else {
@@ -87,7 +97,7 @@ impl Ends<'_> {
             known
         };
         let (mut is_finished, mut lag) = (true, 0);
-        for (at, end) in offsets {
+        for (at, end) in offsets.iter() {
             let left =
                 known.get(at).map(|it| (end - it.start).min(it.lag.unwrap_or(i64::MAX)).max(0));
             is_finished &= left == Some(0);
@@ -102,10 +112,15 @@ impl Ends<'_> {
             if let Some(at) = all.iter().find(|at| !led.contains_key(at)) {
                 bail!("partition {at} has no leader or was deleted; retry");
             }
-            output::note(&format!(
-                "stopping at a lag of {lag}: those records are with other members, or wait for redelivery, a \
-                 transaction or the dead-letter topic; add --follow to wait for them"
-            ));
+            let holders = "with other members, or wait for redelivery, a transaction or the dead-letter topic";
+            match *waiting {
+                None => output::note(&format!("waiting for {lag} records that are {holders}")),
+                Some((before, _)) if lag < before => {}
+                Some((_, since)) if since.elapsed().min(idle) < PATIENCE => return Ok(false),
+                Some(_) => bail!(Late(format!("{lag} records are left: they are {holders}"))),
+            }
+            *waiting = Some((lag, Instant::now()));
+            return Ok(false);
         } else if printed == 0 {
             output::note(&format!(
                 "no records for share group {group}; add --follow to wait for new ones, or rewind with \
