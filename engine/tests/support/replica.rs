@@ -57,6 +57,8 @@ pub(crate) struct Replica {
     pub(crate) last_batches: BTreeMap<i64, Offset>,
     pub(crate) transactional_end: Offset,
     pub(crate) now_ms: i64,
+    /// The furthest that the replicas had cleaned from which this one descends.
+    pub(crate) donor_cleaned_until: Offset,
 }
 
 fn open(dir: &tempfile::TempDir, options: &Options) -> Engine {
@@ -76,9 +78,17 @@ impl Replica {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(&dir, &options);
         log(&engine, 1).set_keyed(true).unwrap();
-        let (written, open, last_batches) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-        let (transactional_end, now_ms) = (Offset(0), 1_000_000);
-        Self { engine, dir, options, written, open, last_batches, transactional_end, now_ms }
+        Self {
+            engine,
+            dir,
+            options,
+            written: Vec::new(),
+            open: BTreeMap::new(),
+            last_batches: BTreeMap::new(),
+            transactional_end: Offset(0),
+            now_ms: 1_000_000,
+            donor_cleaned_until: Offset(0),
+        }
     }
 
     pub(crate) fn log(&self) -> PartitionLog {
@@ -289,6 +299,7 @@ impl Replica {
         new.written = std::mem::take(&mut self.written);
         new.last_batches = std::mem::take(&mut self.last_batches);
         (new.transactional_end, new.now_ms) = (self.transactional_end, self.now_ms);
+        new.donor_cleaned_until = self.donor_cleaned_until.max(from.cleaned_until());
         self.engine.close().unwrap();
         *self = new;
     }

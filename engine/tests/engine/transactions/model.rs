@@ -16,6 +16,8 @@ use crate::replica::{RETENTION_MS, Replica, header};
 const KEYS: u8 = 10;
 const PRODUCERS: u8 = 3;
 const STEPS: usize = 250;
+/// Has a lookup of the past on a replica that was copied in the middle of a pass.
+const COPIED_SEED: u64 = 182;
 
 /// Knuth's linear congruential generator.
 struct Random(u64);
@@ -114,7 +116,12 @@ fn check_lookups(replica: &Replica) {
     if log.key_index() != KeyIndex::Ready || cursor < log.cleaned_until() {
         return;
     }
-    let expected = visible(replica, cursor);
+    let mut expected = visible(replica, cursor);
+    if cursor < replica.donor_cleaned_until {
+        // The donor may have removed a record for a newer one above the cursor, and still had an older one.
+        let stored = replica.consume(1 << 20);
+        expected.retain(|record| stored.contains(record));
+    }
     let listed = log.keys_with_prefix(b"", None, cursor, usize::MAX, usize::MAX).unwrap().records;
     let listed = listed.iter().filter(|at| at.value.is_some()).map(|at| (at.key[0], at.offset.0));
     assert_eq!(listed.collect::<BTreeMap<_, _>>(), values(expected));
@@ -187,7 +194,7 @@ fn run(seed: u64) {
 #[test]
 fn aborted_writes_never_displace_committed_ones_and_markers_disappear() {
     let seeds = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    for seed in 0..seeds.unwrap_or(12) {
+    for seed in (0..seeds.unwrap_or(12)).chain([COPIED_SEED]) {
         assert!(std::panic::catch_unwind(|| run(seed)).is_ok(), "seed {seed}");
     }
 }
