@@ -115,6 +115,7 @@ impl<L: Log> Steady<L> {
         self.vote.leader_id().voted_for == self.id.0
     }
 
+    /// Whether it is the only member. It then leads.
     pub(super) fn is_sole(&self) -> bool {
         self.members.nodes().nth(1).is_none()
     }

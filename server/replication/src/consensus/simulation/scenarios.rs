@@ -247,3 +247,22 @@ fn compaction_during_a_fetch_exposes_no_aborted_record() {
         assert_eq!(read.unwrap(), [2]);
     });
 }
+
+/// A leader that has removed itself goes on committing until its successor is elected.
+#[test]
+fn a_sole_voter_that_follows_a_removed_leader_confirms_no_read_and_takes_its_appends() {
+    scenario(async |world: &Arc<World>| {
+        let removed = leader(world).await;
+        let sole = world.process(removed.replica().broker() % 3 + 1).unwrap().partition.unwrap();
+        removed.change_members(&[sole.replica()]).await.unwrap();
+        sleep(30 * SECOND).await;
+        assert!(removed.leads());
+        assert!(matches!(sole.linearize().await, Err(Error::NotLeader)));
+        removed.add_learner(removed.replica()).await.unwrap();
+        sleep(SECOND).await;
+        assert_eq!(sole.members().learners, [removed.replica()]);
+        sole.elect().await;
+        sleep(SECOND).await;
+        sole.linearize().await.unwrap();
+    });
+}

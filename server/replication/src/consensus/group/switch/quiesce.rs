@@ -123,8 +123,9 @@ impl<L: Log> Switch<L> {
             && flags.has_quorum()
             && !flags.has_abdicated();
         if vote.leader_id().voted_for != replica.id.0 {
-            return Some(vote)
-                .filter(|_| is_stable && flags.heard().is_some_and(|(it, _)| it == vote));
+            // A sole voter can follow a leader that was removed, but is taken for the leader while it is quiesced.
+            let follows = flags.heard().is_some_and(|(it, _)| it == vote);
+            return (is_stable && follows && members.voters.len() > 1).then_some(vote);
         }
         let (transport, progress) = (&self.network.transport, raft.progress());
         let mut reachable = progress.iter().filter(|(id, _)| transport.is_open(id.broker()));
