@@ -1,8 +1,8 @@
 //! The storage engine in this process, with what it costs: appends that are synced, then a scan of everything.
 //!
 //! One thread appends batches to all partitions in turn as fast as the engine takes them. Then the engine is opened again
-//! and every partition is read from its beginning: past the page cache as a node does, through it when the tables are not in
-//! it, and through it when they are.
+//! and every partition is read from its beginning: as a node does, with direct I/O for large reads; through a cold page cache; and
+//! through a warm one.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -221,6 +221,19 @@ fn append(dir: &Path, args: &EngineArgs, stopped: &AtomicBool) -> anyhow::Result
     Ok(pass)
 }
 
+/// Drops the files under `path` from the page cache. SST files and short reads fill it even with direct I/O.
+fn evict(path: &Path) -> std::io::Result<()> {
+    if path.is_dir() {
+        return std::fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
+    }
+    let file = std::fs::File::open(path)?;
+    // Dirty pages would stay.
+    file.sync_all()?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    Ok(())
+}
+
 fn scan(
     dir: &Path,
     args: &EngineArgs,
@@ -228,6 +241,9 @@ fn scan(
     what: &'static str,
     stopped: &AtomicBool,
 ) -> anyhow::Result<Pass> {
+    if what != SCAN_WARM {
+        evict(dir)?;
+    }
     let (engine, logs) = open(dir, args, direct_io)?;
     let (began, before) = (Instant::now(), Usage::of("self")?);
     let mut bytes = 0;

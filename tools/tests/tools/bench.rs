@@ -149,6 +149,24 @@ fn the_engine_alone_is_measured_and_leaves_nothing() {
 }
 
 #[test]
+fn both_cold_scans_of_the_engine_read_from_the_disk() {
+    const BYTES: u64 = 8 << 20;
+    let dir = TempDir::new().unwrap();
+    // A shell's counters include those of the children that it has waited for.
+    let output = Command::new("sh")
+        .args(["-c", r#""$@" && grep ^read_bytes /proc/$$/io; exit"#, "sh"])
+        .args([env!("CARGO_BIN_EXE_jangbu"), "bench", "engine", "--partitions", "10"])
+        .args(["--batch", "16KiB", "--bytes", &BYTES.to_string(), "--rounds", "1"])
+        .arg(dir.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let printed = String::from_utf8(output.stdout).unwrap();
+    let read: u64 = printed.split_whitespace().last().unwrap().parse().unwrap();
+    assert!(read > BYTES * 3 / 2, "{printed}");
+}
+
+#[test]
 fn the_engine_leaves_nothing_when_it_is_stopped() {
     let dir = TempDir::new().unwrap();
     let mut bench = Command::new(env!("CARGO_BIN_EXE_jangbu"))
