@@ -8,6 +8,9 @@ from http.client import HTTPConnection
 from brokers.sides import TIMEOUT_S, Server
 from host.tools import free_port
 
+# Topic configs for comparing two loads. Compression at rest follows the CPU load, so it would differ between them.
+UNCOMPRESSED = {"jangbu.storage.compression": "none"}
+
 
 class Jangbu(Server):
     def __init__(self, name: str, directory: str, binary: str, *flags: str) -> None:

@@ -1,4 +1,4 @@
-"""Benchmark the HTTP API with default settings, in under five minutes.
+"""Benchmark the HTTP API without compression at rest, in under five minutes.
 
 Measures batched HTTP produce relative to the Kafka port, a filter relative to `kcat | jq`, and the list requests on
 three nodes with many topics and groups.
@@ -19,7 +19,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from brokers.cluster import ClusterSide
-from brokers.jangbu import Jangbu
+from brokers.jangbu import UNCOMPRESSED, Jangbu
 from brokers.launch import running
 from generators import http_load, kafka_load
 from generators.payloads.orders import STATUSES, order
@@ -71,7 +71,7 @@ def create_topic(node: Jangbu, topic: str) -> None:
     def has_leaders() -> bool:
         return all(each["end_offset"] is not None for each in get(node, f"/topics/{topic}/partitions")["items"])
 
-    kafka_load.create_topics(node.port, [topic], PARTITIONS, 1, {})
+    kafka_load.create_topics(node.port, [topic], PARTITIONS, 1, UNCOMPRESSED)
     node.wait_until(f"{topic} had leaders", has_leaders)
 
 

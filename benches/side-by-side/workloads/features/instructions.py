@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from brokers.jangbu import Jangbu
+from brokers.jangbu import UNCOMPRESSED, Jangbu
 from brokers.launch import running
 from generators import kafka_load
 from generators.payloads import events
@@ -43,7 +43,6 @@ FETCH_BYTES = 1 << 20
 SETTLE_S = 3  # until the node has chosen how to compress a new bucket
 # At the default level, batches are compressed later, by work that follows the clock.
 BEFORE_SYNC = {"jangbu.storage.compression.level": "2"}
-UNCOMPRESSED = {"jangbu.storage.compression": "none"}
 
 
 class Counted(Jangbu):

@@ -1,4 +1,4 @@
-"""Benchmark schema enforcement and the schema registry on one node with default settings, in under four minutes.
+"""Benchmark schema enforcement and the schema registry on one node without compression at rest, in under four minutes.
 
 Measures produce throughput with enforcement relative to the same requests without it, schema lookups by id, and the
 start time and memory that many subjects add.
@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from brokers.jangbu import Jangbu
+from brokers.jangbu import UNCOMPRESSED, Jangbu
 from brokers.launch import running
 from generators import http_load, kafka_load
 from generators.payloads.orders import FORMATS, order
@@ -83,7 +83,7 @@ def prepare_topics(node: Jangbu, workload: str, settings: Settings) -> list[list
         return code == 0
 
     for topic, own_configs, expected in (("plain", {}, 0), ("enforced", configs, INVALID_RECORD)):
-        kafka_load.create_topics(node.port, [topic], PARTITIONS, 1, own_configs)
+        kafka_load.create_topics(node.port, [topic], PARTITIONS, 1, UNCOMPRESSED | own_configs)
         for partition in range(PARTITIONS):
             node.wait_until(f"{topic} accepted a record", partial(accepts, topic, partition))
         if (code := kafka_load.produce_once(node.port, topic, 0, kafka_load.batch([good, bad]))) != expected:
