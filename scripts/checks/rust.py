@@ -1,8 +1,8 @@
-"""The cargo commands of the tests. All of them share one build.
+"""The cargo commands of the tests. All but the scale test share one build.
 
 Usage: python3 -m checks.rust one NAME [ARG...]      build and run the tests whose name contains NAME
        python3 -m checks.rust sim [ARG...]           build and run the cluster simulation
-       python3 -m checks.rust scale [ARG...]         build and run the scale test
+       python3 -m checks.rust scale [ARG...]         build and run the scale test, optimised
 """
 
 import json
@@ -17,8 +17,10 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 JANGBU = str(TARGET / "debug/jangbu")
 SIMULATION = str(TARGET / "debug/jangbu-simulation")
-SCALE = str(TARGET / "debug/jangbu-scale")
-# Building this test builds the simulation's programs.
+SCALE = str(TARGET / "release/jangbu-scale")
+# With jangbu-tools selected, most dependencies are those of `make build`.
+SCALE_PROGRAM = ("-p", "jangbu-tools", "-p", "jangbu-simulation", "--features=simulation", "--bin=jangbu-scale")
+# Building this test builds the simulation.
 SIMULATION_TEST = ("--workspace", "--test=replay")
 # Selecting only some packages changes the features of dependencies and recompiles them, unless these are among them.
 ALL_FEATURES = ("--package=jangbu-tools", "--package=jangbu-simulation", "--package=jangbu-benches")
@@ -73,7 +75,7 @@ def main() -> int:
         case ["sim", *arguments]:
             return run(build(SIMULATION_TEST), [SIMULATION, *arguments])
         case ["scale", *arguments]:
-            return run(build(SIMULATION_TEST), [SCALE, *arguments])
+            return run(["cargo", "build", "--release", "--locked", *SCALE_PROGRAM], [SCALE, *arguments])
     sys.exit(__doc__)
 
 
