@@ -2,10 +2,10 @@
 //!
 //! Invariant: a fallback reports the feature as unsupported, as some file systems on Linux do, so callers have one code path.
 
-pub use self::system::allocate;
 pub(crate) use self::system::{
-    BAD_STRUCTURE, DIRECT, evict, holes_free_space, punch_hole, use_huge_pages,
+    BAD_STRUCTURE, DIRECT, holes_free_space, punch_hole, use_huge_pages,
 };
+pub use self::system::{allocate, evict};
 
 #[cfg(target_os = "linux")]
 mod system {
@@ -42,7 +42,7 @@ mod system {
     }
 
     /// Drops a file's clean pages from the page cache, if possible.
-    pub(crate) fn evict(file: &File) {
+    pub fn evict(file: &File) {
         let _ = fadvise(file, 0, None, Advice::DontNeed);
     }
 
@@ -90,7 +90,8 @@ mod system {
         Err(Errno::OPNOTSUPP)
     }
 
-    pub(crate) fn evict(_: &File) {}
+    /// Does nothing: there is no way to drop a file from the page cache.
+    pub fn evict(_: &File) {}
 
     pub(crate) fn holes_free_space(_: &Path) -> bool {
         false

@@ -229,8 +229,7 @@ fn evict(path: &Path) -> std::io::Result<()> {
     let file = std::fs::File::open(path)?;
     // Dirty pages would stay.
     file.sync_all()?;
-    #[cfg(target_os = "linux")]
-    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    jangbu_engine::platform::evict(&file);
     Ok(())
 }
 
