@@ -332,6 +332,21 @@ fn a_node_killed_while_its_partitions_sleep_loses_nothing() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn an_idle_broker_has_a_small_heap() {
+    let data = TempDir::new().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+    // So that the size does not follow the machine's huge pages and cores.
+    command.env("MALLOC_CONF", "thp:never,narenas:1");
+    let node = Node::start_as(command, data.path(), "127.0.0.1:0", &["--memory", "64MiB"]);
+    node.ok(&["topic", "create", "t"], "");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    let kib: usize = line.trim().trim_end_matches(" kB").parse().unwrap();
+    assert!(kib < 32 << 10, "{kib} KiB of anonymous memory");
+}
+
+#[test]
 fn surplus_clients_are_refused_and_storage_keeps_its_descriptors() {
     let data = TempDir::new().unwrap();
     let mut limited = Command::new("bash");
