@@ -40,8 +40,8 @@ class ClusterSide(Side, Generic[Node]):
     def cpu(self) -> float:
         return sum(node.cpu() for node in self.nodes)
 
-    def rss_mb(self) -> float:
-        return max(node.rss_mb() for node in self.nodes)
+    def rss_mb(self, field: str = "VmRSS") -> float:
+        return max(node.rss_mb(field) for node in self.nodes)
 
     def is_deleting(self) -> bool:
         return any(node.is_deleting() for node in self.nodes)

@@ -98,9 +98,10 @@ class Side:
         if self.ended():
             self.start()
 
-    def rss_mb(self) -> float:
+    def rss_mb(self, field: str = "VmRSS") -> float:
+        """The resident size, or with `VmHWM` its peak."""
         with open(f"/proc/{self.pid}/status") as f:
-            return next(int(line.split()[1]) for line in f if line.startswith("VmRSS")) / 1000
+            return next(int(line.split()[1]) for line in f if line.startswith(field)) * 1024 / 1e6
 
     def cool(self) -> None:
         """Takes what it stored out of the page cache. What is mapped into its memory stays."""
