@@ -15,8 +15,8 @@ use std::time::Duration;
 use jangbu_server::Memory;
 use tikv_jemalloc_ctl::{arenas, background_thread, raw};
 
-/// The most of the bound that counts as the program's code and other mapped files. It covers a whole optimised build, because
-/// the kernel maps far more of it than has run.
+/// The most of the bound that counts as the program's code and other mapped files. It covers an optimised build without
+/// RocksDB, because the kernel maps far more of it than has run.
 const CODE_BYTES_MAX: usize = 80 << 20;
 /// The process grows by at most this much in [`PAUSE_MIN`].
 const GROWTH_BYTES: usize = 8 << 20;
