@@ -333,6 +333,8 @@ impl State {
 
     /// Moves the log start forward to `start`.
     pub(crate) fn set_log_start(&mut self, start: Offset) {
+        assert!(start >= self.log_start, "only a truncation or reset moves the log start back");
+        assert!(start <= self.end, "the log start offset never passes the end offset");
         self.log_start = start;
         self.clip_faults();
         self.start_position = self.settled_position();
@@ -351,6 +353,21 @@ impl State {
         self.seq
     }
 
+    /// The number of the last command.
+    pub(crate) fn last_seq(&self) -> u64 {
+        self.seq
+    }
+
+    /// Asserts what holds after every change. `previous` is the number of the command before it.
+    pub(crate) fn check_change(&self, change: &Change, previous: u64) {
+        assert_eq!(change.seq, previous + 1, "the commands of a log are numbered consecutively");
+        assert_eq!(change.seq, self.seq, "every change leaves as one command");
+        if let Some(last) = self.tail.last() {
+            assert_eq!(Some(Index(last.index.0 + 1)), self.next, "the tail ends at the last index");
+            assert_eq!(last.next_offset(), self.end, "the tail ends at the end offset");
+        }
+    }
+
     /// What an entry at `index` is, if memory knows it.
     pub(crate) fn head(&self, index: Index) -> Option<Head> {
         self.tail.get(index).map(Head::of)
@@ -358,6 +375,10 @@ impl State {
 
     /// Removes every entry after `last`, which is kept, or all of them.
     pub(crate) fn truncate_after(&mut self, id: PartitionId, last: Option<Head>) -> Option<Change> {
+        assert!(
+            last.is_none_or(|head| head.index >= self.first),
+            "a truncation never reaches into the purged entries"
+        );
         let from = last.map_or(self.first, |head| Index(head.index.0 + 1));
         let next = self.next.filter(|next| *next > from)?;
         let (to_last, end) = (Index(next.0 - 1), self.end);
@@ -566,7 +587,9 @@ impl State {
 
     /// Notes that RocksDB has everything up to command `seq`.
     pub(crate) fn written(&mut self, seq: u64) {
-        self.written_seq = self.written_seq.max(seq);
+        assert!(seq > self.written_seq, "commands reach RocksDB in order, once each");
+        assert!(seq <= self.seq, "RocksDB has only commands that were submitted");
+        self.written_seq = seq;
         self.aborted.written(self.written_seq);
         if self.checkpoint.as_ref().is_some_and(|(saved, _)| *saved <= seq) {
             self.checkpoint = None;
@@ -588,4 +611,25 @@ pub(crate) fn clear_area(area: Area) -> [RowChange; 2] {
 pub(crate) fn put_table(id: PartitionId, row: &TableRow) -> RowChange {
     let value = Bytes::from(rows::table(row));
     RowChange::Put { home: Home::Meta, key: keys::one(Tag::Table, id), value }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Offset, State};
+
+    #[test]
+    #[should_panic(expected = "the log start offset never passes the end offset")]
+    fn the_log_start_cannot_pass_the_end() {
+        State::new().set_log_start(Offset(1));
+    }
+
+    #[test]
+    #[should_panic(expected = "commands reach RocksDB in order")]
+    fn commands_cannot_be_applied_out_of_order() {
+        let mut state = State::new();
+        let first = state.next_seq();
+        let second = state.next_seq();
+        state.written(second);
+        state.written(first);
+    }
 }

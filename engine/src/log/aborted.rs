@@ -7,7 +7,7 @@
 //! - A row is queued after its marker and before any later checkpoint, so replay recreates the rows that a crash loses.
 //! - A log without rows causes no reads and no deletes.
 //!
-//! Not here: what is kept in memory (`aborted/cache.rs`), which transactions are open (the server's partition state machine).
+//! Not here: what is kept in memory (`state/aborted.rs`), which transactions are open (the server's partition state machine).
 
 use std::collections::BTreeSet;
 use std::ops::Range;

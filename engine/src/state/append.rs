@@ -184,6 +184,8 @@ impl State {
     ) -> (StoredRecord, usize) {
         let Prepared { new, record_count, max_timestamp, leader_epoch, mut value, rows, .. } =
             prepared;
+        assert!(self.next.is_none_or(|next| next == new.index), "indexes are consecutive");
+        assert!(self.last.is_none_or(|last| last.term <= new.term), "terms never fall");
         let head = Head {
             index: new.index,
             term: new.term,

@@ -75,7 +75,8 @@ impl Answers {
 
     /// Notes that a completion that waited has been called.
     pub(crate) fn called(&self) {
-        self.waiting.fetch_sub(1, Ordering::AcqRel);
+        let waiting = self.waiting.fetch_sub(1, Ordering::AcqRel);
+        assert!(waiting > 0, "a completion that waits for a sync is counted before it is called");
     }
 }
 

@@ -33,9 +33,18 @@ fn cost(entry: &Entry) -> usize {
 impl Tail {
     /// Adds `entry`, brought by command `seq`; returns the bytes it takes.
     pub(crate) fn push(&mut self, entry: Entry, seq: u64) -> usize {
+        if let Some(last) = self.last() {
+            assert_eq!(entry.index.0, last.index.0 + 1, "cached indexes are consecutive");
+            assert_eq!(entry.base_offset, last.next_offset(), "cached offsets are consecutive");
+        }
         let bytes = cost(&entry);
         self.entries.push_back(Cached { entry, seq });
         bytes
+    }
+
+    /// The newest entry held.
+    pub(crate) fn last(&self) -> Option<&Entry> {
+        self.entries.back().map(|cached| &cached.entry)
     }
 
     /// Index of the oldest entry held.

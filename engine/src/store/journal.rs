@@ -46,6 +46,10 @@ pub(crate) struct Journal {
     checkpoint_bytes: u64,
     /// Held for a whole sync.
     syncing: Mutex<()>,
+    /// [`State::next`] as of the last sync.
+    durable_next: AtomicU64,
+    /// [`State::needed`] as of the last sync.
+    durable_needed: AtomicU64,
     state: Mutex<State>,
     /// The size of the files, for readers that must not wait for a write.
     known_bytes: AtomicU64,
@@ -77,6 +81,11 @@ pub(crate) struct Boundary {
 impl Boundary {
     pub(crate) fn number(self) -> u64 {
         self.number
+    }
+
+    /// The last sequence number before it.
+    pub(crate) fn last(self) -> u64 {
+        self.sequence - 1
     }
 }
 
@@ -114,6 +123,8 @@ impl Journal {
             segment_bytes: options.memtable_bytes as u64 / 4,
             checkpoint_bytes: options.memtables_bytes_max as u64,
             syncing: Mutex::new(()),
+            durable_next: AtomicU64::new(0),
+            durable_needed: AtomicU64::new(0),
             state: Mutex::new(state),
             known_bytes: AtomicU64::new(0),
         };
@@ -124,6 +135,7 @@ impl Journal {
 
     /// Adds an encoded write batch of `count` operations, perhaps only to the buffer. Returns its last sequence number.
     pub(crate) fn append(&self, batch: &[u8], count: usize) -> io::Result<u64> {
+        assert!(count > 0, "a batch takes at least one sequence number");
         let mut state = self.state.lock();
         let (end, prefilled) = (state.tail.end(), state.tail.segment.prefilled_bytes);
         let is_full = end + batch.len() as u64 > prefilled
@@ -168,12 +180,15 @@ impl Journal {
         state.tail.is_buffered = state.buffered_syncs_left > 0;
         let (closed, active) = (state.unsynced.clone(), Arc::clone(&state.tail.segment));
         let last = state.next - 1;
+        let needed = state.needed;
         drop(state);
         closed.iter().chain([&active]).try_for_each(|segment| segment.sync())?;
         if !closed.is_empty() {
             self.sync_directory()?;
             self.state.lock().unsynced.drain(..closed.len());
         }
+        self.durable_next.store(last + 1, Ordering::Release);
+        self.durable_needed.store(needed, Ordering::Release);
         Ok(last)
     }
 
@@ -207,12 +222,25 @@ impl Journal {
     /// Appends the statement that all before `boundary` is flushed. [`Journal::release`] may follow the next sync.
     pub(crate) fn mark_flushed(&self, boundary: Boundary) -> io::Result<()> {
         let mut state = self.state.lock();
+        assert!(boundary.sequence >= state.needed, "the checkpoint never moves back");
+        assert!(
+            boundary.sequence <= self.durable_next.load(Ordering::Acquire),
+            "a checkpoint covers only durable batches"
+        );
         state.needed = boundary.sequence;
         state.append_marker()
     }
 
     /// Gives up the segments before `boundary`. With `keeps_spares`, they are reused within the journal's bound.
     pub(crate) fn release(&self, boundary: Boundary, keeps_spares: bool) -> io::Result<()> {
+        assert!(
+            boundary.sequence <= self.durable_needed.load(Ordering::Acquire),
+            "a segment is released only behind a durable checkpoint"
+        );
+        assert!(
+            self.state.lock().unsynced.first().is_none_or(|it| it.number >= boundary.number),
+            "a segment is released only after its sync"
+        );
         loop {
             let oldest = self.state.lock().closed.front().copied();
             let Some((number, bytes)) = oldest.filter(|it| it.0 < boundary.number) else {
@@ -231,7 +259,8 @@ impl Journal {
             // If only an earlier one came back after a power failure, its replay would bring old rows back.
             self.sync_directory()?;
             let mut state = self.state.lock();
-            state.closed.pop_front();
+            let released = state.closed.pop_front();
+            assert_eq!(released, oldest, "segments are released one at a time, oldest first");
             state.spares.extend(spare.map(|spare| (spare, bytes)));
         }
     }
@@ -315,6 +344,7 @@ impl State {
     }
 
     fn roll(&mut self, segment: Segment) -> io::Result<()> {
+        assert_eq!(segment.number, self.tail.segment.number + 1, "segment numbers are consecutive");
         self.tail.write()?;
         let bytes = self.tail.file_bytes();
         let closed = self.tail.switch(segment);
@@ -325,5 +355,36 @@ impl State {
 
     fn append_marker(&mut self) -> io::Result<()> {
         self.tail.append([&marker::encode(self.next, self.needed), &[]])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Boundary, Journal, Options};
+
+    /// A journal with one unsynced batch before the boundary.
+    fn rolled(dir: &tempfile::TempDir) -> (Journal, Boundary) {
+        let journal = Journal::start(dir.path(), (1, 1), false, &Options::default()).unwrap();
+        journal.append(&[0; 16], 1).unwrap();
+        let boundary = journal.roll().unwrap().unwrap();
+        (journal, boundary)
+    }
+
+    #[test]
+    #[should_panic(expected = "a checkpoint covers only durable batches")]
+    fn a_checkpoint_cannot_pass_the_last_sync() {
+        let dir = tempfile::tempdir().unwrap();
+        let (journal, boundary) = rolled(&dir);
+        journal.mark_flushed(boundary).unwrap();
+    }
+
+    #[test]
+    #[should_panic(expected = "a segment is released only behind a durable checkpoint")]
+    fn a_segment_cannot_be_released_before_its_checkpoint_is_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        let (journal, boundary) = rolled(&dir);
+        journal.sync().unwrap();
+        journal.mark_flushed(boundary).unwrap();
+        journal.release(boundary, true).unwrap();
     }
 }

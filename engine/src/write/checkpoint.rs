@@ -94,6 +94,10 @@ fn take_alone(core: &Core, purpose: Purpose) -> Result<()> {
     let Some(boundary) = begin(core, &db, purpose)? else { return Ok(()) };
     sync::now(core, &db)?;
     apply::with(core, &db)?;
+    assert!(
+        db.raw().latest_sequence_number() >= boundary.last(),
+        "a checkpoint flushes every batch before its boundary"
+    );
     let buckets = core.buckets.lock().ids();
     fail::fail_point!("engine-checkpoint-before-flush", |_| Err(Error::Closed));
     db.flush_all(&buckets)?;

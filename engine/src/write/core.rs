@@ -109,6 +109,15 @@ pub(crate) struct Core {
     shares: Mutex<VecDeque<Share>>,
 }
 
+/// Stops the engine unless it is forgotten.
+struct FailOnDrop<'a>(&'a Core);
+
+impl Drop for FailOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.fail(&Error::Closed);
+    }
+}
+
 /// RocksDB, held open for the time of one read.
 pub(crate) struct Reading<'a>(RwLockReadGuard<'a, Option<Db>>);
 
@@ -274,14 +283,14 @@ impl Core {
         if self.is_closed() {
             return Err(Error::Closed);
         }
-        let Some(Change { op, seq, cached, freed }) = change(&mut state)? else {
+        let Some(Change { op, seq, cached, freed }) = self.change(&mut state, change)? else {
             drop(state);
             if let Some(done) = done {
                 done(Ok(()));
             }
             return Ok(false);
         };
-        self.cache_bytes.fetch_sub(freed, Ordering::Relaxed);
+        self.uncache(freed);
         if cached > 0 {
             self.cache_bytes.fetch_add(cached + SHARE_BYTES, Ordering::Relaxed);
             self.shares.lock().push_back(Share { partition: Arc::clone(partition), seq });
@@ -297,6 +306,23 @@ impl Core {
             Command { partition, seq, op, bytes, done, accepted: Instant::now(), relaxed };
         self.commands.push_with(command, delay).map_err(|_| Error::Closed)?;
         Ok(true)
+    }
+
+    /// Runs `change` and checks its result. A panic stops the engine, because later commands would build on a change that the
+    /// writer never gets.
+    fn change(
+        &self,
+        state: &mut State,
+        change: impl FnOnce(&mut State) -> Result<Option<Change>>,
+    ) -> Result<Option<Change>> {
+        let guard = FailOnDrop(self);
+        let previous = state.last_seq();
+        let result = change(state);
+        if let Ok(Some(change)) = &result {
+            state.check_change(change, previous);
+        }
+        std::mem::forget(guard);
+        result
     }
 
     /// Sends a row of the partition's to the writer.
@@ -343,7 +369,12 @@ impl Core {
                 return;
             }
             let freed = state.tail.evict(share.seq) + SHARE_BYTES;
-            self.cache_bytes.fetch_sub(freed, Ordering::Relaxed);
+            self.uncache(freed);
         }
+    }
+
+    fn uncache(&self, bytes: usize) {
+        let cached = self.cache_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        debug_assert!(cached >= bytes, "the tail cache frees only bytes that it has counted");
     }
 }

@@ -113,6 +113,10 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
         true => (core.unsynced.take(), sync::sync(core, &db)),
         false => (0, core.failure().map_or(Ok(()), Err)),
     };
+    assert!(
+        result.is_err() || db.is_durable_through(writer.last_logged),
+        "a command completes only once it is durable"
+    );
     drop(writer);
     drop(db);
     // While these are completed the next ones are synced.
@@ -124,6 +128,10 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
     let pinned = held + bytes_of(&commands);
     if !is_early {
         result = result.and_then(|()| apply::durable(core));
+        debug_assert!(
+            result.is_err() || commands.iter().all(is_applied),
+            "RocksDB has a command before it completes"
+        );
         core.room.give_back(pinned);
     }
     let waiting = commands.iter().filter(|command| command.done.is_some()).count();
@@ -141,6 +149,11 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
 /// Whether the command's log has a relocation that must take effect first, because it changes the log's segments.
 fn awaits_relocation(command: &Command) -> bool {
     command.partition.as_ref().is_some_and(|it| it.is_relocating.load(Ordering::Acquire))
+}
+
+/// Whether readers find the command's changes in RocksDB.
+fn is_applied(command: &Command) -> bool {
+    command.partition.as_ref().is_none_or(|it| it.state.lock().written_seq >= command.seq)
 }
 
 /// What has come since the turn began, if it is little. The caller holds the sync lock.
@@ -285,13 +298,27 @@ struct Writer<'db> {
     /// What the current group does to the bookkeeping rows.
     bookkeeping: Changes,
     effects: Effects,
+    /// The journal's last sequence number after the last group.
+    last_logged: u64,
 }
 
 impl<'db> Writer<'db> {
     fn new(core: &'db Core, db: &'db Db) -> Self {
         let [meta, keys, compacted, node] = db.others();
         let (bucket, placement, bookkeeping, effects) = Default::default();
-        Self { core, db, meta, keys, compacted, node, bucket, placement, bookkeeping, effects }
+        Self {
+            core,
+            db,
+            meta,
+            keys,
+            compacted,
+            node,
+            bucket,
+            placement,
+            bookkeeping,
+            effects,
+            last_logged: 0,
+        }
     }
 
     /// Logs commands as one group, and answers those that need not wait for the sync.
@@ -320,6 +347,10 @@ impl<'db> Writer<'db> {
         commands: &mut [Command],
         before_sync: impl FnOnce(&mut [Command]),
     ) -> Result<Route> {
+        debug_assert!(
+            !commands.iter().any(awaits_relocation),
+            "a relocation takes effect before the next command of its log is written"
+        );
         self.place(commands)?;
         let route = match &*commands {
             [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] => {
@@ -337,7 +368,12 @@ impl<'db> Writer<'db> {
         let changed = commands.iter().filter_map(|it| Some((it.partition.clone()?, it.seq)));
         self.effects.commands.reserve(commands.len());
         self.effects.commands.extend(changed);
-        self.core.unapplied.push(self.db.journal().last(), std::mem::take(&mut self.effects));
+        // Without the lock, this could be a checkpoint's batch that is in the journal and cannot be applied yet. The effects
+        // would then stay pending after the next sync.
+        let groups = self.core.groups.lock();
+        self.last_logged = self.db.journal().last();
+        drop(groups);
+        self.core.unapplied.push(self.last_logged, std::mem::take(&mut self.effects));
         Ok(route)
     }
 
@@ -370,7 +406,8 @@ impl<'db> Writer<'db> {
         let partition = command.partition.as_ref();
         match (&command.op, partition) {
             (Op::Node { key, value }, _) => batch.put_cf(&self.node, key, value),
-            (Op::Barrier | Op::Faults | Op::Relocate(_), _) => {}
+            (Op::Barrier | Op::Faults, _) => {}
+            (Op::Relocate(_), _) => unreachable!("a relocation is a write group of its own"),
             (Op::Bucket { id, to }, _) => self.change_bucket(*id, *to, batch),
             (Op::Usage { id, usage }, _) => {
                 self.put_usage(*id, *usage, batch);

@@ -123,7 +123,12 @@ impl Db {
             }
             let last = self.journal().append(batch.data(), batch.len());
             let last = last.map_err(self.file_error("writing the journal"))?;
-            self.commits().logged.lock().push_back(Logged { batch, prefix, last, is_framed });
+            let mut logged = self.commits().logged.lock();
+            assert!(
+                logged.back().is_none_or(|previous| previous.last + batch.len() as u64 == last),
+                "batches have consecutive sequence numbers"
+            );
+            logged.push_back(Logged { batch, prefix, last, is_framed });
         }
         fail::fail_point!("engine-write-after", |_| Err(super::injected("writing")));
         Ok(())
@@ -138,6 +143,16 @@ impl Db {
     pub(crate) fn needs_sync(&self) -> bool {
         let (commits, logged) = (self.commits(), self.commits().logged.lock());
         logged.iter().rev().any(|it| !commits.is_durable(it))
+    }
+
+    /// Whether every batch up to the sequence number `last` survives a power failure.
+    pub(crate) fn is_durable_through(&self, last: u64) -> bool {
+        let commits = self.commits();
+        if last <= commits.synced.load(Ordering::Acquire) {
+            return true;
+        }
+        let logged = commits.logged.lock();
+        logged.iter().take_while(|it| it.last <= last).all(|it| commits.is_durable(it))
     }
 
     /// Makes everything that is logged or written durable.
