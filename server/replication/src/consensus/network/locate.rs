@@ -2,10 +2,18 @@
 //!
 //! openraft's own search starts in the middle of the log and sends entries with each step. This one starts where the follower most
 //! likely is, so a failover usually takes one round trip and reads no record.
+//!
+//! openraft accepts no match beyond the few entries of its probe, but any match once it streams. So a position beyond the probe is
+//! reported in three steps, of which only the first involves the follower:
+//! 1. The probe's last entry matches.
+//! 2. The entry after that conflicts, which ends openraft's search.
+//! 3. The shared entry matches.
 
+use jangbu_base::platform;
 use jangbu_engine::Index;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 
+use super::reading::Outcome;
 use super::stream::{Answer, unreachable};
 use super::{LogId, Refused, Types, Way};
 
@@ -14,6 +22,18 @@ const GALLOP: u64 = 8;
 
 /// The end of a search: the last shared entry, if the leader still has it, or the response that ended it early.
 type Found = Result<Result<Option<LogId>, StreamAppendError<Types>>, Refused>;
+
+/// The result of a search, while openraft knows only a part of it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Unreported {
+    /// The match of step 1.
+    reported: LogId,
+    shared: LogId,
+    /// The commit index that the search has sent to the follower.
+    committed: Option<LogId>,
+    /// Whether step 2 is done.
+    is_streaming: bool,
+}
 
 impl Way {
     /// Responds to a request whose entries, below `end`, were not read.
@@ -33,12 +53,54 @@ impl Way {
             Err(refusal) => return Ok(Err(refusal)),
         };
         self.cursor.lock().needed = Some(shared.map_or(0, |id| id.index + 1));
-        Ok(match previous {
-            Some(previous) if shared < Some(previous) => Err(StreamAppendError::Conflict(previous)),
-            // Debug builds of openraft reject a response beyond the request.
-            _ if cfg!(debug_assertions) => Ok(shared.min(self.source.id_at(Index(end - 1)))),
-            _ => Ok(shared),
-        })
+        if let Some(previous) = previous.filter(|previous| shared < Some(*previous)) {
+            return Ok(Err(StreamAppendError::Conflict(previous)));
+        }
+        let Some(shared) = shared.filter(|shared| shared.index >= end) else {
+            return Ok(Ok(shared));
+        };
+        let reported = self.source.id_at(Index(end - 1)).ok_or_else(|| unreachable("purged"))?;
+        let committed = empty.leader_commit;
+        self.cursor.lock().unreported =
+            Some(Unreported { reported, shared, committed, is_streaming: false });
+        Ok(Ok(Some(reported)))
+    }
+
+    /// Prepares step 2 or 3 as the response to `request`, if one is due. The caller must then end its stream without a response.
+    ///
+    /// openraft repeats the stream, which gives the response before it takes a request. A response to a request would count as
+    /// the follower's confirmation of this leader, on which linearizable reads rely.
+    pub(super) fn defer(&self, request: &AppendEntriesRequest<Types>, outcome: &Outcome) -> bool {
+        // A request that carries only the commit index is no part of openraft's search.
+        if matches!(outcome, Outcome::Nothing) {
+            return false;
+        }
+        let mut cursor = self.cursor.lock();
+        let Some(found) = cursor.unreported.take() else { return false };
+        let Unreported { reported, shared, committed, is_streaming } = found;
+        if matches!(outcome, Outcome::Read(_)) || cursor.needed != Some(shared.index + 1) {
+            return false;
+        }
+        cursor.confirmed = Some(shared.index);
+        if !is_streaming {
+            // openraft uses only the index of a conflict.
+            let next = LogId::new_term_index(shared.committed_leader_id().term, reported.index + 1);
+            cursor.deferred = Some(Err(StreamAppendError::Conflict(next)));
+            cursor.unreported = Some(Unreported { is_streaming: true, ..found });
+            return true;
+        }
+        if request.prev_log_id != Some(reported) {
+            return false;
+        }
+        cursor.deferred = Some(Ok(Some(shared)));
+        drop(cursor);
+        if request.leader_commit != committed {
+            // openraft takes this commit index for sent, and no entry may follow to carry it.
+            let (way, prev_log_id) = (self.clone(), Some(shared));
+            let empty = AppendEntriesRequest { prev_log_id, entries: Vec::new(), ..*request };
+            platform::spawn(async move { drop(way.append(empty, None).await) });
+        }
+        true
     }
 
     async fn locate(&self, empty: &AppendEntriesRequest<Types>) -> Found {

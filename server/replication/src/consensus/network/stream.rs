@@ -12,6 +12,7 @@ use openraft::base::BoxStream;
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 
+use super::locate::Unreported;
 use super::reading::{Outcome, Reading};
 use super::{Refused, Types, Way, payload_bytes};
 use crate::consensus::faults::is_stand_in;
@@ -36,6 +37,9 @@ pub(super) struct Cursor {
     pub(super) needed: Option<u64>,
     /// The last entry that it has confirmed.
     pub(super) confirmed: Option<u64>,
+    pub(super) unreported: Option<Unreported>,
+    /// The only response of the next stream; see [`Way::defer`].
+    pub(super) deferred: Option<StreamAppendResult<Types>>,
     /// Failures in a row.
     failures: u32,
 }
@@ -50,6 +54,10 @@ impl Way {
         self,
         input: impl Stream<Item = Request> + Send + Unpin + 'static,
     ) -> Result<BoxStream<'static, Answer>, Refused> {
+        let deferred = self.cursor.lock().deferred.take();
+        if let Some(response) = deferred {
+            return Ok(Box::pin(stream::iter([Ok(response)])));
+        }
         let failures = self.cursor.lock().failures;
         if failures > 0 {
             tokio::time::sleep((BACKOFF.0 * (1 << (failures - 1).min(8))).min(BACKOFF.1)).await;
@@ -66,6 +74,9 @@ impl Way {
         let requests = stream::unfold(Some((reader, input)), async |state| {
             let (way, mut input) = state?;
             let (request, outcome) = way.next_request(&mut input).await?;
+            if way.defer(&request, &outcome) {
+                return None;
+            }
             // Nothing is read beyond a probe or a corrupt entry.
             let rest = (!request.entries.first().is_some_and(is_stand_in)).then_some((way, input));
             Some(((request, outcome), rest))
