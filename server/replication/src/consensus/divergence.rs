@@ -128,6 +128,42 @@ pub(super) async fn accept<L: Log>(raft: &Instance<L>, vote: Vote) -> Inherited 
     accepted.await.ok().filter(|(current, _)| *current == vote)
 }
 
+/// Whether a heartbeat that the instance would accept follows an entry that contradicts the committed ones. openraft would
+/// confirm that entry.
+pub(super) async fn is_contradicted<L: Log>(
+    raft: &Instance<L>,
+    vote: Vote,
+    previous: LogId,
+) -> bool {
+    let read = move |state: &RaftState<Types>| {
+        let is_replaced =
+            |committed: &LogId| previous.index <= committed.index && previous > *committed;
+        vote >= *state.vote_ref() && state.local_committed().is_some_and(is_replaced)
+    };
+    raft.call(move |core| async move { core.with_raft_state(read).await }).await.unwrap_or(false)
+}
+
+/// Truncates the entries of later terms than `last` from a log that ends before a snapshot up to `last`. A deposed leader wrote
+/// them and they can never commit, but openraft asserts that such a snapshot is newer than the whole log.
+pub(super) async fn truncate_for_snapshot<L: Log>(
+    raft: &Instance<L>,
+    log: &L,
+    last: Option<LogId>,
+    inherited: Inherited,
+) {
+    let Some((last, (vote, committed))) = last.zip(inherited) else { return };
+    let end = codec::engine_log_id(&last);
+    if committed >= Some(last) || log.state().last.is_none_or(|own| own.index >= end.index) {
+        return;
+    }
+    let Some(later) = log.epochs().into_iter().find(|epoch| epoch.term > end.term) else { return };
+    // openraft truncates from an entry that conflicts.
+    let prev_log_id = Some(LogId::new_term_index(end.term.0, later.first_index.0));
+    let probe = AppendEntriesRequest { vote, prev_log_id, entries: vec![], leader_commit: None };
+    // An error shows again when the snapshot is installed.
+    let _ = raft.call(move |core| async move { core.append_entries(probe).await }).await;
+}
+
 impl<L: Log> Replica<L> {
     /// Starts a rollback or reports a conflict if one of the leader's `ids`, in ascending order, contradicts a committed entry.
     pub(super) fn rolls_back_for(

@@ -291,6 +291,11 @@ impl<L: Log> Remote for Replica<L> {
                 if let Some(append) = self.try_append(append) {
                     let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
                     if let Some((Append { request, .. }, raft)) = self.offer(append).await {
+                        if let Some(previous) = matching.filter(|id| !self.holds(id))
+                            && divergence::is_contradicted(&raft, request.vote, previous).await
+                        {
+                            return Err(CONFLICT.to_owned());
+                        }
                         let asked = raft.call(|core| async move {
                             (core.append_entries(request).await, permit)
                         });
@@ -373,8 +378,9 @@ impl<L: Log> Remote for Replica<L> {
                     "compacted data is not fully staged up to offset {next_offset}"
                 ));
             }
-            let snapshot = Snapshot { meta, snapshot: data };
             let raft = self.asked().await?;
+            divergence::truncate_for_snapshot(&raft, log, meta.last_log_id, inherited).await;
+            let snapshot = Snapshot { meta, snapshot: data };
             let installed = raft.call(|core| async move {
                 let installed = core.install_full_snapshot(vote, snapshot).await;
                 drop(staging);

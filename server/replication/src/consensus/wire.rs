@@ -81,6 +81,14 @@ fn leaders_vote(given: Option<proto::RaftVote>) -> Result<Vote, String> {
     }
 }
 
+/// Refuses a request with the vote of its `receiver`, which openraft would take for that replica's own.
+fn from_other(vote: Vote, receiver: u64) -> Result<Vote, String> {
+    if vote.leader_id().voted_for == receiver {
+        return Err(format!("vote {vote} names the replica that the request is for"));
+    }
+    Ok(vote)
+}
+
 fn kind_number(kind: EntryKind) -> u32 {
     match kind {
         EntryKind::Batch => 1,
@@ -176,7 +184,7 @@ pub(super) fn append(
     sent: proto::Append,
     payloads: Vec<Bytes>,
 ) -> Result<AppendEntriesRequest<Types>, String> {
-    let vote = leaders_vote(sent.vote)?;
+    let vote = from_other(leaders_vote(sent.vote)?, sent.replica)?;
     let prev_log_id = optional_log_id(sent.previous)?;
     let leader_commit = optional_log_id(sent.committed)?;
     let term = vote.leader_id().term;
@@ -209,7 +217,7 @@ pub(super) fn to_appended(result: StreamAppendResult<Types>) -> proto::Appended 
     }
 }
 
-/// What an append of `previous..=last` was answered. Nobody may claim to hold more than was sent.
+/// What an append of `previous..=last` was answered. Nobody may claim to hold more than was sent, or succeed without `previous`.
 pub(super) fn appended(
     answer: proto::Appended,
     previous: Option<LogId>,
@@ -218,9 +226,12 @@ pub(super) fn appended(
     match proto::appended::Result::try_from(answer.result) {
         Ok(proto::appended::Result::Success | proto::appended::Result::Partial) => {
             let matching = optional_log_id(answer.matching)?;
-            if matching > last {
+            let index = |id: Option<LogId>| id.map(|id| id.index);
+            if !(previous..=last).contains(&matching)
+                || !(index(previous)..=index(last)).contains(&index(matching))
+            {
                 return Err(format!(
-                    "the follower reported match {matching:?}, but the last entry sent was {last:?}"
+                    "the follower reported match {matching:?} for an append from {previous:?} to {last:?}"
                 ));
             }
             Ok(Ok(matching))
@@ -249,7 +260,7 @@ pub(super) fn to_vote_request(to: To, request: &VoteRequest<Types>) -> proto::Vo
 }
 
 pub(super) fn vote_request(sent: proto::Vote) -> Result<VoteRequest<Types>, String> {
-    let vote = vote(sent.vote)?;
+    let vote = from_other(vote(sent.vote)?, sent.replica)?;
     if vote.is_committed() {
         return Err(format!("the vote request carries the already committed vote {vote}"));
     }
@@ -293,7 +304,7 @@ pub(super) fn to_snapshot(
 
 /// A snapshot, with the vote of the leader that sends it.
 pub(super) fn snapshot(sent: proto::Snapshot) -> Result<(Vote, SnapshotMeta, Bytes), String> {
-    let vote = leaders_vote(sent.vote)?;
+    let vote = from_other(leaders_vote(sent.vote)?, sent.replica)?;
     let last = log_id(sent.last.ok_or("the snapshot has no last log ID")?)?;
     let membership_id = optional_log_id(sent.membership_id)?;
     if last.committed_leader_id().term > vote.leader_id().term || membership_id > Some(last) {

@@ -123,3 +123,25 @@ fn a_snapshot_is_not_newer_than_its_leader() {
     assert!(snapshot_of(id(3, 9), id(3, 10)).is_err(), "its configuration is newer than it");
     assert!(snapshot_of(None, None).is_err());
 }
+
+#[test]
+fn a_match_outside_the_append_is_refused() {
+    let id = |term, index| Some(LogId::new_term_index(term, index));
+    let is_read = |matching| appended(to_appended(Ok(matching)), id(1, 5), id(2, 9)).is_ok();
+    assert!([id(1, 5), id(1, 7), id(2, 9)].into_iter().all(is_read));
+    assert!(![None, id(1, 4), id(1, 10), id(2, 4), id(2, 10)].into_iter().any(is_read));
+}
+
+#[test]
+fn a_request_with_the_vote_of_its_receiver_is_refused() {
+    let vote = |committed| Some(proto::RaftVote { term: 3, replica: 7, committed });
+    let last = Some(proto::LogId { term: 3, index: 9 });
+    for replica in [7, 8] {
+        let sent = proto::Append { vote: vote(true), replica, ..proto::Append::default() };
+        assert_eq!(append(sent, Vec::new()).is_ok(), replica == 8);
+        let sent = proto::Vote { vote: vote(false), replica, ..proto::Vote::default() };
+        assert_eq!(vote_request(sent).is_ok(), replica == 8);
+        let sent = proto::Snapshot { vote: vote(true), replica, last, ..Default::default() };
+        assert_eq!(snapshot(sent).is_ok(), replica == 8);
+    }
+}
