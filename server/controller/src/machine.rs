@@ -47,9 +47,12 @@ impl StateMachine for MetadataMachine {
         let proto::Command { command, request } =
             proto::Command::decode(entry.payload.clone()).unwrap_or_default();
         let outcome = match command {
-            Some(command) => {
-                self.image.update(|data| outcomes::once(data, request, |data| apply(data, command)))
-            }
+            Some(command) => self.image.update(|data| {
+                let before = Counters::of(data);
+                let outcome = outcomes::once(data, request, |data| apply(data, command));
+                Counters::of(data).assert_follow(&before);
+                outcome
+            }),
             None => refuse(outcome::Error::Stale),
         };
         outcome.encode_to_vec().into()
@@ -76,6 +79,35 @@ impl StateMachine for MetadataMachine {
         let data = checkpoint::decode(checkpoint, &self.holder)?;
         self.image.update(|image| image.replace(data));
         Ok(())
+    }
+}
+
+/// What no command may lower.
+struct Counters {
+    next_group: u32,
+    next_producer_id: i64,
+    last_term: Term,
+    metadata_version: u32,
+}
+
+impl Counters {
+    fn of(data: &Data) -> Self {
+        Self {
+            next_group: data.next_group,
+            next_producer_id: data.next_producer_id,
+            last_term: data.last_term,
+            metadata_version: data.metadata_version,
+        }
+    }
+
+    fn assert_follow(&self, before: &Self) {
+        assert!(self.next_group >= before.next_group, "group ids are never reused");
+        assert!(self.next_producer_id >= before.next_producer_id, "producer ids are never reused");
+        assert!(self.last_term >= before.last_term, "the term floor of new groups never falls");
+        assert!(
+            self.metadata_version >= before.metadata_version,
+            "the metadata version never falls"
+        );
     }
 }
 

@@ -269,6 +269,7 @@ impl Producer {
             base_offset,
             timestamp: batch.max_timestamp,
         });
+        assert!(self.batches.len() <= BATCHES_MAX, "a producer's remembered batches are bounded");
     }
 
     /// Whether `other` has recorded the same last batch.
@@ -393,6 +394,7 @@ impl Producers {
     pub fn record(&mut self, batch: &Header, base_offset: Offset) {
         if let Some(producer) = self.before(batch.producer_id, batch.producer_epoch, base_offset) {
             producer.record(batch, base_offset);
+            debug_assert_eq!(producer.last_offset(), Some(base_offset), "the newest batch is last");
         }
     }
 
@@ -400,6 +402,7 @@ impl Producers {
     pub(crate) fn record_marker(&mut self, marker: &Marker, time: MarkerTime, offset: Offset) {
         if let Some(producer) = self.before(marker.producer_id, marker.producer_epoch, offset) {
             producer.record_marker(marker, time, offset);
+            debug_assert_eq!(producer.last_offset(), Some(offset), "the newest marker is last");
         }
     }
 

@@ -178,6 +178,14 @@ pub(crate) async fn durably(
     durable.await.map_err(io::Error::other)?.map_err(to_io)
 }
 
+/// Refuses entries that are not exactly `[start, end)`, because applying must skip none.
+fn without_gap(entries: Vec<Entry>, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+    if !entries.iter().map(|entry| entry.log_id.index).eq(start..end) {
+        return Err(codec::invalid("log", format!("entries in [{start}, {end}) are missing")));
+    }
+    Ok(entries)
+}
+
 /// The last log id of each term within `range`, from the engine's epoch table instead of a binary
 /// search over the log.
 fn key_log_ids(epochs: &[jangbu_engine::Epoch], range: &RangeInclusive<LogId>) -> Vec<LogId> {
@@ -256,7 +264,14 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = self.clamp(&range);
-        let entries = self.read_repaired(start, end).await;
+        // The worker of a stopped instance can ask for entries that its successor has removed.
+        let is_cut = start >= end || range.contains(&end);
+        let entries = if is_cut && self.patience.stopping.is_cancelled() {
+            Err(io::Error::other("the replica has stopped"))
+        } else {
+            let entries = self.read_repaired(start, end).await;
+            entries.and_then(|entries| without_gap(entries, start, end))
+        };
         let items = match entries {
             Ok(entries) => entries.into_iter().map(Ok).collect(),
             Err(error) => vec![Err(error)],
@@ -285,6 +300,10 @@ impl<L: Log> RaftLogReader<Types> for LogStore<L> {
                     Some(_) => return Ok(Vec::from_iter(stand_in(&self.log, Index(start)))),
                     None => return Err(error),
                 },
+                // A purge has overtaken the stream. openraft sends a heartbeat in place of no entries.
+                Ok(entries) if entries.first().is_some_and(|first| first.log_id.index != start) => {
+                    return Ok(Vec::new());
+                }
                 read => return read,
             }
         }
@@ -361,5 +380,25 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
             Err(error) if corrupt_index(&error).is_some() => Ok(()),
             purged => purged,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Entry, EntryPayload, LogId, without_gap};
+
+    #[test]
+    fn entries_with_a_gap_are_not_applied() {
+        let is_whole = |indexes: &[u64]| {
+            let blank = |index: &u64| Entry {
+                log_id: LogId::new_term_index(1, *index),
+                payload: EntryPayload::Blank,
+            };
+            without_gap(indexes.iter().map(blank).collect(), 3, 6).is_ok()
+        };
+        assert!(is_whole(&[3, 4, 5]));
+        assert!(!is_whole(&[4, 5]));
+        assert!(!is_whole(&[3, 5]));
+        assert!(!is_whole(&[3, 4]));
     }
 }

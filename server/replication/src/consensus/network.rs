@@ -41,6 +41,7 @@ use super::beats::Beats;
 use super::config::METADATA;
 use super::disks::Disks;
 use super::divergence::Conflicts;
+use super::faults::is_stand_in;
 use super::flags::Flags;
 use super::floors::Floors;
 use super::outbox::Outboxes;
@@ -278,6 +279,10 @@ impl Way {
         request: AppendEntriesRequest<Types>,
         fingerprint: Option<u32>,
     ) -> Result<StreamAppendResult<Types>, Refused> {
+        debug_assert!(
+            !request.entries.first().is_some_and(is_stand_in),
+            "a stand-in is never sent"
+        );
         let (node, lane) = (self.to.replica.broker(), self.lane());
         let timeout = self.network.transport.append_timeout(node, lane, &self.network.disks);
         if self.flags.has_abdicated() {

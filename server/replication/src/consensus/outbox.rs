@@ -128,6 +128,8 @@ impl Outbox {
                 else {
                     continue;
                 };
+                // The receiver divides a frame's payloads among the groups by these counts.
+                assert_eq!(part.payloads.len(), part.append.entries.len(), "one payload per entry");
                 bytes += part.payloads.iter().map(Bytes::len).sum::<usize>();
                 elements += 1 + part.payloads.len() as u64;
                 let frame = &mut frames[usize::from(part.append.strict)];

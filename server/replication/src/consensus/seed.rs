@@ -73,7 +73,7 @@ impl Writer {
             let next_offset = Offset(base_offset.0 + i64::from(offsets));
             let payload = Payload { base_offset, next_offset, ..Payload::new(kind, payload) };
             let log_id = log_id(LogId { term, index });
-            self.0.apply_committed(Entry { log_id, payload: EntryPayload::Normal(payload) });
+            self.0.apply_committed(Entry { log_id, payload: EntryPayload::Normal(payload) })?;
             base_offset = next_offset;
         }
         Ok(())

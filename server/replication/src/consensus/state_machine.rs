@@ -5,6 +5,7 @@
 //! - A snapshot that was installed is stored before the log begins anew behind it, or on top of what was staged for it
 //!   (`staging.rs`). A log that holds the snapshot's entry is left as it is, and applied (`state_machine/held.rs`).
 //! - Within one process an entry is applied once, and never by an instance that was shut down.
+//! - No entry is applied at an offset below that of the state, so offsets fall only in a rollback or a restore.
 //! - What is applied again after a restart is bounded by [`CHECKPOINT_ENTRIES_MAX`] and
 //!   [`CHECKPOINT_BYTES_MAX`], or by the size of a larger checkpoint, never by the length of the log.
 
@@ -16,7 +17,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use jangbu_engine::{EntryKind, Index, LogId as EngineLogId, Offset, Term};
 use jangbu_panics::sync::Mutex;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -237,6 +238,7 @@ pub(super) fn check_snapshot(meta: &SnapshotMeta, data: &[u8]) -> Result<Offset,
     if held.applied != meta.last_log_id
         || held.membership != meta.last_membership
         || held.next_offset < 0
+        || held.boundary.map(|boundary| boundary.id.index) > held.applied.map(|id| id.index)
     {
         return Err(format!(
             "the snapshot up to {:?} does not match its metadata",
@@ -266,7 +268,7 @@ impl<L: Log> Applier<L> {
     /// The machine as of its last checkpoint.
     ///
     /// # Errors
-    /// When the stored checkpoint cannot be read or does not decode.
+    /// When the stored checkpoint cannot be read, does not decode, or does not fit the log.
     pub(crate) fn recover(machine: Box<dyn StateMachine>, log: L) -> io::Result<Self> {
         let mut state = State::new(machine);
         if let Some(bytes) = log.checkpoint().map_err(to_io)? {
@@ -291,6 +293,9 @@ impl<L: Log> Applier<L> {
             if let Some(purged) = log.state().purged {
                 state.stand_at(&log, purged, bytes)?;
             }
+        }
+        if log.state().purged.map(|id| id.index.0) > state.applied.map(|id| id.index) {
+            return Err(codec::invalid("log", "entries after the checkpoint are purged"));
         }
         let (saving, transfers, tenure) = Default::default();
         Ok(Self { shared: Arc::new(Mutex::new(state)), saving, transfers, tenure, log })
@@ -346,14 +351,24 @@ impl<L: Log> Applier<L> {
     }
 
     /// Applies the next entry, which is committed. One that is applied already is skipped.
-    pub(super) fn apply_committed(&self, entry: Entry) -> Applied {
+    ///
+    /// # Errors
+    /// When the entry has offsets that are applied already, so that the checkpoint cannot be of this log.
+    pub(super) fn apply_committed(&self, entry: Entry) -> io::Result<Applied> {
         let (id, mut state) = (entry.log_id, self.shared.lock());
         if state.applied.is_some_and(|applied| applied.index >= id.index) {
-            return Applied::nothing();
+            return Ok(Applied::nothing());
+        }
+        if let EntryPayload::Normal(payload) = &entry.payload
+            && payload.base_offset < state.next_offset
+        {
+            let (offset, applied) = (payload.base_offset, state.next_offset);
+            let why = format!("entry {id} is at offset {offset}, but the state reaches {applied}");
+            return Err(codec::invalid("log", why));
         }
         let applied = state.apply(entry);
         state.proposals.complete(id, &applied);
-        applied
+        Ok(applied)
     }
 
     /// What other replicas are being sent of the settled part of the log.
@@ -369,6 +384,11 @@ impl<L: Log> Applier<L> {
     /// The index of the entry applied last.
     pub(crate) fn applied_index(&self) -> Option<Index> {
         self.shared.lock().applied.map(|id| Index(id.index))
+    }
+
+    /// The offset after the entry applied last.
+    pub(super) fn next_offset(&self) -> Offset {
+        self.shared.lock().next_offset
     }
 
     /// The term of the entry applied last.
@@ -465,10 +485,13 @@ impl<L: Log> RaftStateMachine<Types> for Applier<L> {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let Some(_tenure) = self.tenure.enter().await else { return Ok(()) };
+        let Some(_tenure) = self.tenure.enter().await else {
+            // openraft asserts that a successful call has taken all entries, and logs a failed one as an error.
+            return entries.try_for_each(|_| std::future::ready(Ok(()))).await;
+        };
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            let applied = self.apply_committed(entry);
+            let applied = self.apply_committed(entry)?;
             if let Some(responder) = responder {
                 responder.send(applied);
             }
@@ -565,7 +588,51 @@ impl<L: Log> RaftSnapshotBuilder<Types> for Applier<L> {
 
 #[cfg(test)]
 mod tests {
-    use super::{EntryKind, entry_bytes};
+    use super::*;
+    use crate::consensus::types::Payload;
+    use crate::fixtures::{Stored, plain};
+    use crate::partition::test_machine;
+
+    fn recover(stored: &Stored) -> io::Result<Applier<jangbu_engine::PartitionLog>> {
+        Applier::recover(Box::new(test_machine(stored.log.clone())), stored.log.clone())
+    }
+
+    #[test]
+    fn an_entry_below_the_offset_of_the_checkpoint_is_refused() {
+        let stored = Stored::new(&[plain(), plain()]);
+        let applied = Some(LogId::new_term_index(1, 0));
+        let checkpoint = Checkpoint { applied, next_offset: 5, ..Checkpoint::default() };
+        stored.log.save_checkpoint(checkpoint.encode(), None).unwrap();
+        let applier = recover(&stored).unwrap();
+        let payload = Payload::new(EntryKind::Batch, plain());
+        let payload = Payload { base_offset: Offset(1), next_offset: Offset(2), ..payload };
+        let log_id = LogId::new_term_index(1, 1);
+        let entry = Entry { log_id, payload: EntryPayload::Normal(payload) };
+        assert!(applier.apply_committed(entry).is_err());
+        assert_eq!(applier.applied_index(), Some(Index(0)));
+    }
+
+    #[test]
+    fn a_log_that_is_purged_beyond_its_checkpoint_is_refused() {
+        let stored = Stored::new(&[plain(), plain()]);
+        stored.log.purge(EngineLogId { term: Term(1), index: Index(0) }).unwrap();
+        assert!(recover(&stored).is_err());
+    }
+
+    #[test]
+    fn a_snapshot_with_a_boundary_beyond_its_last_entry_is_refused() {
+        let check = |index| {
+            let id = LogId::new_term_index(1, index);
+            let snapshot = as_snapshot(&Checkpoint {
+                applied: Some(LogId::new_term_index(1, 5)),
+                boundary: Some(Boundary { id, next_offset: Offset(0) }),
+                ..Checkpoint::default()
+            });
+            check_snapshot(&snapshot.meta, &snapshot.snapshot)
+        };
+        assert_eq!(check(5), Ok(Offset(0)));
+        assert!(check(6).is_err());
+    }
 
     #[test]
     fn the_text_of_a_command_is_not_taken_for_a_batch_length() {

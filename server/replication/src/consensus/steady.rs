@@ -74,6 +74,18 @@ struct State {
     unsynced: Vec<(LogId, Responder)>,
 }
 
+impl State {
+    /// Asserts how the positions of an open replica relate.
+    fn assert_ordered(&self) {
+        assert!(self.applied <= self.committed, "only committed entries are applied");
+        assert!(self.committed <= self.last, "only entries of the log are committed");
+        assert!(
+            self.is_applying || self.unapplied.len() as u64 == self.last - self.applied,
+            "every unapplied entry is queued once"
+        );
+    }
+}
+
 /// A replica from the end of one Raft instance to the start of the next.
 #[derive(Debug)]
 pub(super) struct Steady<L: Log> {
@@ -139,7 +151,8 @@ impl<L: Log> Steady<L> {
         LogId::new_term_index(self.vote.leader_id().term, index)
     }
 
-    /// Takes over the log from an instance that has ended. `None` if the unapplied entries are not in memory or not plain.
+    /// Takes over the log from an instance that has ended. `None` if the unapplied entries are not in memory or not plain, or
+    /// if the log does not continue the applied state.
     pub(super) fn open(self: &Arc<Self>) -> Option<()> {
         let (applied, last) = (self.applier.applied_index()?.0, self.log().state().last?.index.0);
         let mut unapplied = VecDeque::new();
@@ -151,14 +164,25 @@ impl<L: Log> Steady<L> {
                 unapplied.push_back(from_engine(entry).ok().filter(is_plain)?);
             }
         }
+        let offset = match unapplied.front().map(|entry| &entry.payload) {
+            Some(EntryPayload::Normal(payload)) => payload.base_offset,
+            _ => self.log().state().end_offset,
+        };
+        let indexes = unapplied.iter().map(|entry| entry.log_id.index);
+        if applied > last || !indexes.eq(applied + 1..=last) || offset < self.applier.next_offset()
+        {
+            return None;
+        }
         // With other voters, even an applied entry need not be durable here.
         if !self.is_sole() {
             self.log().save_vote(codec::encode_vote(&self.vote), self.on_sync(last)).ok()?;
         }
         let mut state = self.state.lock();
+        assert_eq!(state.stage, Stage::Pending, "a quiesced replica opens once");
         (state.last, state.committed, state.applied) = (last, applied, applied);
         state.durable = if self.is_sole() { applied } else { state.durable };
         (state.unapplied, state.stage) = (unapplied, Stage::Open);
+        state.assert_ordered();
         self.schedule(&mut state);
         Some(())
     }
@@ -212,6 +236,8 @@ impl<L: Log> Steady<L> {
             self.network.router().written.mark([self.log().id().0]);
         }
         let mut state = self.state.lock();
+        assert_eq!(state.stage, Stage::Open, "only an open replica writes to the log");
+        assert_eq!(last, state.last + entries.len() as u64, "the log has one writer at a time");
         state.unapplied.extend(entries.iter().map(|entry| head(entry, &mut offset)));
         state.last = last;
         Ok(state)
@@ -238,15 +264,18 @@ impl<L: Log> Steady<L> {
             return;
         }
         if self.leads() {
-            state.committed = state.committed.max(state.held_by_majority());
+            // A sync can be reported before `append` has noted its entries.
+            state.committed = state.committed.max(state.held_by_majority().min(state.last));
         }
-        if !state.is_applying && state.applied < state.committed.min(state.last) {
+        state.assert_ordered();
+        if !state.is_applying && state.applied < state.committed {
             state.is_applying = true;
             self.apply(state, false);
         }
     }
 
     fn apply(self: &Arc<Self>, mut state: MutexGuard<'_, State>, may_block: bool) {
+        assert!(state.is_applying, "only the thread that has claimed it applies entries");
         let mut saved = state.applied;
         while state.applied < state.committed
             && let Some(entry) = state.unapplied.pop_front()
@@ -261,7 +290,8 @@ impl<L: Log> Steady<L> {
                 }));
                 return;
             }
-            let (id, end) = (entry.log_id, state.committed.min(state.last));
+            let (id, end) = (entry.log_id, state.committed);
+            assert_eq!(id.index, state.applied + 1, "entries are applied once, without a gap");
             MutexGuard::unlocked(&mut state, || {
                 if std::mem::replace(&mut saved, end) < end
                     && let Err(error) =
@@ -269,7 +299,12 @@ impl<L: Log> Steady<L> {
                 {
                     jangbu_log::debug!(%error, "failed to save the commit index");
                 }
-                self.applier.apply_committed(entry);
+                debug_assert_eq!(
+                    self.applier.applied_index(),
+                    Some(Index(id.index - 1)),
+                    "nothing else applies entries while a replica is quiesced"
+                );
+                self.applier.apply_committed(entry).expect("`open` has checked the offsets");
             });
             state.applied = id.index;
         }
@@ -277,6 +312,7 @@ impl<L: Log> Steady<L> {
             state.unapplied.shrink_to(CAPACITY_KEPT);
         }
         state.is_applying = false;
+        state.assert_ordered();
         self.schedule_commit(&mut state);
     }
 }
@@ -304,4 +340,27 @@ fn head(entry: &Entry, offset: &mut Offset) -> Entry {
     let payload = Payload::new(*kind, Bytes::copy_from_slice(bytes));
     let payload = Payload { base_offset, next_offset: *offset, ..payload };
     Entry { log_id: entry.log_id, payload: EntryPayload::Normal(payload) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::State;
+
+    #[test]
+    #[should_panic(expected = "only committed entries are applied")]
+    fn applying_beyond_the_commit_index_panics() {
+        State { applied: 2, committed: 1, last: 2, ..State::default() }.assert_ordered();
+    }
+
+    #[test]
+    #[should_panic(expected = "only entries of the log are committed")]
+    fn committing_beyond_the_log_panics() {
+        State { applied: 1, committed: 2, last: 1, ..State::default() }.assert_ordered();
+    }
+
+    #[test]
+    #[should_panic(expected = "every unapplied entry is queued once")]
+    fn losing_an_unapplied_entry_panics() {
+        State { applied: 1, committed: 1, last: 2, ..State::default() }.assert_ordered();
+    }
 }

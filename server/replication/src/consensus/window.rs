@@ -113,6 +113,7 @@ impl Credit {
     fn resize(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         let mut state = self.window.state.lock();
+        assert!(before <= state.used[self.path as usize], "only taken credit is returned");
         state.used[self.path as usize] = state.used[self.path as usize] - before + bytes;
         if bytes < before {
             self.window.freed.notify_one();
@@ -128,6 +129,7 @@ impl Credit {
         } else if 2 * (state.used[0] + state.used[1]) >= state.limit {
             state.limit = (state.limit + self.bytes).min(LIMIT_MAX);
         }
+        debug_assert!((LIMIT_MIN..=LIMIT_MAX).contains(&state.limit), "the limit is bounded");
         if elapsed <= QUEUE_TIME {
             state.round_trip = Some(state.round_trip.map_or(elapsed, |known| known.min(elapsed)));
         }
@@ -190,5 +192,13 @@ mod tests {
         assert_eq!(share.iter().map(Credit::bytes).sum::<usize>(), LIMIT_FIRST / 2);
         let (credit, ()) = tokio::join!(window.take(), async { drop(large) });
         assert_eq!(credit.bytes(), LIMIT_FIRST / 2);
+    }
+
+    #[test]
+    #[should_panic(expected = "only taken credit is returned")]
+    fn returning_more_credit_than_was_taken_panics() {
+        let mut credit = Arc::<Window>::default().try_take(Path::Instance).unwrap();
+        credit.bytes += 1;
+        drop(credit);
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! Invariants:
 //! - An aborted transaction is in the log's aborted index before the LSO passes its first offset.
+//! - The high watermark and the LSO fall only in a rollback or a restore.
 //! - Producer state may be newer than the applied entry; the open transactions never are. A snapshot at an older boundary
 //!   starts without any: what lies below a boundary is deleted or settled, so it has no aborted or undecided record.
 //!
@@ -197,8 +198,15 @@ impl<L: Log> PartitionMachine<L> {
 
     /// Publishes the high watermark and the LSO, and wakes whoever waits for them.
     fn advance(&self, next_offset: Offset) {
-        let stable = stable_at(next_offset, self.first_open).max(self.log_start);
+        let stable = self.stable(next_offset);
+        // After a restart, the stored log start can be ahead of what is applied.
+        assert!(stable <= next_offset.max(self.log_start), "the LSO is at most the high watermark");
         self.progress.advance(next_offset, stable);
+    }
+
+    /// The LSO if the log is applied up to `next_offset`.
+    fn stable(&self, next_offset: Offset) -> Offset {
+        stable_at(next_offset, self.first_open).max(self.log_start)
     }
 
     /// Carries out a command that stands at `next_offset` of the log. Applied again after a restart it
@@ -251,6 +259,7 @@ impl<L: Log> PartitionMachine<L> {
 
     fn apply_batch(&mut self, header: &Header, entry: &Committed) {
         let mut tables = self.progress.tables.lock();
+        debug_assert_eq!(self.first_open, tables.open.first(), "`first_open` is a current copy");
         tables.apply(header, entry.base_offset);
         if header.is_transactional() {
             self.first_open = tables.open.first();
@@ -271,6 +280,7 @@ impl<L: Log> PartitionMachine<L> {
         if offset < self.restored_end && mutation::is_on(Mutation::NoAbortedAfterSnapshot) {
             return;
         }
+        assert!(first <= offset, "a transaction begins before its marker");
         let stable = stable_at(entry.next_offset, self.first_open);
         let aborted = Aborted { producer_id: marker.producer_id, first, marker: offset, stable };
         // Fails only for a closed or deleted log, which serves no reads and stores no checkpoint.
@@ -321,6 +331,10 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         if entry.kind != EntryKind::Batch {
             return Bytes::new();
         }
+        assert!(
+            entry.base_offset >= self.progress.high_watermark(),
+            "no offset below the high watermark is applied again"
+        );
         match Header::parse_prefix(&entry.payload) {
             Ok(header) if header.producer_id < 0 => {}
             Ok(header) if header.is_control() => self.apply_marker(MarkerTime::of(&header), entry),
@@ -329,6 +343,10 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
                 jangbu_log::error!(%error, "cannot decode the header of a committed batch")
             }
         }
+        assert!(
+            self.stable(entry.next_offset) >= self.progress.stable(),
+            "applying a batch never lowers the LSO"
+        );
         self.move_owed_start(entry.next_offset);
         self.advance(entry.next_offset);
         Bytes::new()
@@ -339,7 +357,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         let is_final = self.log.state().log_start_offset > next_offset
             || self.progress.tier.get().local_start > next_offset.0
             || self.progress.transactional_end() > next_offset
-            || self.progress.tables.lock().committed.has_unsequenced_since(next_offset);
+            || self.progress.tables.lock().has_transactional_since(next_offset);
         if is_final {
             return false;
         }
@@ -384,6 +402,9 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         } else {
             OpenTransactions::default()
         };
+        if open.has_begun_since(next_offset) {
+            return Err(format!("an open transaction begins at or after offset {next_offset}"));
+        }
         self.progress.tier.merge(stored.tier.unwrap_or_default());
         self.progress.mirror.restore(stored.mirror.unwrap_or_default());
         self.owe_start(Offset(stored.log_start), next_offset);

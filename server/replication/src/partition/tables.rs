@@ -198,6 +198,11 @@ impl Tables {
         }
     }
 
+    /// Whether a marker, a batch without a sequence or the start of an open transaction lies at `offset` or after it.
+    pub(super) fn has_transactional_since(&self, offset: Offset) -> bool {
+        self.committed.has_unsequenced_since(offset) || self.open.has_begun_since(offset)
+    }
+
     pub(super) fn has_in_flight(&self, producer_id: i64) -> bool {
         self.tentative.contains_key(&producer_id)
     }

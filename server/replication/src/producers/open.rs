@@ -41,6 +41,11 @@ impl OpenTransactions {
         self.first_by_producer.get(&producer_id).copied()
     }
 
+    /// Whether one begins at `offset` or after it.
+    pub(crate) fn has_begun_since(&self, offset: Offset) -> bool {
+        self.by_first.last_key_value().is_some_and(|(first, _)| *first >= offset)
+    }
+
     /// Oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &OpenTransaction> {
         self.by_first.values()
@@ -63,6 +68,7 @@ impl OpenTransactions {
         }
         self.first_by_producer.insert(open.producer_id, open.first);
         self.by_first.insert(open.first, open);
+        self.assert_indexed();
         true
     }
 
@@ -70,7 +76,16 @@ impl OpenTransactions {
     pub fn close(&mut self, producer_id: i64) -> Option<Offset> {
         let first = self.first_by_producer.remove(&producer_id)?;
         self.by_first.remove(&first);
+        self.assert_indexed();
         Some(first)
+    }
+
+    fn assert_indexed(&self) {
+        assert_eq!(
+            self.by_first.len(),
+            self.first_by_producer.len(),
+            "every open transaction has exactly one producer"
+        );
     }
 
     pub fn encode(&self) -> Vec<proto::OpenTransaction> {

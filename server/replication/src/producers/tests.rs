@@ -78,3 +78,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+#[should_panic(expected = "a producer's remembered batches are bounded")]
+fn remembering_too_many_batches_panics() {
+    let mut producer = Producer::new(0);
+    producer.record(&header(1, 0, 0), Offset(0));
+    let batch = producer.batches[0];
+    producer.batches.extend([batch; BATCHES_MAX]);
+    producer.record(&header(1, 0, 1), Offset(1));
+}

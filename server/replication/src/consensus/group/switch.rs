@@ -60,7 +60,21 @@ impl<L: Log> Switch<L> {
         Error::Stopped
     }
 
+    /// Asserts that another instance may take over the log.
+    fn assert_no_writer(&self) {
+        assert!(self.changing.try_lock().is_err(), "the writer changes only under `changing`");
+        assert!(
+            self.replica.running().is_none_or(|raft| raft.is_stopping()),
+            "at most one instance runs on a log"
+        );
+        assert!(
+            self.replica.quiesced().is_none_or(|steady| !steady.is_open()),
+            "no instance runs beside an open quiesced replica"
+        );
+    }
+
     async fn instance(&self, mut same_leader: bool) -> Result<Instance<L>, String> {
+        self.assert_no_writer();
         let Replica { id, applier, flags, .. } = &*self.replica;
         let repairs = &self.network.repairs;
         let waits = || repairs.is_held(self.log().id()) && !self.is_closing.load(Ordering::Acquire);

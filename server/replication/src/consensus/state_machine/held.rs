@@ -21,6 +21,10 @@ impl<L: Log> Applier<L> {
         self.apply_held(Index(last.index)).await?;
         {
             let mut state = self.shared.lock();
+            assert!(
+                state.applied.is_some_and(|applied| applied.index >= last.index),
+                "a boundary lies at or below the entry applied last"
+            );
             let next_offset = state.next_offset;
             let merged = state.machine.merge(&snapshot.machine, next_offset);
             merged.map_err(|why| codec::invalid("snapshot", why))?;
@@ -57,7 +61,7 @@ impl<L: Log> Applier<L> {
                 return Err(codec::invalid("log", format!("entry {start} is missing")));
             }
             for entry in found {
-                self.apply_committed(from_engine(entry)?);
+                self.apply_committed(from_engine(entry)?)?;
             }
         }
     }

@@ -64,6 +64,7 @@ impl<L: Log> Steady<L> {
             Some(last)
                 if last.index > state.durable && !mutation::is_on(Mutation::ConfirmUnsynced) =>
             {
+                debug_assert!(state.unsynced.len() < UNSYNCED_MAX, "waiting appends are bounded");
                 state.unsynced.push((last, responder));
             }
             last => responder.send(Ok(Ok(last))),

@@ -176,6 +176,7 @@ impl<L: Log> Feed for Steady<L> {
         };
         let end = previous + entries.len() as u64;
         let mut state = self.state.lock();
+        debug_assert!(end <= state.last, "a follower is sent only entries of the log");
         let follower = &mut state.followers[slot];
         (follower.sent, follower.told) = (end, applied.min(end));
         if end < last {

@@ -96,11 +96,11 @@ fn whatever_a_batch_says_the_high_watermark_covers_it() {
 #[test]
 fn arbitrary_checkpoints_fail_or_hold() {
     let (_dir, _engine, log) = log();
-    proptest!(|(bytes in vec(any::<u8>(), 0..100), next: i64)| {
+    proptest!(|(bytes in vec(any::<u8>(), 0..100), next in i64::MIN..i64::MAX)| {
         let mut machine = PartitionMachine::new(Arc::default(), log.clone(), Arc::default());
         if machine.restore(&bytes, Offset(next)).is_ok() {
             prop_assert_eq!(machine.progress.high_watermark(), Offset(next));
-            machine.apply(&committed(EntryKind::Batch, 1, header(1, 0, 0, 0)));
+            machine.apply(&committed(EntryKind::Batch, next + 1, header(1, 0, 0, 0)));
         }
     });
 }

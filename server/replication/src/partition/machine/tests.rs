@@ -214,3 +214,24 @@ fn a_snapshot_of_entries_that_a_forced_recovery_lost_is_cut_back() {
     assert_eq!(apply(&mut machine, 2..3), [2]);
     assert_eq!(last_sequence(&machine), 1);
 }
+
+#[test]
+#[should_panic(expected = "no offset below the high watermark is applied again")]
+fn applying_a_batch_twice_panics() {
+    let stored = Stored::new(&[plain(), plain()]);
+    let mut machine = test_machine(stored.log.clone());
+    apply(&mut machine, 0..2);
+    apply(&mut machine, 1..2);
+}
+
+#[test]
+fn a_checkpoint_with_a_transaction_beyond_its_position_is_refused() {
+    let stored = Stored::new(&[plain(), plain()]);
+    let restore = |first_offset| {
+        let open = vec![proto::OpenTransaction { first_offset, ..Default::default() }];
+        let checkpoint = proto::Checkpoint { open, position: 2, ..Default::default() };
+        test_machine(stored.log.clone()).restore(&checkpoint.encode_to_vec(), Offset(2))
+    };
+    assert!(restore(1).is_ok());
+    assert!(restore(2).is_err());
+}

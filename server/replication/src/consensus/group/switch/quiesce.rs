@@ -198,6 +198,7 @@ impl<L: Log> Switch<L> {
     }
 
     pub(super) fn seat(&self, raft: Instance<L>) {
+        self.assert_no_writer();
         *self.replica.seat.write() = Seat::Awake(raft);
         self.network.router().dirty.mark([self.log().id().0]);
     }
