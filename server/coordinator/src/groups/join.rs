@@ -70,7 +70,7 @@ impl Group {
             fx.joined(token, Joined::refused(&ask.member_id, code));
         } else if ask.member_id.is_empty() {
             self.join_new(ask, token, now, limits, fx);
-        } else if self.pending.contains_key(&ask.member_id) {
+        } else if self.pending.contains_key(&ask.member_id) && !self.is_instance_taken(&ask) {
             self.admit(ask.member_id.clone(), &ask, token, now, limits, fx);
         } else if let Err(code) = self.check_member(&ask.member_id, ask.instance.as_deref()) {
             fx.joined(token, Joined::refused(&ask.member_id, code));
@@ -78,6 +78,10 @@ impl Group {
             self.join_again(ask, token, now, limits, fx);
         }
         self.maybe_complete(now, limits, fx);
+    }
+
+    fn is_instance_taken(&self, ask: &Join) -> bool {
+        ask.instance.as_ref().is_some_and(|name| self.statics.contains_key(name))
     }
 
     fn has_room_for(&self, member: &str, members_max: usize) -> bool {
@@ -121,6 +125,7 @@ impl Group {
         limits: &Limits,
         fx: &mut Effects,
     ) {
+        assert!(!self.is_instance_taken(ask), "an instance id belongs to one member");
         if self.members.is_empty() {
             self.protocol_type = Some(ask.protocol_type.clone());
         }

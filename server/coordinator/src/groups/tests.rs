@@ -124,6 +124,17 @@ fn a_static_member_that_comes_back_gets_what_it_had_and_fences_the_one_before() 
 }
 
 #[test]
+fn a_pending_member_cannot_join_under_the_instance_id_of_another() {
+    let mut world = World::new();
+    let owner = world.join("g", named("", "one"));
+    let pending = world.new_member("g");
+    let refused = world.join_first("g", named(&pending, "one")).unwrap();
+    assert_eq!(refused.code, Some(ResponseError::FencedInstanceId));
+    world.pass(PATIENT_MS);
+    assert_eq!(world.joined(owner).unwrap().members.len(), 1);
+}
+
+#[test]
 fn a_static_member_whose_new_id_cannot_be_stored_keeps_the_old_one() {
     let mut world = World::new();
     let one = world.join("g", named("", "one"));
