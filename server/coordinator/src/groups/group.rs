@@ -48,6 +48,17 @@ impl State {
             Self::Stable => "Stable",
         }
     }
+
+    /// Whether a group may go to `next`. A downgraded consumer group goes from `Empty` to `Stable`.
+    fn leads_to(self, next: Self) -> bool {
+        match self {
+            Self::Empty | Self::CompletingRebalance => {
+                matches!(next, Self::PreparingRebalance | Self::Stable)
+            }
+            Self::PreparingRebalance => matches!(next, Self::CompletingRebalance | Self::Empty),
+            Self::Stable => next == Self::PreparingRebalance,
+        }
+    }
 }
 
 /// A rebalance that waits for members.
@@ -171,6 +182,11 @@ impl Group {
     }
 
     pub(super) fn enter(&mut self, state: State, now: Now) {
+        assert!(
+            self.state.leads_to(state),
+            "group states follow the state diagram: {:?} to {state:?}",
+            self.state
+        );
         self.state = state;
         self.since_ms = now.wall_ms;
     }

@@ -57,6 +57,10 @@ pub(super) async fn store<M: StateMachine>(
         stored = tokio::time::timeout(TIMEOUT, storing) => stored.unwrap_or(Err(Error::Timeout)),
         () = shard.ended.cancelled() => Err(Error::NotLeader),
     };
+    assert!(
+        ended.is_err() || results.len() == writes.len(),
+        "a write is reported as stored only after its batch is"
+    );
     results.resize(writes.len(), ended.map_err(Failure::Runtime));
     results
 }

@@ -50,8 +50,16 @@ impl<M: StateMachine> Queue<M> {
             let bytes = pairs.iter().map(size).sum();
             self.bytes += bytes;
             let transaction = M::transaction(&then);
+            assert!(
+                transaction.is_none() || M::chain(&then).is_none(),
+                "a transactional write fails alone, so it is in no chain"
+            );
             self.waiting.push_back(Queued { pairs, transaction, bytes, then });
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
     }
 
     /// Whether more should not be taken in.
@@ -93,6 +101,7 @@ impl<M: StateMachine> Queue<M> {
             taken.extend(self.waiting.pop_front());
         }
         self.bytes -= bytes;
+        debug_assert!(!self.is_empty() || self.bytes == 0, "an empty queue counts no bytes");
         taken
     }
 }
@@ -154,6 +163,7 @@ fn tell<M: StateMachine>(
     writes: Vec<Queued<M>>,
     results: Vec<Result<(), Failure>>,
 ) {
+    assert_eq!(writes.len(), results.len(), "every write has one result");
     if writes.is_empty() {
         return;
     }

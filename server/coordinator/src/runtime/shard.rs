@@ -291,6 +291,7 @@ impl<M: StateMachine> Shard<M> {
             }
         }
         if !fx.writes.is_empty() {
+            assert!(state.leading.is_some(), "only a running state machine writes");
             state.queue.push(fx.writes);
             self.queued.notify_one();
         }
@@ -314,6 +315,7 @@ impl<M: StateMachine> Shard<M> {
         }
         self.resign(state);
         if let Some(epoch) = epoch.filter(|_| epoch == level && epoch != state.unsettled) {
+            assert!(state.queue.is_empty(), "queued writes do not outlive their leader epoch");
             let now = self.now();
             let mut fx = Effects::default();
             let machine = M::load(&state.table, &self.context, now, &mut fx);

@@ -142,6 +142,7 @@ impl Store {
                     "The registry has reached its limit of 256 MiB; delete subjects permanently";
                 return Err(Code::NotPermitted.error(text));
             }
+            assert!(!replaces_schema(request.table, &records), "an id names one schema");
             request.machine.is_in_doubt = true;
             request.fx.write(records, request.token);
             Ok(())
@@ -154,6 +155,10 @@ impl Store {
             Ok(Err(error)) => Err(error.into()),
         }
     }
+}
+
+fn replaces_schema(table: &Table, records: &[Record]) -> bool {
+    records.iter().any(|it| matches!(it, Record::Schema(id, Some(_)) if table.schema(*id).is_ok()))
 }
 
 fn grows(table: &Table, records: &[Record]) -> bool {

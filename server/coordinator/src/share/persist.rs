@@ -162,6 +162,7 @@ impl SharePartition {
                 Ok(_) => {
                     (checked, failing_since) = (begun, None);
                     let mut inner = self.inner.lock();
+                    assert!(version >= inner.stored.version, "the stored version never falls");
                     inner.stored.version = version;
                     self.succeeded(&mut inner, check, confirmed);
                 }

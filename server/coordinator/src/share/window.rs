@@ -180,9 +180,14 @@ impl Window {
         if offsets.start == self.next {
             self.next = offsets.end;
             self.unfinished += length(&offsets);
+            assert!(
+                self.unfinished <= u64::from(self.rules.locks_max),
+                "new records are acquired only within the limit of record locks"
+            );
             self.spans.push(Span::undelivered(offsets.clone(), 0));
         }
         self.edit(offsets, |span, rules, _| {
+            assert_eq!(span.status, Status::Available, "only available records are acquired");
             let until = now.saturating_add_unsigned(rules.lock_ms);
             span.count = span.count.saturating_add(1);
             span.status = Status::Acquired { holder: holder.clone(), until };
@@ -370,5 +375,25 @@ impl Window {
             }
         }
         self.spans.drain(kept..end);
+        self.check_spans(start.saturating_sub(1)..self.spans.len().min(kept + 1));
+    }
+
+    /// Asserts the invariant after an edit. `edited` has the indexes of the changed spans and their neighbours.
+    fn check_spans(&self, edited: Range<usize>) {
+        assert!(
+            self.spans.last().is_none_or(|last| last.offsets.end <= self.next),
+            "spans end at or below the next offset"
+        );
+        let edited = &self.spans[edited];
+        debug_assert!(edited.iter().all(|span| !span.offsets.is_empty()), "no span is empty");
+        debug_assert!(
+            edited.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start),
+            "spans ascend and are disjoint"
+        );
+        debug_assert_eq!(
+            self.spans.is_empty(),
+            self.unfinished == 0,
+            "the unfinished records are those in spans"
+        );
     }
 }

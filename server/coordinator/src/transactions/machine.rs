@@ -160,6 +160,10 @@ impl Machine {
             step.fx.reply(token, Reply { result: result.and(decided), is_written: result.is_ok() });
         }
         let (id, mut active) = self.take(&then.id);
+        debug_assert!(
+            active.writing.is_some(),
+            "a machine gets only the results of its own writes"
+        );
         if result.is_ok() {
             self.writing_bytes -= active.writing.take().as_ref().map_or(0, record_bytes);
         } else {
@@ -239,6 +243,7 @@ impl Machine {
 
     /// Removes an id that is not active.
     fn remove(&mut self, id: Arc<str>, step: &mut Step<'_>) {
+        assert!(!self.active.contains_key(&id), "only an idle transactional id is removed");
         let mut active = Active::default();
         self.write(Record { id: Arc::clone(&id), state: None }, Vec::new(), &mut active, step);
         self.creators.0.remove(&id);
@@ -271,6 +276,9 @@ impl Machine {
             }
         } else {
             let next = self.own_transition(&id, &mut active, step);
+            if let Some(next) = &next {
+                rules::assert_transition(step.table.get(&id).map(Arc::as_ref), next);
+            }
             self.decide_waiting(&id, next, &mut active, step);
         }
         while let Some((_, request)) = active.waiting.pop_front_if(|(until, _)| *until <= now_ms) {
@@ -350,6 +358,9 @@ impl Machine {
             };
             let Decision { next: changed, result } =
                 rules::decide(next.as_ref().or(stored), &request.operation, given);
+            if let Some(changed) = &changed {
+                rules::assert_transition(next.as_ref().or(stored), changed);
+            }
             if changed.is_some() && next.is_none() && stored.is_none() {
                 self.creators.0.insert(Arc::clone(id), request.creator);
             }
@@ -378,6 +389,7 @@ impl Machine {
         active: &mut Active,
         step: &mut Step<'_>,
     ) {
+        assert!(active.writing.is_none(), "a transactional id has at most one write in flight");
         self.writing_bytes += record_bytes(&record);
         step.fx.write(vec![record.clone()], Then { id: Arc::clone(&record.id), replies });
         active.writing = Some(record);

@@ -107,6 +107,31 @@ pub(super) fn decide(
     decided.unwrap_or_else(|error| Decision { next: None, result: Err(error) })
 }
 
+/// Asserts what holds for every transition, whatever `current` was loaded from.
+pub(super) fn assert_transition(current: Option<&Transaction>, next: &Transaction) {
+    let Producer { id, epoch } = next.producer;
+    assert!(next.state != State::Empty || epoch <= EPOCH_MAX, "the last epoch is kept for fencing");
+    let Some(current) = current else {
+        return assert_eq!(next.state, State::Empty, "a new transactional id has no transaction");
+    };
+    assert!(
+        current.state.leads_to(next.state),
+        "transaction states follow the state diagram: {:?} to {:?}",
+        current.state,
+        next.state
+    );
+    assert!(id == current.producer.id || epoch == 0, "a new producer id starts at epoch 0");
+    assert!(epoch >= current.producer.epoch || epoch == 0, "a producer's epoch never falls");
+    debug_assert!(
+        current.state != State::Ongoing
+            || current
+                .partitions
+                .iter()
+                .all(|(topic, index)| next.partitions.contains(topic, index)),
+        "a transaction keeps its partitions until their markers are written"
+    );
+}
+
 /// Checks that `producer` owns the id, and that no markers are being written.
 pub(super) fn check(current: &Transaction, producer: Producer) -> Result<(), ResponseError> {
     let is_fenced = producer.epoch != current.producer.epoch || producer.epoch > EPOCH_MAX;

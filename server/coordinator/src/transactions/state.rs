@@ -73,6 +73,18 @@ impl State {
     pub(super) fn is_open(self) -> bool {
         self == Self::Ongoing || self.is_prepared()
     }
+
+    /// Whether one decision can lead from this state to `next`.
+    pub(super) fn leads_to(self, next: Self) -> bool {
+        match self {
+            Self::Ongoing => next.is_open(),
+            Self::PrepareCommit => next == Self::CompleteCommit,
+            Self::PrepareAbort => next == Self::CompleteAbort,
+            Self::Empty | Self::CompleteCommit | Self::CompleteAbort => {
+                next == self || matches!(next, Self::Empty | Self::Ongoing | Self::PrepareAbort)
+            }
+        }
+    }
 }
 
 /// A set of topic partitions.

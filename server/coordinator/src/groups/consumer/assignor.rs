@@ -37,10 +37,22 @@ impl Assignor {
     }
 
     pub(super) fn assign(self, group: &Sharing<'_>) -> BTreeMap<String, Assignment> {
-        match self {
+        let targets = match self {
             Self::Uniform => uniform::assign(group),
             Self::Range => range::assign(group),
-        }
+        };
+        debug_assert!(
+            group.members.values().zip(targets.values()).all(|(member, target)| {
+                target.keys().all(|topic| member.topics.contains(topic))
+            }),
+            "a partition is assigned only to a subscriber"
+        );
+        debug_assert_eq!(
+            targets.values().flat_map(Assignment::values).map(BTreeSet::len).sum::<usize>(),
+            group.partition_count(),
+            "as many partitions are assigned as are subscribed to"
+        );
+        targets
     }
 }
 
@@ -65,6 +77,12 @@ impl Sharing<'_> {
     /// The number of partitions of a topic.
     pub(super) fn partitions(&self, topic: Uuid) -> i32 {
         self.topics.by_id(topic).map_or(0, |facts| facts.partitions.max(0))
+    }
+
+    /// The number of partitions that somebody subscribes to.
+    fn partition_count(&self) -> usize {
+        let count = |topic| self.partitions(topic).unsigned_abs() as usize;
+        self.all_topics().into_iter().map(count).sum()
     }
 
     /// All topics that somebody subscribes to.

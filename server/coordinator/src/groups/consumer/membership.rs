@@ -169,6 +169,7 @@ impl<P: Kind> Group<P> {
         targets: BTreeMap<String, Assignment<P::Key>>,
         made_ms: i64,
     ) {
+        assert!(self.epoch > self.target_epoch, "each target assignment has a higher epoch");
         for (id, target) in &targets {
             if self.targets.get(id) != Some(target) {
                 self.change(Piece::Target(id.clone(), Some(target.clone())));

@@ -17,6 +17,7 @@ use super::member::{Current, Member, Progress};
 use super::records::Piece;
 use super::{Assignment, Owned, covers};
 use crate::groups::Now;
+use jangbu_replication::mutation::{self, Mutation};
 
 /// What decides a member's next step.
 pub(in crate::groups) struct Step<'a, K> {
@@ -54,10 +55,28 @@ impl<P: Kind> Group<P> {
     /// Stores the result of a step.
     pub(in crate::groups) fn set_current(&mut self, id: &str, next: Current<P::Key>, now: Now) {
         let Some(member) = self.members.get(id).filter(|it| it.current != next) else { return };
+        if next.epoch != member.current.epoch {
+            assert_eq!(next.epoch, self.target_epoch, "a member moves only to the target epoch");
+            assert!(next.revoking.is_empty(), "a member's epoch changes only after its revocation");
+        }
+        // The simulation's oracle must be the one to catch the injected bug.
+        debug_assert!(
+            self.gains_only_free(member, &next) || mutation::is_on(Mutation::EagerTasks),
+            "a partition is granted only after its previous owner has released it"
+        );
         let mut member = Member { current: next, ..member.clone() };
         self.watch_revocation(&mut member, now);
         self.change(Piece::Current(id.to_owned(), Some(member.current.clone())));
         self.insert(member);
+    }
+
+    /// Whether no other member owns what `next` adds to `member`. Standby tasks may be shared.
+    fn gains_only_free(&self, member: &Member<P>, next: &Current<P::Key>) -> bool {
+        next.used().all(|(key, partition)| {
+            member.current.since(&key, partition).is_some()
+                || key.greater().is_some()
+                || self.owners_of(&key, partition).is_empty()
+        })
     }
 
     /// Gives a member that must give something up its rebalance time-out to do so. One that follows the classic protocol has
@@ -201,6 +220,17 @@ mod tests {
         assert_eq!((done.progress, done.epoch, done.previous_epoch), (Progress::Stable, 5, 4));
         let had = Owned::from([(TOPIC, [(1, 3), (2, 5)].into())]);
         assert_eq!((done.assigned, done.revoking), (had, Owned::new()));
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "a partition is granted only after its previous owner")]
+    fn a_partition_cannot_be_granted_to_a_second_member() {
+        let mut group: Group = Group::new("g".to_owned());
+        let owning = Current { assigned: owned(&[0], 0), ..Current::default() };
+        group.insert(Member::new("a".to_owned(), Default::default(), owning.clone()));
+        group.insert(Member::new("b".to_owned(), Default::default(), Current::default()));
+        group.set_current("b", owning, Now { ms: 0, wall_ms: 0 });
     }
 
     #[test]

@@ -32,6 +32,13 @@ pub struct Unstarted {
 
 impl Group {
     fn set_state(&mut self, (topic, index): (Uuid, i32), state: State) {
+        if let Some(StateValue(known)) = self.data.states.get(&(topic, index)) {
+            assert!(state.leader_epoch >= known.leader_epoch, "the leader epoch never falls");
+            assert!(
+                state.owner == 0 || state.owner != known.owner || state.sequence >= known.sequence,
+                "an owner's sequence number never falls"
+            );
+        }
         self.change(Piece::State(topic, index, Some(StateValue(Arc::new(state)))));
     }
 

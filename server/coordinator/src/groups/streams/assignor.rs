@@ -85,6 +85,10 @@ impl Loads {
 
     fn place(&mut self, task: &mut Task<'_>, member: usize) {
         let process = self.process_of[member];
+        debug_assert!(
+            task.members.iter().all(|other| self.process_of[*other] != process),
+            "a process gets one copy of a task at most"
+        );
         self.order.remove(&(self.least(process).0, self.processes[process].0, process));
         let (total, members) = &mut self.processes[process];
         members.remove(&(self.counts[member], member));
@@ -109,6 +113,10 @@ pub(super) fn assign(
     // A member that must give up tasks then keeps some of each subtopology.
     tasks.sort_by_key(|task| task.partition);
     place_active(&mut tasks, &mut loads);
+    debug_assert!(
+        loads.counts.iter().max().copied() <= loads.counts.iter().min().map(|least| least + 1),
+        "the active tasks of two members differ in number by one at most"
+    );
     let standbys = standby_replicas.min(loads.processes.len() - 1);
     place_standbys(&mut tasks, &mut loads, members, standbys);
     for task in tasks {

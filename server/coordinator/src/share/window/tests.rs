@@ -235,6 +235,24 @@ fn agrees(steps: &[Step], has_backoff: bool, has_dead_letters: bool) {
     }
 }
 
+#[test]
+#[should_panic(expected = "only available records are acquired")]
+fn a_locked_record_cannot_be_acquired_again() {
+    let rules = Rules {
+        lock_ms: 10,
+        delivery_limit: 4,
+        locks_max: 16,
+        may_renew: true,
+        backoff_ms: 0,
+        backoff_max_ms: 0,
+        has_dead_letters: false,
+    };
+    let mut window = Window::load(&State::default(), 0, rules, 1);
+    for (claim, member) in (1..).zip(MEMBERS) {
+        window.acquire(0..1, &Holder { claim, member: member.into() }, 1);
+    }
+}
+
 proptest! {
     #[test]
     fn ranges_behave_like_single_offsets(steps in steps(), backoff: bool, dead_letters: bool) {

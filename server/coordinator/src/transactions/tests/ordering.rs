@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError::{ConcurrentTransactions, CoordinatorNotAvailable};
 
 use super::super::machine::{REWRITE_MS, WAIT_MS, WAITING_MAX};
-use super::super::{Outcome, State};
+use super::super::{Outcome, State, rules};
 use super::{World, add, added, bumped, end, init, partitions, verify};
 
 #[test]
@@ -109,4 +109,13 @@ fn the_decisions_of_one_epoch_have_growing_times_even_if_the_clock_does_not() {
         assert!(world.jobs[0].1.updated_ms > decided_ms);
         decided_ms = world.jobs[0].1.updated_ms;
     }
+}
+
+#[test]
+#[should_panic(expected = "transaction states follow the state diagram")]
+fn a_transaction_cannot_complete_without_a_prepare() {
+    let (mut world, producer) = World::at_epoch(0);
+    world.begin(producer);
+    let completed = rules::complete(world.stored(), 0);
+    rules::assert_transition(Some(world.stored()), &completed);
 }
