@@ -2,7 +2,7 @@
 //!
 //! Unlike the nodes of `server/tests/node/addresses.rs`, a killed controller has handed nothing over and knows no successor.
 
-use crate::nodes::{Cluster, until};
+use crate::harness::{Cli, Cluster, until};
 
 #[test]
 fn each_node_is_killed_and_comes_back_at_a_new_peer_address() {

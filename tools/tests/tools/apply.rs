@@ -3,36 +3,25 @@
 //! The export shows the cluster's state, so an unchanged export proves that nothing was applied.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::broker::Broker;
-use crate::nodes::{Cluster, first_line, until};
+use crate::harness::{Broker, Cli, Cluster, Node, Serve, jangbu, until};
 
 const EVERYTHING: &str = include_str!("apply/cluster.yaml");
-const SERVE: &str = "serve --json --memory 64MiB --http 127.0.0.1:0 --data data --authorize \
-                     --listen SASL_PLAINTEXT://127.0.0.1:0";
+const SERVE: &str = "--data data --authorize --listen SASL_PLAINTEXT://127.0.0.1:0";
 
 /// A directory with a cluster file and passwords, and a secured node in it.
 struct Site {
+    node: Option<Node>,
     dir: TempDir,
-    node: Option<Child>,
-    banner: Value,
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        self.stop();
-    }
 }
 
 impl Site {
     fn new() -> Self {
-        let site = Self { dir: TempDir::new().unwrap(), node: None, banner: Value::Null };
+        let site = Self { node: None, dir: TempDir::new().unwrap() };
         site.write("cluster.yaml", EVERYTHING);
         site.write("admin.password", "hunter0");
         site.write("billing.password", "hunter1");
@@ -50,27 +39,31 @@ impl Site {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+        let mut command = jangbu();
         command.args(line.split_whitespace()).current_dir(self.dir.path());
         command.env("JANGBU_BOOTSTRAP_USER", "admin:hunter0");
         command.env("JANGBU_USER_BILLING_PASSWORD", "hunter1");
         command
     }
 
+    fn serve(&self, flags: &str) -> Serve {
+        Serve::through(self.command("")).small().line(SERVE).line(flags)
+    }
+
     fn start(&mut self, flags: &str) {
-        let node = self.command(&format!("{SERVE} {flags}")).stdout(Stdio::piped()).spawn();
-        self.banner = first_line(self.node.insert(node.unwrap())).parse().unwrap();
+        self.node = Some(self.serve(flags).start());
     }
 
     fn stop(&mut self) {
-        if let Some(mut node) = self.node.take() {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
+        self.node = None;
+    }
+
+    fn node(&self) -> &Node {
+        self.node.as_ref().unwrap()
     }
 
     fn run_as(&self, user: &str, line: &str) -> Output {
-        let brokers = self.banner["kafka"].as_str().unwrap();
+        let brokers = self.node().kafka();
         let line =
             format!("{line} --brokers {brokers} --user {user} --password-file {user}.password");
         self.command(&line).output().unwrap()
@@ -231,9 +224,9 @@ fn a_node_applies_at_every_start_keeps_later_growth_and_exits_on_a_mistake() {
     let grown = site.state();
     site.stop();
     site.write("bad.yaml", "topics:\n- name: valid\n- name: wide\n  replication_factor: 3");
-    let failed = site.command(&format!("{SERVE} --apply bad.yaml")).output().unwrap();
-    assert_eq!((failed.status.code(), failed.stdout.len()), (Some(4), 0));
-    assert!(String::from_utf8_lossy(&failed.stderr).contains("bad.yaml:4: "));
+    let mut failed = site.serve("--apply bad.yaml").launch();
+    assert_eq!((failed.first_line(), failed.await_exit().code()), (None, Some(4)));
+    assert!(failed.log().contains("bad.yaml:4: "));
     site.write("billing.password", "hunter2");
     site.start("--apply cluster.yaml");
     assert_eq!(site.state(), grown);
@@ -242,13 +235,7 @@ fn a_node_applies_at_every_start_keeps_later_growth_and_exits_on_a_mistake() {
     site.ok("schema config --mode readonly");
     site.stop();
     site.start("--apply cluster.yaml");
-    until("the node is ready", || {
-        let mut http = TcpStream::connect(site.banner["http"].as_str().unwrap()).unwrap();
-        http.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
-        let mut response = String::new();
-        http.read_to_string(&mut response).unwrap();
-        response.contains(" 200 ").then_some(())
-    });
+    until("the node is ready", || site.node().get("/readyz").contains(" 200 ").then_some(()));
 }
 
 #[test]

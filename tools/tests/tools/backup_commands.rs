@@ -2,12 +2,12 @@
 
 use std::fs;
 use std::io::Write;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::{Cluster, until};
+use crate::harness::{Cli, Cluster, jangbu, until};
 
 fn start(count: usize, store: &TempDir) -> (Cluster, String) {
     let url = format!("file://{}", store.path().display());
@@ -22,7 +22,7 @@ fn run(cluster: &Cluster, line: &str) -> Output {
 
 fn offline(command: &str, url: &str) -> Output {
     let args = ["backup", command, "--from", url];
-    Command::new(env!("CARGO_BIN_EXE_jangbu")).args(args).output().unwrap()
+    jangbu().args(args).output().unwrap()
 }
 
 #[track_caller]
@@ -34,7 +34,7 @@ fn assert_exit(output: &Output, code: i32, text: &str) {
 
 /// Produces a record, and returns the time of a point that has it.
 fn back_up(cluster: &Cluster, record: &str) -> String {
-    let mut producer = cluster.spawn_client(&["produce", "t"]);
+    let mut producer = cluster.spawn(&["produce", "t"]);
     writeln!(producer.stdin.take().unwrap(), "{record}").unwrap();
     assert!(producer.wait().unwrap().success());
     let point: Value = until("a restore point", || {
@@ -126,7 +126,7 @@ fn a_restored_topic_is_compacted_only_after_its_pause() {
     let ok = |line: &str| assert_exit(&run(&cluster, line), 0, "");
     ok("config set broker every log.cleaner.backoff.ms=3600000");
     ok(&format!("topic create table {compact}"));
-    let mut producer = cluster.spawn_client(&["produce", "table", "--key-separator", ":"]);
+    let mut producer = cluster.spawn(&["produce", "table", "--key-separator", ":"]);
     writeln!(producer.stdin.take().unwrap(), "k:1\nk:2\nk:3").unwrap();
     assert!(producer.wait().unwrap().success());
     let time = back_up(&cluster, "any");

@@ -1,12 +1,12 @@
 //! `jangbu bench` against a node that runs as a process, and against the engine.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster, JANGBU, Signal, jangbu, program, signal};
 
 /// Runs it against a cluster, as short as can be, and returns what it printed as JSON.
 fn bench(cluster: &Cluster, args: &[&str]) -> Value {
@@ -38,7 +38,7 @@ fn two_sides_are_compared_and_a_page_shows_both() {
         "--report",
         page.to_str().unwrap(),
     ];
-    let pid = cluster.pid(0).to_string();
+    let pid = cluster.node(0).pid().to_string();
     let looked_at = ["--producers", "2", "--pid", &pid, "--against-pid", &pid];
     // Records of 1 KiB by themselves, which the topic takes only when they are compressed.
     let packed = ["--batch", "1KiB", "--compression", "zstd", "--config", "max.message.bytes=900"];
@@ -66,16 +66,12 @@ fn two_sides_are_compared_and_a_page_shows_both() {
     assert!(page.contains(">&lt;other&gt;: client</text>"), "{page}");
 }
 
-fn signal(process: u32, signal: &str) {
-    assert!(Command::new("kill").args([signal, &process.to_string()]).status().unwrap().success());
-}
-
 #[test]
 fn the_slowest_reads_count_too_when_the_broker_stands_still_at_the_end() {
     let cluster = Cluster::start(1, &[]);
     let load = ["--acks", "0", "--rate", "200", "--size", "100", "--rounds", "1"];
     let time = ["--seconds", "3", "--warm-up", "0", "--json"];
-    let bench = cluster.spawn_client(&[&["bench", "latency"], &load[..], &time].concat());
+    let bench = cluster.spawn(&[&["bench", "latency"], &load[..], &time].concat());
     let topic = loop {
         let topics = cluster.ok(&["topic", "list"]);
         let of_bench = |name: &&str| name.starts_with("jangbu-bench-");
@@ -84,10 +80,10 @@ fn the_slowest_reads_count_too_when_the_broker_stands_still_at_the_end() {
         }
     };
     while cluster.ok(&["topic", "describe", &topic]).contains(" 0 offsets") {}
-    signal(cluster.pid(0), "-STOP");
+    cluster.node(0).signal(Signal::STOP);
     // Longer than the run takes: nobody waits for an answer, so all is sent meanwhile, and nothing read.
     std::thread::sleep(Duration::from_secs(4));
-    signal(cluster.pid(0), "-CONT");
+    cluster.node(0).signal(Signal::CONT);
     let output = bench.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let told: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -120,7 +116,7 @@ fn what_a_broker_refuses_ends_it_and_names_the_side() {
 fn the_engine_alone_is_measured_and_leaves_nothing() {
     let (dir, pages) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let page = pages.path().join("page.html");
-    let output = Command::new(env!("CARGO_BIN_EXE_jangbu"))
+    let output = jangbu()
         .args([
             "bench",
             "engine",
@@ -151,11 +147,12 @@ fn the_engine_alone_is_measured_and_leaves_nothing() {
 #[test]
 fn both_cold_scans_of_the_engine_read_from_the_disk() {
     const BYTES: u64 = 8 << 20;
-    let dir = TempDir::new().unwrap();
+    // The system's temporary directory may be a tmpfs.
+    let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // A shell's counters include those of the children that it has waited for.
-    let output = Command::new("sh")
+    let output = program("sh")
         .args(["-c", r#""$@" && grep ^read_bytes /proc/$$/io; exit"#, "sh"])
-        .args([env!("CARGO_BIN_EXE_jangbu"), "bench", "engine", "--partitions", "10"])
+        .args([JANGBU, "bench", "engine", "--partitions", "10"])
         .args(["--batch", "16KiB", "--bytes", &BYTES.to_string(), "--rounds", "1"])
         .arg(dir.path())
         .output()
@@ -169,7 +166,7 @@ fn both_cold_scans_of_the_engine_read_from_the_disk() {
 #[test]
 fn the_engine_leaves_nothing_when_it_is_stopped() {
     let dir = TempDir::new().unwrap();
-    let mut bench = Command::new(env!("CARGO_BIN_EXE_jangbu"))
+    let mut bench = jangbu()
         .args(["bench", "engine", "--partitions", "10", "--bytes", "1GiB", "--rounds", "1"])
         .arg(dir.path())
         .stdout(Stdio::null())
@@ -179,6 +176,6 @@ fn the_engine_leaves_nothing_when_it_is_stopped() {
     while left() == 0 {
         assert!(bench.try_wait().unwrap().is_none(), "it has ended");
     }
-    signal(bench.id(), "-TERM");
+    signal(&bench, Signal::TERM);
     assert_eq!((bench.wait().unwrap().code(), left()), (Some(1), 0));
 }

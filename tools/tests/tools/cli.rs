@@ -4,14 +4,12 @@
 
 use std::io::Write;
 use std::net::TcpListener;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
-use crate::nodes::free_addresses;
+use crate::harness::{self, free_addresses};
 
 fn jangbu(args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-    command.args(args).env_remove("JANGBU_BROKERS").stdin(Stdio::null());
-    command.output().unwrap()
+    harness::jangbu().args(args).output().unwrap()
 }
 
 fn text(bytes: &[u8]) -> String {

@@ -8,6 +8,7 @@ mod admin;
 mod consume;
 mod consumer_groups;
 mod examples;
+mod fixture;
 mod groups;
 mod produce;
 mod share;
@@ -15,73 +16,6 @@ mod telemetry;
 mod transactional_producer;
 mod transactions;
 
-use std::time::Duration;
+use fixture::{acknowledged, number, numbers, reader, seek_to_end};
 
-use jangbu_client::{
-    BatchDelivery, Client, Config, Consumer, ConsumerConfig, GroupConfig, NewTopic, OffsetReset,
-    Position, Record,
-};
-
-use crate::broker::{Broker, PATIENCE};
-
-impl Broker {
-    async fn client(&self) -> Client {
-        Client::connect(Config::for_brokers(&self.address)).await.unwrap()
-    }
-
-    /// A client, and a topic with so many partitions that can be written to: Kafka names a leader before it leads, and drops
-    /// without a word what `acks=0` sends it until then.
-    async fn with_topic(&self, partitions: i32) -> (Client, String) {
-        let client = self.client().await;
-        let new = NewTopic {
-            name: self.name.clone(),
-            partitions: Some(partitions),
-            // Some tests write records that are old by their timestamps.
-            configs: vec![("retention.ms".to_owned(), "-1".to_owned())],
-            ..NewTopic::default()
-        };
-        client.create_topic(&new).await.unwrap();
-        for partition in 0..partitions {
-            client.offset(&self.name, partition, Position::Latest).await.unwrap();
-        }
-        (client, self.name.clone())
-    }
-
-    /// A member of this test's group, which begins at the beginning.
-    fn member(&self, change: impl FnOnce(&mut GroupConfig)) -> ConsumerConfig {
-        let mut group = GroupConfig {
-            heartbeat_interval: Duration::from_millis(200),
-            session_timeout: Duration::from_secs(30),
-            ..GroupConfig::new(&self.name)
-        };
-        change(&mut group);
-        let offset_reset = OffsetReset::Earliest;
-        ConsumerConfig { group: Some(group), offset_reset, ..ConsumerConfig::default() }
-    }
-}
-
-/// Records without a key whose values are numbers.
-fn numbers(range: std::ops::Range<u32>) -> Vec<Record> {
-    range.map(|number| Record::new(None::<&str>, number.to_string())).collect()
-}
-
-/// The number that a record holds.
-fn number(record: &Record) -> u32 {
-    std::str::from_utf8(record.value.as_ref().unwrap()).unwrap().parse().unwrap()
-}
-
-/// Waits until records are acknowledged, and tells how many.
-async fn acknowledged(delivery: BatchDelivery) -> usize {
-    delivery.await.unwrap().iter().map(|part| part.count).sum()
-}
-
-/// Seeks to the end of partition 0, and polls until that offset is known. No record may arrive meanwhile.
-async fn seek_to_end(consumer: &mut Consumer, topic: &str) {
-    consumer.seek_to(topic, 0, Position::Latest);
-    let seeking = async {
-        while consumer.position(topic, 0).is_none() {
-            assert!(consumer.poll(Duration::from_millis(300)).await.unwrap().is_empty());
-        }
-    };
-    tokio::time::timeout(PATIENCE, seeking).await.expect("the end offset is looked up");
-}
+use crate::harness::{Broker, PATIENCE};

@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use jangbu_client::{BrokerId, Client, Config};
 use serde_json::Value;
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster};
 use crate::rows;
 
 const ROWS: u64 = 60_000;
@@ -18,7 +18,7 @@ fn nodes_killed_one_after_the_other_while_records_stream_in_lose_repeat_and_reor
     let mut cluster = Cluster::start(3, &[]);
     cluster.ok(&["topic", "create", "t", "--partitions", "6", "--replication-factor", "3"]);
     let args = ["produce", "t", "--key-separator", ":", "--rate", "5000", "--json"];
-    let mut producer = cluster.spawn_client(&args);
+    let mut producer = cluster.spawn(&args);
     let input = producer.stdin.take().unwrap();
     let (eighth, reached) = mpsc::channel();
     let writing = std::thread::spawn(move || {
@@ -55,7 +55,7 @@ fn nodes_killed_one_after_the_other_while_records_stream_in_lose_repeat_and_reor
 fn a_cluster_that_is_killed_as_a_whole_comes_back_with_everything() {
     let mut cluster = Cluster::start(3, &[]);
     cluster.ok(&["topic", "create", "t", "--partitions", "20", "--replication-factor", "3"]);
-    let mut producer = cluster.spawn_client(&["produce", "t", "--key-separator", ":"]);
+    let mut producer = cluster.spawn(&["produce", "t", "--key-separator", ":"]);
     rows::write(producer.stdin.take().unwrap(), 0..ROWS, |_| {});
     let output = producer.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -11,7 +11,7 @@ use jangbu_client::{
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::broker::{Broker, PATIENCE};
+use crate::harness::{Broker, Cli, PATIENCE, jangbu};
 
 struct Side {
     broker: Broker,
@@ -73,7 +73,7 @@ impl Side {
     }
 
     fn command(&self, target: &Self, flags: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+        let mut command = jangbu();
         command.args(["compare", "--json", &self.broker.address, &target.broker.address]);
         command.args(flags.split_whitespace());
         command

@@ -1,23 +1,16 @@
 //! `consume --where` against three nodes: the brokers filter, and the output is that of a plain `consume`.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster};
 
 fn cluster(count: usize) -> Cluster {
     let cluster = Cluster::start(count, &[]);
     cluster.ok(&["topic", "create", "t", "--partitions", "3"]);
     cluster
-}
-
-fn feed(cluster: &Cluster, args: &[&str], input: &str) {
-    let mut child = cluster.spawn_client(args);
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Records with the value `{"n": N}`, a binary key and a header.
@@ -28,7 +21,7 @@ fn produce(cluster: &Cluster, numbers: std::ops::Range<u8>) {
             .to_string()
     };
     let lines: Vec<_> = numbers.map(line).collect();
-    feed(cluster, &["produce", "t", "--format", "json"], &lines.join("\n"));
+    cluster.ok_with(&["produce", "t", "--format", "json"], &lines.join("\n"));
 }
 
 fn sorted(text: &str) -> Vec<&str> {
@@ -77,7 +70,7 @@ fn a_follower_resumes_on_another_node_without_gaps_or_duplicates() {
     let mut cluster = cluster(3);
     produce(&cluster, 0..2);
     let flags = ["--from-beginning", "--follow", "--count", "4", "--where", "value.n % 2 == 1"];
-    let mut child = cluster.spawn_client(&[&["consume", "t"][..], &flags].concat());
+    let mut child = cluster.spawn(&[&["consume", "t"][..], &flags].concat());
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut next = || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap();
     assert_eq!(next()["n"], 1);
@@ -97,9 +90,8 @@ fn a_follower_resumes_on_another_node_without_gaps_or_duplicates() {
 fn decoded_matches_are_exported_and_the_export_cannot_be_resumed() {
     let (cluster, files) = (cluster(1), TempDir::new().unwrap());
     let schema = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"int"}]}"#;
-    feed(&cluster, &["schema", "register", "t-value", "--type", "avro"], schema);
-    feed(
-        &cluster,
+    cluster.ok_with(&["schema", "register", "t-value", "--type", "avro"], schema);
+    cluster.ok_with(
         &["produce", "t", "--schema", "t-value", "--format", "json"],
         "{\"n\": 1}\n{\"n\": 2}\n",
     );

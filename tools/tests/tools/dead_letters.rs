@@ -13,7 +13,7 @@ use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 use tokio::runtime::Runtime;
 
-use crate::nodes::{Cluster, until};
+use crate::harness::{Cli, Cluster, until};
 
 const OPT_IN: &str = "errors.deadletterqueue.group.enable=true";
 const TARGET: &str = "errors.deadletterqueue.topic.name";

@@ -23,7 +23,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::broker::Broker;
+use crate::harness::{Broker, Cli};
 
 /// The objects that a command printed with `--json`.
 fn lines(text: &str) -> Vec<Value> {

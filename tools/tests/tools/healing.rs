@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 
 use serde_json::{Value, json};
 
-use crate::nodes::{Cluster, until};
+use crate::harness::{Cli, Cluster, until};
 use crate::rows;
 
 const READ: [&str; 5] = ["consume", "t", "--from-beginning", "--format", "key-value"];
@@ -43,7 +43,7 @@ struct Load {
 impl Load {
     fn begin(cluster: &Cluster, rows: Range<u64>, rate: &str) -> Self {
         let args = ["produce", "t", "--key-separator", ":", "--rate", rate, "--json"];
-        let mut producer = cluster.spawn_client(&args);
+        let mut producer = cluster.spawn(&args);
         let input = producer.stdin.take().unwrap();
         let count = rows.end - rows.start;
         let writing = std::thread::spawn(move || rows::write(input, rows, |_| {}));

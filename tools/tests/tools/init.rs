@@ -1,41 +1,24 @@
 //! `jangbu init --secure`: its files are private, never overwritten, and run a cluster as they are.
 
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use serde_json::Value;
 use tempfile::tempdir;
 
-use crate::nodes::{first_line, free_addresses};
-
-/// Killed when dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use crate::harness::{Node, Serve, feed, free_addresses, jangbu, stdout};
 
 /// A command whose cluster file is the one in `dir`.
-fn jangbu(dir: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-    command.args(args).env_remove("JANGBU_BROKERS");
-    command.env("JANGBU_CLUSTERS", dir.join("clusters.toml")).stdin(Stdio::null());
+fn command(dir: &Path, args: &[&str]) -> Command {
+    let mut command = jangbu();
+    command.args(args).env("JANGBU_CLUSTERS", dir.join("clusters.toml"));
     command
 }
 
 fn init(dir: &Path, args: &[&str]) -> Output {
-    jangbu(dir, &["init", "--secure"]).arg(dir).args(args).output().unwrap()
-}
-
-fn stdout(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    command(dir, &["init", "--secure"]).arg(dir).args(args).output().unwrap()
 }
 
 fn mode(path: &Path) -> u32 {
@@ -43,7 +26,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 /// Initializes `count` nodes on free ports and starts them. Returns them and the first one's Kafka address.
-fn start(dir: &Path, count: usize) -> (Vec<Running>, String) {
+fn start(dir: &Path, count: usize) -> (Vec<Node>, String) {
     let [kafka, http, peer] = [(); 3].map(|()| {
         let ports = (0..count).map(|_| free_addresses::<1>()[0].port().to_string());
         ports.collect::<Vec<_>>().join(",")
@@ -55,13 +38,14 @@ fn start(dir: &Path, count: usize) -> (Vec<Running>, String) {
     let plan: Value = serde_json::from_str(&printed).unwrap();
     let spawn = |node: &Value| {
         let config = node["config"].as_str().unwrap();
-        let mut serve = jangbu(dir, &["serve", "--json", "--memory", "64MiB", "--config", config]);
-        Running(serve.stdout(Stdio::piped()).spawn().unwrap())
+        Serve::through(command(dir, &[]))
+            .bare()
+            .small()
+            .flags(&["--json", "--config", config])
+            .launch()
     };
     let mut nodes: Vec<_> = plan["nodes"].as_array().unwrap().iter().map(spawn).collect();
-    for node in &mut nodes {
-        assert!(first_line(&mut node.0).contains("\"ready\""));
-    }
+    nodes.iter_mut().for_each(Node::await_ready);
     (nodes, plan["nodes"][0]["kafka"].as_str().unwrap().to_owned())
 }
 
@@ -106,7 +90,7 @@ fn one_node_serves_the_profile_and_the_properties_but_no_stranger() {
     let temp = tempdir().unwrap();
     let dir = temp.path().join("caf\u{e9} cluster");
     let (_nodes, kafka) = start(&dir, 1);
-    let run = |args: &[&str]| jangbu(&dir, args).output().unwrap();
+    let run = |args: &[&str]| command(&dir, args).output().unwrap();
     stdout(run(&["topic", "create", "orders"]));
     stdout(run(&["schema", "list"]));
     let [properties, ca] =
@@ -121,10 +105,8 @@ fn three_nodes_form_a_cluster_and_replicate() {
     let temp = tempdir().unwrap();
     let dir = temp.path();
     let _nodes = start(dir, 3);
-    let run = |args: &[&str]| stdout(jangbu(dir, args).output().unwrap());
+    let run = |args: &[&str]| stdout(command(dir, args).output().unwrap());
     run(&["topic", "create", "orders", "--replication-factor", "3"]);
-    let mut produce = jangbu(dir, &["produce", "orders"]).stdin(Stdio::piped()).spawn().unwrap();
-    produce.stdin.take().unwrap().write_all(b"hello\n").unwrap();
-    assert!(produce.wait().unwrap().success());
+    stdout(feed(&mut command(dir, &["produce", "orders"]), b"hello\n"));
     assert_eq!(run(&["consume", "orders", "--from-beginning", "--count", "1"]), "hello\n");
 }

@@ -1,14 +1,13 @@
 //! `jangbu link` between two nodes. `server/tests/clients/links` has Kafka as the source, and the simulation has the faults.
 
 use std::collections::BTreeMap;
-use std::io::Write;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use jangbu_client::{Client, Config, Record, TopicPartition, TransactionConfig};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::{Cluster, free_addresses, until};
+use crate::harness::{Cli, Cluster, free_addresses, jangbu, until};
 
 struct Side(Cluster);
 
@@ -39,9 +38,7 @@ impl Side {
     }
 
     fn feed(&self, line: &str, input: &str) -> Output {
-        let mut child = self.0.spawn_client(&words(line));
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-        child.wait_with_output().unwrap()
+        self.0.feed(&words(line), input)
     }
 
     #[track_caller]
@@ -81,7 +78,7 @@ impl Side {
 
     fn compare(&self, target: &Self) -> Output {
         let arguments = ["compare", &self.0.brokers(), &target.0.brokers()];
-        Command::new(env!("CARGO_BIN_EXE_jangbu")).args(arguments).output().unwrap()
+        jangbu().args(arguments).output().unwrap()
     }
 }
 

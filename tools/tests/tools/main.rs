@@ -1,13 +1,14 @@
 //! Tests that run the `jangbu` binary, in one test binary so that they are linked once.
+//!
+//! They need no privileges and no network. Those that do are in `tests/system`.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![cfg_attr(
     not(all(feature = "dashboard", feature = "parquet")),
     allow(dead_code, unused_imports, reason = "some helpers serve only the tests of a feature")
 )]
 
-mod broker;
+mod harness;
 mod member;
-mod nodes;
 mod rows;
 
 mod access_control;
@@ -23,7 +24,6 @@ mod consume_where;
 mod credentials;
 mod dead_letters;
 mod everyday;
-mod full_disk;
 mod healing;
 mod init;
 mod link;

@@ -1,8 +1,8 @@
 //! A build without a feature names it, before it connects or writes anything. One with the feature does not.
 
-use std::process::{Command, Stdio};
-
 use tempfile::TempDir;
+
+use crate::harness::jangbu;
 
 #[test]
 fn a_missing_feature_is_named() {
@@ -17,12 +17,11 @@ fn a_missing_feature_is_named() {
     ];
     for (line, feature, is_built) in cases {
         // A named cluster that does not exist ends the command before any connection.
-        let output = Command::new(env!("CARGO_BIN_EXE_jangbu"))
+        let output = jangbu()
             .args(line.split(' '))
             .args(["--cluster", "absent"])
             .env("JANGBU_CLUSTERS", dir.path().join("clusters.toml"))
             .current_dir(dir.path())
-            .stdin(Stdio::null())
             .output()
             .unwrap();
         let error = String::from_utf8_lossy(&output.stderr);

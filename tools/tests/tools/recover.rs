@@ -11,7 +11,9 @@ use jangbu_engine::inspect::Store;
 use jangbu_engine::{Engine, Options};
 use serde_json::{Value, json};
 
-use site::{Site, files, stdout, until};
+use site::{Site, files};
+
+use crate::harness::{stdout, until};
 
 const SUPERSEDED: &str = "the cluster was recovered from a lost majority without this node";
 

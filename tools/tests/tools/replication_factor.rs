@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster};
 use crate::rows;
 
 const ROWS: u64 = 2000;
@@ -39,7 +39,7 @@ fn the_factor_is_raised_and_lowered_with_the_same_leaders_and_records() {
     assert!(grown.parse::<Value>().unwrap()["warning"].as_str().unwrap().starts_with(WARNING));
     let create = ["topic", "create", "flights", "--partitions", "3", "--replication-factor", "1"];
     assert_eq!(stderr(&cluster, &create, 0), "");
-    let mut producer = cluster.spawn_client(&["produce", "flights", "--key-separator", ":"]);
+    let mut producer = cluster.spawn(&["produce", "flights", "--key-separator", ":"]);
     rows::write(producer.stdin.take().unwrap(), 0..ROWS, |_| {});
     assert!(producer.wait_with_output().unwrap().status.success());
     let before = layout(&cluster);
@@ -71,12 +71,12 @@ fn a_topic_that_is_being_reassigned_is_not_altered() {
     cluster.ok(&["topic", "create", "flights", "--replication-factor", "1"]);
     // More than the throttle's initial burst.
     let records = format!("{}\n", "x".repeat(900_000)).repeat(6);
-    let mut producer = cluster.spawn_client(&["produce", "flights"]);
+    let mut producer = cluster.spawn(&["produce", "flights"]);
     producer.stdin.take().unwrap().write_all(records.as_bytes()).unwrap();
     assert!(producer.wait_with_output().unwrap().status.success());
     let throttle = |rate| cluster.ok(&["config", "set", "broker", "every", rate]);
     throttle("leader.replication.throttled.rate=1");
-    let mut first = cluster.spawn_client(&alter("3"));
+    let mut first = cluster.spawn(&alter("3"));
     while layout(&cluster)[0].1 == 1 {
         assert_eq!(first.try_wait().unwrap(), None, "the first command ended early");
     }

@@ -4,14 +4,12 @@ mod commands;
 mod copy;
 mod library;
 
-use std::io::Write;
-
 use serde_json::{Value, json};
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster, feed};
 
-/// A node, whose registry the commands find through `--brokers`.
-struct Node(Cluster);
+/// `jangbu schema` against a cluster, whose registry it finds through `--brokers`.
+struct SchemaCli(Cluster);
 
 /// What a command did.
 #[derive(Debug)]
@@ -21,7 +19,7 @@ struct Outcome {
     error: String,
 }
 
-impl Node {
+impl SchemaCli {
     fn start() -> Self {
         Self(Cluster::start(1, &[]))
     }
@@ -35,10 +33,7 @@ impl Node {
     /// Runs `jangbu schema` with the words of `line`.
     fn run(&self, line: &str, input: impl AsRef<[u8]>) -> Outcome {
         let args: Vec<_> = ["schema"].into_iter().chain(line.split(' ')).collect();
-        let mut child = self.0.spawn_client(&args);
-        // A command that fails may exit before it has read everything.
-        let _ = child.stdin.take().unwrap().write_all(input.as_ref());
-        let output = child.wait_with_output().unwrap();
+        let output = feed(&mut self.0.command(&args), input.as_ref());
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Outcome {
             code: output.status.code().unwrap(),

@@ -1,16 +1,16 @@
 //! `produce --schema`, and `consume` and `get` with `--decode`, against a node and its registry.
 //!
-//! Other brokers have no registry, so against them these tests return at once.
+//! Other brokers have no registry, so these tests start a node even if `BOOTSTRAP` names one of them.
 
 mod exports;
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use jangbu_server::bytes_in_json::base64;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::broker::Broker;
+use crate::harness::{Broker, Cli, JANGBU, program};
 
 const TRIP: &str = r#"{"type": "record", "name": "Trip", "fields": [
     {"name": "id", "type": "int"}, {"name": "city", "type": ["null", "string"]}]}"#;
@@ -22,14 +22,14 @@ struct Topic {
 }
 
 impl Topic {
-    fn new(configs: &[&str]) -> Option<Self> {
-        let broker = Some(Broker::get()).filter(|broker| !broker.is_foreign())?;
+    fn new(configs: &[&str]) -> Self {
+        let broker = Broker::jangbu();
         let mut args = vec!["topic", "create", &broker.name, "--partitions", "1"];
         args.extend(
             ["jangbu.key.index=true"].iter().chain(configs).flat_map(|it| ["--config", it]),
         );
         broker.ok(&args);
-        Some(Self { broker, files: TempDir::new().unwrap() })
+        Self { broker, files: TempDir::new().unwrap() }
     }
 
     /// Runs a command whose arguments have no spaces. `@` stands for the topic and `%` for the directory.
@@ -86,7 +86,7 @@ fn framed(id: i32, payload: &[u8]) -> Vec<u8> {
 
 #[test]
 fn json_and_csv_rows_are_framed_and_decoded_in_every_format() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let id = topic.register("value", "avro", TRIP);
     topic.ok("produce @ --schema @-value --key id", "{\"id\":1,\"city\":\"a\"}\n\n");
     topic.write("rows.csv", "city,id\nNA,2\n");
@@ -110,7 +110,7 @@ fn json_and_csv_rows_are_framed_and_decoded_in_every_format() {
 
 #[test]
 fn a_row_that_does_not_match_stops_the_load_after_the_rows_before_it() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     topic.register("value", "avro", TRIP);
     topic.write("rows.csv", "id,city\n1,a\n2,b\nx,c\n4,d\n");
     let output = topic.run("produce @ %/rows.csv --schema @-value --json", "");
@@ -128,7 +128,7 @@ fn a_row_that_does_not_match_stops_the_load_after_the_rows_before_it() {
 
 #[test]
 fn a_blank_cell_is_null_and_a_number_is_not_a_date() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let day = json!({"name": "day", "type": ["null", {"type": "int", "logicalType": "date"}]});
     topic.register(
         "value",
@@ -142,7 +142,7 @@ fn a_blank_cell_is_null_and_a_number_is_not_a_date() {
 
 #[test]
 fn the_brokers_reason_for_refusing_a_batch_is_shown() {
-    let Some(topic) = Topic::new(&["jangbu.value.payload.validation=true"]) else { return };
+    let topic = Topic::new(&["jangbu.value.payload.validation=true"]);
     topic.register("value", "json", r#"{"properties": {"seats": {"type": "integer"}}}"#);
     let output = topic.run("produce @ --json", r#"{"seats":"many"}"#);
     assert_eq!(output.status.code(), Some(1));
@@ -153,7 +153,7 @@ fn the_brokers_reason_for_refusing_a_batch_is_shown() {
 
 #[test]
 fn protobuf_takes_a_message_name_and_json_keeps_its_digits() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let proto = "syntax = \"proto3\"; message A { bool a = 1; } message B { int32 b = 1; }";
     let id = topic.register("value", "protobuf", proto);
     topic.ok("produce @ --schema @-value --message B", r#"{"b":5}"#);
@@ -167,7 +167,7 @@ fn protobuf_takes_a_message_name_and_json_keeps_its_digits() {
 
 #[test]
 fn xml_documents_come_from_lines_or_whole_files() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let xsd = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema">
         <xs:element name="n" type="xs:int"/></xs:schema>"#;
     topic.register("value", "xml", xsd);
@@ -181,7 +181,7 @@ fn xml_documents_come_from_lines_or_whole_files() {
 
 #[test]
 fn records_that_are_unframed_or_undecodable_are_printed_as_stored() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let id = topic.register("value", "avro", TRIP);
     topic.put(b"plain", Some(b"text"), &[]);
     topic.put(b"deleted", None, &[]);
@@ -204,7 +204,7 @@ fn records_that_are_unframed_or_undecodable_are_printed_as_stored() {
 
 #[test]
 fn a_group_does_not_commit_a_record_whose_schema_could_not_be_loaded() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     topic.register("value", "avro", TRIP);
     topic.ok("produce @", "plain");
     topic.ok("produce @ --schema @-value", r#"{"id":1}"#);
@@ -219,7 +219,7 @@ fn a_group_does_not_commit_a_record_whose_schema_could_not_be_loaded() {
 
 #[test]
 fn an_encoded_key_is_found_under_any_version_and_in_either_form() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     topic.register("value", "avro", TRIP);
     let key = |doc| {
         let fields = json!([{"name": "shop", "type": "string"}]);
@@ -244,15 +244,15 @@ fn an_encoded_key_is_found_under_any_version_and_in_either_form() {
 
 #[test]
 fn a_terminal_gets_one_hint() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     topic.register("value", "avro", TRIP);
     topic.ok("produce @ --schema @-value", "{\"id\":1}\n{\"id\":2}\n");
     let hints = |flags: &str| {
         let Broker { name, address, .. } = &topic.broker;
         let command =
             format!("\"$JANGBU\" consume {name} --from-beginning --brokers {address} {flags}");
-        let mut terminal = Command::new("script");
-        terminal.args(["-qec", &command, "/dev/null"]).env("JANGBU", env!("CARGO_BIN_EXE_jangbu"));
+        let mut terminal = program("script");
+        terminal.args(["-qec", &command, "/dev/null"]).env("JANGBU", JANGBU);
         String::from_utf8_lossy(&terminal.output().unwrap().stdout).matches("add --decode").count()
     };
     assert_eq!((hints(""), hints("--decode")), (1, 0));
@@ -260,7 +260,7 @@ fn a_terminal_gets_one_hint() {
 
 #[test]
 fn an_array_is_a_list_of_records_unless_the_schema_is_an_array() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     topic.register("value", "avro", TRIP);
     topic.register("list", "avro", r#"{"type": "array", "items": "int"}"#);
     let trips = [json!({"id": 1, "city": "a"}), json!({"id": 2, "city": null})];

@@ -1,17 +1,16 @@
 //! What a service manager relies on: the node reports its state, and SIGHUP does not stop it.
 
-use std::fs::{self, File};
+use std::fs;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use tempfile::{TempDir, tempdir};
 
-use crate::nodes::until;
+use crate::harness::{Node, Serve, Signal, jangbu};
 
 struct Service {
-    process: Child,
+    node: Node,
     manager: UnixDatagram,
     dir: TempDir,
 }
@@ -28,11 +27,10 @@ impl Service {
         let manager = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
         manager.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         fs::write(dir.path().join("jangbu.toml"), config).unwrap();
-        let mut serve = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-        serve.args("serve --config jangbu.toml --listen 127.0.0.1:0 --http 127.0.0.1:0".split(' '));
-        serve.current_dir(&dir).env("NOTIFY_SOCKET", name).stdout(Stdio::null());
-        let process = serve.stderr(File::create(dir.path().join("log")).unwrap()).spawn().unwrap();
-        Self { process, manager, dir }
+        let mut command = jangbu();
+        command.current_dir(&dir).env("NOTIFY_SOCKET", name);
+        let flags = "--config jangbu.toml --listen 127.0.0.1:0 --http 127.0.0.1:0";
+        Self { node: Serve::through(command).bare().line(flags).launch(), manager, dir }
     }
 
     fn next_state(&self) -> std::io::Result<String> {
@@ -43,18 +41,6 @@ impl Service {
                 received => return Ok(String::from_utf8_lossy(&buffer[..received?]).into()),
             }
         }
-    }
-
-    fn signal(&self, name: &str) {
-        let status = Command::new("kill").args([name, &self.process.id().to_string()]).status();
-        assert!(status.unwrap().success());
-    }
-}
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -68,13 +54,12 @@ fn a_node_reports_its_start_and_stop_and_outlives_reloads() {
             ("rak = 1", "restart would fail"),
         ] {
             fs::write(service.dir.path().join("jangbu.toml"), config).unwrap();
-            service.signal("-HUP");
-            let log = service.dir.path().join("log");
-            until(logged, || fs::read_to_string(&log).ok().filter(|log| log.contains(logged)));
+            service.node.signal(Signal::HUP);
+            service.node.await_log(logged);
         }
-        service.signal("-TERM");
+        service.node.signal(Signal::TERM);
         assert!(service.next_state().unwrap().starts_with("STOPPING=1"));
-        assert!(service.process.wait().unwrap().success());
+        assert!(service.node.await_exit().success());
     }
 }
 
@@ -82,7 +67,7 @@ fn a_node_reports_its_start_and_stop_and_outlives_reloads() {
 fn a_failed_start_is_not_reported_as_ready() {
     for config in ["rak = 1", "data = '/dev/null/data'", "tls_cert = 'a'\ntls_key = 'b'"] {
         let mut service = Service::start(config, false);
-        assert!(!until(config, || service.process.try_wait().unwrap()).success());
+        assert!(!service.node.await_exit().success(), "{config}");
         service.manager.set_nonblocking(true).unwrap();
         let reason = service.next_state().unwrap();
         assert!(reason.starts_with("STATUS=") && !reason.contains('\n'), "{reason}");

@@ -8,7 +8,7 @@ use jangbu_client::{
     TransactionResult, TransactionalProducer,
 };
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster, Signal};
 
 const PARTITIONS: i32 = 3;
 
@@ -84,9 +84,9 @@ async fn a_commit_without_a_response_can_only_be_repeated_and_is_in_doubt_once_f
         write(&mut producer, id).await.unwrap();
         producers.push(producer);
     }
-    cluster.signal(0, "-STOP");
+    cluster.node(0).signal(Signal::STOP);
     let outcomes = join_all(producers.iter_mut().map(TransactionalProducer::commit)).await;
-    cluster.signal(0, "-CONT");
+    cluster.node(0).signal(Signal::CONT);
     for (producer, outcome) in producers.iter_mut().zip(outcomes) {
         assert!(matches!(outcome, Err(TransactionError::Retriable(_))), "{outcome:?}");
         assert!(matches!(producer.abort().await, Err(TransactionError::Rejected(_))));

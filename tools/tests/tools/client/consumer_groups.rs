@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::groups::{POLL, Told, fill, has, poll_until, sorted};
 use super::{Broker, PATIENCE};
+use crate::harness::{Cli, until_async};
 
 /// A member of this test's group by the consumer protocol.
 fn member(broker: &Broker, change: impl FnOnce(&mut GroupConfig)) -> ConsumerConfig {
@@ -219,18 +220,13 @@ async fn a_topic_that_is_deleted_is_given_up_and_the_others_are_read_on() {
 
 /// Waits until the coordinator has assigned so many partitions to the members, in ascending order.
 async fn until_assigned(client: &Client, group: &str, expected: &[usize]) {
-    let waiting = async {
-        loop {
-            let members = client.describe_group(group).await.unwrap().members;
-            let mut counts: Vec<usize> = members.iter().map(|one| one.assigned.len()).collect();
-            counts.sort_unstable();
-            if counts == expected {
-                return;
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    timeout(PATIENCE, waiting).await.expect("the coordinator assigns the partitions");
+    until_async(PATIENCE, "the coordinator assigns the partitions", async || {
+        let members = client.describe_group(group).await.unwrap().members;
+        let mut counts: Vec<usize> = members.iter().map(|one| one.assigned.len()).collect();
+        counts.sort_unstable();
+        counts == expected
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ mod transform;
 mod worker;
 
 use super::{Broker, PATIENCE};
+use crate::harness::{Cli, until_async};
 
 #[tokio::test]
 async fn the_examples_write_read_share_and_transform_a_topic() {
@@ -66,6 +67,8 @@ async fn the_admin_example_leaves_nothing_behind() {
     admin::run(&broker.address, &broker.name).await.unwrap();
     let client = broker.client().await;
     // Kafka answers before every broker has heard of it.
-    let gone = async { while client.topic(&broker.name).await.is_ok() {} };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the topic goes away");
+    until_async(PATIENCE, "the topic goes away", async || {
+        client.topic(&broker.name).await.is_err()
+    })
+    .await;
 }

@@ -12,6 +12,7 @@ use jangbu_client::{
 use tokio::time::timeout;
 
 use super::{Broker, PATIENCE, number, numbers};
+use crate::harness::jangbu;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
@@ -268,7 +269,7 @@ fn goes_on_where_its_group_was(protocol: &str) {
         topic
     });
     let consume = |more: &[&str]| -> Vec<u32> {
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_jangbu"))
+        let output = jangbu()
             .args(["consume", &topic, "--group", &topic, "--brokers", &broker.address])
             .args(["--group-protocol", protocol])
             .args(more)

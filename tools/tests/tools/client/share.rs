@@ -9,6 +9,7 @@ use jangbu_client::{
 };
 
 use super::{Broker, PATIENCE, number, numbers};
+use crate::harness::Cli;
 
 /// A topic of one partition with so many records, and a share group at its beginning.
 async fn queue(broker: &Broker, count: u32) -> (Client, String) {

@@ -1,19 +1,15 @@
 //! `jangbu cluster health` against real processes, with the commands of "Checking health" and "Rolling restart and upgrade"
 //! in the manual.
 
-use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::process::Output;
 
 use serde_json::{Value, json};
 
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster, Signal, WAIT_MAX, jangbu, retry};
 use crate::rows;
 
-/// Longer than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
-
 fn run(brokers: &str, args: &str) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+    let mut command = jangbu();
     command.args(["cluster", "health", "--brokers", brokers]).args(args.split_whitespace());
     command.output().unwrap()
 }
@@ -28,8 +24,7 @@ fn passes(brokers: &str, args: &str) -> String {
 
 /// Repeats the command until it fails with exactly these checks, and returns its JSON.
 fn fails_with(brokers: &str, args: &str, expected: &[&str]) -> Value {
-    let begun = Instant::now();
-    loop {
+    retry(WAIT_MAX, || {
         let output = run(brokers, &format!("--json {args}"));
         let verdict: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let checks = verdict["checks"].as_array().into_iter().flatten();
@@ -37,10 +32,10 @@ fn fails_with(brokers: &str, args: &str, expected: &[&str]) -> Value {
             checks.filter(|check| check["status"] == "warning" || check["status"] == "critical");
         if failing.map(|check| check["name"].as_str().unwrap()).eq(expected.iter().copied()) {
             assert_eq!(output.status.code(), Some(1), "{verdict}");
-            return verdict;
+            return Ok(verdict);
         }
-        assert!(begun.elapsed() < PATIENCE, "{args}: expected {expected:?}, got {output:?}");
-    }
+        Err(format!("{args}: expected {expected:?}, got {output:?}"))
+    })
 }
 
 fn finding<'a>(verdict: &'a Value, name: &str) -> &'a Value {
@@ -78,10 +73,10 @@ fn a_rolling_restart_gated_by_health_loses_nothing() {
             false
         );
 
-        let mut producer = cluster.spawn_client(&["produce", "t", "--key-separator", ":"]);
+        let mut producer = cluster.spawn(&["produce", "t", "--key-separator", ":"]);
         rows::write(producer.stdin.take().unwrap(), (id - 1) * ROWS..id * ROWS, |_| {});
         assert!(producer.wait().unwrap().success());
-        cluster.launch(at);
+        cluster.launch(&[at]);
         passes(&brokers, "--wait 2m");
     }
     let read = ["consume", "t", "--from-beginning", "--format", "key-value"];
@@ -101,20 +96,20 @@ fn one_broker_names_the_lost_majority_while_the_others_hang_and_after_its_own_re
     create(&cluster, "t", "3");
     passes(&brokers, "--wait 2m");
     // The hung brokers come first in the list.
-    (0..2).for_each(|at| cluster.signal(at, "-STOP"));
+    (0..2).for_each(|at| cluster.node(at).signal(Signal::STOP));
     let verdict = fails_with(&brokers, "", &["quorum", "brokers", "offline_partitions"]);
     assert_eq!((&verdict["status"], &verdict["reported_by"]), (&json!("critical"), &json!(3)));
     assert_eq!(finding(&verdict, "offline_partitions")["partition_count"], 6);
     assert_eq!(finding(&verdict, "quorum")["brokers"], json!([1, 2]));
 
     cluster.terminate(2);
-    cluster.launch(2);
+    cluster.launch(&[2]);
     let verdict = fails_with(&brokers, "", &["quorum", "brokers", "offline_partitions"]);
     let quorum = finding(&verdict, "quorum");
     assert!(quorum["reason"].as_str().unwrap().contains("lost its majority"), "{verdict}");
     assert_eq!(quorum["brokers"], json!([1, 2]));
 
-    (0..2).for_each(|at| cluster.signal(at, "-CONT"));
+    (0..2).for_each(|at| cluster.node(at).signal(Signal::CONT));
     passes(&brokers, "--wait 2m");
 }
 
@@ -135,15 +130,14 @@ fn a_standalone_broker_is_healthy_unless_its_disk_is_full() {
 
 /// Repeats the command until `holds` for the space of every broker.
 fn spaces_until(brokers: &str, holds: impl Fn(&Value) -> bool) -> Vec<Value> {
-    let begun = Instant::now();
-    loop {
+    retry(WAIT_MAX, || {
         let verdict: Value = passes(brokers, "--json --wait 2m").parse().unwrap();
         let disks = verdict["disks"].as_array().unwrap();
         if disks.iter().all(|disk| holds(&disk["space"])) {
-            return disks.clone();
+            return Ok(disks.clone());
         }
-        assert!(begun.elapsed() < PATIENCE, "{verdict}");
-    }
+        Err(verdict.to_string())
+    })
 }
 
 #[test]
@@ -155,7 +149,7 @@ fn each_broker_reports_what_occupies_its_disk() {
     let brokers = cluster.brokers();
     for (topic, count) in [("few", 10), ("many", 20_000), ("none", 0)] {
         create(&cluster, topic, "3");
-        let mut producer = cluster.spawn_client(&["produce", topic, "--key-separator", ":"]);
+        let mut producer = cluster.spawn(&["produce", topic, "--key-separator", ":"]);
         rows::write(producer.stdin.take().unwrap(), 0..count, |_| {});
         assert!(producer.wait().unwrap().success());
     }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use jangbu_client::{Acknowledgement, Client, Config, ShareConfig};
 
-use crate::broker::PATIENCE;
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster, PATIENCE, Signal};
 use crate::rows;
 
 #[tokio::test]
@@ -13,7 +12,7 @@ async fn a_share_consumer_leaves_a_hung_leader_without_waiting_for_the_request_t
     let cluster = Cluster::start(3, &[]);
     cluster.ok(&["topic", "create", "t", "--partitions", "3", "--replication-factor", "3"]);
     cluster.ok(&["group", "reset", "g", "--share", "--topic", "t", "--to-earliest"]);
-    let mut producer = cluster.spawn_client(&["produce", "t", "--key-separator", ":"]);
+    let mut producer = cluster.spawn(&["produce", "t", "--key-separator", ":"]);
     rows::write(producer.stdin.take().unwrap(), 0..300, |_| {});
     assert!(producer.wait_with_output().unwrap().status.success());
 
@@ -25,7 +24,7 @@ async fn a_share_consumer_leaves_a_hung_leader_without_waiting_for_the_request_t
         for round in 0.. {
             let records = consumer.poll_at_most(20, PATIENCE).await.unwrap();
             if round == 3 {
-                cluster.signal(0, "-STOP");
+                cluster.node(0).signal(Signal::STOP);
             }
             records.iter().for_each(|it| consumer.acknowledge(it, Acknowledgement::Accept));
             let is_confirmed = consumer.commit().await.unconfirmed == 0;

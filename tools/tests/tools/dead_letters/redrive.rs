@@ -4,7 +4,7 @@ use jangbu_client::{Acknowledgement, Position};
 use serde_json::{Value, json};
 
 use super::{Queue, context, job, record};
-use crate::nodes::until;
+use crate::harness::{Cli, until};
 
 fn redrive(queue: &Queue, args: &str) -> Value {
     serde_json::from_str(&queue.ok(&format!("group redrive --json {args}"))).unwrap()
@@ -87,7 +87,7 @@ fn a_refused_or_killed_run_is_continued_without_repeats_or_gaps() {
     queue.ok("config delete topic jobs confluent.value.schema.validation");
 
     let end = || queue.runtime.block_on(queue.client.offset("jobs", 0, Position::Latest)).unwrap();
-    let (before, mut run) = (end(), queue.cluster.spawn_client(&["group", "redrive", "g"]));
+    let (before, mut run) = (end(), queue.cluster.spawn(&["group", "redrive", "g"]));
     until("the first records", || (end() > before).then_some(()));
     run.kill().unwrap();
     run.wait().unwrap();

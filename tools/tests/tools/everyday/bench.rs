@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::Broker;
+use crate::harness::Cli;
 
 /// Runs it and returns what it printed as JSON.
 fn bench(broker: &Broker, args: &[&str]) -> Value {

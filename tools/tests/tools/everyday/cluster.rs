@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Broker, assert_ended, lines};
+use crate::harness::Cli;
 
 #[cfg(feature = "dashboard")]
 #[test]

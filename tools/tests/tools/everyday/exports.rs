@@ -3,6 +3,7 @@
 use tempfile::TempDir;
 
 use super::{Broker, assert_ended};
+use crate::harness::Cli;
 
 /// The values that a file holds, loaded through a topic of its own.
 fn reloaded(broker: &Broker, file: &str, name: &str) -> String {

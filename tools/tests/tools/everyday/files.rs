@@ -3,13 +3,12 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::Child;
-use std::time::Instant;
 
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::{Broker, assert_ended, error, lines};
-use crate::broker::PATIENCE;
+use crate::harness::{Cli, PATIENCE, until_within};
 
 #[cfg(feature = "parquet")]
 #[test]
@@ -67,10 +66,9 @@ fn values(file: &str) -> Vec<String> {
 fn follow(broker: &Broker, to: &str, beside: &Path) -> Child {
     let args = ["consume", &broker.name, "--from-beginning", "--follow", "--to", to];
     let following = broker.spawn(&args);
-    let begun = Instant::now();
-    while !beside.exists() {
-        assert!(begun.elapsed() < PATIENCE, "{} does not come", beside.display());
-    }
+    until_within(PATIENCE, &format!("{} exists", beside.display()), || {
+        beside.exists().then_some(())
+    });
     following
 }
 

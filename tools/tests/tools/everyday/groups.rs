@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use serde_json::{Value, json};
 
 use super::{Broker, assert_ended, error, lines};
+use crate::harness::Cli;
 use crate::member::Member;
 
 /// A broker with a topic: partition 0 holds 10 records, partition 1 holds 4.

@@ -7,6 +7,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{Broker, assert_ended, error, lines};
+use crate::harness::Cli;
 
 /// Writes a file and returns its path.
 fn file(dir: &TempDir, name: &str, bytes: impl AsRef<[u8]>) -> String {

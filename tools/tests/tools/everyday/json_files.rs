@@ -4,6 +4,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{Broker, error};
+use crate::harness::Cli;
 
 #[test]
 fn arrays_and_indented_objects_load_like_json_lines() {

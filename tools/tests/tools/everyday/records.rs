@@ -1,12 +1,11 @@
 //! Records: written and read in the formats there are, while they are typed and while they are followed.
 
 use std::io::{BufRead, BufReader, Write};
-use std::time::Instant;
 
 use tempfile::TempDir;
 
 use super::{Broker, error};
-use crate::broker::PATIENCE;
+use crate::harness::{Cli, PATIENCE, until_within};
 
 #[test]
 fn lines_go_in_and_come_out_with_keys_by_every_codec() {
@@ -118,10 +117,9 @@ fn a_line_that_is_typed_is_sent_at_once() {
     let mut typed = broker.spawn(&["produce", topic]);
     let mut keyboard = typed.stdin.take().unwrap();
     keyboard.write_all(b"first\nsec").unwrap();
-    let begun = Instant::now();
-    while broker.ok(&["consume", topic, "--from-beginning"]) != "first\n" {
-        assert!(begun.elapsed() < PATIENCE, "the line waits for the next one");
-    }
+    until_within(PATIENCE, "the line is sent without the next one", || {
+        (broker.ok(&["consume", topic, "--from-beginning"]) == "first\n").then_some(())
+    });
     keyboard.write_all(b"ond\n").unwrap();
     drop(keyboard);
     assert!(typed.wait_with_output().unwrap().status.success());

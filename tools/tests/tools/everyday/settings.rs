@@ -1,11 +1,10 @@
 //! Settings of topics, brokers and groups, and clusters that have names.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{Broker, assert_ended, error, lines};
+use crate::harness::Cli;
 
 /// What was set on a topic, broker or group itself. Kafka has settings for every broker from the start.
 fn own(broker: &Broker, kind: &str, name: &str) -> Vec<Value> {
@@ -90,9 +89,8 @@ fn a_cluster_is_asked_by_its_name() {
     let topic = broker.topic(1);
     let home = TempDir::new().unwrap();
     let jangbu = |args: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-        command.env_remove("JANGBU_BROKERS").env_remove("XDG_CONFIG_HOME");
-        command.env_remove("JANGBU_CLUSTERS").env("HOME", home.path());
+        let mut command = crate::harness::jangbu();
+        command.env_remove("XDG_CONFIG_HOME").env("HOME", home.path());
         command.args(args);
         command
     };

@@ -1,11 +1,11 @@
 //! `jangbu consume --share`, and share groups in the other commands. A group has the name of its topic.
 
 use std::io::{BufRead, BufReader, Read};
-use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::{Broker, assert_ended, error, lines};
+use crate::harness::{Cli, Signal, signal};
 
 /// A broker with a topic of one partition, which holds 10 numbers of this width.
 fn queue(width: usize) -> Broker {
@@ -66,9 +66,7 @@ fn a_closed_pipe_or_an_interrupt_accepts_only_what_was_written() {
     let mut blocked = broker.spawn(&consume(&broker, &["--follow"]));
     blocked.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
     assert_ended(&broker.run(&["group", "delete", name]), 1, "has active members");
-    assert!(
-        Command::new("kill").args(["-INT", &blocked.id().to_string()]).status().unwrap().success()
-    );
+    signal(&blocked, Signal::INT);
     blocked.wait().unwrap();
     let output = blocked.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", error(&output));

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Broker, lines};
+use crate::harness::Cli;
 
 #[test]
 fn a_topic_is_created_listed_described_and_deleted() {

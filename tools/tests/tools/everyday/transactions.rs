@@ -1,9 +1,8 @@
 //! `jangbu produce --transactional`, `consume --isolation` and `txn`.
 
 use std::io::Write;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::sync::Arc;
-use std::time::Instant;
 
 use parquet::data_type::Int64Type;
 use parquet::file::writer::SerializedFileWriter;
@@ -12,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{Broker, assert_ended, error, lines};
-use crate::broker::PATIENCE;
+use crate::harness::{Cli, PATIENCE, Signal, signal, until_within};
 
 fn consume(broker: &Broker, isolation: &str, more: &[&str]) -> String {
     let args = ["consume", &broker.name, "--from-beginning", "--isolation", isolation];
@@ -33,10 +32,7 @@ fn open(broker: &Broker) -> Vec<Value> {
 }
 
 fn await_open(broker: &Broker) {
-    let begun = Instant::now();
-    while open(broker).is_empty() {
-        assert!(begun.elapsed() < PATIENCE, "no transaction was opened");
-    }
+    until_within(PATIENCE, "a transaction is open", || open(broker).pop());
 }
 
 /// A load that has written the record `open` and waits for more input. Its transactional id is the topic's name.
@@ -109,9 +105,7 @@ fn ctrl_c_aborts_a_load() {
     let broker = Broker::get();
     broker.topic(1);
     let child = stalled_load(&broker);
-    assert!(
-        Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success()
-    );
+    signal(&child, Signal::INT);
     let (code, summary, error) = outcome(child);
     assert_eq!((code, &summary["records"]), (Some(1), &json!(0)), "{error}");
     assert!(error.contains("interrupted"), "{error}");

@@ -4,20 +4,18 @@ mod kafka;
 mod routes;
 
 use std::fmt::Debug;
-use std::fs::{self, File};
-use std::process::Command;
 
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-use super::Node;
-use crate::nodes::{free_addresses, until};
+use crate::harness::{Cli, Node, Serve, free_addresses, until};
 
 /// A node with a backup and the topic `t`, and the peers that have joined it.
 struct Site {
     node: Node,
     peers: Vec<Node>,
-    dir: TempDir,
+    /// Holds the backup.
+    _dir: TempDir,
     /// The events that have been checked.
     seen: usize,
 }
@@ -28,41 +26,44 @@ impl Site {
         let (dir, own) = (tempdir().unwrap(), address());
         let store = format!("file://{}", dir.path().join("backup").display());
         let common = ["--object-store", &store, "--log", "json", "--memory", "64MiB"];
-        let mut program = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-        program.stderr(File::create(dir.path().join("log")).unwrap());
-        program
+        let node = Serve::new()
+            .flags(&common)
+            .flags(&["--peer-listen", &own])
+            .line("--authorize --super-users User:ANONYMOUS")
             .env("FAILPOINTS", "topic-restore-of-held=return")
-            .env("JANGBU_BOOTSTRAP_USER", "root:root-password");
-        let acls = ["--authorize", "--super-users", "User:ANONYMOUS"];
-        let flags = [&common[..], &acls, &["--peer-listen", &own]].concat();
-        let node = Node::start_as(program, &dir.path().join("1"), "127.0.0.1:0", &flags);
-        node.ok(&["produce", "t"], "a\nb\n");
+            .env("JANGBU_BOOTSTRAP_USER", "root:root-password")
+            .start();
+        node.ok_with(&["produce", "t"], "a\nb\n");
         // The internal topics stay on this node.
         for topic in ["offsets.topic", "transaction.state.log"] {
-            node.ok(
-                &["config", "set", "broker", "every", &format!("{topic}.replication.factor=1")],
-                "",
-            );
+            node.ok(&[
+                "config",
+                "set",
+                "broker",
+                "every",
+                &format!("{topic}.replication.factor=1"),
+            ]);
         }
-        node.ok(&["consume", "t", "--group", "g", "--from-beginning", "--count", "2"], "");
-        node.ok(&["produce", "t", "--transactional", "--transactional-id", "id"], "c\n");
-        let join = |at: usize| {
-            let other = address();
-            let flags = [&common[..], &["--join", &own, "--peer-listen", &other]].concat();
-            Node::start_with(&dir.path().join(format!("peer-{at}")), "127.0.0.1:0", &flags)
+        node.ok(&["consume", "t", "--group", "g", "--from-beginning", "--count", "2"]);
+        node.ok_with(&["produce", "t", "--transactional", "--transactional-id", "id"], "c\n");
+        let join = |_| {
+            Serve::new()
+                .flags(&common)
+                .flags(&["--join", &own, "--peer-listen", &address()])
+                .start()
         };
         let peers = (0..peers).map(join).collect();
-        let mut site = Self { node, peers, dir, seen: 0 };
+        let mut site = Self { node, peers, _dir: dir, seen: 0 };
         site.new_actions();
         site
     }
 
     fn run(&self, line: &str) {
-        self.node.ok(&line.split(' ').collect::<Vec<_>>(), "");
+        self.node.ok(&line.split(' ').collect::<Vec<_>>());
     }
 
     fn new_actions(&mut self) -> Vec<String> {
-        let log = fs::read_to_string(self.dir.path().join("log")).unwrap();
+        let log = self.node.log();
         let events = log.lines().filter_map(|line| line.parse::<Value>().ok());
         let changes = events
             .filter(|it| it["target"] == "jangbu::audit" && it["fields"]["event"] == "changed");
@@ -89,7 +90,7 @@ impl Site {
 
     fn kill_peer(&mut self) {
         self.peers.remove(0);
-        let is_dead = || self.node.ok(&["cluster", "status"], "").contains("broker 2 is offline");
+        let is_dead = || self.node.ok(&["cluster", "status"]).contains("broker 2 is offline");
         until("the peer is dead", || is_dead().then_some(()));
     }
 }

@@ -1,13 +1,14 @@
 //! No command prints the escape or bidirectional control characters of a name.
 
-use super::{Node, node};
+use super::node;
+use crate::harness::{Cli, Node};
 
 const NAME: &str = "a\x1b[2J\u{9b}\u{202e}\u{2066}z";
 
 fn printed(node: &Node, line: &str, is_json: bool) -> String {
     let words = line.split(' ').chain(is_json.then_some("--json"));
     let words: Vec<_> = words.map(|word| word.replace('%', NAME)).collect();
-    let output = node.run(&words.iter().map(String::as_str).collect::<Vec<_>>(), "k:v\n");
+    let output = node.feed(&words.iter().map(String::as_str).collect::<Vec<_>>(), "k:v\n");
     assert_ne!(output.status.code(), Some(2), "{line}: {output:?}");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(!text.contains(['\x1b', '\u{9b}', '\u{202e}', '\u{2066}']), "{line}: {text:?}");
@@ -16,9 +17,9 @@ fn printed(node: &Node, line: &str, is_json: bool) -> String {
 
 #[test]
 fn names_are_escaped_in_results_and_errors() {
-    let (data, node) = node();
-    node.ok(&["produce", "t"], "record\n");
-    let [schema, password] = ["s.avsc", "password"].map(|name| data.path().join(name));
+    let (files, node) = (tempfile::tempdir().unwrap(), node());
+    node.ok_with(&["produce", "t"], "record\n");
+    let [schema, password] = ["s.avsc", "password"].map(|name| files.path().join(name));
     std::fs::write(&schema, "\"string\"").unwrap();
     std::fs::write(&password, "a-password").unwrap();
     let lines = [

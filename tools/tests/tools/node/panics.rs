@@ -1,60 +1,40 @@
 //! A panic fails one request or ends the process, and never leaves a node half alive. Fail points raise the panics.
 
-use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt;
-use std::process::Command;
 
-use tempfile::TempDir;
-
-use super::Node;
-use crate::nodes::until;
+use crate::harness::{Cli, JANGBU, Node, Serve, program, until};
 
 const PANICS: &str = "jangbu_request_panics_total";
 const SIGABRT: i32 = 6;
 const CONSUME_IN_GROUP: [&str; 7] =
     ["consume", "events", "--group", "readers", "--from-beginning", "--count", "1"];
 
-/// A node with fail points, and its log.
-struct Faulty {
-    node: Node,
-    dir: TempDir,
+fn faulty(fail_points: &str) -> Serve {
+    // An abort must not leave a core file in the checkout.
+    let mut shell = program("sh");
+    shell.args(["-c", "ulimit -c 0 && exec \"$0\" \"$@\"", JANGBU]);
+    Serve::through(shell).env("FAILPOINTS", fail_points)
 }
 
-impl Faulty {
-    fn start(fail_points: &str, more: &[&str]) -> Self {
-        let dir = TempDir::new().unwrap();
-        // An abort must not leave a core file in the checkout.
-        let mut program = Command::new("sh");
-        program.args(["-c", "ulimit -c 0 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_jangbu")]);
-        program.env("FAILPOINTS", fail_points);
-        program.stderr(File::create(dir.path().join("log")).unwrap());
-        Self { node: Node::start_as(program, &dir.path().join("data"), "127.0.0.1:0", more), dir }
-    }
+fn assert_contained(node: &Node, reason: &str) {
+    assert_eq!(node.metric(PANICS), 1);
+    let log = node.log();
+    let is_reported = |line: &str| line.contains("a request failed") && line.contains(reason);
+    assert!(log.lines().any(is_reported), "{log}");
+}
 
-    fn log(&self) -> String {
-        std::fs::read_to_string(self.dir.path().join("log")).unwrap()
-    }
-
-    fn assert_contained(&self, reason: &str) {
-        assert_eq!(self.node.metric(PANICS), 1);
-        let log = self.log();
-        let is_reported = |line: &str| line.contains("a request failed") && line.contains(reason);
-        assert!(log.lines().any(is_reported), "{log}");
-    }
-
-    /// Runs a client until the node aborts, and returns the log.
-    fn abort_during(mut self, command: &[&str], input: &str) -> String {
-        let mut client = self.node.spawn(command);
-        client.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-        let status = until("the node exits", || self.node.child.try_wait().unwrap());
-        client.kill().unwrap();
-        client.wait().unwrap();
-        assert_eq!(status.signal(), Some(SIGABRT));
-        self.log()
-    }
+/// Runs a client until the node aborts, and returns the log.
+fn abort_during(mut node: Node, command: &[&str], input: &str) -> String {
+    let mut client = node.spawn(command);
+    client.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    let status = node.await_exit();
+    client.kill().unwrap();
+    client.wait().unwrap();
+    assert_eq!(status.signal(), Some(SIGABRT));
+    node.log()
 }
 
 /// Sends ApiVersions. False if the node closes the connection instead of responding.
@@ -67,58 +47,57 @@ fn responds(connection: &mut TcpStream) -> bool {
 
 #[test]
 fn a_panic_in_a_kafka_request_closes_only_its_connection() {
-    let faulty = Faulty::start("kafka-request-before=1*off->1*panic(injected)", &[]);
-    let node = &faulty.node;
-    let [mut bystander, mut victim] = [(); 2].map(|()| TcpStream::connect(&node.kafka).unwrap());
+    let node = faulty("kafka-request-before=1*off->1*panic(injected)").start();
+    let [mut bystander, mut victim] = [(); 2].map(|()| TcpStream::connect(node.kafka()).unwrap());
     assert!(responds(&mut bystander));
     assert!(!responds(&mut victim));
     assert!(responds(&mut bystander));
-    faulty.assert_contained("injected");
+    assert_contained(&node, "injected");
     until("its slot is free", || (node.metric("jangbu_connections_open") == 1).then_some(()));
-    node.ok(&["produce", "events"], "one\n");
-    assert_eq!(node.ok(&["consume", "events", "--from-beginning"], ""), "one\n");
+    node.ok_with(&["produce", "events"], "one\n");
+    assert_eq!(node.ok(&["consume", "events", "--from-beginning"]), "one\n");
 }
 
 #[test]
 fn a_panic_in_an_http_request_closes_only_its_connection() {
-    let faulty = Faulty::start("http-request-before=1*panic(injected)", &[]);
-    assert_eq!(faulty.node.metrics(), "");
-    faulty.assert_contained("injected");
+    let node = faulty("http-request-before=1*panic(injected)").start();
+    assert_eq!(node.get("/metrics"), "");
+    assert_contained(&node, "injected");
 }
 
 #[test]
 fn a_coordinator_discards_what_a_panicking_request_has_changed() {
-    let faulty = Faulty::start("coordinator-request-after=1*panic(injected)", &[]);
-    faulty.node.ok(&["produce", "events"], "one\ntwo\n");
-    assert_eq!(faulty.node.ok(&CONSUME_IN_GROUP, ""), "one\n");
-    assert_eq!(faulty.node.ok(&CONSUME_IN_GROUP, ""), "two\n");
-    faulty.assert_contained("injected");
+    let node = faulty("coordinator-request-after=1*panic(injected)").start();
+    node.ok_with(&["produce", "events"], "one\ntwo\n");
+    assert_eq!(node.ok(&CONSUME_IN_GROUP), "one\n");
+    assert_eq!(node.ok(&CONSUME_IN_GROUP), "two\n");
+    assert_contained(&node, "injected");
 }
 
 #[test]
 fn a_request_that_panics_halfway_through_an_append_ends_the_process() {
-    let faulty = Faulty::start("partition-propose-before=panic(injected)", &[]);
-    let log = faulty.abort_during(&["produce", "events"], "one\n");
+    let node = faulty("partition-propose-before=panic(injected)").start();
+    let log = abort_during(node, &["produce", "events"], "one\n");
     assert!(log.contains("injected") && log.contains("exiting: a request panicked"), "{log}");
 }
 
 #[test]
 fn a_panic_in_a_background_task_ends_the_process_with_its_reason() {
     // The reason is printed whatever the log filter.
-    let faulty =
-        Faulty::start("coordinator-write-before=panic(injected)", &["--log-filter", "off"]);
-    faulty.node.ok(&["produce", "events"], "one\n");
-    let log = faulty.abort_during(&CONSUME_IN_GROUP, "");
+    let node =
+        faulty("coordinator-write-before=panic(injected)").flags(&["--log-filter", "off"]).start();
+    node.ok_with(&["produce", "events"], "one\n");
+    let log = abort_during(node, &CONSUME_IN_GROUP, "");
     assert!(log.contains("exiting: thread") && log.contains("injected"), "{log}");
     assert!(log.contains("jangbu_coordinator::runtime::queue::write"), "no backtrace: {log}");
 }
 
 #[test]
 fn a_panic_in_an_engine_thread_ends_the_process_with_its_reason() {
-    let faulty = Faulty::start("engine-frame-before-sync=panic(injected)", &[]);
+    let node = faulty("engine-frame-before-sync=panic(injected)").start();
     // Only a batch that is large after compression goes to a payload file.
     let random = RandomState::new();
     let record: String = (0..20_000).map(|at| random.hash_one(at).to_string()).collect();
-    let log = faulty.abort_during(&["produce", "events"], &record);
+    let log = abort_during(node, &["produce", "events"], &record);
     assert!(log.contains("exiting: thread engine-log") && log.contains("injected"), "{log}");
 }

@@ -7,16 +7,14 @@
 
 mod with_objects;
 
-use std::io::Write;
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use jangbu_engine::inspect;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::Node;
+use super::start;
+use crate::harness::{Cli, Node, PATIENCE, Serve, jangbu, program, retry, until};
 
 /// Listing ACLs needs an authorizer.
 const AUTHORIZE: &[&str] = &["--authorize", "--super-users", "User:ANONYMOUS"];
@@ -39,7 +37,7 @@ fn assert_prints_the_same(node: &Node, expected: &str) {
     for line in expected.lines() {
         let expected: Value = serde_json::from_str(line).unwrap();
         let command = expected["command"].as_str().unwrap();
-        let output = node.run(&command.split(' ').collect::<Vec<_>>(), "");
+        let output = node.run(&command.split(' ').collect::<Vec<_>>());
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(Value::from(output.status.code()), expected["code"], "{command}: {error}");
         let printed = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
@@ -49,7 +47,7 @@ fn assert_prints_the_same(node: &Node, expected: &str) {
 }
 
 fn assert_verifies(data: &Path) {
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+    let mut verify = jangbu();
     let output = verify.args(["inspect", "verify"]).arg(data).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
@@ -57,22 +55,22 @@ fn assert_verifies(data: &Path) {
 fn assert_alice_writes_only_to_hourly(data: &Path, flags: &[&str]) {
     let password = data.with_file_name("password");
     std::fs::write(&password, "fixture-password\n").unwrap();
-    let node =
-        Node::start_with(data, "SASL_PLAINTEXT://127.0.0.1:0", &[flags, &["--authorize"]].concat());
+    let node = Serve::new()
+        .data(data)
+        .flags(flags)
+        .line("--authorize --listen SASL_PLAINTEXT://127.0.0.1:0")
+        .start();
     for (topic, is_allowed) in [("hourly", true), ("plain", false)] {
         let args =
             ["produce", topic, "--user", "alice", "--password-file", password.to_str().unwrap()];
-        let mut producer = node.spawn(&args);
-        // A producer that is denied may have exited already.
-        let _ = producer.stdin.take().unwrap().write_all(b"after the upgrade\n");
-        let output = producer.wait_with_output().unwrap();
+        let output = node.feed(&args, "after the upgrade\n");
         assert_eq!(output.status.success(), is_allowed, "{topic}: {output:?}");
     }
 }
 
 fn extract(name: &str, dir: &Path) {
     let archive = &format!("tests/stores/{name}.tar.gz");
-    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir).status();
+    let unpacked = program("tar").args(["-xzf", archive, "-C"]).arg(dir).status();
     assert!(unpacked.unwrap().success());
 }
 
@@ -95,13 +93,14 @@ fn a_store_of_format_4_opens_whole_and_its_small_buckets_are_merged() {
     let before = jangbu_engine::inspect::Store::open(&data).unwrap().buckets().unwrap().len();
     assert!(before > 12, "the release left a bucket for each hour");
 
-    let (node, begun) = (Node::start_with(&data, "127.0.0.1:0", &[]), Instant::now());
-    while buckets(&node) > 6 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{} buckets stay", buckets(&node));
-    }
+    let node = start(&data, &[]);
+    retry(PATIENCE, || match buckets(&node) {
+        ..=6 => Ok(()),
+        count => Err(format!("{count} buckets remain")),
+    });
     assert_prints_the_same(&node, &expected);
-    node.ok(&["produce", "hourly"], "after the upgrade\n");
-    assert_eq!(node.ok(&["consume", "hourly", "--offset", "12"], ""), "after the upgrade\n");
+    node.ok_with(&["produce", "hourly"], "after the upgrade\n");
+    assert_eq!(node.ok(&["consume", "hourly", "--offset", "12"]), "after the upgrade\n");
     drop(node);
     assert_verifies(&data);
 }
@@ -111,7 +110,7 @@ fn a_store_of_format_5_opens_whole_with_its_users_and_acls() {
     let (dir, expected) = unpack(5);
     let data = dir.path().join("data");
     assert!(std::fs::read_dir(data.join("payloads")).unwrap().count() > 0);
-    assert_prints_the_same(&Node::start_with(&data, "127.0.0.1:0", AUTHORIZE), &expected);
+    assert_prints_the_same(&start(&data, AUTHORIZE), &expected);
     assert_alice_writes_only_to_hourly(&data, &[]);
     assert_verifies(&data);
     assert!(!data.join("store/lost").exists(), "a crash sets nothing aside");
@@ -122,29 +121,29 @@ fn a_held_upgrade_keeps_its_version_and_format_until_it_is_finalized() {
     for (format, version) in [(4, 1), (5, 7)] {
         let (dir, _) = unpack(format);
         let data = dir.path().join("data");
-        let node = Node::start_with(&data, "127.0.0.1:0", &["--hold-version"]);
-        node.ok(&["produce", "hourly"], &format!("{}\n", "large ".repeat(20_000)));
+        let node = start(&data, &["--hold-version"]);
+        node.ok_with(&["produce", "hourly"], &format!("{}\n", "large ".repeat(20_000)));
         let newer_config = ["config", "set", "broker", "1", "max.connections.per.ip=100"];
-        let refusal = String::from_utf8(node.run(&newer_config, "").stderr).unwrap();
+        let refusal = String::from_utf8(node.run(&newer_config).stderr).unwrap();
         assert!(refusal.contains("jangbu cluster finalize"), "{refusal}");
         assert_eq!(node.metric("jangbu_metadata_version"), version);
         let stated = std::fs::read_to_string(data.join("jangbu-format")).unwrap();
         assert_eq!(stated, format!("jangbu storage format {format}\n"));
 
         let audited = node.metric("jangbu_audit_changes_total");
-        let raised = node.ok(&["cluster", "finalize"], "");
+        let raised = node.ok(&["cluster", "finalize"]);
         assert_eq!(node.metric("jangbu_audit_changes_total"), audited + 1);
         assert!(raised.contains(&format!("from {version} to")), "{raised}");
-        node.ok(&newer_config, "");
-        assert!(node.ok(&["cluster", "finalize"], "").starts_with("nothing to finalize"));
+        node.ok(&newer_config);
+        assert!(node.ok(&["cluster", "finalize"]).starts_with("nothing to finalize"));
     }
 }
 
 #[test]
 fn a_new_cluster_has_no_version_to_hold() {
     let dir = TempDir::new().unwrap();
-    let node = Node::start_with(dir.path(), "127.0.0.1:0", &["--hold-version"]);
-    assert!(node.ok(&["cluster", "finalize"], "").starts_with("nothing to finalize"));
+    let node = start(dir.path(), &["--hold-version"]);
+    assert!(node.ok(&["cluster", "finalize"]).starts_with("nothing to finalize"));
 }
 
 #[test]
@@ -166,20 +165,18 @@ fn a_repaired_store_serves_the_same_without_its_manifest_or_a_metadata_column_fa
             }
         }
         assert_ne!(inspect::repair(&data).unwrap(), inspect::Repair::NotNeeded, "{lost}");
-        let node =
-            Node::start_with(&data, "127.0.0.1:0", &[AUTHORIZE, &["--accept-loss"]].concat());
-        let begun = Instant::now();
+        let node = start(&data, &[AUTHORIZE, &["--accept-loss"]].concat());
         // One key of each partition; the second is deleted.
         for (key, code) in [("key-1", 0), ("key-3", 5)] {
-            while node.run(&["get", "table", key], "").status.code() != Some(code) {
-                assert!(begun.elapsed() < Duration::from_secs(120), "the key index is not rebuilt");
-            }
+            until("the key index is rebuilt", || {
+                (node.run(&["get", "table", key]).status.code() == Some(code)).then_some(())
+            });
         }
         assert_prints_the_same(&node, &expected);
-        node.ok(&["produce", "hourly"], "after the repair\n");
+        node.ok_with(&["produce", "hourly"], "after the repair\n");
         drop(node);
-        let node = Node::start(&data, "127.0.0.1:0");
-        assert_eq!(node.ok(&["consume", "hourly", "--offset", "3"], ""), "after the repair\n");
+        let node = start(&data, &[]);
+        assert_eq!(node.ok(&["consume", "hourly", "--offset", "3"]), "after the repair\n");
         drop(node);
         assert_verifies(&data);
     }

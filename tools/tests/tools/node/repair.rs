@@ -2,20 +2,20 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::Node;
+use super::start;
+use crate::harness::{Cli, jangbu};
 
 #[test]
 fn a_repair_names_the_topic_partition_and_offsets_that_are_lost() {
     let dir = TempDir::new().unwrap();
-    let node = Node::start(dir.path(), "127.0.0.1:0");
-    node.ok(&["topic", "create", "t", "--partitions", "1"], "");
+    let node = start(dir.path(), &[]);
+    node.ok(&["topic", "create", "t", "--partitions", "1"]);
     for record in ["first\n", "spoiled\n", "last\n"] {
-        node.ok(&["produce", "t"], record);
+        node.ok_with(&["produce", "t"], record);
     }
     drop(node);
     spoil(dir.path(), "spoiled", false);
@@ -23,8 +23,8 @@ fn a_repair_names_the_topic_partition_and_offsets_that_are_lost() {
     let lost =
         json!([{ "id": 1, "topic": "t", "partition": 0, "first_offset": 1, "last_offset": 1 }]);
     assert_eq!(report["lost_offsets"], lost);
-    let node = Node::start_with(dir.path(), "127.0.0.1:0", &["--accept-loss"]);
-    assert_eq!(node.ok(&["consume", "t", "--offset", "2"], ""), "last\n");
+    let node = start(dir.path(), &["--accept-loss"]);
+    assert_eq!(node.ok(&["consume", "t", "--offset", "2"]), "last\n");
 }
 
 /// Zeroes `text` in the files of the store, or with `to_end` everything from there on.
@@ -40,7 +40,7 @@ fn spoil(dir: &Path, text: &str, to_end: bool) {
 }
 
 fn repair(dir: &Path) -> Value {
-    let mut repair = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+    let mut repair = jangbu();
     let output = repair.args(["--json", "inspect", "repair"]).arg(dir).output().unwrap();
     serde_json::from_slice(&output.stdout).unwrap()
 }
@@ -49,25 +49,25 @@ fn repair(dir: &Path) -> Value {
 fn offsets_that_were_lost_at_the_end_are_not_assigned_again_and_health_remembers() {
     for repairs in [true, false] {
         let dir = TempDir::new().unwrap();
-        let node = Node::start(dir.path(), "127.0.0.1:0");
-        node.ok(&["topic", "create", "t", "--partitions", "1"], "");
+        let node = start(dir.path(), &[]);
+        node.ok(&["topic", "create", "t", "--partitions", "1"]);
         for record in ["first\n", "spoiled\n", "last\n"] {
-            node.ok(&["produce", "t"], record);
+            node.ok_with(&["produce", "t"], record);
         }
         drop(node);
         spoil(dir.path(), "spoiled", true);
         if repairs {
             assert_ne!(repair(dir.path())["uncertain_ends"], json!([]));
         }
-        let node = Node::start_with(dir.path(), "127.0.0.1:0", &["--accept-loss"]);
-        node.ok(&["produce", "t"], "new\n");
+        let node = start(dir.path(), &["--accept-loss"]);
+        node.ok_with(&["produce", "t"], "new\n");
         drop(node);
 
-        let node = Node::start(dir.path(), "127.0.0.1:0");
-        node.ok(&["produce", "t"], "newer\n");
-        assert_eq!(node.ok(&["consume", "t", "--offset", "3"], ""), "new\nnewer\n", "{repairs}");
-        assert_eq!(node.ok(&["consume", "t", "--offset", "0"], ""), "first\nnew\nnewer\n");
-        let health = node.run(&["cluster", "health"], "").stdout;
+        let node = start(dir.path(), &[]);
+        node.ok_with(&["produce", "t"], "newer\n");
+        assert_eq!(node.ok(&["consume", "t", "--offset", "3"]), "new\nnewer\n", "{repairs}");
+        assert_eq!(node.ok(&["consume", "t", "--offset", "0"]), "first\nnew\nnewer\n");
+        let health = node.run(&["cluster", "health"]).stdout;
         assert!(String::from_utf8(health).unwrap().contains("t-0 from offset 1"));
     }
 }
@@ -75,16 +75,16 @@ fn offsets_that_were_lost_at_the_end_are_not_assigned_again_and_health_remembers
 #[test]
 fn a_lost_metadata_entry_does_not_undo_the_changes_after_it() {
     let dir = TempDir::new().unwrap();
-    let node = Node::start(dir.path(), "127.0.0.1:0");
+    let node = start(dir.path(), &[]);
     for topic in ["spoiled", "later"] {
-        node.ok(&["topic", "create", topic, "--partitions", "1"], "");
-        node.ok(&["produce", topic], "kept\n");
+        node.ok(&["topic", "create", topic, "--partitions", "1"]);
+        node.ok_with(&["produce", topic], "kept\n");
     }
     drop(node);
     spoil(dir.path(), "spoiled", false);
     assert_eq!(repair(dir.path())["logs_without_topic"], json!([]));
-    let node = Node::start_with(dir.path(), "127.0.0.1:0", &["--accept-loss"]);
+    let node = start(dir.path(), &["--accept-loss"]);
     for topic in ["spoiled", "later"] {
-        assert_eq!(node.ok(&["consume", topic, "--offset", "0"], ""), "kept\n");
+        assert_eq!(node.ok(&["consume", topic, "--offset", "0"]), "kept\n");
     }
 }

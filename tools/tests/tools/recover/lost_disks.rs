@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use super::site::{Site, until};
+use super::site::Site;
+use crate::harness::until;
 
 #[test]
 fn health_reports_the_loss_of_a_sole_replica_after_a_restart() {

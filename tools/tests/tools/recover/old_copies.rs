@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::site::{Site, until};
+use super::site::Site;
+use crate::harness::until;
 
 /// Three brokers, and the topic `t` with 10 rows.
 fn site() -> Site {

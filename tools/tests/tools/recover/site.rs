@@ -1,74 +1,38 @@
 //! Broker processes and their data directories, for tests that lose some of them for good.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
 
 use jangbu_client::{BrokerId, Client, Config, Move};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::{first_line, free_addresses};
+use crate::harness::{Cluster, jangbu, program, stdout, until};
 use crate::rows;
-
-/// Longer than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Polls until `ask` returns something.
-pub(super) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(found) = ask() {
-            return found;
-        }
-        assert!(begun.elapsed() < PATIENCE, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-fn jangbu() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
-}
-
-/// The standard output of a command that must have succeeded.
-pub(super) fn stdout(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
 
 /// Machines numbered from 1. The first `founders` are started with `--cluster`, unless that is one, and the others with `--join`.
 pub(super) struct Site {
+    cluster: Cluster,
     root: TempDir,
-    founders: usize,
-    /// The client and peer address of each machine.
-    addresses: BTreeMap<usize, [String; 2]>,
-    running: BTreeMap<usize, Child>,
 }
 
-impl Drop for Site {
-    fn drop(&mut self) {
-        self.kill(&self.running.keys().copied().collect::<Vec<_>>());
-        for machine in self.addresses.keys().filter(|_| std::thread::panicking()) {
-            let log = fs::read_to_string(self.path(&format!("{machine}.log")));
-            let _ = writeln!(std::io::stderr(), "machine {machine}:\n{}", log.unwrap_or_default());
-        }
-    }
+/// The cluster numbers its nodes from 0.
+fn nodes(machines: &[usize]) -> Vec<usize> {
+    machines.iter().map(|machine| machine - 1).collect()
 }
 
 impl Site {
     /// A running cluster, and two spare machines.
     pub(super) fn start(founders: usize) -> Self {
-        let addresses =
-            (1..=founders + 2).map(|at| (at, free_addresses().map(|a| a.to_string()))).collect();
-        let mut site =
-            Self { root: TempDir::new().unwrap(), founders, addresses, running: BTreeMap::new() };
+        let root = TempDir::new().unwrap();
+        let dirs = (1..=founders + 2).map(|at| root.path().join(at.to_string())).collect();
+        let listed = if founders == 1 { 0 } else { founders };
+        let mut site = Self { cluster: Cluster::stopped(listed, dirs), root };
         site.serve(&(1..=founders).collect::<Vec<_>>());
         until("all brokers are registered", || {
             (site.status()?["brokers"].as_array()?.len() == founders).then_some(())
@@ -81,20 +45,12 @@ impl Site {
     }
 
     pub(super) fn data(&self, machine: usize) -> PathBuf {
-        self.path(&machine.to_string())
+        self.cluster.data(machine - 1).to_owned()
     }
 
     /// Copies the data directory of a stopped machine, like a snapshot of its volume.
     pub(super) fn copy(&self, machine: usize, to: &Path) {
-        assert!(
-            Command::new("cp")
-                .arg("-a")
-                .arg(self.data(machine))
-                .arg(to)
-                .status()
-                .unwrap()
-                .success()
-        );
+        stdout(program("cp").arg("-a").arg(self.data(machine)).arg(to).output().unwrap());
     }
 
     pub(super) fn restore(&self, machine: usize, copy: &Path) {
@@ -104,67 +60,41 @@ impl Site {
 
     /// Starts brokers without waiting for them.
     pub(super) fn launch(&mut self, machines: &[usize]) {
-        let children: Vec<_> = machines.iter().map(|at| (*at, self.spawn(*at))).collect();
-        self.running.extend(children);
+        self.cluster.launch(&nodes(machines));
     }
 
     pub(super) fn await_log(&self, machine: usize, text: &str) {
-        let log = || fs::read_to_string(self.path(&format!("{machine}.log"))).unwrap();
-        until(&format!("machine {machine} logs {text:?}"), || log().contains(text).then_some(()));
-    }
-
-    fn spawn(&self, machine: usize) -> Child {
-        let [client, peer] = &self.addresses[&machine];
-        let mut command = jangbu();
-        command.args(["serve", "--json", "--http", "127.0.0.1:0", "--memory", "64MiB"]);
-        command.args(["--listen", client]).arg("--data").arg(self.data(machine));
-        if (machine, self.founders) == (1, 1) {
-            command.args(["--peer-listen", peer]);
-        } else if machine <= self.founders {
-            let list = (1..=self.founders).map(|id| format!("{id}@{}", self.addresses[&id][1]));
-            let list = list.collect::<Vec<_>>().join(",");
-            command.args(["--node", &machine.to_string(), "--cluster", &list]);
-        } else {
-            let first = self.running.keys().next().unwrap();
-            command.args(["--join", &self.addresses[first][1], "--peer-listen", peer]);
-        }
-        let log = File::create(self.path(&format!("{machine}.log"))).unwrap();
-        command.stderr(log).spawn().unwrap()
+        self.cluster.node(machine - 1).await_log(text);
     }
 
     /// Starts brokers together, and returns their ids once they serve.
     pub(super) fn serve(&mut self, machines: &[usize]) -> Vec<u64> {
-        self.launch(machines);
-        let ready = |machine: &usize| {
-            let banner = first_line(self.running.get_mut(machine).unwrap());
-            serde_json::from_str::<Value>(&banner).unwrap()["node"].as_u64().unwrap()
-        };
-        machines.iter().map(ready).collect()
+        self.cluster.start_together(&nodes(machines));
+        let id = |at| self.cluster.node(at).banner["node"].as_u64().unwrap();
+        nodes(machines).into_iter().map(id).collect()
     }
 
     /// Starts brokers together, which must all fail with `reason` and never serve.
     pub(super) fn assert_refuse_to_serve(&mut self, machines: &[usize], reason: &str) {
         self.launch(machines);
         for machine in machines {
-            let banner = first_line(self.running.get_mut(machine).unwrap());
-            assert_eq!(banner, "", "machine {machine} serves clients");
+            let banner = self.cluster.running.get_mut(&(machine - 1)).unwrap().first_line();
+            assert_eq!(banner, None, "machine {machine} serves clients");
             self.assert_exits(*machine, reason);
         }
     }
 
     /// Waits for a broker to fail with `reason`.
     pub(super) fn assert_exits(&mut self, machine: usize, reason: &str) {
-        let child = self.running.get_mut(&machine).unwrap();
-        let status = until("the broker exits", || child.try_wait().unwrap());
-        self.running.remove(&machine);
-        let log = fs::read_to_string(self.path(&format!("{machine}.log"))).unwrap();
-        assert!(status.code() == Some(1) && log.contains(reason), "{status}: {log}");
+        let mut node = self.cluster.running.remove(&(machine - 1)).unwrap();
+        let status = node.await_exit();
+        assert!(status.code() == Some(1) && node.log().contains(reason), "{status}");
     }
 
+    /// Kills those of the machines that run.
     pub(super) fn kill(&mut self, machines: &[usize]) {
-        for mut child in machines.iter().filter_map(|machine| self.running.remove(machine)) {
-            let _ = child.kill();
-            let _ = child.wait();
+        for at in nodes(machines) {
+            self.cluster.running.remove(&at);
         }
     }
 
@@ -184,7 +114,7 @@ impl Site {
     }
 
     fn brokers(&self) -> String {
-        let clients = self.running.keys().map(|machine| self.addresses[machine][0].as_str());
+        let clients = self.cluster.running.keys().map(|at| self.cluster.address(*at));
         clients.collect::<Vec<_>>().join(",")
     }
 
@@ -215,7 +145,12 @@ impl Site {
 
     pub(super) fn produce(&self, topic: &str, rows: Range<u64>) {
         let mut producer = self.client(&format!("produce {topic} --key-separator :"));
-        let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
+        let mut producer = producer
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         rows::write(producer.stdin.take().unwrap(), rows, |_| {});
         stdout(producer.wait_with_output().unwrap());
     }
@@ -266,7 +201,7 @@ impl Site {
         let partition = [1, 0, -1, epoch].map(i32::to_be_bytes).concat();
         let name = [&[u8::try_from(topic.len()).unwrap()], topic.as_bytes()].concat();
         let request = [&header[..], &name, &partition].concat();
-        let mut stream = TcpStream::connect(&self.addresses[&machine][0]).unwrap();
+        let mut stream = TcpStream::connect(self.cluster.address(machine - 1)).unwrap();
         stream.write_all(&u32::try_from(request.len()).unwrap().to_be_bytes()).unwrap();
         stream.write_all(&request).unwrap();
         let mut response = vec![0; 40 + topic.len()];

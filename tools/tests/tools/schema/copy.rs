@@ -2,29 +2,30 @@
 
 use serde_json::{Value, json};
 
-use super::{JSON_SCHEMA, Node, PROTO, XSD, record};
+use super::{JSON_SCHEMA, PROTO, SchemaCli, XSD, record};
+use crate::harness::jangbu;
 
 /// A registry with gaps in its ids and versions, references against the alphabet, and soft-deleted versions.
-fn filled() -> Node {
-    let node = Node::start();
+fn filled() -> SchemaCli {
+    let cli = SchemaCli::start();
     for kind in ["int", "long", "double"] {
-        node.ok("register z", record("Z", &[("a", kind)]));
+        cli.ok("register z", record("Z", &[("a", kind)]));
     }
-    node.ok("delete z --version 1 --permanent --yes", "");
-    node.ok("register a --reference Z=z", record("A", &[("z", "Z")]));
-    node.ok("register gone --reference Z=z:2", record("G", &[("z", "Z")]));
-    node.ok("delete gone", "");
-    node.ok("delete z --version 2", "");
+    cli.ok("delete z --version 1 --permanent --yes", "");
+    cli.ok("register a --reference Z=z", record("A", &[("z", "Z")]));
+    cli.ok("register gone --reference Z=z:2", record("G", &[("z", "Z")]));
+    cli.ok("delete gone", "");
+    cli.ok("delete z --version 2", "");
     for (subject, text) in
         [("air/gate.proto", PROTO), ("same", PROTO), ("x", XSD), ("j", JSON_SCHEMA)]
     {
-        node.ok(&format!("register {subject}"), text);
+        cli.ok(&format!("register {subject}"), text);
     }
-    node.ok("delete j", "");
-    node.ok("register j", JSON_SCHEMA);
-    node.ok("config --compatibility full", "");
-    node.ok("config j --compatibility none --policy lenient --mode readonly", "");
-    node
+    cli.ok("delete j", "");
+    cli.ok("register j", JSON_SCHEMA);
+    cli.ok("config --compatibility full", "");
+    cli.ok("config j --compatibility none --policy lenient --mode readonly", "");
+    cli
 }
 
 #[test]
@@ -34,7 +35,7 @@ fn a_copy_from_a_file_or_a_url_equals_the_source_and_can_be_repeated() {
     assert_eq!(source.json(&format!("export {file}"), "")[0]["subjects"], 7);
     let exported = std::fs::read_to_string(&file).unwrap();
     for import in [format!("import {file}"), format!("import --from {}", source.url())] {
-        let target = Node::start();
+        let target = SchemaCli::start();
         let planned = target.json(&format!("{import} --dry-run"), "").remove(0);
         assert_eq!(target.ok("list --deleted", ""), "");
         assert_eq!(target.json(&import, "")[0]["imported"], planned["imported"]);
@@ -57,35 +58,35 @@ fn export(versions: &[(&str, i32, i32, &str)]) -> String {
 
 #[test]
 fn a_conflict_or_a_damaged_file_changes_nothing() {
-    let node = Node::start();
+    let cli = SchemaCli::start();
     let own = record("A", &[("a", "int")]);
-    node.ok("import", export(&[("a", 1, 5, &own)]));
-    let before = node.ok("export", "");
+    cli.ok("import", export(&[("a", 1, 5, &own)]));
+    let before = cli.ok("export", "");
     let taken = export(&[("fine", 1, 4, r#""long""#), ("b", 1, 5, r#""int""#)]);
-    node.fails(
+    cli.fails(
         "import",
         taken,
         1,
         r#"id 5 is "b" version 1 in the source, but a different schema ("a" version 1)"#,
     );
-    node.fails("import", export(&[("a", 1, 6, &own)]), 1, "has id 6 in the source, but id 5");
-    node.fails(
+    cli.fails("import", export(&[("a", 1, 6, &own)]), 1, "has id 6 in the source, but id 5");
+    cli.fails(
         "import",
         export(&[("b", 1, 7, r#""int""#), ("c", 1, 7, r#""long""#)]),
         1,
         "id 7 has different",
     );
-    node.fails("import", export(&[("b", 0, 7, r#""int""#)]), 4, "invalid number");
-    node.fails("import", &before[..before.len() / 2], 4, "is not a file of `jangbu schema export`");
+    cli.fails("import", export(&[("b", 0, 7, r#""int""#)]), 4, "invalid number");
+    cli.fails("import", &before[..before.len() / 2], 4, "is not a file of `jangbu schema export`");
     // The registry stores another spelling than the file has.
-    assert_eq!(node.json("import", export(&[("a", 1, 5, &own)]))[0]["already_present"], 1);
-    assert_eq!(node.ok("export", ""), before);
+    assert_eq!(cli.json("import", export(&[("a", 1, 5, &own)]))[0]["already_present"], 1);
+    assert_eq!(cli.ok("export", ""), before);
 }
 
 #[test]
 fn every_refusal_is_listed_before_anything_is_written() {
-    let node = Node::start();
-    node.ok("config a --mode readonly", "");
+    let cli = SchemaCli::start();
+    cli.ok("config a --mode readonly", "");
     let (old, int) = (record("a$.A", &[("größe", "int")]), r#""int""#);
     let versions = [
         ("a", 3, 10, &*old),
@@ -99,63 +100,63 @@ fn every_refusal_is_listed_before_anything_is_written() {
         json!([{ "name": "C", "subject": "c", "version": 1 }]);
     file["config"] = json!({ "defaultRuleSet": [] });
     for line in ["import --dry-run", "import"] {
-        let error = node.fails(line, file.to_string(), 4, "5 conflicts").error;
+        let error = cli.fails(line, file.to_string(), 4, "5 conflicts").error;
         for part in [r#""b" version 1"#, "refers back", "control", "--context", "defaultRuleSet"] {
             assert!(error.contains(part), "{part}: {error}");
         }
     }
-    assert_eq!(node.ok("list --deleted", ""), "");
-    assert_eq!(node.json("import", export(&versions[..1]))[0]["imported"], 1);
-    assert_eq!(node.setting("config a", "mode"), "READONLY subject");
-    assert_eq!(node.setting("config b", "mode"), "READWRITE global");
+    assert_eq!(cli.ok("list --deleted", ""), "");
+    assert_eq!(cli.json("import", export(&versions[..1]))[0]["imported"], 1);
+    assert_eq!(cli.setting("config a", "mode"), "READONLY subject");
+    assert_eq!(cli.setting("config b", "mode"), "READWRITE global");
 }
 
 #[test]
 fn one_context_is_imported_with_its_references_and_settings() {
-    let node = Node::start();
+    let cli = SchemaCli::start();
     let (inner, outer) = (record("Z", &[]), record("A", &[("z", "Z")]));
     let versions = [(":.dev:a", 1, 2, &*outer), (":.dev:z", 1, 1, &inner), ("a", 1, 1, r#""int""#)];
     let mut file: Value = export(&versions).parse().unwrap();
     file["subjects"][0]["versions"][0]["references"] =
         json!([{ "name": "Z", "subject": ":.dev:z", "version": 1 }]);
     file["contexts"] = json!({ "dev": { "compatibility": "FULL" } });
-    node.fails("import --context prod", file.to_string(), 1, ".dev");
-    assert_eq!(node.json("import --context . --dry-run", file.to_string())[0]["imported"], 1);
-    assert_eq!(node.json("import --context dev", file.to_string())[0]["imported"], 2);
-    assert_eq!(node.json("get a", "")[0]["id"], 2);
-    assert_eq!(node.setting("config a", "compatibility"), "FULL global");
+    cli.fails("import --context prod", file.to_string(), 1, ".dev");
+    assert_eq!(cli.json("import --context . --dry-run", file.to_string())[0]["imported"], 1);
+    assert_eq!(cli.json("import --context dev", file.to_string())[0]["imported"], 2);
+    assert_eq!(cli.json("get a", "")[0]["id"], 2);
+    assert_eq!(cli.setting("config a", "compatibility"), "FULL global");
 }
 
 #[test]
 fn an_import_keeps_the_guid_that_record_headers_name() {
-    let (node, guid) = (Node::start(), "01234567-89ab-cdef-0123-456789abcdef");
+    let (cli, guid) = (SchemaCli::start(), "01234567-89ab-cdef-0123-456789abcdef");
     let mut file: Value = serde_json::from_str(&export(&[("a", 1, 5, r#""int""#)])).unwrap();
     file["subjects"][0]["versions"][0]["guid"] = guid.into();
-    node.ok("import", file.to_string());
-    assert_eq!(node.json("export", "")[0]["subjects"][0]["versions"][0]["guid"], guid);
+    cli.ok("import", file.to_string());
+    assert_eq!(cli.json("export", "")[0]["subjects"][0]["versions"][0]["guid"], guid);
 }
 
 #[test]
 fn the_run_after_a_killed_import_leaves_import_mode_unless_an_operator_has_set_it() {
     for is_set in [false, true] {
-        let (node, file) = (Node::start(), tempfile::NamedTempFile::new().unwrap());
+        let (cli, file) = (SchemaCli::start(), tempfile::NamedTempFile::new().unwrap());
         let names: Vec<_> = (0..300).map(|at| format!("s{at}")).collect();
         let versions: Vec<_> =
             (1..).zip(&names).map(|(id, name)| (&**name, 1, id, r#""int""#)).collect();
         std::fs::write(&file, export(&versions)).unwrap();
-        let mut import = std::process::Command::new(env!("CARGO_BIN_EXE_jangbu"));
-        import.args(["schema", "import", "--registry", &node.url()]).arg(file.path());
+        let mut import = jangbu();
+        import.args(["schema", "import", "--registry", &cli.url()]).arg(file.path());
         let mut import = import.spawn().unwrap();
-        while !node.setting("config", "mode").starts_with("IMPORT") {
+        while !cli.setting("config", "mode").starts_with("IMPORT") {
             assert_eq!(import.try_wait().unwrap(), None, "the import has ended too soon");
         }
         import.kill().unwrap();
         import.wait().unwrap();
         if is_set {
-            node.ok("config --mode import --force", "");
+            cli.ok("config --mode import --force", "");
         }
-        node.ok("import", export(&versions));
-        assert!(node.setting("config", "mode").starts_with(if is_set {
+        cli.ok("import", export(&versions));
+        assert!(cli.setting("config", "mode").starts_with(if is_set {
             "IMPORT"
         } else {
             "READWRITE"

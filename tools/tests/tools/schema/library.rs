@@ -10,28 +10,29 @@ use jangbu_client::schema::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{JSON_SCHEMA, Node, PROTO, record};
+use super::{JSON_SCHEMA, PROTO, SchemaCli, record};
+use crate::harness::Cli;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Gate {
     name: String,
 }
 
-fn connect(node: &Node) -> Registry {
-    Registry::new(RegistryConfig::for_urls(&node.url())).unwrap()
+fn connect(cli: &SchemaCli) -> Registry {
+    Registry::new(RegistryConfig::for_urls(&cli.url())).unwrap()
 }
 
 #[tokio::test]
 async fn the_example_reads_old_records_with_the_new_schema() {
-    let node = Node::start();
-    let gates = example::run(&node.0.brokers(), &node.url(), "departures").await.unwrap();
+    let cli = SchemaCli::start();
+    let gates = example::run(&cli.0.brokers(), &cli.url(), "departures").await.unwrap();
     assert_eq!(gates, ["unknown", "B22"]);
 }
 
 #[tokio::test]
 async fn avro_with_nested_references_stays_readable_after_a_soft_deletion() {
-    let node = Node::start();
-    let registry = connect(&node);
+    let cli = SchemaCli::start();
+    let registry = connect(&cli);
     let avro = |name, fields| Definition::new(SchemaType::Avro, record(name, fields));
     registry.register("gate", &avro("air.Gate", &[("name", "string")])).await.unwrap();
     let leg = avro("air.Leg", &[("to", "Gate")]).with_reference("air.Gate", "gate", 1);
@@ -58,9 +59,9 @@ async fn avro_with_nested_references_stays_readable_after_a_soft_deletion() {
 
 #[tokio::test]
 async fn json_round_trips_and_is_refused_by_the_other_codecs() {
-    let node = Node::start();
-    node.ok("register gate", JSON_SCHEMA);
-    let (registry, gate) = (connect(&node), Gate { name: "B22".into() });
+    let cli = SchemaCli::start();
+    cli.ok("register gate", JSON_SCHEMA);
+    let (registry, gate) = (connect(&cli), Gate { name: "B22".into() });
     let bytes =
         JsonEncoder::new(&registry, "gate", Source::Latest).await.unwrap().encode(&gate).unwrap();
     assert_eq!(&bytes[5..], br#"{"name":"B22"}"#);
@@ -79,12 +80,12 @@ async fn json_round_trips_and_is_refused_by_the_other_codecs() {
 /// Prost encodes a `String` as a message with one string field.
 #[tokio::test]
 async fn protobuf_messages_are_told_apart_by_their_indexes() {
-    let node = Node::start();
-    node.ok(
+    let cli = SchemaCli::start();
+    cli.ok(
         "register gate",
         format!("{PROTO}message Trip {{ message Note {{ string text = 1; }} }}"),
     );
-    let registry = connect(&node);
+    let registry = connect(&cli);
     let encoder =
         async |message| ProtobufEncoder::new(&registry, "gate", Source::Latest, message).await;
     let gate = encoder(None).await.unwrap().encode(&"a".to_owned()).unwrap();

@@ -26,7 +26,7 @@ fn cell<'a>(row: &'a [(String, Field)], name: &str) -> &'a Field {
 #[cfg(feature = "parquet")]
 #[test]
 fn every_type_survives_an_export_and_an_import_in_each_format() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let fields = json!([
         {"name": "day", "type": {"type": "int", "logicalType": "date"}},
         {"name": "at", "type": {"type": "long", "logicalType": "timestamp-nanos"}},
@@ -67,7 +67,7 @@ fn every_type_survives_an_export_and_an_import_in_each_format() {
 #[cfg(feature = "parquet")]
 #[test]
 fn no_field_of_any_version_is_lost() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let optional = |name| json!({"name": name, "type": "string", "default": ""});
     let versions = [
         (json!([{"name": "n", "type": "int"}, optional("old")]), json!({"n": 1, "old": "a"})),
@@ -114,7 +114,7 @@ fn no_field_of_any_version_is_lost() {
 
 #[test]
 fn a_decoded_csv_export_has_no_formula_and_is_restored_exactly() {
-    let Some(topic) = Topic::new(&[]) else { return };
+    let topic = Topic::new(&[]);
     let properties =
         json!({"@type": {"type": "string"}, "=A1": {"type": "string"}, "n": {"type": "integer"}});
     let schema = json!({"type": "object", "properties": properties});

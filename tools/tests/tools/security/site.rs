@@ -2,24 +2,23 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
-use crate::nodes::first_line;
+use crate::harness::{Node, Serve, jangbu};
 
 pub(super) const PASSWORD: &str = "hunter2 p\u{e4}ss;word";
 
 /// The node is killed when it is dropped.
 pub(super) struct Site {
+    node: Node,
     pub(super) dir: TempDir,
-    node: Child,
-    banner: Value,
 }
 
 /// A finished command.
@@ -27,13 +26,6 @@ pub(super) struct Ran {
     code: Option<i32>,
     /// Standard output, then standard error.
     text: String,
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        let _ = self.node.kill();
-        let _ = self.node.wait();
-    }
 }
 
 fn params(name: &str) -> CertificateParams {
@@ -71,11 +63,8 @@ fn write_token(dir: &Path) {
 }
 
 fn command(dir: &Path, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("JANGBU_")) {
-        command.env_remove(name);
-    }
-    command.args(line.split_whitespace()).current_dir(dir).stdin(Stdio::null());
+    let mut command = jangbu();
+    command.args(line.split_whitespace()).current_dir(dir);
     command.env("JANGBU_CLUSTERS", dir.join("config/clusters.toml"));
     command
 }
@@ -88,26 +77,22 @@ impl Site {
         write_certificates(dir.path(), "other-ca", &["stranger"]);
         write_token(dir.path());
         fs::write(dir.path().join("password"), format!("{PASSWORD}\r\n")).unwrap();
-        let line = "serve --json --memory 64MiB --data data --http 127.0.0.1:0 --http-tls --http-auth required \
+        let line = "--data data --http-tls --http-auth required \
             --listen SASL_SSL://127.0.0.1:0 --listen SASL_PLAINTEXT://127.0.0.1:0 --listen SSL://127.0.0.1:0 \
             --listen PLAINTEXT://127.0.0.1:0 --tls-cert node.pem --tls-key node.key --tls-ca ca.pem \
             --tls-client-auth required --oauth-jwks jwks.json --oauth-issuer issuer --oauth-audience kafka \
             --authorize --super-users User:robot;User:CN=client";
-        let mut serve = command(dir.path(), line);
-        serve.env("JANGBU_BOOTSTRAP_USER", format!("admin:{PASSWORD}"));
-        let node = serve.stdout(Stdio::piped()).spawn().unwrap();
-        let mut site = Self { dir, node, banner: Value::Null };
-        site.banner = serde_json::from_str(&first_line(&mut site.node)).unwrap();
-        site
+        let serve = Serve::through(command(dir.path(), "")).small().line(line);
+        Self { node: serve.env("JANGBU_BOOTSTRAP_USER", &format!("admin:{PASSWORD}")).start(), dir }
     }
 
     pub(super) fn address(&self, listener: &str) -> &str {
-        let mut listeners = self.banner["listeners"].as_array().unwrap().iter();
+        let mut listeners = self.node.banner["listeners"].as_array().unwrap().iter();
         listeners.find(|each| each["name"] == listener).unwrap()["address"].as_str().unwrap()
     }
 
     pub(super) fn http(&self) -> &str {
-        self.banner["http"].as_str().unwrap()
+        self.node.http()
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

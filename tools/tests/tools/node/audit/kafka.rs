@@ -9,7 +9,7 @@ use kafka_protocol::messages::{self as kafka, ApiKey, RequestHeader, ResponseHea
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use super::Site;
-use crate::nodes::until;
+use crate::harness::until;
 
 /// The APIs that only read.
 const READS: &[i16] = &[
@@ -51,7 +51,7 @@ fn exchange(site: &Site, (key, version, header_version): (i16, i16, i16), body: 
     let header =
         RequestHeader::default().with_request_api_key(key).with_request_api_version(version);
     header.encode(&mut frame, header_version).unwrap();
-    let mut stream = TcpStream::connect(&site.node.kafka).unwrap();
+    let mut stream = TcpStream::connect(site.node.kafka()).unwrap();
     let mut size = u32::try_from(frame.len() + body.len()).unwrap().to_be_bytes();
     stream.write_all(&[&size, &frame[..], body].concat()).unwrap();
     stream.read_exact(&mut size).unwrap();
@@ -161,7 +161,7 @@ impl Walk {
         self.command(
             10_005,
             "create_link",
-            &format!("link create l --source {} --skip schemas,acls,groups", source.1.kafka),
+            &format!("link create l --source {} --skip schemas,acls,groups", source.kafka()),
         );
         self.command(10_005, "delete_link", "link delete l");
         let moved = |replicas: &[i32]| {

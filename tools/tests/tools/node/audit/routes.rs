@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use serde_json::{Value, json};
 
 use super::Site;
-use crate::nodes::until;
+use crate::harness::{Cli, until};
 
 /// Two write nothing, one produces records, and the browser tests check the event of a single sign-on.
 const OTHERS: [&str; 4] = [
@@ -20,7 +20,7 @@ const OTHERS: [&str; 4] = [
 /// The head and the body of the response, which must be a success.
 #[track_caller]
 fn send(site: &Site, line: &str, headers: &str, body: &Value) -> (String, Value) {
-    let mut stream = TcpStream::connect(&site.node.http).unwrap();
+    let mut stream = TcpStream::connect(site.node.http()).unwrap();
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let head =
         format!("Content-Type: application/json\r\nContent-Length: {}\r\n{headers}", body.len());
@@ -156,7 +156,7 @@ impl Walk {
         self.change(
             "create_link",
             "POST /cluster/links",
-            json!({ "name": "l", "source": source.1.kafka, "skip_schemas": true }),
+            json!({ "name": "l", "source": source.kafka(), "skip_schemas": true }),
         );
         for (change, action) in
             [("pause", "pause_link"), ("resume", "resume_link"), ("failover", "fail_over_link")]

@@ -4,16 +4,16 @@
 //! the only old restore point that a running node must keep is the newest.
 
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    AUTHORIZE, Node, assert_alice_writes_only_to_hourly, assert_prints_the_same, assert_verifies,
-    covers, extract,
+    AUTHORIZE, assert_alice_writes_only_to_hourly, assert_prints_the_same, assert_verifies, covers,
+    extract, start,
 };
-use crate::nodes::until;
+use crate::harness::{Cli, Node, jangbu, until};
 
 const DATA: &str = "release-0.3.0";
 const OBJECTS: &str = "release-0.3.0-objects";
@@ -43,12 +43,12 @@ impl Fixture {
     /// Starts a node on the release's data directory and object store.
     fn start(&self, flags: &[&str]) -> Node {
         let flags = [AUTHORIZE, &["--object-store", &self.url], flags].concat();
-        Node::start_with(&self.path("data"), "127.0.0.1:0", &flags)
+        start(&self.path("data"), &flags)
     }
 
     /// Runs a command that reads the object store without a node.
     fn run(&self, args: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+        let mut command = jangbu();
         command.args(args).args(["--json", "--from", &self.url]).output().unwrap()
     }
 
@@ -62,7 +62,7 @@ impl Fixture {
     fn restore(&self, flags: &[&str]) -> Node {
         let data = self.path("restored");
         self.ok(&[&["restore", "--data", data.to_str().unwrap()], flags].concat());
-        Node::start_with(&data, "127.0.0.1:0", AUTHORIZE)
+        start(&data, AUTHORIZE)
     }
 
     /// The files in a directory of the cluster's prefix.
@@ -78,12 +78,12 @@ fn json_lines(text: &str) -> Vec<Value> {
 }
 
 fn ask(node: &Node, command: &str) -> Vec<Value> {
-    json_lines(&node.ok(&command.split(' ').chain(["--json"]).collect::<Vec<_>>(), ""))
+    json_lines(&node.ok(&command.split(' ').chain(["--json"]).collect::<Vec<_>>()))
 }
 
 fn back_up(node: &Node) -> Value {
     until("a restore point", || {
-        serde_json::from_slice(&node.run(&["backup", "now", "--json"], "").stdout).ok()
+        serde_json::from_slice(&node.run(&["backup", "now", "--json"]).stdout).ok()
     })
 }
 
@@ -170,7 +170,7 @@ fn the_backup_of_0_3_0_continues_and_outlives_its_old_points() {
     let old = fixture.objects("points");
     let node = fixture.start(&["--backup-interval", "1s", "--backup-retention", "1s"]);
     let configure = ["backup", "configure", "--retention", "1s", "--skip-delay"];
-    until("the shorter window", || node.run(&configure, "").status.success().then_some(()));
+    until("the shorter window", || node.run(&configure).status.success().then_some(()));
     until("the old points expire", || old.iter().all(|point| !point.exists()).then_some(()));
     assert_prints_the_same(&node, &expected);
     drop(node);
@@ -184,7 +184,7 @@ fn the_object_store_of_0_3_0_alone_restores_the_cluster() {
     let fixture = Fixture::unpack(&[OBJECTS]);
     let node = fixture.restore(&[]);
     assert_prints_the_same(&node, &fixture.read("restored.jsonl"));
-    assert_eq!(node.ok(&["consume", "tail", "--from-beginning"], ""), "backed up\n");
+    assert_eq!(node.ok(&["consume", "tail", "--from-beginning"]), "backed up\n");
     assert_share_groups_continue(&node);
     drop(node);
     assert_alice_writes_only_to_hourly(&fixture.path("restored"), &[]);
@@ -200,5 +200,5 @@ fn an_earlier_point_of_0_3_0_restores_the_records_of_its_time() {
     let rows = (1..=60).map(|row| format!("value {row}\n"));
     let expected = "remote first\nremote last\n".to_owned() + &rows.collect::<String>();
     let consume = ["consume", "tiered", "--from-beginning", "--isolation", "read-committed"];
-    assert_eq!(node.ok(&consume, ""), expected);
+    assert_eq!(node.ok(&consume), expected);
 }

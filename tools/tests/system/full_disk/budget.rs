@@ -9,6 +9,7 @@ use jangbu_client::{
 
 use super::site::{PATIENCE, Site, until};
 use super::{NOISE, create, fill, numbers, producer, record};
+use crate::harness::Cli;
 
 pub(super) async fn write(client: &Client, topic: &str, range: Range<usize>) {
     let producer = producer(client, PATIENCE);

@@ -10,10 +10,37 @@ use std::time::Duration;
 use jangbu_client::{Client, Config};
 use tempfile::TempDir;
 
-use super::{CANNOT_MOUNT, with_tmpfs};
-use crate::nodes::Cluster;
+use crate::harness::{Cli, Cluster, program, until_async};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+const CANNOT_MOUNT: &str =
+    "mounting a tmpfs needs a user namespace, root, or sudo without a prompt";
+
+/// A command that mounts a tmpfs in a new mount namespace, prints its process id, and executes its further arguments.
+fn with_tmpfs(point: &Path, mib: usize) -> Command {
+    let user = point.metadata().unwrap();
+    let unshare = ["unshare", "--mount", "--propagation", "private"];
+    let mount = r#"mount -t tmpfs -o size="$0"m tmpfs "$1" && shift && exec "$@""#;
+    let mounting = |before: &[&str], after: &[&str]| {
+        let mut command = program("env");
+        command.args(before).args(unshare).args(after);
+        command.args(["sh", "-c", mount, &mib.to_string()]).arg(point);
+        command
+    };
+    let unprivileged = || mounting(&[], &["--map-root-user"]);
+    let mut command = if user.uid() == 0 {
+        mounting(&[], &[])
+    } else if unprivileged().arg("true").output().unwrap().status.success() {
+        unprivileged()
+    } else {
+        let mut command = mounting(&["sudo", "-n"], &[]);
+        let (uid, gid) = (format!("--reuid={}", user.uid()), format!("--regid={}", user.gid()));
+        command.args(["setpriv", &uid, &gid, "--clear-groups"]);
+        command
+    };
+    command.args(["sh", "-c", r#"echo $$ && exec "$@""#, "sh"]);
+    command
+}
 
 /// A tmpfs in the mount namespace of a process that lives as long as its standard input.
 pub(super) struct Volume {
@@ -26,7 +53,7 @@ pub(super) struct Volume {
 }
 
 impl Volume {
-    fn mount(point: &Path, mib: usize) -> Self {
+    pub(super) fn mount(point: &Path, mib: usize) -> Self {
         let mut holder = with_tmpfs(point, mib)
             .args(["sh", "-c", "read line"])
             .stdin(Stdio::piped())
@@ -49,7 +76,7 @@ impl Volume {
         } else {
             &["sudo", "-n", "nsenter"]
         };
-        let mut command = Command::new("env");
+        let mut command = program("env");
         command.args(enter).args(["--mount", "--target", &self.pid]);
         command.args(["mount", "-o", &format!("remount,{options}"), "tmpfs"]).arg(&self.point);
         assert!(command.status().unwrap().success(), "{command:?}");
@@ -72,15 +99,14 @@ impl Volume {
 
     /// The product of the fields that `stat --file-system` prints for `format`.
     fn stat(&self, format: &str) -> u64 {
-        let stat = Command::new("stat").args(["-f", "-c", format]).arg(&self.root).output();
+        let stat = program("stat").args(["-f", "-c", format]).arg(&self.root).output();
         let stat = String::from_utf8(stat.unwrap().stdout).unwrap();
         stat.split_whitespace().map(|n| n.parse::<u64>().unwrap()).product()
     }
 
     /// The data directory of its node.
     pub(super) fn data_dir(&self) -> PathBuf {
-        let mut entries = fs::read_dir(&self.root).unwrap().map(|entry| entry.unwrap().path());
-        entries.find(|dir| dir.join("store").exists()).unwrap()
+        self.root.join("data")
     }
 
     /// Takes all free space but `left_mib`, as another program would.
@@ -121,7 +147,7 @@ impl Site {
     pub(super) fn start(disks: &[usize], flags: &[&str]) -> Self {
         let home = TempDir::new().unwrap();
         let volumes: Vec<_> = disks.iter().map(|mib| Volume::mount(home.path(), *mib)).collect();
-        let dirs = volumes.iter().map(|volume| TempDir::new_in(&volume.root).unwrap()).collect();
+        let dirs = volumes.iter().map(Volume::data_dir).collect();
         Self { cluster: Cluster::start_in(dirs, flags), volumes, _home: home }
     }
 
@@ -130,12 +156,6 @@ impl Site {
     }
 }
 
-/// Waits until `holds` is true.
-pub(super) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, waiting).await.expect(what);
+pub(super) async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    until_async(PATIENCE, what, holds).await;
 }

@@ -1,12 +1,11 @@
 //! Volumes that change their size, have none, run out of inodes, or are read-only.
 
-use std::process::Command;
-
 use jangbu_client::BrokerId;
 
 use super::budget::{commit, write};
 use super::site::{Site, until};
 use super::{create, fill, numbers};
+use crate::harness::jangbu;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reserve_and_the_ballast_follow_a_volume_that_shrinks_and_grows() {
@@ -66,7 +65,7 @@ async fn the_directory_of_a_killed_node_is_inspected_on_a_read_only_volume() {
     write(&client, "events", 0..10).await;
     site.cluster.kill(0);
     let inspect = |args: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jangbu"));
+        let mut command = jangbu();
         let output =
             command.arg("inspect").args(args).arg(site.volumes[0].data_dir()).output().unwrap();
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
