@@ -19,9 +19,9 @@ from collections.abc import Iterator
 
 from bank import checker, faults
 from bank.load import Bank, require_none
-from cluster.failed import Failed
 from cluster.history import History, conclude
 from cluster.rig import Rig, open_rig
+from harness import Failed
 
 # The bugs of server/replication/src/mutation.rs. Only a build with the `failpoints` feature has them.
 MUTATIONS = ["skip-marker", "no-aborted-after-snapshot", "no-fencing"]
@@ -40,7 +40,7 @@ def rounds(options: argparse.Namespace, rng: random.Random) -> Iterator[tuple[li
 
 def work(rig: Rig, options: argparse.Namespace, history: History) -> None:
     rng = random.Random(options.seed)
-    rig.start(rig.nodes)
+    rig.start()
     rig.settle()
     bank = Bank(rig, rng)
     try:

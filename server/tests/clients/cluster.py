@@ -32,10 +32,10 @@ import time
 from confluent_kafka.admin import NewTopic
 
 from cluster import faults, network
-from cluster.failed import Failed
-from cluster.nodes import Cluster
+from cluster.nodes import BridgedCluster
 from cluster.writers import PATIENCE, PAUSE, Gaps, PythonWriter
 from crash import Writer, check_what_is_there, read_librdkafka, report
+from harness import Failed
 
 
 def rounds(happening, options):
@@ -147,7 +147,7 @@ def check(options):
     home, cluster, bad = pathlib.Path(tempfile.mkdtemp(prefix="cluster-")), None, True
     try:
         network.enter_own_namespaces()
-        cluster = Cluster(options.jangbu, home)
+        cluster = BridgedCluster(options.jangbu, home)
         bad = go_through(cluster, options)
     except Failed as why:
         report("cluster", str(why))

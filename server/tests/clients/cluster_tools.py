@@ -25,13 +25,13 @@ import tempfile
 
 from cluster import network
 from cluster.admin_steps import AdminSteps
-from cluster.failed import Failed
-from cluster.nodes import Cluster
+from cluster.nodes import BridgedCluster
 from cluster.reference import Reference
 from cluster.tool_steps import Steps
 from cluster.tools import Tools
 from cluster.writers import PATIENCE, PAUSE, PythonWriter
 from crash import Writer, check_what_is_there, report
+from harness import Failed
 
 WRITTEN = ["by-kafka-python", "by-librdkafka"]
 
@@ -79,7 +79,7 @@ def check(options):
             cluster = Reference(home)
         else:
             network.enter_own_namespaces()
-            cluster = Cluster(options.nodes, home)
+            cluster = BridgedCluster(options.nodes, home)
         tools = Tools(cluster.bootstrap, options.toolbox, home)
         bad = go_through(cluster, tools, options)
     except Failed as why:

@@ -2,15 +2,15 @@
 
 import collections
 import random
-import re
 import threading
 import time
-import urllib.request
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from kafka import KafkaConsumer
 from kafka import TopicPartition as PyPartition
+
+from harness import wait_while
 
 TOPIC, PARTITIONS, KEYS = "state", 3, 300
 CONFIG = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500", "segment.ms": "100"}
@@ -179,24 +179,9 @@ def undone(acked, pending, found):
     return None
 
 
-def metric(address, name):
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=10) as page:
-        return float(re.search(rf"^{name} (\S+)$", page.read().decode(), re.M).group(1))
-
-
-def wait_for(what, holds, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"{what}: not within {seconds} s")
-        time.sleep(0.1)
-
-
-def cleans(http, records):
+def cleans(node, records):
     """Waits until so many records were taken away since the start of the node."""
-    def holds():
-        try:
-            return metric(f"127.0.0.1:{http}", "jangbu_compaction_removed_records_total") >= records
-        except OSError:
-            return False
-    wait_for("cleaning", holds)
+    def too_few():
+        removed = node.metric("jangbu_compaction_removed_records_total")
+        return f"{removed} of {records} records are removed" if removed < records else None
+    wait_while(too_few, "cleaning", pause_max=0.1)

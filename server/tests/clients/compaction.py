@@ -12,6 +12,7 @@ JAVA_READER and GO_READER are the commands of the two readers that are no Python
 
 import argparse
 import os
+import pathlib
 import random
 import subprocess
 import sys
@@ -23,9 +24,9 @@ import urllib.request
 
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from compacted import KEYS, PARTITIONS, TOPIC, Updates, cleans, create, read, read_kafka_python, stale, unordered, untrue, wait_for
-from crash import Node, report
-from ports import free_port
+from compacted import KEYS, PARTITIONS, TOPIC, Updates, cleans, create, read, read_kafka_python, stale, unordered, untrue
+from crash import report
+from harness import Node, free_address, wait_until
 
 
 class Program:
@@ -85,7 +86,7 @@ def asked(http, acked):
     """Every key is asked for over HTTP."""
     for p, want in enumerate(acked):
         for key, value in {key: value for _, (key, value) in sorted(want.items())}.items():
-            url = f"http://127.0.0.1:{http}/topics/{TOPIC}/keys/{key.decode()}?partition={p}"
+            url = f"http://{http}/topics/{TOPIC}/keys/{key.decode()}?partition={p}"
             try:
                 with urllib.request.urlopen(url, timeout=10) as answer:
                     got = answer.read()
@@ -101,31 +102,29 @@ def main():
     parser.add_argument("--kills", type=int, default=3)
     parser.add_argument("--drop-one", action="store_true")
     parser.add_argument("jangbu")
-    parser.add_argument("data")
+    parser.add_argument("data", type=pathlib.Path)
     options = parser.parse_args()
-    http = free_port()
-    node = Node([options.jangbu, "serve", "--data", options.data, "--listen", "127.0.0.1:{port}", "--http",
-                 f"127.0.0.1:{http}"], free_port())
-    node.start()
+    node = Node(options.jangbu, options.data, kafka=free_address(), http=free_address())
+    node.start_listening()
     bad, programs = False, {}
     try:
-        admin = AdminClient({"bootstrap.servers": node.address})
+        admin = AdminClient({"bootstrap.servers": node.kafka})
         create(admin)
-        updates = Updates(node.address)
-        programs |= {name: Program(os.environ[command], node.address) for name, command in [("java", "JAVA_READER"), ("franz-go", "GO_READER")]}
-        by_name = {"librdkafka": lambda starts: read(node.address, starts), **{name: each.read for name, each in programs.items()}}
+        updates = Updates(node.kafka)
+        programs |= {name: Program(os.environ[command], node.kafka) for name, command in [("java", "JAVA_READER"), ("franz-go", "GO_READER")]}
+        by_name = {"librdkafka": lambda starts: read(node.kafka, starts), **{name: each.read for name, each in programs.items()}}
         readers = [Reader(name, way, updates) for name, way in by_name.items()]
         updates.start()
         for reader in readers:
             reader.start()
         for kill in range(options.kills):
-            cleans(http, 2000)
+            cleans(node, 2000)
             time.sleep(random.uniform(0, 1))
             node.kill()
-            node.start()
+            node.start_listening()
             before = [dict(acked) for acked in map(dict.copy, updates.acked)]
-            bad |= report(f"kill {kill + 1}: what is read was written there", untrue(before, read(node.address, [0] * PARTITIONS)))
-        cleans(http, 2000)
+            bad |= report(f"kill {kill + 1}: what is read was written there", untrue(before, read(node.kafka, [0] * PARTITIONS)))
+        cleans(node, 2000)
         updates.stopping.set()
         updates.join()
         for reader in readers:
@@ -138,40 +137,38 @@ def main():
         for reader in readers:
             bad |= report(f"{reader.name}: read from anywhere while cleaned", reader.verdict())
         acked = updates.acked
-        everything = {**by_name, "kafka-python": lambda _: read_kafka_python(node.address)}
+        everything = {**by_name, "kafka-python": lambda _: read_kafka_python(node.kafka)}
         for name, way in everything.items():
             found = way([0] * PARTITIONS)
             if options.drop_one:
                 found[1] = [record for record in found[1] if record[1] != b"key-1"]
             bad |= report(f"{name}: the last value of every key", untrue(acked, found) or stale(acked, found))
-        bad |= report("asked for, every key has its last value", asked(http, acked))
+        bad |= report("asked for, every key has its last value", asked(node.http, acked))
         # The last record of a partition stays even if it is a tombstone.
         last_tombstones = sum(want[max(want)][1] is None for want in acked)
         left = KEYS - len(range(0, KEYS, 7)) + last_tombstones
 
         def is_clean():
-            return sum(map(len, read(node.address, [0] * PARTITIONS))) == left
+            return sum(map(len, read(node.kafka, [0] * PARTITIONS))) == left
 
         # Without more updates nothing would be due but by age.
         admin.incremental_alter_configs([ConfigResource(ConfigResource.Type.TOPIC, TOPIC, incremental_configs=[
             ConfigEntry("max.compaction.lag.ms", "1", incremental_operation=AlterConfigOpType.SET)])])
         try:
-            wait_for("one record for each key that has a value", is_clean)
+            wait_until(is_clean, "one record for each key that has a value", pause=0.1)
             why = None
         except AssertionError as error:
             why = str(error)
-        found = read(node.address, [0] * PARTITIONS)
+        found = read(node.kafka, [0] * PARTITIONS)
         values = {key: value for got in found for _, key, value in got if value is not None}
         want = {b"key-%d" % key: b"the end of %d" % key for key in range(KEYS) if key % 7}
         bad |= report("clean: one record for each key that has a value", why or (None if values == want else "other values"))
-        bad |= report("asked for when clean", asked(http, acked))
+        bad |= report("asked for when clean", asked(node.http, acked))
     finally:
         for program in programs.values():
             program.end()
-        node.process.terminate()
-        node.process.wait(30)
-    verify = subprocess.run([options.jangbu, "inspect", "verify", options.data], stdout=subprocess.PIPE, text=True)
-    bad |= report("inspect verify", verify.stdout[-500:] if verify.returncode else None)
+        node.stop()
+    bad |= report("inspect verify", node.verify())
     sys.exit(bad)
 
 

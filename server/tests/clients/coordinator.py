@@ -11,7 +11,6 @@ Usage: coordinator.py JANGBU [ROUNDS [classic|consumer]], the group protocol. On
 import faulthandler
 import pathlib
 import shutil
-import subprocess
 import sys
 import tempfile
 import threading
@@ -20,9 +19,10 @@ import time
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from ports import free_ports
+from harness import Cluster, loopback_nodes, wait_until
 
 TOPIC, GROUP, PARTITIONS = "work", "workers", 6
+TIMEOUT_S = 90
 # What the members follow, and how they are heard: the coordinator says that in the consumer protocol.
 PROTOCOLS = {
     "classic": {"session.timeout.ms": 10000, "heartbeat.interval.ms": 1000},
@@ -35,32 +35,6 @@ PASSING = {
     KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
     KafkaError.STALE_MEMBER_EPOCH, KafkaError.FENCED_MEMBER_EPOCH, KafkaError._ASSIGNMENT_LOST, KafkaError._NO_OFFSET, KafkaError._STATE, KafkaError._ALL_BROKERS_DOWN,
 }
-
-
-class Nodes:
-    def __init__(self, binary, home):
-        self.binary, self.home, self.running = binary, home, {}
-        ports = free_ports(9)
-        self.kafka, self.http, peers = ports[:3], ports[3:6], ports[6:]
-        self.list = ",".join(f"{n + 1}@127.0.0.1:{port}" for n, port in enumerate(peers))
-        self.bootstrap = ",".join(f"127.0.0.1:{port}" for port in self.kafka)
-
-    def start(self, node):
-        command = [self.binary, "serve", "--data", str(self.home / str(node)), "--node", str(node), "--cluster", self.list]
-        command += ["--listen", f"127.0.0.1:{self.kafka[node - 1]}", "--http", f"127.0.0.1:{self.http[node - 1]}"]
-        with open(self.home / f"node{node}.log", "ab") as log:
-            self.running[node] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=log)
-
-    def kill(self, *victims):
-        processes = [self.running.pop(node) for node in victims]
-        for process in processes:
-            process.kill()
-        for process in processes:
-            process.wait()
-
-    def stop(self):
-        for process in self.running.values():
-            process.kill()
 
 
 class Member(threading.Thread):
@@ -131,14 +105,6 @@ class Seen:
             self.sure[message.partition()] = message.offset() + 1
 
 
-def until(what, condition, seconds=90):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {what}")
-        time.sleep(0.05)
-
-
 def described(bootstrap):
     """The group; its coordinator may move while this asks. An old client would wait to connect again."""
     end = time.monotonic() + 60
@@ -177,15 +143,14 @@ def check_committed(bootstrap, seen):
 
 
 def run(binary, rounds, protocol, home):
-    nodes = Nodes(binary, home)
+    cluster = Cluster(loopback_nodes(binary, home))
     try:
-        for node in (1, 2, 3):
-            nodes.start(node)
-        admin = AdminClient({"bootstrap.servers": nodes.bootstrap, "log_level": 0})
-        until("three nodes", lambda: len(admin.list_topics(timeout=30).brokers) == 3)
+        cluster.start()
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+        wait_until(lambda: len(admin.list_topics(timeout=30).brokers) == 3, "three nodes", TIMEOUT_S)
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, 3)])[TOPIC].result(60)
         seen, produced, stop = Seen(), [], threading.Event()
-        producer = Producer({"bootstrap.servers": nodes.bootstrap, "enable.idempotence": True, "linger.ms": 5,
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "linger.ms": 5,
             "log_level": 0})
 
         def delivered(error, message):
@@ -207,32 +172,31 @@ def run(binary, rounds, protocol, home):
 
         writer = threading.Thread(target=produce, daemon=True)
         writer.start()
-        members = [Member(nodes.bootstrap, seen, protocol) for _ in range(2)]
+        members = [Member(cluster.bootstrap, seen, protocol) for _ in range(2)]
         for member in members:
             member.start()
-        until("members read and commit", lambda: seen.commits > 50)
+        wait_until(lambda: seen.commits > 50, "members read and commit", TIMEOUT_S)
         slowest = 0.0
         for _ in range(rounds):
-            victim = described(nodes.bootstrap).coordinator.id
-            nodes.kill(victim)
+            victim = cluster.node(described(cluster.bootstrap).coordinator.id)
+            victim.kill()
             killed, before = time.monotonic(), seen.commits
-            until("commits go on", lambda: seen.commits > before + 3)
+            wait_until(lambda: seen.commits > before + 3, "commits go on", TIMEOUT_S)
             slowest = max(slowest, time.monotonic() - killed)
-            nodes.start(victim)
-            until("the node is back", lambda: len(admin.list_topics(timeout=30).brokers) == 3)
+            victim.start()
+            wait_until(lambda: len(admin.list_topics(timeout=30).brokers) == 3, "the node is back", TIMEOUT_S)
             before = seen.commits
-            until("commits go on", lambda: seen.commits > before + 50)
-        nodes.kill(1, 2, 3)
+            wait_until(lambda: seen.commits > before + 50, "commits go on", TIMEOUT_S)
+        cluster.kill()
         before = seen.commits
-        for node in (1, 2, 3):
-            nodes.start(node)
-        until("all nodes are back", lambda: len(admin.list_topics(timeout=30).brokers) == 3)
-        check_committed(nodes.bootstrap, seen)
-        until("commits go on after all nodes were killed", lambda: seen.commits > before + 50)
+        cluster.start()
+        wait_until(lambda: len(admin.list_topics(timeout=30).brokers) == 3, "all nodes are back", TIMEOUT_S)
+        check_committed(cluster.bootstrap, seen)
+        wait_until(lambda: seen.commits > before + 50, "commits go on after all nodes were killed", TIMEOUT_S)
         stop.set()
         writer.join()
         producer.flush(60)
-        until("everything is read", lambda: set(produced) <= seen.values)
+        wait_until(lambda: set(produced) <= seen.values, "everything is read", TIMEOUT_S)
         time.sleep(1)
         for member in members:
             member.ended.set()
@@ -243,15 +207,15 @@ def run(binary, rounds, protocol, home):
             if member.failure:
                 raise member.failure
         # Asks the broker: after broker restarts, librdkafka can hang while it frees a closed consumer (its issues 4131 and 4674).
-        until("the members have left the group", lambda: not described(nodes.bootstrap).members)
+        wait_until(lambda: not described(cluster.bootstrap).members, "the members have left the group", TIMEOUT_S)
         for member in members:
             member.join(10)
         if seen.failure:
             raise AssertionError(seen.failure)
-        check_committed(nodes.bootstrap, seen)
+        check_committed(cluster.bootstrap, seen)
         print(f"# {len(produced)} records, {seen.commits} commits, {rounds} kills, commits again after at most {slowest:.1f} s")
     finally:
-        nodes.stop()
+        cluster.kill()
 
 
 if __name__ == "__main__":

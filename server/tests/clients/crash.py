@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
 """kill -9 in the middle of writing: every acknowledged record is there, once and in order, by two readers.
 
-Usage: crash.py [--kills N] [--minutes M] [--partitions P] [--config NAME=VALUE] [--drop-one] [--port PORT] -- COMMAND...
+Usage: crash.py [--kills N] [--minutes M] [--partitions P] [--config NAME=VALUE] [--drop-one] [--port PORT] JANGBU DATA
 
-COMMAND starts the node in the foreground, e.g. `jangbu serve --data D --listen 127.0.0.1:PORT`; {port} in it is
-replaced by a port that stays the same over all starts, so that clients come back by themselves. Producers are
+The node keeps its port over all starts, so that clients reconnect by themselves. Producers are
 librdkafka's (idempotent, acks=all), one thread; the readers are librdkafka's and kafka-python's.
 
 Before each kill a config of the topic is changed; it must be there afterwards. --config sets one for the whole run.
@@ -14,10 +13,8 @@ Before each kill a config of the topic is changed; it must be there afterwards. 
 
 import argparse
 import os
+import pathlib
 import random
-import signal
-import socket
-import subprocess
 import sys
 import threading
 import time
@@ -27,37 +24,8 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from kafka import KafkaConsumer
 from kafka import TopicPartition as PyPartition
 
+from harness import Failed, Node, StartFailed, wait_until
 from ports import free_port
-
-
-class StartFailed(Exception):
-    """The node did not come up."""
-
-
-class Node:
-    """The server under test; always on the same port and data."""
-
-    def __init__(self, command, port):
-        self.command = [part.replace("{port}", str(port)) for part in command]
-        self.address, self.port, self.process = f"127.0.0.1:{port}", port, None
-
-    def start(self):
-        start = time.monotonic()
-        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL)
-        while True:
-            try:
-                socket.create_connection(("127.0.0.1", self.port), 1).close()
-                return time.monotonic() - start
-            except OSError:
-                if self.process.poll() is not None:
-                    raise StartFailed(f"the node ended with {self.process.returncode}")
-                if time.monotonic() - start > 120:
-                    raise StartFailed("the node does not listen after 120 s")
-                time.sleep(0.02)
-
-    def kill(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
 
 
 class Writer(threading.Thread):
@@ -111,6 +79,16 @@ class Writer(threading.Thread):
 
     def count(self):
         return sum(map(len, self.acked))
+
+    def wait_for_more(self, count, pause):
+        """Waits for `count` more acknowledgements. Returns the reason if they do not arrive."""
+        goal = self.count() + count
+        try:
+            wait_until(lambda: self.count() >= goal or not self.is_alive(),
+                       lambda: f"{goal} records are acknowledged (only {self.count()} are)", 120, pause)
+        except Failed as why:
+            return str(why)
+        return None if self.count() >= goal else "the producer has given up"
 
 
 def read_librdkafka(address, topic, partitions):
@@ -185,12 +163,9 @@ def arguments():
     parser.add_argument("--config", default="segment.ms=604800000", help="of the topic")
     parser.add_argument("--drop-one", action="store_true")
     parser.add_argument("--port", type=int, default=0)
-    parser.add_argument("command", nargs=argparse.REMAINDER)
-    options = parser.parse_args()
-    options.command = [c for c in options.command if c != "--"]
-    if not options.command:
-        parser.error("the command that starts the node is missing")
-    return options
+    parser.add_argument("jangbu")
+    parser.add_argument("data", type=pathlib.Path)
+    return parser.parse_args()
 
 
 class Settings:
@@ -215,14 +190,12 @@ def kill_while_writing(node, writer, settings, kills, minutes):
     """Kills the node after some more acknowledgements each time, at no fixed moment."""
     times, stop = [], time.monotonic() + 60 * minutes
     while len(times) < kills or time.monotonic() < stop:
-        goal, end = writer.count() + random.randrange(2000, 20000), time.monotonic() + 120
-        while writer.count() < goal:
-            if time.monotonic() > end:
-                return times, f"only {writer.count()} of {goal} acknowledged within 120 s"
-            time.sleep(0.01)
+        why = writer.wait_for_more(random.randrange(2000, 20000), pause=0.01)
+        if why:
+            return times, why
         settings.change()
         node.kill()
-        times.append(node.start())
+        times.append(node.start_listening())
         why = settings.survived()
         if why:
             return times, why
@@ -245,12 +218,12 @@ def check_what_is_there(address, topic, writer, options, check="acknowledged-is-
 
 
 def check(node, options):
-    times = [node.start()]
+    times = [node.start_listening()]
     topic = f"crash-{os.getpid()}-{random.randrange(1 << 30)}"
-    admin = AdminClient({"bootstrap.servers": node.address})
+    admin = AdminClient({"bootstrap.servers": node.kafka})
     config = dict([options.config.split("=", 1)])
     admin.create_topics([NewTopic(topic, options.partitions, 1, config=config)])[topic].result(60)
-    writer = Writer(node.address, topic, options.partitions)
+    writer = Writer(node.kafka, topic, options.partitions)
     writer.start()
     settings = Settings(admin, topic)
     times, why = kill_while_writing(node, writer, settings, options.kills, options.minutes)
@@ -259,8 +232,8 @@ def check(node, options):
     writer.join()
     bad |= report("no-delivery-failed", "; ".join(writer.failed[:3]))
     node.kill()
-    times.append(node.start())
-    bad |= check_what_is_there(node.address, topic, writer, options)
+    times.append(node.start_listening())
+    bad |= check_what_is_there(node.kafka, topic, writer, options)
     restarts = ", ".join(f"{t:.2f}" for t in times)
     print(f"# {writer.count()} acknowledged records; restarts until listening: {restarts} s")
     return bad
@@ -268,14 +241,13 @@ def check(node, options):
 
 def main():
     options = arguments()
-    node = Node(options.command, options.port or free_port())
+    node = Node(options.jangbu, options.data, kafka=f"127.0.0.1:{options.port or free_port()}")
     try:
         sys.exit(1 if check(node, options) else 0)
     except StartFailed as why:
         sys.exit(report("node-starts", str(why)))
     finally:
-        if node.process and node.process.poll() is None:
-            node.kill()
+        node.kill()
 
 
 if __name__ == "__main__":

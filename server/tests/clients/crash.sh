@@ -8,8 +8,7 @@ shift
 DATA="$(mktemp -d)"
 trap 'rm -rf "$DATA"' EXIT
 need python3 python3 && venv crash "$HERE/crash-requirements.txt" || { echo "0 passed, 1 failed"; exit 1; }
-"$CLIENTS_DIR/venv-crash/bin/python" "$HERE/crash.py" "$@" -- \
-  "$JANGBU" serve --data "$DATA" --listen "127.0.0.1:{port}" --http 127.0.0.1:0 2>"$CLIENTS_DIR/crash.err" | tee "$DATA/out"
+"$CLIENTS_DIR/venv-crash/bin/python" "$HERE/crash.py" "$@" "$JANGBU" "$DATA" 2>"$CLIENTS_DIR/crash.err" | tee "$DATA/out"
 code=${PIPESTATUS[0]}
 bad=$(grep -c '^FAIL ' "$DATA/out")
 [ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && tail -n 5 "$CLIENTS_DIR/crash.err"

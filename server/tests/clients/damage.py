@@ -25,11 +25,11 @@ from cluster.arguments import integers, names
 from cluster.device import build_library
 from cluster.history import conclude
 from cluster.network import enter_own_namespaces, run
-from cluster.rig import PATIENCE_SECONDS
 from damage.files import DAMAGES, FILES
 from damage.loopback import Loopback
 from damage.records import Records
 from damage.trial import CASES, STATES, Case, populate, run_trial
+from harness import PATIENCE_SECONDS
 
 # One for each remedy: a repair from peers, a salvage and an empty disk.
 DEFAULT_CASES = [Case("bucket", "zero", "running"), Case("wal", "zero", "killed"), Case("disk", "eio", "stopped")]

@@ -20,12 +20,12 @@ from functools import partial
 
 from cluster import direct, replicas
 from cluster.device import HUNG
-from cluster.failed import Failed
 from cluster.history import conclude
 from cluster.ledger import Ledger, Observed, Record
 from cluster.network import both_ways
-from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
+from cluster.rig import Rig, Server, open_rig
 from confluent_kafka import Producer
+from harness import PATIENCE_SECONDS, Failed, wait_while
 
 TOPIC, SECOND_TOPIC = "events", "second"
 PARTITION = (TOPIC, 0)
@@ -47,7 +47,7 @@ class Scenario:
     """One partition whose leader is also the controller, and a producer that never retries a record."""
 
     def __init__(self, rig: Rig, durability: str = "strict") -> None:
-        rig.start(rig.nodes)
+        rig.start()
         rig.settle()
         self.rig, self.ledger, self.leader = rig, Ledger(), rig.controller()
         self.followers = rig.others(self.leader)
@@ -67,7 +67,9 @@ class Scenario:
     def write(self, nodes: Sequence[Server], count: int = 1) -> None:
         """Writes until one of these nodes has acknowledged so many records."""
         for _ in range(count):
-            until(lambda: None if any(map(self.try_write, nodes)) else "none does", "a leader acknowledges a record")
+            wait_while(
+                lambda: None if any(map(self.try_write, nodes)) else "none does", "a leader acknowledges a record"
+            )
 
     def write_unsynced_tail(self, losers: Sequence[Server]) -> None:
         """Acknowledges records that only the other nodes sync."""
@@ -85,7 +87,7 @@ class Scenario:
             replicas.move_leaders(self.rig, {PARTITION: self.leader})
             return "a write waited for a sync"
 
-        until(attempt, "relaxed writes are acknowledged without a sync")
+        wait_while(attempt, "relaxed writes are acknowledged without a sync")
         for node in set(self.rig.nodes) - set(losers):
             node.device.flush()
 
@@ -102,7 +104,7 @@ class Scenario:
                 raise Failed(f"the power cut took nothing from {node}, so the test proves nothing")
 
     def audit(self) -> None:
-        self.rig.start(self.rig.nodes)
+        self.rig.start()
         self.rig.settle()
         self.write(self.rig.nodes)
         replicas.audit(self.rig, {PARTITION: self.ledger})
@@ -122,7 +124,7 @@ def followers_lose_tail(rig: Rig, records_after: int) -> None:
 def all_lose_tail(rig: Rig) -> None:
     scenario = Scenario(rig, "relaxed")
     scenario.cut_power(rig.nodes, losers=rig.nodes)
-    rig.start(rig.nodes)
+    rig.start()
     scenario.write(rig.nodes, 2 * TAIL_RECORDS)
     scenario.audit()
 
@@ -132,7 +134,7 @@ def leader_loses_tail(rig: Rig) -> None:
     scenario = Scenario(rig, "relaxed")
     scenario.cut_power([scenario.leader], losers=[scenario.leader], paused=scenario.followers)
     rig.start([scenario.leader])
-    until(lambda: None if scenario.leader.get("/healthz") else "no response", "the leader restarts")
+    wait_while(lambda: None if scenario.leader.get("/healthz") else "no response", "the leader restarts")
     for node in scenario.followers:
         node.send(signal.SIGCONT)
     scenario.write(rig.nodes, 2 * TAIL_RECORDS)
@@ -146,9 +148,11 @@ def wait_for_new_controller(scenario: Scenario) -> None:
         named = {direct.metadata(node.kafka).controller for node in scenario.followers}
         return None if len(named) == 1 and scenario.leader.number not in named else f"the followers name {named}"
 
-    until(disagreement, "another node becomes the controller")
+    wait_while(disagreement, "another node becomes the controller")
     address, ids = scenario.followers[0].kafka, [node.number for node in scenario.followers]
-    until(lambda: None if direct.create_topic(address, SECOND_TOPIC, [ids], {}) else "an error", "a topic is created")
+    wait_while(
+        lambda: None if direct.create_topic(address, SECOND_TOPIC, [ids], {}) else "an error", "a topic is created"
+    )
 
 
 def election(rig: Rig, delay_ms: int) -> None:
@@ -170,7 +174,7 @@ def leader_steps_down(rig: Rig, delay_ms: int, unreachable_followers: int = 0) -
         scenario.try_write(scenario.leader, 2)
         return None if any(map(scenario.try_write, scenario.followers)) else "no follower acknowledges writes"
 
-    until(still_leads, "the leader gives up leadership")
+    wait_while(still_leads, "the leader gives up leadership")
     wait_for_new_controller(scenario)
     scenario.leader.device.delay_syncs(0)
     rig.network.heal()
@@ -213,7 +217,7 @@ def restart_after_failed_write(rig: Rig) -> None:
         rig.settle()
         victim.device.set_quota(QUOTA_BYTES)
         direct.produce(scenario.leader.kafka, flood, os.urandom(TORN_RECORD_BYTES), REQUEST_SECONDS)
-        until(lambda: "it still runs" if victim.runs() else None, "the node exits after a failed write")
+        wait_while(lambda: "it still runs" if victim.runs() else None, "the node exits after a failed write")
         victim.device.set_quota(0)
         rig.start([victim])
         rig.settle()

@@ -18,11 +18,11 @@ import threading
 from collections import Counter
 
 from cluster import direct
-from cluster.failed import Failed
 from cluster.history import History, conclude
 from cluster.network import WITH_ME
-from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
+from cluster.rig import Rig, Server, open_rig
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from harness import PATIENCE_SECONDS, Failed, wait_while
 
 CLASSES = {"streams": "ExactlyOnce", "flink": "FlinkJob"}
 WORDS, COUNTS = "words", "counts"
@@ -118,7 +118,7 @@ class WordCount:
             counted = self.output.poll().total()
             return f"{counted} of {wanted}" if counted < wanted else None
 
-        until(behind, "the application commits more counts")
+        wait_while(behind, "the application commits more counts")
 
     def open_partitions(self) -> int:
         cluster = direct.metadata(self.rig.nodes[0].kafka)
@@ -127,7 +127,7 @@ class WordCount:
         return sum(stable < end for stable, end in ends)
 
     def kill_application(self) -> None:
-        until(lambda: None if self.open_partitions() else "none is", "a transaction is open")
+        wait_while(lambda: None if self.open_partitions() else "none is", "a transaction is open")
         self.application.kill()
         self.note("killed the application")
         self.application.start()
@@ -148,15 +148,15 @@ class WordCount:
                 self.application.require_running()
                 return None if output.poll() == self.source.sent else f"{output.counts} is not {self.source.sent}"
 
-            until(differs, "every word is counted once")
-        until(lambda: "one is" if self.open_partitions() else None, "no transaction stays open")
+            wait_while(differs, "every word is counted once")
+        wait_while(lambda: "one is" if self.open_partitions() else None, "no transaction stays open")
         self.application.kill()
         self.note(f"{self.source.sent.total()} words were counted")
 
 
 def run(options: argparse.Namespace) -> None:
     with open_rig(options.jangbu, options.application) as rig:
-        rig.start(rig.nodes)
+        rig.start()
         rig.settle()
         count = WordCount(rig, options.application)
         try:

@@ -13,7 +13,6 @@ import json
 import multiprocessing
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import urllib.request
@@ -24,7 +23,7 @@ from pathlib import Path
 from cluster import direct, network
 from cluster.history import conclude
 from cluster.proxy import Proxies
-from cluster.rig import until
+from harness import Cluster, Node, wait_while
 
 KAFKA, PROXY, PEER, HTTP = 9092, 9093, 9094, 9600
 APPEND_LANE = 0
@@ -48,12 +47,12 @@ def http(node: int, path: str, expected: str = "", body: object = None) -> None:
             text = response.read().decode()
         return None if expected in text else f"no {expected!r} in {text[:2000]!r}"
 
-    until(problem, f"{path} on node {node}")
+    wait_while(problem, f"{path} on node {node}")
 
 
 def create(node: int, topic: str, replicas: Sequence[int]) -> None:
     configs = {"jangbu.key.index": "true"}
-    until(lambda: None if direct.create_topic(kafka(node), topic, [replicas], configs) else "an error", topic)
+    wait_while(lambda: None if direct.create_topic(kafka(node), topic, [replicas], configs) else "an error", topic)
 
 
 def write(node: int, topic: str) -> None:
@@ -65,39 +64,36 @@ def write(node: int, topic: str) -> None:
             return "no leader"
         return "an error" if direct.produce(kafka(placed.leader), (topic, 0), b"v", 3) is None else None
 
-    until(problem, f"a write to {topic}")
+    wait_while(problem, f"a write to {topic}")
 
 
 def wait_healthy(node: int) -> None:
     http(node, "/api/v1/cluster/health", '"healthy":true')
 
 
-class Cluster:
+class ProxiedCluster(Cluster[Node]):
+    """Every connection between two nodes passes through a proxy."""
+
     def __init__(self, binary: str, home: Path) -> None:
+        super().__init__([])
         self.binary, self.home, self.proxies = binary, home, Proxies()
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
-    def start(self, racks: str = "abc") -> None:
-        nodes = dict(enumerate(racks, 1))
-        listed = ",".join(f"{node}@{host(node)}:{PROXY}" for node in nodes)
-        for node, rack in nodes.items():
-            self.proxies.add(node, host(node), PROXY, PEER)
-            command = [*network.WITH_ME, self.binary, "serve", "--data", str(self.home / str(node)), "--rack", rack]
-            command += ["--node", str(node), "--cluster", listed, "--peer-listen", f"{host(node)}:{PEER}"]
-            command += ["--listen", kafka(node), "--http", f"{host(node)}:{HTTP}"]
-            with (self.home / f"node{node}.log").open("wb") as log:
-                self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
-        for node in nodes:
-            http(node, "/readyz")
+    def new_node(self, number: int, rack: str) -> Node:
+        self.proxies.add(number, host(number), PROXY, PEER)
+        data, log = self.home / f"node{number}", self.home / f"node{number}.log"
+        addresses = {"kafka": kafka(number), "http": f"{host(number)}:{HTTP}", "peer": f"{host(number)}:{PROXY}"}
+        flags = ["--rack", rack, "--peer-listen", f"{host(number)}:{PEER}"]
+        return Node(self.binary, data, log, number=number, flags=flags, launcher=network.WITH_ME, **addresses)
 
-    def kill(self, *nodes: int) -> None:
-        for node in nodes:
-            self.processes[node].kill()
-            self.processes[node].wait()
+    def form(self, racks: str = "abc") -> None:
+        self.set_members([self.new_node(number, rack) for number, rack in enumerate(racks, 1)])
+        self.start()
+        for node in self.nodes:
+            http(node.number, "/readyz")
 
 
-def silent_connections(cluster: Cluster) -> None:
-    cluster.start()
+def silent_connections(cluster: ProxiedCluster) -> None:
+    cluster.form()
     create(1, "events", [2, 3, 1])
     write(1, "events")
     for link in cluster.proxies.links:
@@ -106,16 +102,16 @@ def silent_connections(cluster: Cluster) -> None:
     wait_healthy(1)
 
 
-def slow_links(cluster: Cluster) -> None:
+def slow_links(cluster: ProxiedCluster) -> None:
     cluster.proxies.delay = lambda _: 0.15
-    cluster.start()
+    cluster.form()
     create(3, "events", [2, 3, 1])
     write(1, "events")
     wait_healthy(3)
 
 
-def broken_link(cluster: Cluster) -> None:
-    cluster.start()
+def broken_link(cluster: ProxiedCluster) -> None:
+    cluster.form()
     schema = {"schema": '"string"'}
     http(1, "/registry/subjects/before/versions", '"id"', schema)
     wait_healthy(1)
@@ -135,17 +131,17 @@ def broken_link(cluster: Cluster) -> None:
         write(node, f"through-{node}")
 
 
-def lost_rack(cluster: Cluster) -> None:
-    cluster.start("aaabc")
+def lost_rack(cluster: ProxiedCluster) -> None:
+    cluster.form("aaabc")
     for node in (4, 5):
         http(node, "/metrics", "\njangbu_metadata_voters 3\n")
     wait_healthy(4)
-    cluster.kill(1, 2, 3)
+    cluster.kill(cluster.nodes[:3])
     create(4, "events", [4, 5])
     write(5, "events")
 
 
-TESTS: dict[str, Callable[[Cluster], None]] = {
+TESTS: dict[str, Callable[[ProxiedCluster], None]] = {
     "slow-links-of-300-ms-leave-a-cluster-healthy": slow_links,
     "silent-connections-are-replaced": silent_connections,
     "forwarded-requests-avoid-a-broken-link": broken_link,
@@ -156,11 +152,11 @@ TESTS: dict[str, Callable[[Cluster], None]] = {
 def run(binary: str, name: str) -> bool:
     network.enter_own_namespaces()
     network.run("ip", "link", "set", "lo", "up")
-    cluster = Cluster(binary, Path(tempfile.mkdtemp(prefix="jangbu-links-")))
+    cluster = ProxiedCluster(binary, Path(tempfile.mkdtemp(prefix="jangbu-links-")))
     try:
         passed = conclude(name, partial(TESTS[name], cluster))
     finally:
-        cluster.kill(*cluster.processes)
+        cluster.kill()
     if passed:
         shutil.rmtree(cluster.home)
     else:

@@ -16,13 +16,12 @@ from pathlib import Path
 
 from cluster import direct
 from cluster.device import build_library
-from cluster.failed import Failed
 from cluster.history import conclude
 from cluster.network import enter_own_namespaces, run
-from cluster.rig import PATIENCE_SECONDS
 from confluent_kafka import Producer
 from crash import read_kafka_python, read_librdkafka
 from damage.loopback import Loopback
+from harness import PATIENCE_SECONDS, Failed
 
 TOPIC, RECORDS = "events", 30
 # The last record of the log is among them.
@@ -47,7 +46,7 @@ def produce(rig, numbers):
 
 
 def fill(rig):
-    rig.start(rig.nodes)
+    rig.start()
     rig.wait_healthy()
     rig.create_topic(TOPIC, rig.nodes[:1])
     produce(rig, range(RECORDS))
@@ -81,8 +80,8 @@ def gives_up_only_what_is_lost(rig):
         # The record after the first lost one keeps one copy.
         for number in LOST if node is rig.nodes[-1] else [*LOST, LOST[0] + 1]:
             corrupt(node, number)
-    rig.start(rig.nodes)
-    rig.wait_ready(rig.nodes)
+    rig.start()
+    rig.wait_ready()
     for node in rig.nodes:
         rig.scrub(node)
     lost = [(number, number + 1, len(rig.nodes)) for number in LOST]
@@ -91,7 +90,7 @@ def gives_up_only_what_is_lost(rig):
         preview = discard(rig, "--dry-run")
         return None if preview == (0, "dry-run", lost) else str(preview)
 
-    rig.until(not_listed, "the preview lists the lost offsets")
+    rig.wait_while(not_listed, "the preview lists the lost offsets")
     health = rig.command("cluster", "health")
     expect((health.returncode, f"{TOPIC}-0 offset {LOST[0]}" in health.stdout), (1, True), health.stdout)
     expect(discard(rig)[:2], (2, "unconfirmed"), "without --yes")
@@ -100,7 +99,7 @@ def gives_up_only_what_is_lost(rig):
         node.terminate()
         expect(discard(rig, "--yes")[1] == "discarded", False, "discarded while a replica is down")
         rig.start([node])
-    rig.until(not_listed, "nothing has been discarded")
+    rig.wait_while(not_listed, "nothing has been discarded")
     expect(discard(rig, "--yes")[:2], (0, "discarded"), "with --yes")
     rig.wait_healthy()
     produce(rig, [RECORDS])
@@ -111,9 +110,7 @@ def gives_up_only_what_is_lost(rig):
 
 
 def gives_up_on_a_single_node(rig):
-    node, *_ = rig.nodes
-    del rig.nodes[1:]
-    rig.list, rig.bootstrap = f"{node.number}@{node.peer}", node.kafka
+    rig.set_members(rig.nodes[:1])
     gives_up_only_what_is_lost(rig)
 
 
@@ -134,11 +131,11 @@ def readiness_waits_for_replicas(rig):
     rig.start([node])
     rig.wait_ready([node])
     waiting = "waiting for 1 of its replicas to catch up\n"
-    rig.until(
+    rig.wait_while(
         lambda: None if (reason := not_caught_up(node)) == waiting else reason or "ready", "the node names its lag"
     )
     rig.configure({RATE: str(1 << 30)})
-    rig.until(lambda: not_caught_up(node), "the node has caught up")
+    rig.wait_while(lambda: not_caught_up(node), "the node has caught up")
     expect(node.number in direct.metadata(node.kafka).partitions[TOPIC, 0].in_sync, True, "in sync once it is ready")
     other.kill()
     produce(rig, [RECORDS])

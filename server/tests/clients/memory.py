@@ -23,7 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
-from ports import free_port
+from harness import Node, free_address
 
 MIB = 1 << 20
 REQUEST_BYTES_MAX = 100 * MIB
@@ -82,23 +82,19 @@ def expanding_batch():
     return batch([bytes(MIB)] * 127, is_gzip=True)
 
 
-class Broker:
-    def __init__(self, binary, directory, memory_mib):
-        self.binary, self.port, self.http = binary, free_port(), free_port()
-        command = [binary, "serve", f"--data={directory}/data", f"--memory={memory_mib}MiB"]
-        command += [f"--listen=127.0.0.1:{self.port}", f"--http=127.0.0.1:{self.http}"]
-        with open(f"{directory}/log", "w") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+class Client:
+    def __init__(self, node):
+        self.node = node
 
     def run(self, *arguments):
-        command = [self.binary, *map(str, arguments), f"--brokers=127.0.0.1:{self.port}"]
+        command = [self.node.binary, *map(str, arguments), f"--brokers={self.node.kafka}"]
         done = subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, timeout=300)
         assert done.returncode == 0, done.stderr
 
     def call(self, key, version, body):
         request = struct.pack(">hhih", key, version, 1, -1) + body
         assert len(request) <= REQUEST_BYTES_MAX
-        with socket.create_connection(("127.0.0.1", self.port), timeout=300) as connection:
+        with socket.create_connection(tuple(self.node.kafka.split(":")), timeout=300) as connection:
             connection.sendall(struct.pack(">i", len(request)))
             connection.sendall(request)
             stream = connection.makefile("rb")
@@ -117,7 +113,7 @@ class Broker:
         assert len(self.call(1, 4, body)) > len(full_batch())
 
     def request(self, method, path, body=None):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http, timeout=300)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.node.http, timeout=300)) as connection:
             connection.request(method, f"/api/v1/{path}", body, {"Content-Type": "application/json"})
             response = connection.getresponse()
             text = response.read()
@@ -125,7 +121,7 @@ class Broker:
 
     def take_peak_mib(self):
         """The peak since the last call."""
-        directory = Path(f"/proc/{self.process.pid}")
+        directory = Path(f"/proc/{self.node.process.pid}")
         peak = next(line for line in (directory / "status").read_text().splitlines() if line.startswith("VmHWM"))
         (directory / "clear_refs").write_text("5")
         return int(peak.split()[1]) >> 10
@@ -137,29 +133,29 @@ def together(count, work):
             result.result()
 
 
-def loads(broker, seconds):
+def loads(client, seconds):
     def bench(*options):
         shape = f"--seconds {seconds} --warm-up 0 --rounds 1 --producers 8 --consumers 4"
-        broker.run("bench", "mixed", *shape.split(), *options)
+        client.run("bench", "mixed", *shape.split(), *options)
 
     def expand(topic):
-        together(4, lambda: broker.produce(topic, expanding_batch(), 2))
+        together(4, lambda: client.produce(topic, expanding_batch(), 2))
 
     def read():
-        broker.request("GET", "topics/expanding/records?limit=2")
+        client.request("GET", "topics/expanding/records?limit=2")
 
     def upload():
         record = {"value": {"format": "json", "data": {"text": "x" * 980}}}
-        broker.request("POST", "topics/wide/records", json.dumps({"records": [record] * 8000}))
+        client.request("POST", "topics/wide/records", json.dumps({"records": [record] * 8000}))
 
     names = array([string(f"{at:05}" + "x" * 32_000) for at in range(3200)])
     return {
         "small batches": lambda: bench("--partitions", 100, "--batch", 2000),
         "large batches": lambda: bench("--partitions", 100, "--batch", 1_000_000, "--payload", "random"),
         "a compacted topic": lambda: bench("--keys", 1_000_000, "--config", "cleanup.policy=compact"),
-        "produce requests of 99 MiB": lambda: together(4, lambda: broker.produce("wide", full_batch(), PARTITIONS)),
-        "unlimited fetches": lambda: together(32, lambda: [broker.fetch("wide") for _ in range(3)]),
-        "metadata requests of 98 MiB": lambda: together(2, lambda: broker.call(3, 4, names + b"\0")),
+        "produce requests of 99 MiB": lambda: together(4, lambda: client.produce("wide", full_batch(), PARTITIONS)),
+        "unlimited fetches": lambda: together(32, lambda: [client.fetch("wide") for _ in range(3)]),
+        "metadata requests of 98 MiB": lambda: together(2, lambda: client.call(3, 4, names + b"\0")),
         "HTTP uploads of 8 MB": lambda: together(16, upload),
         "batches that expand to 127 MiB": lambda: expand("expanding"),
         "batches that expand to 127 MiB, read over HTTP": lambda: together(4, read),
@@ -170,22 +166,24 @@ def loads(broker, seconds):
 def check(arguments, memory_mib):
     """Yields whether each load stayed within the bound."""
     with tempfile.TemporaryDirectory() as directory:
-        broker = Broker(arguments.jangbu, directory, memory_mib)
+        data, log, flags = Path(directory, "data"), Path(directory, "log"), [f"--memory={memory_mib}MiB"]
+        node = Node(arguments.jangbu, data, log, kafka=free_address(), http=free_address(), flags=flags)
+        node.start()
+        client = Client(node)
         try:
-            broker.run("cluster", "health", "--wait", "1m")
-            broker.run("topic", "create", "wide", "--partitions", PARTITIONS)
-            broker.run("topic", "create", "expanding", "--partitions", 2)
-            broker.run("topic", "create", "table", "--partitions", 2, "--config", "cleanup.policy=compact")
-            for name, load in loads(broker, arguments.seconds).items():
+            client.run("cluster", "health", "--wait", "1m")
+            client.run("topic", "create", "wide", "--partitions", PARTITIONS)
+            client.run("topic", "create", "expanding", "--partitions", 2)
+            client.run("topic", "create", "table", "--partitions", 2, "--config", "cleanup.policy=compact")
+            for name, load in loads(client, arguments.seconds).items():
                 if re.search(arguments.only, name):
                     load()
-                    peak, bound = broker.take_peak_mib(), 100 + memory_mib * 3 // 2 + EXTRA_MIB.get(name, 0)
+                    peak, bound = client.take_peak_mib(), 100 + memory_mib * 3 // 2 + EXTRA_MIB.get(name, 0)
                     verdict = "ok" if peak <= bound else "FAIL"
                     print(f"{verdict} --memory {memory_mib}MiB, {name}: {peak} of {bound} MiB", flush=True)
                     yield peak <= bound
         finally:
-            broker.process.kill()
-            broker.process.wait()
+            node.kill()
 
 
 def main():

@@ -28,7 +28,7 @@ def run(options: argparse.Namespace) -> None:
     with open_rig(options.jangbu, "mixed") as rig:
         history.note(f"seed {options.seed}; the logs are in {rig.home}")
         try:
-            rig.start(rig.nodes)
+            rig.start()
             rig.settle()
             load = Load(rig)
             load.progress(consumers=True)

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
 """Power cuts in the middle of writing: every acknowledged record is back at its offset, once and in order.
 
-Usage: powercut.py [--compacted | --reclaim [--seed N]] [--cuts N] [--minutes M] [--partitions P] [--drop-one] [--skip-sync payloads|wal] -- COMMAND...
+Usage: powercut.py [--compacted | --reclaim [--seed N]] [--cuts N] [--minutes M] [--partitions P] [--drop-one] [--skip-sync payloads|wal] JANGBU
 
-COMMAND starts the node in the foreground; in it {data} is replaced by the data directory, {port} by the port to
-listen on, {wire} by the port to tell clients and {http} by that of the metrics. Needs root: the data lies on an ext4 file system of its own, in a file
-on a loop device, and a cut is FS_IOC_SHUTDOWN without flushing the journal, which drops whatever was not synced.
+Needs root: the data lies on an ext4 file system of its own, in a file on a loop device, and a cut is FS_IOC_SHUTDOWN
+without flushing the journal, which drops whatever was not synced.
 
 A cut takes the network first and then the disk: clients reach the node over a wire that this program holds, and
 no byte passes it any more when the file system goes down. That order is the point. The ioctl aborts the journal, and
@@ -24,6 +23,7 @@ With --reclaim the cuts fall while the space of deleted records is reclaimed: po
 
 import argparse
 import os
+import pathlib
 import random
 import signal
 import socket
@@ -36,14 +36,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 import powercut_compacted
 import powercut_reclaim
-from crash import (
-    Node,
-    StartFailed,
-    check_what_is_there,
-    report,
-)
+from crash import check_what_is_there, report
 from disk import Disk, DiskFailed
-from ports import free_ports
+from harness import Node, StartFailed, free_address
+from ports import free_port
 from powercut_load import SKIPPABLE, MixedWriter, without_sync
 
 
@@ -112,15 +108,12 @@ class Wire:
 class Rig:
     """The node, its disk and the wire to its clients."""
 
-    def __init__(self, command, disk):
-        self.disk = disk
-        port, self.http = free_ports(2)
+    def __init__(self, binary, launcher, disk):
+        self.disk, port = disk, free_port()
         self.wire = Wire(port)
         self.address = f"127.0.0.1:{self.wire.port}"
-        places = {"{wire}": str(self.wire.port), "{data}": f"{disk.root}/data", "{http}": str(self.http)}
-        for name, value in places.items():
-            command = [part.replace(name, value) for part in command]
-        self.node = Node(command, port)
+        self.node = Node(binary, pathlib.Path(disk.root, "data"), kafka=f"127.0.0.1:{port}", http=free_address(),
+                         flags=["--advertise", self.address, "--log-filter", "warn"], launcher=launcher)
         self.ended_itself = 0
 
     def cut(self):
@@ -138,14 +131,12 @@ class Rig:
         self.wire.mend()
 
     def cut_while_starting(self):
-        self.node.process = subprocess.Popen(
-            self.node.command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-        )
+        self.node.start()
         time.sleep(random.uniform(0, 0.4))
         self.cut()
 
     def cut_while_stopping(self):
-        self.node.process.send_signal(signal.SIGTERM)
+        self.node.send(signal.SIGTERM)
         time.sleep(random.uniform(0, 0.2))
         self.cut()
 
@@ -161,26 +152,15 @@ class Rig:
         return 1
 
 
-def wait_for(writer, more):
-    goal, end = writer.count() + more, time.monotonic() + 120
-    while writer.count() < goal:
-        if not writer.is_alive():
-            return "the producer has given up"
-        if time.monotonic() > end:
-            return f"only {writer.count()} of {goal} acknowledged within 120 s"
-        time.sleep(0.001)
-    return None
-
-
 def cut_while_writing(rig, writer, cuts, minutes):
     """Cuts after some more acknowledgements each time, at no fixed moment. Returns (cuts made, why it stopped)."""
     made, end = 0, time.monotonic() + 60 * minutes
     while made < cuts or time.monotonic() < end:
-        why = wait_for(writer, random.randrange(50, 2500))
+        why = writer.wait_for_more(random.randrange(50, 2500), pause=0.001)
         if why:
             return made, why
         more = rig.cut_somehow(made)
-        rig.node.start()
+        rig.node.start_listening()
         made += more
     return made, None
 
@@ -189,7 +169,7 @@ def check(rig, options):
     rig.disk.mount()
     for _ in range(0 if options.skip_sync else 2):
         rig.cut_while_starting()
-    rig.node.start()
+    rig.node.start_listening()
     topic = f"powercut-{os.getpid()}"
     admin = AdminClient({"bootstrap.servers": rig.address})
     admin.create_topics([NewTopic(topic, options.partitions, 1)])[topic].result(60)
@@ -204,7 +184,7 @@ def check(rig, options):
     writer.join()
     bad |= report("no-delivery-failed", "; ".join(writer.failed[:3]))
     rig.cut()
-    rig.node.start()
+    rig.node.start_listening()
     bad |= check_what_is_there(rig.address, topic, writer, options)
     print(f"# {made + 3} cuts, {writer.count()} acknowledged records")
     print(f"# the node ended by itself within 0.1 s of {rig.ended_itself} cuts")
@@ -221,11 +201,8 @@ def arguments():
     parser.add_argument("--partitions", type=int, default=8)
     parser.add_argument("--drop-one", action="store_true")
     parser.add_argument("--skip-sync", choices=SKIPPABLE)
-    parser.add_argument("command", nargs=argparse.REMAINDER)
+    parser.add_argument("jangbu")
     options = parser.parse_args()
-    options.command = [c for c in options.command if c != "--"]
-    if not options.command:
-        parser.error("the command that starts the node is missing")
     if options.reclaim and (options.compacted or options.drop_one):
         parser.error("--reclaim cannot be combined with --compacted or --drop-one")
     return options
@@ -237,14 +214,14 @@ def main():
     try:
         disk = Disk(size=powercut_reclaim.DISK_SIZE) if options.reclaim else Disk()
         prefix = without_sync(options.skip_sync, disk.home) if options.skip_sync else []
-        rig = Rig(prefix + options.command, disk)
+        rig = Rig(options.jangbu, prefix, disk)
         suite = powercut_reclaim.check if options.reclaim else powercut_compacted.check if options.compacted else check
         bad = suite(rig, options)
         sys.exit(1 if bad else 0)
     except (StartFailed, DiskFailed, OSError) as why:
         sys.exit(report("the-node-starts-on-a-disk-whose-power-can-be-cut", str(why) or type(why).__name__))
     finally:
-        if rig and rig.node.process and rig.node.process.poll() is None:
+        if rig:
             rig.node.kill()
         if disk:
             disk.remove()

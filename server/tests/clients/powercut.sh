@@ -10,9 +10,8 @@ trap 'rm -f "$OUT"' EXIT
 need mkfs.ext4 e2fsprogs && need mount mount && need unshare util-linux && need python3 python3 && venv crash "$HERE/crash-requirements.txt" ||
   { echo "0 passed, 1 failed"; exit 1; }
 # With mounts of its own: whoever else enters a namespace meanwhile, as services do, would keep the disk mounted over a cut.
-suite_as_root unshare --mount "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/powercut.py" "$@" -- \
-  "$JANGBU" serve --data '{data}' --listen '127.0.0.1:{port}' --advertise '127.0.0.1:{wire}' \
-  --http '127.0.0.1:{http}' --log-filter warn 2>"$CLIENTS_DIR/powercut.err" | tee "$OUT"
+suite_as_root unshare --mount "$CLIENTS_DIR/venv-crash/bin/python" "$HERE/powercut.py" "$@" "$JANGBU" \
+  2>"$CLIENTS_DIR/powercut.err" | tee "$OUT"
 code=${PIPESTATUS[0]}
 bad=$(grep -c '^FAIL ' "$OUT")
 [ "$bad" = 0 ] && [ "$code" != 0 ] && bad=1 && echo "FAIL power-cuts: the harness exited with code $code"

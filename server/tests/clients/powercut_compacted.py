@@ -7,7 +7,6 @@ acknowledged there. While it is read nothing new is written. In the end two libr
 
 import copy
 import random
-import subprocess
 import time
 
 from confluent_kafka.admin import AdminClient
@@ -19,35 +18,29 @@ from crash import report
 QUEUED = 100
 
 
-def cut(rig, options, updates, made):
+def cut(rig, updates, made):
     """Cuts in one of the ways, at a moment when there is cleaning; what is wrong then, and how many cuts it were."""
-    cleans(rig.http, random.randrange(300, 4000))
+    cleans(rig.node, random.randrange(300, 4000))
     more = rig.cut_somehow(made)
     updates.pause()
     acked, pending = copy.deepcopy(updates.acked), copy.deepcopy(updates.pending)
-    why = verify(rig, options)
-    rig.node.start()
+    why = rig.node.verify()
+    rig.node.start_listening()
     found = read(rig.address, [0] * PARTITIONS)
     updates.resume()
     return why or untrue(acked, found) or undone(acked, pending, found), more
 
 
-def verify(rig, options):
-    command = [options.command[0], "inspect", "verify", f"{rig.disk.root}/data"]
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    return f"inspect verify: {done.stdout[-500:]}" if done.returncode else None
-
-
 def check(rig, options):
     """Whether something was wrong."""
     rig.disk.mount()
-    rig.node.start()
+    rig.node.start_listening()
     create(AdminClient({"bootstrap.servers": rig.address}))
     updates = Updates(rig.address, QUEUED)
     updates.start()
     made, end, why = 0, time.monotonic() + 60 * options.minutes, None
     while not why and (made < options.cuts or time.monotonic() < end):
-        why, more = cut(rig, options, updates, made)
+        why, more = cut(rig, updates, made)
         made += more
     bad = report(f"no-key-is-behind-after-{made}-power-cuts", why)
     updates.stopping.set()
@@ -59,6 +52,6 @@ def check(rig, options):
             found[1] = [record for record in found[1] if record[1] != b"key-1"]
         bad |= report(f"last-value-of-every-key-{name}", untrue(updates.acked, found) or stale(updates.acked, found))
     rig.cut()
-    bad |= report("inspect-verify-after-the-last-cut", verify(rig, options))
+    bad |= report("inspect-verify-after-the-last-cut", rig.node.verify())
     print(f"# {made + 1} cuts, {updates.sent} updates, of which {sum(map(len, found))} are left")
     return bad

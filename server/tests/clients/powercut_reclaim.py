@@ -13,14 +13,11 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster.failed import Failed
 from cluster.history import conclude
-from cluster.rig import PATIENCE_SECONDS
-from powercut_compacted import verify
+from harness import PATIENCE_SECONDS, Failed
 from space.batches import Shape
 from space.client import Client
 from space.workload import Workload
@@ -37,27 +34,23 @@ TRIGGER_SECONDS, TRIGGER_BYTES = 3, 256 << 10
 class Rounds:
     def __init__(self, rig, options, seed: int) -> None:
         self.rig, self.options, self.draw = rig, options, random.Random(seed)
-        self.client = Client({1: rig.address}, self.supervise, PATIENCE_SECONDS)
+        self.client = Client({1: rig.address}, rig.node.check_running, PATIENCE_SECONDS)
         self.load = Workload(self.client, self.draw, CAPACITY_BYTES, lambda text: print(text, file=sys.stderr))
         self.config = Path(rig.disk.home, "node.toml")
-        rig.node.command += ["--config", str(self.config)]
+        rig.node.flags += ["--config", str(self.config)]
         self.cuts, self.started_at = 0, 0.0
         # The rounds in which each metric advanced.
         self.active: collections.Counter[str] = collections.Counter()
-
-    def supervise(self) -> None:
-        if (code := self.rig.node.process.poll()) is not None:
-            raise Failed(f"the node exited with {code}")
 
     def start(self) -> None:
         deadline_ms = self.draw.choice([1000, 2000, 604_800_000])
         self.config.write_text(f"retention_check_ms = 100\nerase_deadline_ms = {deadline_ms}\n")
         self.started_at = time.time()
-        self.rig.node.start()
+        self.rig.node.start_listening()
 
     def note_activity(self) -> None:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.rig.http}/metrics", timeout=60) as response:
-            values = dict(line.rpartition(" ")[::2] for line in response.read().decode().splitlines())
+        lines = self.rig.node.get("/metrics", timeout=60).splitlines()
+        values = dict(line.rpartition(" ")[::2] for line in lines)
         floors = {RECLAIMED: 0, RELOCATED: 0, ERASED: self.started_at}
         self.active.update(name for name, floor in floors.items() if float(values[name]) > floor)
 
@@ -91,7 +84,7 @@ class Rounds:
             writers = [pool.submit(trickle) for _ in range(self.draw.randrange(2))]
             try:
                 self.await_reclamation()
-                self.supervise()
+                self.rig.node.check_running()
                 if self.draw.random() < 0.7:
                     self.commit_journal()
                 self.cuts += self.rig.cut_somehow(self.cuts)
@@ -108,7 +101,7 @@ class Rounds:
         self.load.make_room(CAPACITY_BYTES / 2)
         self.client.write(self.draw, self.load.create_pair(), CAPACITY_BYTES / 2)
         self.cut()
-        if problem := verify(self.rig, self.options):
+        if problem := self.rig.node.verify():
             raise Failed(problem)
         self.start()
         for log in self.client.logs():

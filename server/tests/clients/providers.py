@@ -11,8 +11,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from email.utils import formatdate
 from http.client import HTTPConnection
@@ -22,6 +21,7 @@ from typing import Any
 import bucket
 import ports
 from bucket import HOST, NAME, Bucket, Request, Response, error
+from harness import Node, wait_until
 
 TIMEOUT_S = 180
 TIERED = ["remote.storage.enable=true", "local.retention.ms=1", "segment.ms=500"]
@@ -30,13 +30,6 @@ ENV = {
     name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "AZURE_", "GOOGLE_", "JANGBU_"))
 }
 ENV["NO_PROXY"] = HOST
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.1)
 
 
 class Site:
@@ -70,30 +63,27 @@ class Site:
 
     @contextmanager
     def node(self, data: str, *flags: str) -> Iterator[None]:
-        command = [sys.argv[1], "serve", "--json", "--data", data, "--config", "node.toml", "--object-store", self.url]
-        command += ["--listen", f"{HOST}:0", "--http", f"{HOST}:0", *self.access, *flags]
-        with (
-            (self.home / "log").open("ab") as log,
-            subprocess.Popen(command, cwd=self.home, env=ENV, stdout=subprocess.PIPE, stderr=log) as process,
-        ):
-            try:
-                assert process.stdout
-                self.brokers = json.loads(process.stdout.readline())["kafka"]
-                yield
-            finally:
-                process.terminate()
+        flags = ("--json", "--config", "node.toml", "--object-store", self.url, *self.access, *flags)
+        node = Node(sys.argv[1], self.home / data, self.home / "log", flags=flags, env=ENV, cwd=self.home)
+        node.start()
+        try:
+            node.wait_started(TIMEOUT_S)
+            self.brokers = node.kafka
+            yield
+        finally:
+            node.stop(TIMEOUT_S)
 
     def fill(self) -> None:
         self.ask("topic", "create", "tiered", *(f"--config={config}" for config in TIERED))
         self.ask("produce", "tiered", text=RECORDS)
         describe = ["topic", "describe", "tiered", "--json"]
-        wait_until("tiering", lambda: json.loads(self.ask(*describe))["partitions"][0]["local_start"] == 100)
+        wait_until(lambda: json.loads(self.ask(*describe))["partitions"][0]["local_start"] == 100, "tiering", TIMEOUT_S)
 
     def round_trip(self) -> None:
         with self.node("original", "--backup-retention", "2s"):
             self.fill()
             first = self.points()[0]
-            wait_until("the collector", lambda: first not in self.points())
+            wait_until(lambda: first not in self.points(), "the collector", TIMEOUT_S)
             self.ask("topic", "restore", "tiered", "--as", "copy")
             self.ask("backup", "now")
             assert self.status()["healthy"]
@@ -112,7 +102,7 @@ def azure_round_trip(home: Path, _: Bucket) -> None:
     env = ENV | {"AZURITE_ACCOUNTS": f"{account}:{key}"}
     with subprocess.Popen(command, cwd=home, env=env, stdout=subprocess.DEVNULL) as server:
         try:
-            wait_until("Azurite", lambda: creates_container(port, account, key))
+            wait_until(lambda: creates_container(port, account, key), "Azurite", TIMEOUT_S)
             Site(
                 home, "az", f"http://{HOST}:{port}/{account}", key, "--object-store-access-key-id", account
             ).round_trip()
@@ -161,12 +151,12 @@ def a_retention_policy_postpones_erasure_and_stops_no_backup(home: Path, store: 
     store.fault = lambda request: error(403, "RetentionPolicyNotMet") if request.command == "DELETE" else None
     site = google(home, store)
     with site.node("data", "--backup-retention", "2s"):
-        wait_until("the report", lambda: "retention policy" in (site.status()["erasure_delay"] or ""))
+        wait_until(lambda: "retention policy" in (site.status()["erasure_delay"] or ""), "the report", TIMEOUT_S)
         first = site.points()[0]
         assert site.status()["healthy"]
         site.offline("backup", "verify")
         store.fault = lambda _: None
-        wait_until("the deletion", lambda: first not in site.points() and not site.status()["erasure_delay"])
+        wait_until(lambda: first not in site.points() and not site.status()["erasure_delay"], "the deletion", TIMEOUT_S)
 
 
 def credentials(name: str) -> str:
@@ -191,7 +181,7 @@ def keys_change_without_a_restart(home: Path, store: Bucket) -> None:
         store.fault = lambda request: (
             None if "Credential=new/" in request.headers["Authorization"] else error(403, "InvalidAccessKeyId")
         )
-        wait_until("the refusal", lambda: "is unknown" in (site.status()["last_error"] or ""))
+        wait_until(lambda: "is unknown" in (site.status()["last_error"] or ""), "the refusal", TIMEOUT_S)
         (home / "key").write_text(credentials("new"))
         site.ask("backup", "now")
 
@@ -201,7 +191,7 @@ def a_gateways_404_is_no_lost_object(home: Path, store: Bucket) -> None:
     with site.node("data", "--backup-retention", "4s"):
         site.fill()
         store.fault = lambda request: (404, b"404 page not found") if request.command == "GET" and request.key else None
-        wait_until("the outage", lambda: "without an error code" in (site.status()["last_error"] or ""))
+        wait_until(lambda: "without an error code" in (site.status()["last_error"] or ""), "the outage", TIMEOUT_S)
         assert site.status()["damaged_objects"] == 0
         store.fault = lambda _: None
         site.ask("backup", "now")

@@ -13,20 +13,18 @@ import argparse
 import json
 import os
 import random
-import re
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
+from functools import partial
 from pathlib import Path
 
-from cluster.failed import Failed
 from cluster.history import conclude
 from cluster.network import enter_own_namespaces, run
-from cluster.rig import PATIENCE_SECONDS, until
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from harness import PATIENCE_SECONDS, Failed, Node, wait_while
 
 KAFKA, HTTP = "127.0.0.1:9092", "127.0.0.1:9600"
 CLIENT = {"bootstrap.servers": KAFKA, "log_level": 0}
@@ -40,42 +38,39 @@ ERASE_SECONDS = 2
 
 class Rollback:
     def __init__(self, new, released, home, rng):
-        self.new, self.released, self.home, self.rng = new, released, home, rng
-        self.binary, self.process, self.committed = released, None, None
+        self.new, self.released, self.rng = new, released, rng
+        self.node, self.committed = Node(released, home / "data", kafka=KAFKA, http=HTTP), None
         self.records = {topic: {} for topic in TOPICS}
 
     def command(self, *arguments):
-        return subprocess.run([self.binary, *arguments], capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+        return subprocess.run([self.node.binary, *arguments], capture_output=True, text=True, timeout=PATIENCE_SECONDS)
 
     def run(self, *arguments):
         done = self.command(*arguments)
         if done.returncode:
-            raise Failed(f"{self.binary} {' '.join(arguments)}: {done.stdout}{done.stderr}")
+            raise Failed(f"{self.node.binary} {' '.join(arguments)}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def serve(self):
-        held = ["--hold-version", "--erase-deadline", f"{ERASE_SECONDS}s"] if self.binary == self.new else []
-        return ["serve", "--data", f"{self.home}/data", "--listen", KAFKA, "--http", HTTP, "--memory", "64MiB", *held]
+    def set_binary(self, binary):
+        held = ["--hold-version", "--erase-deadline", f"{ERASE_SECONDS}s"] if binary == self.new else []
+        self.node.binary, self.node.flags = binary, ["--memory", "64MiB", *held]
 
     def start(self, binary):
-        self.binary = binary
-        self.process = subprocess.Popen([binary, *self.serve()], stdout=subprocess.DEVNULL)
+        self.set_binary(binary)
+        self.node.start()
 
         def unready():
-            if self.process.poll() is not None:
-                raise Failed(f"{binary} exited with {self.process.returncode}")
+            self.node.check_running()
             done = self.command("topic", "list", "--brokers", KAFKA)
             return done.stderr if done.returncode else None
 
-        until(unready, "the node serves")
+        wait_while(unready, "the node serves")
 
     def stop(self):
-        self.rng.choice([self.process.kill, self.process.terminate])()
-        self.process.wait()
+        self.rng.choice([self.node.kill, partial(self.node.stop, PATIENCE_SECONDS)])()
 
     def metadata_version(self):
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{HTTP}/metrics") as page:
-            return int(re.search(r"^jangbu_metadata_version (\d+)", page.read().decode(), re.MULTILINE)[1])
+        return int(self.node.metric("jangbu_metadata_version", PATIENCE_SECONDS))
 
     def write(self):
         rng, producer = self.rng, Producer({**CLIENT, "transactional.id": "writer"})
@@ -113,12 +108,12 @@ class Rollback:
             while (message := consumer.poll(PATIENCE_SECONDS)) is not None and not message.error():
                 found[message.offset()] = (message.key(), message.value())
             if message is None or message.error().code() != KafkaError._PARTITION_EOF:
-                raise Failed(f"{self.binary} does not serve {topic} to its end")
+                raise Failed(f"{self.node.binary} does not serve {topic} to its end")
             if (latest(found) != latest(records)) if topic == "table" else (found != records):
-                raise Failed(f"{self.binary} serves other records of {topic} than were committed")
+                raise Failed(f"{self.node.binary} serves other records of {topic} than were committed")
         (position,) = consumer.committed([TopicPartition("plain", 0)], PATIENCE_SECONDS)
         if self.committed not in (None, position.offset):
-            raise Failed(f"{self.binary} has the group offset {position.offset}, not {self.committed}")
+            raise Failed(f"{self.node.binary} has the group offset {position.offset}, not {self.committed}")
         self.committed = self.rng.randrange(1000)
         consumer.commit(offsets=[TopicPartition("plain", 0, self.committed)], asynchronous=False)
         consumer.close()
@@ -127,7 +122,9 @@ class Rollback:
         self.start(self.released)
         for topic, configs in TOPICS.items():
             self.run("topic", "create", topic, "--brokers", KAFKA, *(f"--config={it}" for it in configs))
-        until(lambda: "it is the first" if self.metadata_version() == 1 else None, "the release raises its version")
+        wait_while(
+            lambda: "it is the first" if self.metadata_version() == 1 else None, "the release raises its version"
+        )
         released_version = self.metadata_version()
         for binary in [self.new, self.released] * turns + [self.new]:
             self.write()
@@ -139,17 +136,17 @@ class Rollback:
         if raised["previous_version"] != released_version:
             raise Failed(f"the version was not held at {released_version}: {raised}")
         self.stop()
-        self.binary = self.released
+        self.set_binary(self.released)
         if raised["metadata_version"] == released_version:
             self.start(self.released)
             self.check()
             self.stop()
-        elif "install a newer release" not in (refusal := self.command(*self.serve()).stderr):
+        elif "install a newer release" not in (refusal := self.command(*self.node.arguments()).stderr):
             raise Failed(f"the release is not refused after finalizing: {refusal}")
         self.start(self.new)
         self.check()
         self.stop()
-        self.run("inspect", "verify", f"{self.home}/data")
+        self.run("inspect", "verify", str(self.node.data))
 
 
 def latest(records):
@@ -172,8 +169,7 @@ def main():
             try:
                 rollback.test(options.turns)
             finally:
-                if rollback.process:
-                    rollback.stop()
+                rollback.stop()
 
     return int(not conclude("rollback-of-one-node", test, f"(repeat with --seed {options.seed})"))
 

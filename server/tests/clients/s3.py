@@ -11,29 +11,22 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
-from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
 import seaweed
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from harness import Node, wait_until
 from seaweed import BUCKET, HOST, SECRET, TIMEOUT_S
 
 URL = f"s3://{BUCKET}/site/a"
 TIERED = ["remote.storage.enable=true", "local.retention.ms=1", "segment.bytes=1048576"]
 VALUES = [random.Random(number).randbytes(10_000) for number in range(800)]
 BEFORE_OUTAGE, COMMITTED = 700, 123
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.1)
+FAILING = "jangbu_backup_failing"
 
 
 class Unconditional(BaseHTTPRequestHandler):
@@ -49,7 +42,7 @@ class Unconditional(BaseHTTPRequestHandler):
 class Scenario:
     def __init__(self, binary: str, home: Path, proxy: seaweed.Proxy) -> None:
         self.binary, self.home, self.proxy = binary, home, proxy
-        self.log, self.kafka, self.http = home / "jangbu.log", "", ""
+        self.log, self.kafka = home / "jangbu.log", ""
         (home / "node.toml").write_text("retention_check_ms = 200\nbackup_interval_ms = 1000")
 
     def run(self, *arguments: str, fails: bool = False, variables: dict[str, str] | None = None) -> str:
@@ -62,33 +55,21 @@ class Scenario:
         assert bool(done.returncode) == fails and SECRET not in output, f"{arguments}: {output}"
         return output
 
-    def serve(self, data: str, url: str = URL) -> list[str]:
-        ports = ["--listen", f"{HOST}:0", "--http", f"{HOST}:0"]
-        return ["serve", "--json", "--data", data, "--config", "node.toml", "--object-store", url, *ports]
+    def new_node(self, data: str, url: str, *flags: str) -> Node:
+        flags = ("--json", "--config", "node.toml", "--object-store", url, *flags)
+        return Node(self.binary, self.home / data, self.log, flags=flags, env=self.proxy.environment(), cwd=self.home)
 
     @contextmanager
-    def node(self, data: str, *flags: str) -> Iterator[None]:
-        command, env = (
-            [self.binary, *self.serve(data), "--log-filter=debug,openraft=off", *flags],
-            self.proxy.environment(),
-        )
-        with (
-            self.log.open("ab") as log,
-            subprocess.Popen(command, cwd=self.home, env=env, stdout=subprocess.PIPE, stderr=log) as process,
-        ):
-            try:
-                assert process.stdout
-                banner = json.loads(process.stdout.readline())
-                self.kafka, self.http = banner["kafka"], banner["http"]
-                yield
-            finally:
-                process.kill()
-        assert SECRET not in self.log.read_text()
-
-    def metric(self, name: str) -> float:
-        with closing(HTTPConnection(self.http, timeout=TIMEOUT_S)) as connection:
-            connection.request("GET", "/metrics")
-            return float(re.findall(rf"^jangbu_{name} (\S+)", connection.getresponse().read().decode(), re.M)[0])
+    def node(self, data: str, *flags: str) -> Iterator[Node]:
+        node = self.new_node(data, URL, "--log-filter=debug,openraft=off", *flags)
+        node.start()
+        try:
+            node.wait_started(TIMEOUT_S)
+            self.kafka = node.kafka
+            yield node
+        finally:
+            node.kill()
+        assert SECRET not in node.logged()
 
     def produce(self, topic: str, values: list[bytes]) -> None:
         producer = Producer({"bootstrap.servers": self.kafka, "enable.idempotence": True})
@@ -115,7 +96,7 @@ class Scenario:
 
     def wrong_settings_are_named(self) -> None:
         def refused(named: str, url: str = URL, **variables: str) -> None:
-            output = self.run(*self.serve("refused", url), fails=True, variables=variables)
+            output = self.run(*self.new_node("refused", url).arguments(), fails=True, variables=variables)
             assert named in output, output
 
         refused("bucket absent does not exist", "s3://absent")
@@ -141,25 +122,27 @@ class Scenario:
                 self.produce(topic, VALUES[:BEFORE_OUTAGE])
             with self.consumer("local", 0) as consumer:
                 self.expect(consumer, 0, COMMITTED)
-                wait_until("the commit", lambda: commits(consumer))
+                wait_until(lambda: commits(consumer), "the commit", TIMEOUT_S)
             self.run("backup", "now", "--brokers", self.kafka)
             describe = ["topic", "describe", "tiered", "--json", "--brokers", self.kafka]
-            wait_until("local retention", lambda: json.loads(self.run(*describe))["partitions"][0]["local_start"])
+            wait_until(
+                lambda: json.loads(self.run(*describe))["partitions"][0]["local_start"], "local retention", TIMEOUT_S
+            )
             with self.consumer("tiered", 0) as consumer:
                 self.expect(consumer, 0, BEFORE_OUTAGE)
 
     def an_outage_stops_no_restart_or_produce_and_skips_no_record(self) -> None:
         self.proxy.is_down = True
-        with self.node("original"), self.consumer("tiered", 0) as waiting:
+        with self.node("original") as node, self.consumer("tiered", 0) as waiting:
             for topic in ("tiered", "local"):
                 self.produce(topic, VALUES[BEFORE_OUTAGE:])
                 with self.consumer(topic, BEFORE_OUTAGE) as consumer:
                     self.expect(consumer, BEFORE_OUTAGE)
-            wait_until("the failure to show", lambda: self.metric("backup_failing"))
+            wait_until(lambda: node.metric(FAILING, TIMEOUT_S), "the failure to show", TIMEOUT_S)
             assert waiting.poll(0.5) is None
             self.proxy.is_down = False
             self.expect(waiting, 0)
-            wait_until("the backup to recover", lambda: not self.metric("backup_failing"))
+            wait_until(lambda: node.metric(FAILING, TIMEOUT_S) == 0, "the backup to recover", TIMEOUT_S)
             self.run("backup", "now", "--brokers", self.kafka)
 
     def a_restored_cluster_does_not_need_the_original_objects(self) -> None:

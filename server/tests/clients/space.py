@@ -31,7 +31,7 @@ from pathlib import Path
 from cluster.arguments import integers, names
 from cluster.history import conclude
 from cluster.network import Network, enter_own_namespaces
-from cluster.rig import PATIENCE_SECONDS
+from harness import PATIENCE_SECONDS
 from space.machine import MIB, Machine
 from space.scenario import STEPS, Scenario
 

@@ -3,12 +3,12 @@
 import os
 import random
 import sys
-import time
 
 BOOTSTRAP = (sys.argv[1:] or [os.environ.get("BOOTSTRAP", "")])[0]
 PATTERN = sys.argv[2] if len(sys.argv) > 2 else ""
 ON_JANGBU = os.environ.get("TARGET") == "jangbu"
 RUN = f"{random.randrange(1 << 32):08x}"
+WAIT_SECONDS = 30
 _tests = []
 
 
@@ -30,14 +30,6 @@ def test(name):
 def equal(got, want, what):
     if got != want:
         raise AssertionError(f"{what}: got {str(got)[:200]}, want {str(want)[:200]}")
-
-
-def wait_until(condition, what, seconds=30):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {what}")
-        time.sleep(0.02)
 
 
 def odd_records(count):

@@ -19,12 +19,12 @@ import sys
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from cluster import network
-from cluster.failed import Failed, wait_for
 from cluster.moves import Moves
-from cluster.nodes import Cluster
-from compacted import KEYS, PARTITIONS, TOPIC, Updates, create, metric, read, stale, untrue
+from cluster.nodes import BridgedCluster
+from compacted import KEYS, PARTITIONS, TOPIC, Updates, create, read, stale, untrue
 from crash import report
 from disk import Disk
+from harness import Failed, wait_until
 
 # Keys that are written once, so that there is something to send: 1,000 bytes each, which do not compress.
 LASTING = range(KEYS, KEYS + 15_000)
@@ -43,7 +43,7 @@ class Topic(Moves):
         return [TOPIC]
 
     def sent(self):
-        return sum(metric(node.http, "jangbu_compaction_transferred_bytes_total") for node in self.cluster.living())
+        return sum(node.metric("jangbu_compaction_transferred_bytes_total") for node in self.cluster.running())
 
 
 def on(*nodes):
@@ -68,15 +68,15 @@ def fill(topic):
         updates.send(key, os.urandom(1000))
     updates.producer.flush()
     set_compaction_lag(cluster.admin(), 0)
-    wait_for(lambda: all(metric(node.http, "jangbu_compaction_settled_bytes") >= LASTING_BYTES for node in cluster.nodes[:2]),
-             120, "two replicas have cleaned every lasting key")
+    wait_until(lambda: all(node.metric("jangbu_compaction_settled_bytes") >= LASTING_BYTES for node in cluster.nodes[:2]),
+               "two replicas have cleaned every lasting key", 120)
 
     # A log is purged where that gives space back: the bucket of what was written, of which the cleaned batches are a copy.
     def held():
-        return [metric(node.http, "jangbu_log_stored_bytes") for node in cluster.nodes[:2]]
+        return [node.metric("jangbu_log_stored_bytes") for node in cluster.nodes[:2]]
 
-    wait_for(lambda: max(held()) < 1.5 * LASTING_BYTES, 120,
-             lambda: f"two replicas have cleaned and purged their logs ({held()})")
+    wait_until(lambda: max(held()) < 1.5 * LASTING_BYTES,
+               lambda: f"two replicas have cleaned and purged their logs ({held()})", 120)
     updates.start()
     return updates
 
@@ -88,11 +88,11 @@ def add_and_kill(topic, kills):
     topic.begin(on(1, 2, 3))
     for kill in range(kills):
         before, more = topic.sent(), random.uniform(1, 2) * (1 << 20)
-        wait_for(lambda: topic.sent() > before + more, 60, f"something is sent before kill {kill + 1}")
+        wait_until(lambda: topic.sent() > before + more, f"something is sent before kill {kill + 1}", 60)
         if not topic.status()["moving"]:
             raise Failed(f"everything was sent before kill {kill + 1}")
         third.kill()
-        third.start(topic.cluster.list)
+        third.start()
         topic.cluster.wait_ready()
     topic.throttle(None)
     topic.wait_moved(on(1, 2, 3))
@@ -140,7 +140,7 @@ def main():
         home = pathlib.Path(disk.root)
         (home / "node.toml").write_text("retention_check_ms = 500\n")
         os.environ["JANGBU_CONFIG"] = str(home / "node.toml")
-        cluster = Cluster(options.jangbu, home)
+        cluster = BridgedCluster(options.jangbu, home)
         bad = go_through(cluster, options)
     except Failed as why:
         report("transfer", str(why))

@@ -19,11 +19,11 @@ import sys
 import time
 
 from cluster import direct, replicas
-from cluster.failed import Failed
 from cluster.history import History, conclude
 from cluster.ledger import Ledger, Observed, Record
 from cluster.load import STRICT, Load
-from cluster.rig import PATIENCE_SECONDS, Rig, Server, open_rig, until
+from cluster.rig import SMALL_MEMORY, Rig, Server, open_rig
+from harness import PATIENCE_SECONDS, Failed, wait_while
 
 VERSION_METRIC = "jangbu_metadata_version"
 # Release 0.1.0 has the first version, and does not export the metric.
@@ -37,8 +37,10 @@ class Upgrade:
         self.rig, self.released, self.versioned, self.note = rig, released, versioned, History().note
         for node in rig.nodes:
             node.binary = released
-        rig.start(rig.nodes)
+        rig.start()
         rig.settle()
+        # The one node that holds the version for all, whichever is the controller.
+        self.holder: Server | None = None
         self.load, self.serial = Load(rig), itertools.count(1)
         # The topics created along the way, and the `retention.ms` that each topic must have.
         self.ledgers: dict[direct.Partition, Ledger] = {}
@@ -62,7 +64,7 @@ class Upgrade:
                     return None
             return "no node acknowledges"
 
-        until(unwritten, f"{partition} takes a record")
+        wait_while(unwritten, f"{partition} takes a record")
 
     def wrong_config(self) -> str | None:
         for node, (topic, value) in itertools.product(self.rig.nodes, self.retention.items()):
@@ -82,7 +84,7 @@ class Upgrade:
                 self.through(node, "config", "set", "topic", name, f"retention.ms={retention}")
                 self.retention[name] = retention
             self.write_once((topic, 0))
-        until(self.wrong_config, "all nodes have the configs")
+        wait_while(self.wrong_config, "all nodes have the configs")
         self.load.progress(consumers=True)
 
     def released_version(self) -> int:
@@ -92,7 +94,7 @@ class Upgrade:
         def versions() -> set[int]:
             return {int(node.metric(VERSION_METRIC) or FIRST_VERSION) for node in exporting}
 
-        until(lambda: "it is the first" if FIRST_VERSION in versions() else None, "the release raises its version")
+        wait_while(lambda: "it is the first" if FIRST_VERSION in versions() else None, "the release raises its version")
         return max(versions(), default=FIRST_VERSION)
 
     def wrong_version(self, expected: int) -> str | None:
@@ -123,6 +125,10 @@ class Upgrade:
         if self.versioned and not self.rig.command("cluster", "health", "--can-stop", str(node.number)).returncode:
             raise Failed(f"`jangbu cluster health --can-stop` allows stopping {node} while another node is down")
 
+    def set_binary(self, node: Server, binary: str) -> None:
+        is_holding = node is self.holder and binary == self.rig.binary
+        node.binary, node.flags = binary, [*SMALL_MEMORY, *["--hold-version"] * is_holding]
+
     def install(self, node: Server, binary: str) -> None:
         self.note(f"{'roll back' if binary == self.released else 'upgrade'} {node}")
         self.wait_healthy("--can-stop", str(node.number))
@@ -130,7 +136,7 @@ class Upgrade:
         node.terminate()
         self.load.progress(consumers=True)
         self.check_cannot_stop(self.rig.others(node)[0])
-        node.binary = binary
+        self.set_binary(node, binary)
         self.rig.start([node])
         self.wait_healthy()
         self.rig.settle()
@@ -142,16 +148,17 @@ class Upgrade:
 
     def check_refused(self, node: Server) -> None:
         """Starts the old binary, which must exit or stay unready while the others go on."""
-        node.binary, end = self.released, time.monotonic() + REFUSAL_SECONDS
+        self.set_binary(node, self.released)
+        end = time.monotonic() + REFUSAL_SECONDS
         self.rig.start([node])
         while node.runs() and time.monotonic() < end:
             if node.readiness()[0]:
                 raise Failed(f"the old binary became ready as {node} at metadata version {NEW_VERSION}")
             time.sleep(0.2)
-        self.note(f"the old binary is refused: {node.readiness()[1] if node.runs() else node.last_words()[-300:]}")
+        self.note(f"the old binary is refused: {node.readiness()[1] if node.runs() else node.log_tail()[-300:]}")
         self.load.progress(consumers=True)
         self.rig.kill([node])
-        node.binary = self.rig.binary
+        self.set_binary(node, self.rig.binary)
 
     def check_no_way_back(self, node: Server) -> None:
         """The old binary takes part neither on a member's data directory nor as a new broker."""
@@ -170,10 +177,7 @@ class Upgrade:
     def run(self, rng: random.Random) -> None:
         first, second, last = rng.sample(self.rig.nodes, 3)
         old, new = self.released, self.rig.binary
-        # One node holds the version for all, whichever is the controller.
-        holder = rng.choice(self.rig.nodes)
-        options = holder.options()
-        holder.options = lambda: options + ["--hold-version"] * (holder.binary == new)
+        self.holder = rng.choice(self.rig.nodes)
         self.administer()
         old_version = self.released_version()
         # A release that has the current version leaves nothing to finalize, and is never refused.
@@ -192,7 +196,7 @@ class Upgrade:
                 self.check_new_config_refused()
         if self.versioned:
             self.rig.run("cluster", "finalize")
-            until(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
+            wait_while(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
             if is_older:
                 self.check_no_way_back(rng.choice(self.rig.nodes))
             self.administer()

@@ -19,6 +19,7 @@ import subprocess
 import sys
 import tempfile
 
+from harness import PATIENCE_SECONDS, Node
 from ports import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -95,19 +96,17 @@ async def watch(jangbu, suite):
     server = await asyncio.start_server(relay.serve, "127.0.0.1", relayed, limit=1 << 26)
     address = f"127.0.0.1:{relayed}"
     with tempfile.TemporaryDirectory() as data:
-        node = await asyncio.create_subprocess_exec(
-            jangbu, "serve", "--json", "--data", data, "--listen", f"127.0.0.1:{port}", "--advertise", address, "--http", "127.0.0.1:0",
-            "--log-filter", "error", stdout=subprocess.PIPE)
+        node = Node(jangbu, pathlib.Path(data), kafka=f"127.0.0.1:{port}", flags=["--json", "--advertise", address, "--log-filter", "error"])
+        node.start()
         try:
-            await node.stdout.readline()
+            await asyncio.to_thread(node.wait_started)
             command = CRATE if suite == "jangbu-client" else [HERE / "run.sh", address, suite]
-            environment = {**os.environ, "TARGET": "jangbu", "NODE_PID": str(node.pid), "BOOTSTRAP": address}
+            environment = {**os.environ, "TARGET": "jangbu", "NODE_PID": str(node.process.pid), "BOOTSTRAP": address}
             done = await asyncio.create_subprocess_exec(
                 *command, cwd=ROOT, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             code = await done.wait()
         finally:
-            node.terminate()
-            await node.wait()
+            await asyncio.to_thread(node.stop, PATIENCE_SECONDS)
             server.close()
     return relay.asked, code == 0
 

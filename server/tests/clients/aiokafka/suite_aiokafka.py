@@ -14,6 +14,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition  # noqa:
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic  # noqa: E402
 from aiokafka.coordinator.assignors.range import RangePartitionAssignor  # noqa: E402
 from aiokafka.errors import ProducerFenced  # noqa: E402
+from harness import attempts  # noqa: E402
 from suite import BOOTSTRAP, equal, main, odd_records, test, topic_name  # noqa: E402
 
 BASE = {"bootstrap_servers": BOOTSTRAP}
@@ -32,10 +33,9 @@ def asynchronous(name):
 
 async def until(condition, what):
     """Waits until it is so; says what was awaited when it never is."""
-    end = time.monotonic() + SECONDS / 2
-    while not await condition():
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {what}")
+    for _ in attempts(what, SECONDS / 2):
+        if await condition():
+            return
         await asyncio.sleep(0.02)
 
 

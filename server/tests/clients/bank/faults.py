@@ -6,9 +6,9 @@ import signal
 from collections.abc import Callable, Iterator, Sequence
 
 from cluster import direct, mixed_faults
-from cluster.failed import Failed
 from cluster.network import both_ways
-from cluster.rig import Rig, Server, until
+from cluster.rig import Rig, Server
+from harness import Failed, wait_while
 
 from bank.checker import Attempt, Write
 from bank.client import ClientError
@@ -62,7 +62,7 @@ class Round(mixed_faults.Round):
             self.victim = next((node for node in rig.nodes if node.number == number), self.victim)
             return None if self.victim.number == number else f"it is {number}"
 
-        until(not_found, f"a {target} is known")
+        wait_while(not_found, f"a {target} is known")
         note(f"{self.victim} is the {target} of {partition if target == 'leader' else teller.name}")
 
     def link(self) -> None:
@@ -87,14 +87,16 @@ class Round(mixed_faults.Round):
         self.note(f"pause {teller.name}")
         process = teller.client.process
         process.send_signal(signal.SIGSTOP)
-        until(lambda: self.load.waiting(t for t in others if t.commits < others[t]), "the other tellers commit")
+        wait_while(lambda: self.load.waiting(t for t in others if t.commits < others[t]), "the other tellers commit")
         process.send_signal(signal.SIGCONT)
 
     def abandon(self) -> None:
         teller = self.rng.choice(self.load.tellers)
         self.note(f"{teller.name} abandons a transaction")
         teller.abandoning.set()
-        until(lambda: self.load.waiting([teller] if teller.abandoning.is_set() else []), "a transaction is abandoned")
+        wait_while(
+            lambda: self.load.waiting([teller] if teller.abandoning.is_set() else []), "a transaction is abandoned"
+        )
 
     def rebuild(self) -> None:
         """Replaces the victim after all logs were purged, while transactions from below the log start are still open."""
@@ -105,7 +107,7 @@ class Round(mixed_faults.Round):
             bank.write_ballast([LEDGERS[0], TABLES[0]], BALLAST_MEGABYTES)
             spanning = {teller: self.begin_spanning(teller) for teller in bank.tellers}
             self.delete_ledger()
-            until(lambda: self.not_purged(since), "every node purges its logs")
+            wait_while(lambda: self.not_purged(since), "every node purges its logs")
             for teller, attempt in spanning.items():
                 teller.write(LONG_SLOT, attempt, [Write(partition, "after", 0) for partition in LEDGERS])
         bank.progress(commits=10)
@@ -142,7 +144,7 @@ class Round(mixed_faults.Round):
             self.load.starts[partition] = direct.delete_records(leader, partition)
 
         for partition in LEDGERS:
-            until(lambda partition=partition: not_deleted(partition), f"the records of {partition} are deleted")
+            wait_while(lambda partition=partition: not_deleted(partition), f"the records of {partition} are deleted")
             for teller in self.load.tellers:
                 teller.reader.positions[partition] = self.load.starts[partition]
 

@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from cluster import direct, replicas
-from cluster.failed import Failed
-from cluster.rig import PATIENCE_SECONDS, Rig, Server, until
+from cluster.rig import Rig, Server
 from confluent_kafka import Producer
+from harness import PATIENCE_SECONDS, Failed, wait_while
 
 from bank import checker
 from bank.checker import BALANCES, LEDGER, Attempt, Partition, View
@@ -52,7 +52,9 @@ class Bank:
             self.configure(direct.TOPIC, topic, CLEAN_SOON)
 
     def configure(self, kind: int, name: str, configs: dict[str, str]) -> None:
-        until(lambda: direct.set_configs(self.rig.nodes[0].kafka, kind, name, configs), f"{name!r} takes {configs}")
+        wait_while(
+            lambda: direct.set_configs(self.rig.nodes[0].kafka, kind, name, configs), f"{name!r} takes {configs}"
+        )
 
     def rush(self, seconds: float) -> None:
         """The tellers always work at the same rate."""
@@ -69,7 +71,7 @@ class Bank:
         """Waits until every teller has committed again. Readers are checked by the audit."""
         wanted = {teller: teller.commits + commits for teller in self.tellers}
         try:
-            until(lambda: self.waiting(t for t in wanted if t.commits < wanted[t]), "every teller commits")
+            wait_while(lambda: self.waiting(t for t in wanted if t.commits < wanted[t]), "every teller commits")
         except Failed:
             # An anomaly may be the reason, and says more.
             require_none(self.check_so_far())
@@ -90,7 +92,7 @@ class Bank:
         for teller in self.tellers:
             teller.resting.clear()
             teller.working.clear()
-        until(lambda: self.waiting(t for t in self.tellers if not t.resting.is_set()), "the tellers pause")
+        wait_while(lambda: self.waiting(t for t in self.tellers if not t.resting.is_set()), "the tellers pause")
         yield
         for teller in self.tellers:
             teller.reader.is_assigned = False
@@ -118,7 +120,7 @@ class Bank:
                 require_none([*stuck, *self.check_so_far()])
             return stuck[0] if stuck else None
 
-        until(unstable, f"{node} reports its offsets")
+        wait_while(unstable, f"{node} reports its offsets")
 
     def read_to(self, mark: int, reader: Reader, name: str) -> View:
         reader.is_assigned, errors, end = False, [], time.monotonic() + PATIENCE_SECONDS
@@ -136,7 +138,9 @@ class Bank:
         committed = [attempt for attempt in self.attempts.values() if attempt.is_committed()]
         for account, (attempt, write) in checker.last_balances(committed).items():
             found: list[checker.Seen] = []
-            until(lambda f=found, w=write: f.append(look_up(node, *w[:2])), f"{node} finds {account}", STABLE_SECONDS)
+            wait_while(
+                lambda f=found, w=write: f.append(look_up(node, *w[:2])), f"{node} finds {account}", STABLE_SECONDS
+            )
             yield from checker.check_records(self.attempts, f"a key lookup on {node}", found)
             if found[0].attempt < attempt:
                 yield f"{checker.LOST_COMMIT}: a key lookup on {node} returned {found[0]}, not attempt {attempt}"

@@ -12,10 +12,10 @@ import re
 import signal
 import time
 
-from cluster.failed import wait_for
 from cluster.tools import (CLUSTER, CONFIGS, CONSUME, CONSUMER_PERF, DELETE_RECORDS, FEATURES, GROUPS, LOG_DIRS, OFFSETS, PRODUCE,
                            PRODUCER_PERF, QUORUM, TOPICS, VERSIONS)
 from crash import report
+from harness import wait_until
 
 RECORDED = pathlib.Path(__file__).with_name("kafka-4.4.0-tools.txt")
 PROTOCOL_PAGE = pathlib.Path(__file__).parents[4] / "docs/reference/generated/api-versions.md"
@@ -184,7 +184,7 @@ class AdminSteps:
             return any(f" {state} " in line for line in told) and lags == [lag] * 3
 
         try:
-            wait_for(lambda: is_in("Stable", "0"), 60, f"a console consumer in {group}")
+            wait_until(lambda: is_in("Stable", "0"), f"a console consumer in {group}", 60)
             ask("live-state", "--describe", "--group", group, "--state", numbers=False)
             ask("live-members", "--describe", "--group", group, "--members", "--verbose")
             ask("live-offsets", "--describe", "--group", group)
@@ -195,7 +195,7 @@ class AdminSteps:
         finally:
             member.send_signal(signal.SIGTERM)
             member.wait(60)
-        wait_for(lambda: is_in("Empty", "0"), 60, f"nobody in {group}")
+        wait_until(lambda: is_in("Empty", "0"), f"nobody in {group}", 60)
 
     def delete_records(self):
         def delete(name, offset):

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from disk import Disk
+from harness import Failed, wait_until
 
-from cluster.failed import Failed, wait_for
 from cluster.network import run
 
 SECTOR_BYTES = 4096
@@ -52,7 +52,7 @@ class Injector:
     def hang(self) -> None:
         """After this returns, no sync makes anything durable until `delay_syncs` is called."""
         self.delay_syncs(HUNG)
-        wait_for(lambda: self.control[Field.SYNCS_RUNNING] == 0, 60, "running syncs return")
+        wait_until(lambda: self.control[Field.SYNCS_RUNNING] == 0, "running syncs return", 60)
 
     def set_quota(self, size: int) -> None:
         """Writes beyond so many more bytes fail with ENOSPC, although the file system reports free space. 0 lifts it."""

@@ -9,12 +9,12 @@ import signal
 import subprocess
 import time
 
-from cluster.failed import Failed, wait_for
 from cluster.moves import Moves
 from cluster.network import both_ways
 from cluster.wire import Connection
 from cluster.witness import Witness
 from cluster.writers import goes_on
+from harness import Failed, wait_until
 
 # What a node says whose data are lost: it may come back, as another one.
 
@@ -41,7 +41,7 @@ class Faults(Moves):
         self.cluster.network.heal()
         for node in [*self.cluster.nodes, self.cluster.extra]:
             if node and not node.runs():
-                node.start(self.cluster.list)
+                node.start()
             if node:
                 node.send(signal.SIGCONT)
         self.cluster.wait_ready()
@@ -58,7 +58,7 @@ class Faults(Moves):
         node = self.leader()
         node.kill()
         goes_on(self.writers)
-        node.start(self.cluster.list)
+        node.start()
 
     def hang(self):
         """A leader hangs for some seconds."""
@@ -73,26 +73,20 @@ class Faults(Moves):
         node = self.leader()
         node.send(signal.SIGTERM)
         goes_on(self.writers)
-        node.ended_well()
-        node.start(self.cluster.list)
+        node.expect_clean_exit()
+        node.start()
 
     def rolling(self):
         """All three are stopped and started, one after the other."""
         for node in random.sample(self.cluster.nodes, 3):
             node.terminate()
-            node.start(self.cluster.list)
+            node.start()
             self.cluster.wait_ready()
             self.cluster.wait_in_sync([*self.topics, self.witnessed])
 
-    def kill_all(self):
-        for node in self.cluster.nodes:
-            node.send(signal.SIGKILL)
-        for node in self.cluster.nodes:
-            node.process.wait()
-
     def all(self):
         """kill -9 of all three at once; they come back in any order."""
-        self.kill_all()
+        self.cluster.kill()
         self.cluster.start()
 
     # The network.
@@ -136,7 +130,7 @@ class Faults(Moves):
         self.cluster.network.cut(both_ways(one.number, [other.number]))
         try:
             goes_on(self.writers)
-            wait_for(lambda: self.idle_ones_keep_leaders(third, 3), 30, "partitions that nobody writes to have leaders")
+            wait_until(lambda: self.idle_ones_keep_leaders(third, 3), "partitions that nobody writes to have leaders", 30)
             goes_on(self.writers)
         finally:
             self.cluster.network.heal()
@@ -162,7 +156,7 @@ class Faults(Moves):
         since = node.log_end()
         self.cluster.disk.fill(leave=200 << 20)
         try:
-            wait_for(lambda: "the disk is nearly full" in node.logged(since), 20, "the node sees its disk fill up")
+            wait_until(lambda: "the disk is nearly full" in node.logged(since), "the node sees its disk fill up", 20)
             try:
                 goes_on(self.writers, 6)
                 self.said = "writing went on meanwhile"
@@ -187,7 +181,7 @@ class Faults(Moves):
         if node.runs():
             # It may still be about to exit.
             node.kill()
-        node.start(self.cluster.list)
+        node.start()
 
     def flood(self, node):
         """Writes some MB that this node must keep a copy of."""
@@ -206,9 +200,9 @@ class Faults(Moves):
         node = self.leader()
         node.terminate()
         subprocess.run(["rm", "-rf", str(node.data)], check=True)
-        node.start(self.cluster.list)
+        node.start()
         goes_on(self.writers)
-        wait_for(lambda: node.readiness()[0], 60, lambda: f"a node without its data rejoins ({node.readiness()[1]})")
+        wait_until(lambda: node.readiness()[0], lambda: f"a node without its data rejoins ({node.readiness()[1]})", 60)
 
 
 NAMES = ["kill", "isolate", "hang", "mute", "all", "stop", "link", "short", "full",

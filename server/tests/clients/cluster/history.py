@@ -6,7 +6,7 @@ import sys
 import traceback
 from collections.abc import Callable
 
-from cluster.failed import Failed
+from harness import Failed
 
 
 class History:

@@ -14,12 +14,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from harness import Failed, wait_while
 
 from cluster import replicas
 from cluster.direct import Partition
-from cluster.failed import Failed
 from cluster.ledger import NO_OFFSET, Ledger, Observed, Record, check_consumer, key_of, missing
-from cluster.rig import Rig, until
+from cluster.rig import Rig
 
 STRICT, COMPACTED, RELAXED = "strict", "compacted", "relaxed"
 TOPICS = {
@@ -201,14 +201,14 @@ class Load:
                         return f"{partition} has not {verb} record {goals[partition]}"
             return "the group has not committed" if consumers and self.commits == commits else None
 
-        until(behind, "the clients make progress")
+        wait_while(behind, "the clients make progress")
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
         self.idle.clear()
         self.writing = False
         try:
-            until(lambda: None if self.idle.is_set() else "records are in flight", "the producers finish")
+            wait_while(lambda: None if self.idle.is_set() else "records are in flight", "the producers finish")
             yield
         finally:
             self.writing = True
@@ -223,7 +223,7 @@ class Load:
                 found = (f"{p}: {text}" for p, log in logs.items() for text in check_consumer(self.ledgers[p], log))
                 return next(found, None)
 
-            until(consumer_problem, "the consumers have seen exactly the logs")
+            wait_while(consumer_problem, "the consumers have seen exactly the logs")
             acknowledged = sum(len(ledger.acknowledged) for ledger in self.ledgers.values())
             lost = sum(len(missing(ledger, ledger.acknowledged, logs[p])) for p, ledger in self.ledgers.items())
             compacted = sum(log[-1].offset + 1 - len(log) for log in logs.values() if log)

@@ -12,12 +12,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from harness import Failed, wait_while
+
 from cluster import direct, replicas
 from cluster.device import HUNG
-from cluster.failed import Failed
 from cluster.load import Load
 from cluster.network import both_ways
-from cluster.rig import Rig, Server, until
+from cluster.rig import Rig, Server
 
 # In the order in which overlapping faults begin.
 OVERLAPPING = ["full", "slow-all", "slow", "hang", "partition", "pause", "kill", "power", "power-two", "power-all"]
@@ -74,7 +75,7 @@ class Round:
                 self.load.progress()
             self.note(f"start {node}")
             self.rig.start([node])
-        self.rig.wait_ready(self.rig.nodes)
+        self.rig.wait_ready()
 
     def kill(self) -> None:
         self.note(f"kill {self.victim}")
@@ -136,7 +137,7 @@ class Round:
         victim.device.make_room()
         if victim.runs():
             self.load.progress()
-            until(
+            wait_while(
                 lambda: "neither" if victim.runs() and not victim.readiness()[0] else None, f"{victim} resumes or exits"
             )
         self.note(f"free the disk of {victim}, which {'still runs' if victim.runs() else 'is down'}")

@@ -19,9 +19,9 @@ from kafka import TopicPartition
 from kafka.admin import KafkaAdminClient
 from kafka.errors import KafkaConnectionError, NoReassignmentInProgressError
 
-from cluster.failed import Failed, wait_for
 from cluster.nodes import HEAL_AFTER
 from cluster.writers import goes_on, outgrow_one_request
+from harness import Failed, wait_until
 
 # Bytes a second for new replicas: far less than is written meanwhile, so that a move cannot end.
 SLOW = 100
@@ -43,7 +43,7 @@ class Moves:
         yield node
         if dead:
             node.kill()
-            wait_for(lambda: node.number in self.status()["dead"], SOON, "a broker that was killed is known to be dead")
+            wait_until(lambda: node.number in self.status()["dead"], "a broker that was killed is known to be dead", SOON)
         else:
             self.command("drain", node)
             self.hold_nothing(node)
@@ -77,20 +77,20 @@ class Moves:
         return sum(node.number in brokers for brokers in self.replicas().values())
 
     def hold_nothing(self, node):
-        wait_for(lambda: not self.held(node), METADATA_LAG,
-                 lambda: f"broker {node.number} holds no replicas (it has {self.held(node)})")
+        wait_until(lambda: not self.held(node),
+                   lambda: f"broker {node.number} holds no replicas (it has {self.held(node)})", METADATA_LAG)
 
     def add(self, node):
         if not json.loads(self.command("add", node, "--json"))["moved"]:
             raise Failed("`jangbu cluster add` moved nothing")
-        wait_for(lambda: self.held(node), METADATA_LAG, f"broker {node.number} holds replicas")
+        wait_until(lambda: self.held(node), f"broker {node.number} holds replicas", METADATA_LAG)
 
     # Moves, and crashes while they are under way.
 
     def throttle(self, rate):
         """What each broker may send to new replicas a second; None: as much as it likes."""
         kind, admin = AlterConfigOpType.DELETE if rate is None else AlterConfigOpType.SET, self.cluster.admin()
-        for node in self.cluster.living():
+        for node in self.cluster.running():
             entry = ConfigEntry(RATE, str(rate or 0), incremental_operation=kind)
             change = ConfigResource(ConfigResource.Type.BROKER, str(node.number), incremental_configs=[entry])
             admin.incremental_alter_configs([change])[change].result(SOON)
@@ -98,7 +98,7 @@ class Moves:
     def reassign(self, wanted):
         """AlterPartitionReassignments: {(topic, partition): brokers, or None to turn it back}."""
         # A client does not ask a node that is down for long, but it may ask it.
-        admin = KafkaAdminClient(bootstrap_servers=[node.kafka for node in self.cluster.living()])
+        admin = KafkaAdminClient(bootstrap_servers=[node.kafka for node in self.cluster.running()])
         asked = {TopicPartition(*place): brokers for place, brokers in wanted.items()}
         for attempt in range(10):
             try:
@@ -125,8 +125,8 @@ class Moves:
         def elsewhere():
             return {place: brokers for place, brokers in self.replicas().items() if brokers != wanted[place]}
 
-        wait_for(lambda: not elsewhere() and not self.status()["moving"], SOON,
-                 lambda: f"everything has moved ({list(elsewhere().items())[:3]} instead of {list(wanted.items())[:3]})")
+        wait_until(lambda: not elsewhere() and not self.status()["moving"],
+                   lambda: f"everything has moved ({list(elsewhere().items())[:3]} instead of {list(wanted.items())[:3]})", SOON)
         if in_sync:
             self.cluster.wait_in_sync(self.everything())
 
@@ -152,7 +152,7 @@ class Moves:
         victim.kill()
         goes_on(self.writers)
         self.old_or_new(old, new)
-        victim.start(self.cluster.list)
+        victim.start()
         self.cluster.wait_ready()
         if slowly:
             self.throttle(None)
@@ -172,7 +172,7 @@ class Moves:
             raise Failed(f"moves were not turned back: {refused}")
         gone = {(place.topic, place.partition) for place in refused}
         self.wait_moved({place: new[place] if place in gone else brokers for place, brokers in old.items()}, in_sync=False)
-        target.start(self.cluster.list)
+        target.start()
         self.cluster.wait_ready()
         self.throttle(None)
         self.begin(old)
@@ -180,7 +180,7 @@ class Moves:
 
     def controller(self):
         number = self.status()["controller"]
-        return next(node for node in self.cluster.living() if node.number == number)
+        return next(node for node in self.cluster.running() if node.number == number)
 
     def moves(self):
         """Moves under way, and kill -9 of the leader, the new replicas, the controller: early, and at any moment."""
@@ -204,7 +204,7 @@ class Moves:
             self.hold_nothing(node)
             goes_on(self.writers)
             node.terminate()
-            node.start(self.cluster.list)
+            node.start()
             self.cluster.wait_ready()
             self.hold_nothing(node)
             broker = next(b for b in self.status()["brokers"] if b["id"] == node.number)
@@ -222,7 +222,7 @@ class Moves:
         signal.signal(signal.SIGINT, signal.default_int_handler)
         command = [node.binary, "cluster", "drain", str(node.number), "--brokers", self.cluster.bootstrap]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as draining:
-            wait_for(lambda: self.status()["moving"], SOON, "a broker drains")
+            wait_until(lambda: self.status()["moving"], "a broker drains", SOON)
             goes_on(self.writers)
             draining.send_signal(signal.SIGINT)
         self.command("drain", node, "--cancel")
@@ -233,7 +233,7 @@ class Moves:
 
     def level(self):
         """Each broker holds as much as every other, and one more at most."""
-        held = {node.number: self.held(node) for node in self.cluster.living()}
+        held = {node.number: self.held(node) for node in self.cluster.running()}
         if max(held.values()) - min(held.values()) > 1:
             raise Failed(f"after `jangbu cluster rebalance` the brokers hold {held}")
         leads = {(t, p.id): (p.leader, p.replicas[0]) for t in self.everything() for p in self.cluster.partitions(t)}
@@ -247,13 +247,13 @@ class Moves:
             node = self.leader()
             node.kill()
             goes_on(self.writers)
-            wait_for(lambda: not self.held(node), HEAL_AFTER + SOON,
-                     lambda: f"the replicas of a dead broker are rebuilt ({self.held(node)} are left)")
+            wait_until(lambda: not self.held(node),
+                       lambda: f"the replicas of a dead broker are rebuilt ({self.held(node)} are left)", HEAL_AFTER + SOON)
             self.cluster.wait_in_sync(self.everything())
-            wait_for(lambda: self.held(fourth) == len(self.replicas()), SOON,
-                     lambda: f"broker {fourth.number} gets all {len(self.replicas())} replicas (it has {self.held(fourth)})")
+            wait_until(lambda: self.held(fourth) == len(self.replicas()),
+                       lambda: f"broker {fourth.number} gets all {len(self.replicas())} replicas (it has {self.held(fourth)})", SOON)
             goes_on(self.writers)
-            node.start(self.cluster.list)
+            node.start()
             self.cluster.wait_ready()
             self.add(node)
             goes_on(self.writers)
@@ -263,7 +263,7 @@ class Moves:
         node = self.cluster.extra
         if node:
             self.throttle(None)
-            wait_for(lambda: not self.status()["moving"], SOON, "what was under way has moved")
+            wait_until(lambda: not self.status()["moving"], "what was under way has moved", SOON)
             for broker in self.status()["brokers"]:
                 if broker["draining"] and broker["id"] != node.number:
                     self.command("drain", next(n for n in self.cluster.nodes if n.number == broker["id"]), "--cancel")

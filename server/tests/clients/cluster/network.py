@@ -10,9 +10,8 @@ cut by itself. Clients reach every node at any time.
 import ctypes
 import os
 import subprocess
-import time
 
-from cluster.failed import Failed
+from harness import Failed, wait_until
 
 NEW_MOUNTS, NEW_NETWORK = 0x00020000, 0x40000000
 CLIENTS = "10.99.0.254"
@@ -51,12 +50,8 @@ class Place:
 
     def wait_for_namespace(self):
         mine, theirs = "/proc/self/ns/net", f"/proc/{self.holder.pid}/ns/net"
-        end = time.monotonic() + 10
-        while self.holder.poll() is None and time.monotonic() < end:
-            if os.readlink(mine) != os.readlink(theirs):
-                return
-            time.sleep(0.005)
-        raise Failed("a node got no network namespace")
+        wait_until(lambda: self.holder.poll() is None and os.readlink(mine) != os.readlink(theirs),
+                   "a node gets its network namespace", 10, pause=0.005)
 
     def run(self, *command, given=None):
         run(*self.enter, *command, given=given)

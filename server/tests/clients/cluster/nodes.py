@@ -1,140 +1,66 @@
-"""The nodes, and what they say of themselves over the Kafka protocol."""
+"""The cluster of cluster.py, and its state according to the Kafka protocol."""
 
-import json
 import pathlib
 import random
 import shutil
 import signal
-import subprocess
 import time
-import urllib.error
-import urllib.request
 
 from confluent_kafka.admin import AdminClient
 
-from cluster.failed import Failed, wait_for
 from cluster.network import Network
 from disk import Disk
+from harness import Cluster, Node, wait_until
 
 # Seconds after which a dead broker's replicas are rebuilt, on a fourth node if there is one. Longer than a fault lasts.
 HEAL_AFTER = 20
 
 
-class Node:
-    """One `jangbu serve` of the cluster, always at the same place and on the same data."""
-
-    def __init__(self, binary, number, home, place, data):
-        self.binary, self.number, self.place, self.data = binary, number, place, pathlib.Path(data)
-        self.kafka, self.http, self.peer = (f"{place.address}:{port}" for port in (9092, 9600, 9093))
-        self.log, self.process = home / f"node{number}.log", None
-        # Where it asks for its id, when it has joined the others.
-        self.joins = None
-
-    def launcher(self):
-        """The command that the binary runs under."""
-        return self.place.enter
-
-    def options(self):
-        return ["--heal-after", f"{HEAL_AFTER}s"]
-
-    def start(self, cluster):
-        """Starts it with the nodes that `--cluster` lists."""
-        command = [*self.launcher(), self.binary, "serve", "--data", str(self.data), *self.options()]
-        command += ["--listen", self.kafka, "--http", self.http]
-        command += ["--join", self.joins, "--peer-listen", self.peer] if self.joins else [
-            "--node", str(self.number), "--cluster", cluster]
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=log)
-
-    def send(self, number):
-        self.process.send_signal(number)
-
-    def kill(self):
-        # Another thread may restart the node as soon as it has exited.
-        process = self.process
-        process.kill()
-        process.wait()
-
-    def terminate(self):
-        """Stops it as an operator does; it must end well."""
-        self.send(signal.SIGTERM)
-        self.ended_well()
-
-    def ended_well(self):
-        code = self.process.wait(30)
-        if code:
-            raise Failed(f"node {self.number} ended with {code} after SIGTERM")
-
-    def runs(self):
-        return self.process is not None and self.process.poll() is None
-
-    def verify(self):
-        """What `jangbu inspect verify` has against its store, when it has stopped."""
-        done = subprocess.run([self.binary, "inspect", "verify", str(self.data)], stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, timeout=600)
-        return f"`jangbu inspect verify` ended with {done.returncode}: {done.stdout[-500:]}" if done.returncode else None
-
-    def batches(self, topic, partition):
-        """The batches of a partition in the stopped node's store, without the log's other entries."""
-        command = [self.binary, "inspect", "dump", str(self.data), "--topic", topic, "--partition", str(partition), "--json"]
-        out = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-        return [entry for entry in map(json.loads, out.splitlines()) if entry["kind"] == "batch"]
-
-    def readiness(self):
-        """What /readyz says: whether the node is ready, and in words what it waits for."""
-        try:
-            with urllib.request.urlopen(f"http://{self.http}/readyz", timeout=2) as answer:
-                return answer.status == 200, answer.read().decode()
-        except urllib.error.HTTPError as error:
-            return False, error.read().decode()
-        except OSError as error:
-            return False, str(error)
-
-    def logged(self, since=0):
-        """What it has logged, from a position on."""
-        with open(self.log, errors="replace") as log:
-            log.seek(since)
-            return log.read()
-
-    def log_end(self):
-        return self.log.stat().st_size
+def addresses(place):
+    """The arguments of `Node` for the default ports in a network namespace."""
+    return {name: f"{place.address}:{port}" for name, port in (("kafka", 9092), ("http", 9600), ("peer", 9093))}
 
 
-class Cluster:
+class BridgedCluster(Cluster):
     """Three nodes, and a fourth while a case needs it. The last one's data lie on a file system of their own, which can be
     filled up."""
 
     def __init__(self, binary, home):
-        self.network, self.disk, self.home, self.extra = Network(), Disk("cluster-disk-"), home, None
+        self.binary, self.home, self.extra = binary, home, None
+        self.network, self.disk = Network(), Disk("cluster-disk-")
         self.disk.mount()
-        data = {1: home / "node1", 2: home / "node2", 3: f"{self.disk.root}/node3"}
-        self.nodes = [Node(binary, n, home, self.network.place(n), data[n]) for n in (1, 2, 3)]
-        self.list = ",".join(f"{n.number}@{n.peer}" for n in self.nodes)
-        self.bootstrap = ",".join(n.kafka for n in self.nodes)
+        data = {1: home / "node1", 2: home / "node2", 3: pathlib.Path(self.disk.root, "node3")}
+        super().__init__([self.new_node(number, data[number]) for number in data])
         self.on_disk = self.nodes[2]
 
+    def new_node(self, number, data):
+        place = self.network.place(number)
+        return Node(self.binary, data, self.home / f"node{number}.log", number=number, launcher=place.enter,
+                    flags=["--heal-after", f"{HEAL_AFTER}s"], **addresses(place))
+
     def start(self, nodes=None):
-        nodes = list(nodes or self.nodes)
+        """Starts them in a random order."""
+        nodes = list(self.nodes if nodes is None else nodes)
         random.shuffle(nodes)
         for node in nodes:
-            node.start(self.list)
+            node.start()
             time.sleep(random.choice([0, 0.2]))
 
     def join(self):
         """A fourth node joins the three; the controller gives it its id."""
         number = len(self.nodes) + 1
-        node = Node(self.nodes[0].binary, number, self.home, self.network.place(number), self.home / f"node{number}")
+        node = self.new_node(number, self.home / f"node{number}")
         node.joins, self.extra = self.nodes[0].peer, node
-        node.start(self.list)
-        wait_for(lambda: node.readiness()[0], 60, lambda: f"a node joins ({node.readiness()[1]})")
-        host = node.place.address
+        node.start()
+        wait_until(lambda: node.readiness()[0], lambda: f"a node joins ({node.readiness()[1]})", 60)
+        host = self.network.place(number).address
         ids = {}
 
         def is_known():
             ids.update((b.host, b.id) for b in self.brokers())
             return host in ids
 
-        wait_for(is_known, 60, "a node that has joined is known")
+        wait_until(is_known, "a node that has joined is known", 60)
         node.number = ids[host]
         return node
 
@@ -143,23 +69,21 @@ class Cluster:
         self.extra = None
         shutil.rmtree(node.data)
 
-    def living(self):
+    def running(self):
         """All nodes that run."""
         return [node for node in [*self.nodes, self.extra] if node and node.runs()]
 
     def brokers(self):
         return self.admin().list_topics(timeout=30).brokers.values()
 
-    def others(self, node):
-        return [other for other in self.nodes if other is not node]
-
     def admin(self):
         return AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
 
-    def wait_ready(self, seconds=60):
-        nodes = [node for node in [*self.nodes, self.extra] if node]
-        wait_for(lambda: all(n.readiness()[0] for n in nodes), seconds,
-                 lambda: f"/readyz of all nodes ({[n.readiness()[1] for n in nodes]})")
+    def wait_ready(self, nodes=None, seconds=60):
+        """Does not require the nodes to run yet: a Kafka node's process appears some time after its start."""
+        nodes = nodes or [node for node in [*self.nodes, self.extra] if node]
+        wait_until(lambda: all(n.readiness()[0] for n in nodes),
+                   lambda: f"/readyz of all nodes ({[n.readiness()[1] for n in nodes]})", seconds)
 
     def partitions(self, topic):
         return self.admin().list_topics(topic, timeout=30).topics[topic].partitions.values()
@@ -176,8 +100,8 @@ class Cluster:
                 if p.leader <= 0 or len(p.isrs) != len(p.replicas)]
 
     def wait_in_sync(self, topics, seconds=60):
-        wait_for(lambda: not self.out_of_sync(topics), seconds,
-                 lambda: f"all replicas in sync ({'; '.join(self.out_of_sync(topics)[:3])})")
+        wait_until(lambda: not self.out_of_sync(topics),
+                   lambda: f"all replicas in sync ({'; '.join(self.out_of_sync(topics)[:3])})", seconds)
 
     def led(self, topics):
         """How many partitions each node leads."""
@@ -190,16 +114,16 @@ class Cluster:
 
     def stop(self):
         self.network.heal()
-        nodes = self.living()
+        nodes = self.running()
         for node in nodes:
             node.send(signal.SIGCONT)
             node.send(signal.SIGTERM)
         for node in nodes:
-            node.ended_well()
+            node.expect_clean_exit()
 
     def remove(self):
         """What is left of it, however it went."""
-        for node in self.living():
+        for node in self.running():
             node.kill()
         self.network.remove()
         self.disk.remove()

@@ -6,7 +6,7 @@ import signal
 import socket
 import subprocess
 
-from cluster.nodes import Cluster
+from cluster.nodes import BridgedCluster
 from ports import free_ports
 
 SCRIPT = pathlib.Path(__file__).parent.parent / "reference" / "kafka.sh"
@@ -15,11 +15,12 @@ SCRIPT = pathlib.Path(__file__).parent.parent / "reference" / "kafka.sh"
 class ReferenceNode:
     """One broker that is a controller too."""
 
-    def __init__(self, number, home, port):
+    def __init__(self, number, home, port, quorum):
         self.number, self.home, self.kafka, self.begun = number, home / f"kafka{number}", f"127.0.0.1:{port}", False
+        self.quorum = quorum
 
-    def start(self, quorum, *settings):
-        env = {**os.environ, "KAFKA_NODE": str(self.number), "KAFKA_QUORUM": quorum, "KAFKA_REPLICAS": "3",
+    def start(self, *settings):
+        env = {**os.environ, "KAFKA_NODE": str(self.number), "KAFKA_QUORUM": self.quorum, "KAFKA_REPLICAS": "3",
                "KAFKA_PORT": self.kafka.split(":")[1], "KAFKA_HEAP": "400m"}
         verb, self.begun = "restart" if self.begun else "start", True
         subprocess.Popen([SCRIPT, verb, self.home, *settings], env=env, stdout=subprocess.DEVNULL)
@@ -49,13 +50,13 @@ class ReferenceNode:
             return False, str(error)
 
 
-class Reference(Cluster):
-    """What a Cluster is, of Kafka's nodes; their network is not cut and their disks are not filled."""
+class Reference(BridgedCluster):
+    """What a BridgedCluster is, of Kafka's nodes; their network is not cut and their disks are not filled."""
 
     def __init__(self, home):
         ports = free_ports(6)
-        self.nodes = [ReferenceNode(n, home, port) for n, port in zip((1, 2, 3), ports)]
-        self.list = ",".join(f"{n}@127.0.0.1:{port}" for n, port in zip((1, 2, 3), ports[3:]))
+        quorum = ",".join(f"{n}@127.0.0.1:{port}" for n, port in zip((1, 2, 3), ports[3:]))
+        self.nodes = [ReferenceNode(n, home, port, quorum) for n, port in zip((1, 2, 3), ports)]
         self.bootstrap, self.extra = ",".join(n.kafka for n in self.nodes), None
 
     def stop(self):

@@ -3,13 +3,13 @@
 import random
 from collections.abc import Mapping, Sequence
 
+from harness import Failed, wait_while
 from kafka.record import MemoryRecords
 
 from cluster import direct
 from cluster.direct import Partition
-from cluster.failed import Failed
 from cluster.ledger import Ledger, Record, check_replicas, key_of
-from cluster.rig import Rig, Server, until
+from cluster.rig import Rig, Server
 
 
 def value_of(number: int) -> bytes:
@@ -54,7 +54,7 @@ def not_led(rig: Rig, leaders: Mapping[Partition, Server]) -> str | None:
 
 
 def move_leaders(rig: Rig, leaders: Mapping[Partition, Server]) -> None:
-    until(lambda: not_led(rig, leaders), "leadership moves")
+    wait_while(lambda: not_led(rig, leaders), "leadership moves")
 
 
 def read_node(rig: Rig, node: Server, partitions: Sequence[Partition]) -> dict[Partition, list[bytes]]:
@@ -69,7 +69,7 @@ def read_node(rig: Rig, node: Server, partitions: Sequence[Partition]) -> dict[P
             found[partition] = list(direct.batches(node.kafka, partition))
         return None
 
-    until(unread, f"{node} leads and serves all records")
+    wait_while(unread, f"{node} leads and serves all records")
     return found
 
 

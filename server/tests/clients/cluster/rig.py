@@ -3,109 +3,51 @@
 import contextlib
 import json
 import shutil
-import signal
 import subprocess
 import tempfile
-import time
-import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from harness import PATIENCE_SECONDS, Cluster, Failed, Node, wait_while
+
 from cluster import direct
 from cluster.device import Device, build_library
-from cluster.failed import Failed
 from cluster.network import Network, Place, enter_own_namespaces
-from cluster.nodes import Node
+from cluster.nodes import addresses
 
-# The bound on anything that must happen eventually. It is generous because tests share the machine.
-PATIENCE_SECONDS = 120
 WEEK_MS = 7 * 24 * 3600 * 1000
-
-
-def until(problem: Callable[[], str | None], what: str, seconds: float = PATIENCE_SECONDS) -> None:
-    """Polls until `problem` returns nothing. A node that does not respond counts as a problem."""
-    end, pause = time.monotonic() + seconds, 0.05
-    while True:
-        try:
-            found = problem()
-        except OSError as error:
-            found = f"{type(error).__name__}: {error}"
-        if not found:
-            return
-        if time.monotonic() > end:
-            raise Failed(f"{what}: not within {seconds} s: {found}")
-        time.sleep(pause)
-        pause = min(0.5, pause * 1.5)
+# Small memtables and caches, so that a light load reaches SST files.
+SMALL_MEMORY = ("--memory", "64MiB")
 
 
 class Server(Node):
     """A node with a disk that can fail."""
 
-    def __init__(self, binary: str, home: Path, place: Place, device: Device) -> None:
-        super().__init__(binary, place.number, home, place, f"{device.root}/data")
-        self.device = device
+    def __init__(self, binary: str, home: Path, place: Place, device: Device, flags: Sequence[str]) -> None:
+        data, log = Path(device.root, "data"), home / f"node{place.number}.log"
+        launcher = [*place.enter, *device.wrapper]
+        super().__init__(binary, data, log, number=place.number, flags=flags, launcher=launcher, **addresses(place))
+        self.place, self.device = place, device
 
-    def __str__(self) -> str:
-        return f"node {self.number} ({self.log.name})"
-
-    def launcher(self) -> list[str]:
-        return [*self.place.enter, *self.device.wrapper]
-
-    def options(self) -> list[str]:
-        # Small memtables and caches, so that a light load reaches SST files.
-        return ["--memory", "64MiB"]
-
-    def start(self, cluster: str) -> None:
+    def start(self) -> None:
         self.device.forget_process()
-        super().start(cluster)
-
-    def last_words(self) -> str:
-        return " ".join(self.logged(max(0, self.log_end() - 600)).split())
-
-    def get(self, path: str) -> str:
-        with urllib.request.urlopen(f"http://{self.http}{path}", timeout=10) as response:
-            return str(response.read().decode())
-
-    def metric(self, name: str) -> float | None:
-        """The sum of the metric's series, if it has any."""
-        lines = self.get("/metrics").splitlines()
-        values = [float(line.split()[-1]) for line in lines if line.startswith((f"{name} ", f"{name}{{"))]
-        return sum(values) if values else None
+        super().start()
 
 
-class Rig:
+class Rig(Cluster[Server]):
     """The cluster. `binary` runs the operator's commands, and the nodes unless their own `binary` is changed."""
 
     def __init__(self, binary: str, home: Path, cleanup: contextlib.ExitStack) -> None:
         self.binary, self.home, self.network = binary, home, Network()
         cleanup.callback(self.network.remove)
         library = build_library(home)
-        self.nodes: list[Server] = []
+        nodes = []
         for number in (1, 2, 3):
             device = Device(library)
             cleanup.callback(device.remove)
-            self.nodes.append(Server(binary, home, self.network.place(number), device))
-        cleanup.callback(self.kill, self.nodes)
-        self.list = ",".join(f"{node.number}@{node.peer}" for node in self.nodes)
-        self.bootstrap = ",".join(node.kafka for node in self.nodes)
-
-    def others(self, node: Server) -> list[Server]:
-        return [other for other in self.nodes if other is not node]
-
-    def running(self) -> list[Server]:
-        return [node for node in self.nodes if node.runs()]
-
-    def start(self, nodes: Sequence[Server]) -> None:
-        for node in nodes:
-            if not node.runs():
-                node.start(self.list)
-
-    def kill(self, nodes: Sequence[Server]) -> None:
-        started = [node for node in nodes if node.process]
-        for node in started:
-            node.send(signal.SIGKILL)
-        for node in started:
-            node.process.wait()
+            nodes.append(Server(binary, home, self.network.place(number), device, SMALL_MEMORY))
+        super().__init__(nodes)
+        cleanup.callback(self.kill)
 
     def cut_power(self, nodes: Sequence[Server]) -> None:
         """The nodes lose what they have not synced. They die first, because a sync during a cut may lie (disk.py)."""
@@ -131,23 +73,13 @@ class Rig:
         return done.stdout
 
     def controller(self) -> Server:
-        controller = json.loads(self.run("cluster", "status", "--json"))["controller"]
-        return next(node for node in self.nodes if node.number == controller)
+        return self.node(json.loads(self.run("cluster", "status", "--json"))["controller"])
 
     def create_topic(self, topic: str, leaders: Sequence[Server], configs: Mapping[str, str] | None = None) -> None:
         """Creates a topic on all nodes, with one partition for each preferred leader."""
         replicas = [[node.number for node in (leader, *self.others(leader))] for leader in leaders]
         address = self.running()[0].kafka
-        until(lambda: None if direct.create_topic(address, topic, replicas, configs or {}) else "an error", topic)
-
-    def not_ready(self, nodes: Sequence[Server]) -> str | None:
-        for node in nodes:
-            if not node.runs():
-                raise Failed(f"{node} exited with {node.process.returncode}: {node.last_words()}")
-            ready, reason = node.readiness()
-            if not ready:
-                return f"{node} is not ready: {reason.strip()}"
-        return None
+        wait_while(lambda: None if direct.create_topic(address, topic, replicas, configs or {}) else "an error", topic)
 
     def not_settled(self) -> str | None:
         if problem := self.not_ready(self.nodes):
@@ -160,14 +92,11 @@ class Rig:
         status = self.command("cluster", "status", "--json")
         return status.stderr if status.returncode else json.loads(status.stdout)["moving"] and "replicas are moving"
 
-    def wait_ready(self, nodes: Sequence[Server]) -> None:
-        until(lambda: self.not_ready(nodes), "the nodes become ready")
-
     def settle(self) -> None:
-        until(self.not_settled, "every partition has a leader and three replicas in sync")
+        wait_while(self.not_settled, "every partition has a leader and three replicas in sync")
 
-    def until(self, problem: Callable[[], str | None], what: str) -> None:
-        until(problem, what)
+    def wait_while(self, problem: Callable[[], str | None], what: str) -> None:
+        wait_while(problem, what)
 
     def wait_healthy(self, may_have_failing_disk: bool = False) -> None:
         def not_healthy() -> str | None:
@@ -183,10 +112,12 @@ class Rig:
             is_expected = may_have_failing_disk and reasons and all(each.startswith("failing disk") for each in reasons)
             return None if is_expected else str(findings)
 
-        self.until(not_healthy, "the cluster is healthy")
+        self.wait_while(not_healthy, "the cluster is healthy")
 
     def configure(self, configs: Mapping[str, str]) -> None:
-        self.until(lambda: direct.set_configs(self.running()[0].kafka, direct.BROKER, "", configs), f"{configs} is set")
+        self.wait_while(
+            lambda: direct.set_configs(self.running()[0].kafka, direct.BROKER, "", configs), f"{configs} is set"
+        )
 
     def scrub(self, node: Server) -> None:
         """Waits for one whole pass on the node, which a running node's counter shows by rising twice."""
@@ -199,7 +130,7 @@ class Rig:
             return None if counts[-1] >= min(counts) + 2 else f"{counts[-1]} passes"
 
         self.configure({"jangbu.scrub.interval.ms": "200", "jangbu.scrub.rate.bytes.per.second": str(1 << 30)})
-        self.until(unfinished, f"{node} completes a scrub")
+        self.wait_while(unfinished, f"{node} completes a scrub")
         self.configure({"jangbu.scrub.interval.ms": str(WEEK_MS)})
 
     def replace_disk(self, node: Server) -> None:
@@ -230,7 +161,7 @@ def open_rig(binary: str, name: str) -> Iterator[Rig]:
             if panics := rig.panics():
                 raise Failed(panics[0])
         except BaseException:
-            rig.kill(rig.nodes)
+            rig.kill()
             for node in rig.nodes:
                 with contextlib.suppress(OSError):
                     shutil.copytree(node.data, node.log.with_suffix(".data"))

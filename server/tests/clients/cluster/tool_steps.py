@@ -8,10 +8,10 @@ import json
 import re
 import time
 
-from cluster.failed import wait_for
 from cluster.tools import CONFIGS, ELECT, LOG_DIRS, REASSIGN, TOPICS
 from cluster.writers import goes_on, outgrow_one_request
 from crash import report
+from harness import wait_until
 
 # Where the three partitions of each topic are put.
 FIRST, SECOND = [[1, 2], [2, 3], [3, 1]], [[2, 3], [3, 1], [1, 2]]
@@ -164,7 +164,7 @@ class Steps:
         self.expect("execute-with-a-log-dir", (code, lines[-1:]), 0,
                     f"Successfully started moving log directory to {directory} for replica {topic}-0 with broker 2")
         done = {f"Reassignment of partition {topic}-0 is completed.", f"Reassignment of replica {topic}-0-2 completed successfully."}
-        wait_for(lambda: done <= set(self.verify(assignment)[1]), MOVED_WITHIN, "--verify reports the log directory")
+        wait_until(lambda: done <= set(self.verify(assignment)[1]), "--verify reports the log directory", MOVED_WITHIN)
         self.expect("topics-delete-log-dirs", self.tools.run(TOPICS, "--delete", "--topic", topic), 0)
 
     def configs(self, name, rate, brokers=(), replicas=()):
@@ -226,8 +226,8 @@ class Steps:
 
         self.expect("cancel", cancelled(), 0,
                     f"Successfully cancelled partition reassignments for: {','.join(self.names())}", *self.cleared(NO_MOVES))
-        wait_for(lambda: self.tools.run(REASSIGN, "--list")[1] == ["No partition reassignments found."], MOVED_WITHIN,
-                 "no moves after --cancel")
+        wait_until(lambda: self.tools.run(REASSIGN, "--list")[1] == ["No partition reassignments found."],
+                   "no moves after --cancel", MOVED_WITHIN)
         self.expect("cancel-again", cancelled(), 0, "None of the specified partition reassignments are active.",
                     *self.cleared(NO_MOVES))
         self.configs("after-cancel", None)
@@ -312,7 +312,7 @@ class Steps:
         try:
             self.check_without(node)
         finally:
-            node.start(self.cluster.list)
+            node.start()
         self.cluster.wait_ready()
         self.cluster.wait_in_sync(["one", "two", *self.written])
         got = self.tools.run(ELECT, "--election-type", "preferred", "--all-topic-partitions")

@@ -6,7 +6,7 @@ import time
 from kafka import KafkaProducer
 from kafka.net.manager import KafkaConnectionManager
 
-from cluster.failed import wait_for
+from harness import wait_until
 
 # A node that hangs answers nothing: how long a client waits for it is the client's. librdkafka's default is a minute, and
 # kafka-python waits ten seconds for a new connection to answer, which it opens to ask the same node who leads.
@@ -68,15 +68,15 @@ def goes_on(writers, seconds=60):
     def behind():
         return [partition for partition, count in counts(writers).items() if count < goals[partition]]
 
-    wait_for(lambda: not behind(), seconds,
-             lambda: "writing goes on in " + ", ".join(f"{topic}-{p}" for topic, p in behind()))
+    wait_until(lambda: not behind(),
+               lambda: "writing goes on in " + ", ".join(f"{topic}-{p}" for topic, p in behind()), seconds)
     return time.monotonic() - began
 
 
 def outgrow_one_request(writers):
     """Waits until a throttle can hold back every partition: it delays only the requests after the first."""
-    wait_for(lambda: min(counts(writers).values()) >= OVER_ONE_REQUEST, 300,
-             lambda: f"every partition has {OVER_ONE_REQUEST} records ({counts(writers)})")
+    wait_until(lambda: min(counts(writers).values()) >= OVER_ONE_REQUEST,
+               lambda: f"every partition has {OVER_ONE_REQUEST} records ({counts(writers)})", 300)
 
 
 class Gaps(threading.Thread):

@@ -16,7 +16,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 JARS = sys.argv.pop(1)
 
 from ports import free_port  # noqa: E402
-from suite import BOOTSTRAP, equal, main, test, topic_name, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from suite import BOOTSTRAP, equal, main, test, topic_name  # noqa: E402
 
 SECONDS = 180
 TOPIC = topic_name("lines")

@@ -8,8 +8,8 @@ import shutil
 from pathlib import Path
 
 from cluster.device import SECTOR_BYTES
-from cluster.failed import Failed
 from cluster.rig import Server
+from harness import Failed
 
 FAMILIES = ["bucket", "meta", "default", "keys", "compacted"]
 PATTERNS = {

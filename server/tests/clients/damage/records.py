@@ -10,9 +10,9 @@ from typing import NamedTuple, TypeVar
 
 from cluster import direct
 from cluster.direct import Partition
-from cluster.failed import Failed
 from cluster.rig import Server
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from harness import Failed
 from kafka.record import MemoryRecords
 
 from damage.loopback import Loopback
@@ -90,7 +90,7 @@ class Records:
                 return str(error)
             return None
 
-        rig.until(not_committed, "an offset is committed")
+        rig.wait_while(not_committed, "an offset is committed")
 
     def send(self, rig: Loopback, producer: Producer, draw: random.Random, to: list[Partition], aborts: bool) -> None:
         # librdkafka reports no offset for a batch whose success it infers from a later one, which directly follows it.
@@ -153,7 +153,7 @@ class Records:
                         left.pop(partition, None)
             for partition, records in served.items():
                 self.compare(partition, records, with_aborted=False)
-            rig.until(lambda: self.check_offsets(consumer, rig.patience), "the committed offsets are served")
+            rig.wait_while(lambda: self.check_offsets(consumer, rig.patience), "the committed offsets are served")
 
         rig.note("consume")
         with_consumer(rig, work)
@@ -206,5 +206,5 @@ class Records:
                 left.pop()
             return None
 
-        rig.until(unread, f"{node} leads and serves everything")
+        rig.wait_while(unread, f"{node} leads and serves everything")
         self.consume(rig)

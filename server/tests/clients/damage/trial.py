@@ -7,8 +7,8 @@ import random
 import signal
 from typing import NamedTuple
 
-from cluster.failed import Failed
 from cluster.rig import Server
+from harness import Failed
 
 from damage.files import DAMAGES, FILES, inflict
 from damage.loopback import Loopback
@@ -35,7 +35,7 @@ random.Random(0).shuffle(CASES)
 def populate(rig: Loopback) -> Records:
     """Leaves stopped nodes with SST files in every column family."""
     records, draw = Records(), random.Random(0)
-    rig.start(rig.nodes)
+    rig.start()
     rig.wait_healthy()
     internal = {"offsets.topic.num.partitions": "2", "transaction.state.log.num.partitions": "2"}
     rig.configure(internal | {"log.cleaner.backoff.ms": "500"})
@@ -48,14 +48,14 @@ def populate(rig: Loopback) -> Records:
         return next((str(node) for node in rig.nodes if not node.metric("jangbu_compaction_passes_total")), None)
 
     for _ in range(2):
-        rig.start(rig.nodes)
+        rig.start()
         rig.wait_healthy()
         records.write(rig, draw)
-        rig.until(not_compacted, "every node has compacted")
+        rig.wait_while(not_compacted, "every node has compacted")
         for node in rig.nodes:
             node.send(signal.SIGTERM)
         for node in rig.nodes:
-            node.ended_well()
+            node.expect_clean_exit()
     return records
 
 
@@ -73,10 +73,10 @@ def halt(node: Server, state: str) -> None:
 def run_trial(rig: Loopback, records: Records, seed: int, undo: contextlib.ExitStack) -> None:
     case, draw = Case.of(seed), random.Random(seed)
     victim, other = draw.sample(rig.nodes, 2)
-    rig.start(rig.nodes)
+    rig.start()
     rig.wait_healthy()
     if draw.random() < 0.5:
-        rig.until(lambda: rig.not_leading(victim), f"{victim} leads")
+        rig.wait_while(lambda: rig.not_leading(victim), f"{victim} leads")
     records.write(rig, draw)
     if case.file == "wal" and case.state == "stopped":
         # A graceful shutdown may leave the WAL empty, so it is damaged just before.
@@ -106,7 +106,7 @@ def run_trial(rig: Loopback, records: Records, seed: int, undo: contextlib.ExitS
     records.consume(rig)
     # The records are repaired by now, but `verify` also reads the file that they have left.
     pending = "jangbu_repair_pending_buckets"
-    rig.until(lambda: f"{pending} is not 0" if victim.metric(pending) else None, "damaged buckets are deleted")
+    rig.wait_while(lambda: f"{pending} is not 0" if victim.metric(pending) else None, "damaged buckets are deleted")
     victim.terminate()
     if problem := victim.verify() or next(iter(rig.panics()), None):
         raise Failed(problem)

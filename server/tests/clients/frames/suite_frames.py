@@ -13,7 +13,8 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from suite import BOOTSTRAP, ON_JANGBU, equal, main, test, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from suite import BOOTSTRAP, ON_JANGBU, WAIT_SECONDS, equal, main, test  # noqa: E402
 
 HOST, PORT = BOOTSTRAP.rsplit(":", 1)
 IDLE_CONNECTIONS = 10000
@@ -282,7 +283,7 @@ def idle_connections():
     finally:
         for s in sockets:
             s.close()
-    wait_until(lambda: works() is None, "the node answers afterwards")
+    wait_until(lambda: works() is None, "the node answers afterwards", WAIT_SECONDS)
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import time
 from kafka import KafkaConsumer, TopicPartition
 from kafka.structs import OffsetAndMetadata
 
+from harness import attempts
 from suite import BOOTSTRAP, equal, test, topic_name
 
 
@@ -32,14 +33,13 @@ def noted(offset, note):
 
 
 def poll_all(members, until, what, seconds=60):
-    records, end = [], time.monotonic() + seconds
-    while not until(records):
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {what}; {[m.assignment() for m in members]}")
+    records = []
+    for _ in attempts(lambda: f"{what}; {[m.assignment() for m in members]}", seconds):
+        if until(records):
+            return records
         for each in members:
             for batch in each.poll(timeout_ms=50).values():
                 records.extend(batch)
-    return records
 
 
 def define(new_topic, produce):

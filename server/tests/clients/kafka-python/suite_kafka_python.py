@@ -19,7 +19,8 @@ from kafka.admin import (  # noqa: E402
 )
 import groups  # noqa: E402
 import transactions  # noqa: E402
-from suite import BOOTSTRAP, equal, main, odd_records, test, topic_name, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from suite import BOOTSTRAP, WAIT_SECONDS, equal, main, odd_records, test, topic_name  # noqa: E402
 
 
 def admin():
@@ -36,7 +37,7 @@ def new_topic(name, partitions=1, **config):
         leaders = [p.get("leader_id", p.get("leader")) for p in found["partitions"]]
         return not found["error_code"] and len(leaders) == partitions and min(leaders) >= 0
 
-    wait_until(ready, f"{topic} has leaders")
+    wait_until(ready, f"{topic} has leaders", WAIT_SECONDS)
     client.close()
     return topic
 
@@ -245,7 +246,7 @@ def create_list_delete():
         "a second create",
     )
     client.delete_topics([topic])
-    wait_until(lambda: topic not in client.list_topics(), "the topic is gone")
+    wait_until(lambda: topic not in client.list_topics(), "the topic is gone", WAIT_SECONDS)
     client.close()
 
 

@@ -15,7 +15,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition  # noqa: E402
 from kafka.admin import KafkaAdminClient, NewTopic  # noqa: E402
 import groups  # noqa: E402
-from suite import BOOTSTRAP, equal, main, odd_records, test, topic_name, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from suite import BOOTSTRAP, WAIT_SECONDS, equal, main, odd_records, test, topic_name  # noqa: E402
 
 
 def produce(topic, records, version=(0, 11), **config):
@@ -48,7 +49,7 @@ def round_trip(version, **config):
             got.extend(batch)
         return len(got) >= len(records)
 
-    wait_until(done, "all records are read")
+    wait_until(done, "all records are read", WAIT_SECONDS)
     client.close()
     for i, (record, (key, value, headers)) in enumerate(zip(got, records)):
         equal((record.offset, record.key, record.value), (i, key, value), f"record {i}")
@@ -59,9 +60,9 @@ def admin_with(version):
     topic = topic_name("admin")
     client = KafkaAdminClient(bootstrap_servers=BOOTSTRAP, api_version=version)
     client.create_topics([NewTopic(topic, 2, 1)])
-    wait_until(lambda: topic in client.list_topics(), "the topic is listed")
+    wait_until(lambda: topic in client.list_topics(), "the topic is listed", WAIT_SECONDS)
     client.delete_topics([topic])
-    wait_until(lambda: topic not in client.list_topics(), "the topic is gone")
+    wait_until(lambda: topic not in client.list_topics(), "the topic is gone", WAIT_SECONDS)
     client.close()
 
 

@@ -2,8 +2,9 @@
 
 from collections.abc import Callable
 
+from harness import wait_until
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition, errors
-from suite import BOOTSTRAP, equal, test, wait_until
+from suite import BOOTSTRAP, WAIT_SECONDS, equal, test
 
 
 def producer(transactional_id: str) -> KafkaProducer:
@@ -27,7 +28,7 @@ def read_committed(topic: str) -> list[bytes]:
         values.extend(record.value for records in client.poll(100).values() for record in records)
         return b"last" in values
 
-    wait_until(has_last, "the last record")
+    wait_until(has_last, "the last record", WAIT_SECONDS)
     client.close()
     return values
 

@@ -9,7 +9,6 @@ import asyncio
 import os
 import sys
 import tempfile
-import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 os.environ["HOME"] = os.environ["XDG_CONFIG_HOME"] = tempfile.mkdtemp()  # nobody's settings
@@ -19,6 +18,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic  # noqa:
 from kaskade.admin import KaskadeAdmin  # noqa: E402
 from kaskade.consumer import KaskadeConsumer  # noqa: E402
 from kaskade.deserializers import Deserialization  # noqa: E402
+from harness import attempts  # noqa: E402
 from suite import BOOTSTRAP, equal, main, test, topic_name  # noqa: E402
 from textual.widgets import DataTable, Input  # noqa: E402
 
@@ -56,10 +56,9 @@ def new_topic(name):
 
 async def until(condition, what):
     """Waits until it is so; says what was awaited when it never is."""
-    end = time.monotonic() + SECONDS / 2
-    while not condition():
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {what}")
+    for _ in attempts(what, SECONDS / 2):
+        if condition():
+            return
         await asyncio.sleep(0.05)
 
 

@@ -3,12 +3,11 @@
 What holds for both group protocols is a function of the `member` that takes part; consumer_groups.py has the other one.
 """
 
-import time
-
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from suite import BOOTSTRAP, equal, test, topic_name, wait_until
+from harness import attempts, wait_until
+from suite import BOOTSTRAP, WAIT_SECONDS, equal, test, topic_name
 
 BASE = {"bootstrap.servers": BOOTSTRAP}
 admin = AdminClient(BASE)
@@ -27,17 +26,16 @@ def member(group, **config):
 
 def poll_all(members, until, what, seconds=60):
     """Polls the members in turn until `until` holds; what they read."""
-    records, end = [], time.monotonic() + seconds
-    while not until(records):
-        if time.monotonic() > end:
-            raise AssertionError(f"timed out: {what}; {[m.assignment() for m in members]}")
+    records = []
+    for _ in attempts(lambda: f"{what}; {[m.assignment() for m in members]}", seconds):
+        if until(records):
+            return records
         for each in members:
             message = each.poll(0.05)
             if message is not None:
                 if message.error():
                     raise KafkaException(message.error())
                 records.append(message)
-    return records
 
 
 def shares(members):
@@ -189,5 +187,5 @@ def define(new_topic, produce):
             all_of = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
             return [p.topic for p in all_of[group].result(30).topic_partitions]
 
-        wait_until(lambda: left() == [other], "only the offset of the topic that is left")
+        wait_until(lambda: left() == [other], "only the offset of the topic that is left", WAIT_SECONDS)
         one.close()

@@ -32,7 +32,8 @@ import consumer_groups  # noqa: E402
 import groups  # noqa: E402
 import migration  # noqa: E402
 import transactions  # noqa: E402
-from suite import BOOTSTRAP, equal, main, odd_records, test, topic_name, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from suite import BOOTSTRAP, WAIT_SECONDS, equal, main, odd_records, test, topic_name  # noqa: E402
 
 BASE = {"bootstrap.servers": BOOTSTRAP}
 admin = AdminClient(BASE)
@@ -47,7 +48,7 @@ def new_topic(name, partitions=1, **config):
         leaders = [p.leader for p in found.partitions.values()]
         return found.error is None and len(leaders) == partitions and min(leaders) >= 0
 
-    wait_until(ready, f"{topic} has leaders")
+    wait_until(ready, f"{topic} has leaders", WAIT_SECONDS)
     return topic
 
 
@@ -249,9 +250,9 @@ def create_grow_delete():
     code = code_of(lambda: admin.create_topics([NewTopic(topic, 2, 1)])[topic].result(30))
     equal(code, KafkaError.TOPIC_ALREADY_EXISTS, "a second create")
     admin.create_partitions([NewPartitions(topic, 5)])[topic].result(30)
-    wait_until(lambda: len(admin.list_topics(topic).topics[topic].partitions) == 5, "5 partitions")
+    wait_until(lambda: len(admin.list_topics(topic).topics[topic].partitions) == 5, "5 partitions", WAIT_SECONDS)
     admin.delete_topics([topic])[topic].result(30)
-    wait_until(lambda: topic not in admin.list_topics().topics, "the topic is gone")
+    wait_until(lambda: topic not in admin.list_topics().topics, "the topic is gone", WAIT_SECONDS)
 
 
 @test("admin-describe-configs")

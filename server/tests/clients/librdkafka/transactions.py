@@ -3,7 +3,8 @@
 from collections.abc import Callable
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from suite import BOOTSTRAP, equal, test, wait_until
+from harness import wait_until
+from suite import BOOTSTRAP, WAIT_SECONDS, equal, test
 
 SECONDS = 60
 
@@ -29,7 +30,11 @@ def read(topic: str, isolation: str = "read_committed") -> list[bytes]:
     """The values up to and including `last`."""
     client, values = consumer(topic, isolation), []
     client.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
-    wait_until(lambda: values.extend(each.value() for each in client.consume(10, 0.1)) or b"last" in values, "the end")
+    wait_until(
+        lambda: values.extend(each.value() for each in client.consume(10, 0.1)) or b"last" in values,
+        "the end",
+        WAIT_SECONDS,
+    )
     client.close()
     return values
 

@@ -6,9 +6,10 @@ import time
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from harness import wait_until
 
 from .oracle import committed, describe, logs, same_bytes, table
-from .site import SECONDS, Jangbu, Kafka, directory, until
+from .site import SECONDS, Jangbu, Kafka, directory
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 COMPACT = "--config cleanup.policy=compact --config segment.ms=200 --config min.cleanable.dirty.ratio=0.01"
@@ -70,7 +71,9 @@ def clean(kafka, topic):
         write(kafka, topic, rows(200, keys=300), {"compression.type": codec})
         begin(producer, topic, 1)
         producer.abort_transaction(SECONDS)
-    until(lambda: write(kafka, topic, rows(2)) or len(committed(kafka, topic)) < 500, "Kafka has compacted")
+    wait_until(
+        lambda: write(kafka, topic, rows(2)) or len(committed(kafka, topic)) < 500, "Kafka has compacted", SECONDS
+    )
 
 
 def consume(side, count):
@@ -116,7 +119,9 @@ def check_mirrors(kafka, jangbu):
     assert any(is_thinned)
     for topic, index in [("ledger", 0), ("ledger", 1), ("thinned", 0), ("large", 0), ("trimmed", 0)]:
         assert committed(jangbu, topic, index) == committed(kafka, topic, index), topic
-    until(lambda: table(committed(jangbu, "table")) == table(committed(kafka, "table")), "the tables agree")
+    wait_until(
+        lambda: table(committed(jangbu, "table")) == table(committed(kafka, "table")), "the tables agree", SECONDS
+    )
     return found
 
 
@@ -159,7 +164,7 @@ def migrate(kafka, jangbu):
     for finish in (producer.abort_transaction, producer.commit_transaction):
         begin(producer, "ledger")
         finish(SECONDS)
-    until(lambda: len(committed(jangbu, "ledger")) == len(before) + 5, "the transaction shows")
+    wait_until(lambda: len(committed(jangbu, "ledger")) == len(before) + 5, "the transaction shows", SECONDS)
     for _ in range(8):
         write(jangbu, "trimmed", rows(10))
     assert len(committed(jangbu, "trimmed")) == len(committed(kafka, "trimmed")) + 80
@@ -184,14 +189,14 @@ def lose_source(kafka, jangbu):
     segment.write_bytes(segment.read_bytes()[:size])
     kafka.control("restart")
     kafka.run("topic delete dr.recreated")
-    until(lambda: "dr.recreated" not in kafka.run("topic list"), "the topic is deleted")
+    wait_until(lambda: "dr.recreated" not in kafka.run("topic list"), "the topic is deleted", SECONDS)
     for topic in topics:
         write(kafka, topic, rows(30), partition=0)
     producer = transactional(kafka, "pending")
     begin(producer, "dr.open")
     jangbu.run("link resume old")
     for topic, reason in zip(kept, ["truncated", "created again"], strict=True):
-        until(lambda topic=topic: jangbu.link()["topics"][topic]["state"] == "failed", f"{topic} fails")
+        wait_until(lambda topic=topic: jangbu.link()["topics"][topic]["state"] == "failed", f"{topic} fails", SECONDS)
         assert reason in jangbu.link()["topics"][topic]["problem"] and logs(jangbu, topic) == kept[topic]
     same_bytes(kafka, jangbu, "dr.open")
     print("ok a truncated and a recreated topic fail alone, and keep their records", flush=True)

@@ -11,9 +11,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from confluent_kafka import Producer
+from harness import wait_until
 from responses.session import Session
 
-from .site import SECONDS, Jangbu, Kafka, cpu_seconds, directory, until
+from .site import SECONDS, Jangbu, Kafka, cpu_seconds, directory
 
 PROGRAM, JARS = sys.argv[1:3]
 PARTITIONS, RECORDS, RECORD_BYTES, ROUNDS, IDLE_PARTITIONS = 8, 2_000_000, 1000, 3, 2000
@@ -89,7 +90,7 @@ def catch_up(kafka, home, with_link):
             pids.append(process.pid)
         marks = []
         for share in (WARM_UP, 1):
-            until(lambda share=share: sum(read()) >= share * RECORDS, "the copy has advanced")
+            wait_until(lambda share=share: sum(read()) >= share * RECORDS, "the copy has advanced", SECONDS, pause=0.1)
             marks.append((sum(read()), time.monotonic(), cpu_seconds(*pids), cpu_seconds(kafka.pid)))
         records, seconds, cpu, source_cpu = (last - first for first, last in zip(*marks, strict=True))
         gigabytes = records * RECORD_BYTES / 1e9
@@ -136,7 +137,7 @@ def lag(kafka, jangbu, rate, seconds):
     stop.set()
     writer.join()
     assert writer.exitcode == 0
-    until(lambda: mirror() == source(), "the mirror has caught up")
+    wait_until(lambda: mirror() == source(), "the mirror has caught up", SECONDS, pause=0.1)
     return times, copied
 
 
@@ -157,7 +158,7 @@ def idle(kafka, home):
         for side in (kafka, plain):
             side.run(f"topic create idle --partitions {IDLE_PARTITIONS}")
         linked.run(f"link create old --source {kafka.address} --topic idle")
-        until(lambda: linked.link()["lag_records"] == 0, "every partition is fetched")
+        wait_until(lambda: linked.link()["lag_records"] == 0, "every partition is fetched", SECONDS, pause=0.1)
         # Partitions quiesce after a minute.
         time.sleep(70)
         pids = [side.pid for side in (linked, plain)]

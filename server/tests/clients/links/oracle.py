@@ -3,9 +3,10 @@
 import struct
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
+from harness import wait_until
 from responses.session import Session
 
-from .site import SECONDS, until
+from .site import SECONDS
 
 MAGIC_AT = 16
 
@@ -45,7 +46,7 @@ def same_bytes(source, target, topic):
     """Waits until both have the same topic id, bounds and batches. Returns the source's partitions."""
     expected = logs(source, topic)
     assert expected[1], f"the source has no topic {topic}"
-    until(lambda: logs(target, topic) == expected, f"{topic} has the source's bytes")
+    wait_until(lambda: logs(target, topic) == expected, f"{topic} has the source's bytes", SECONDS)
     return expected[1]
 
 

@@ -5,11 +5,10 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from ports import free_ports
+from harness import Cluster, loopback_nodes
 
 KAFKA = Path(__file__).resolve().parents[1] / "reference/kafka.sh"
 SECONDS = 60
@@ -22,14 +21,6 @@ SETTINGS = [
     "transaction.state.log.num.partitions=2",
     "share.coordinator.state.topic.num.partitions=2",
 ]
-
-
-def until(attempt, what):
-    deadline = time.monotonic() + SECONDS
-    while not (result := attempt()):
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.1)
-    return result
 
 
 def cpu_seconds(*pids):
@@ -69,38 +60,27 @@ class Kafka(Side):
 class Jangbu(Side):
     def __init__(self, stack, home, program, count, flags=(), restore_from=None):
         self.stack, self.home, self.program, self.flags = stack, Path(tempfile.mkdtemp(dir=home)), program, flags
-        self.ports = free_ports(count)
-        self.peers = ",".join(f"{at + 1}@127.0.0.1:{port}" for at, port in enumerate(free_ports(count)))
-        super().__init__(program, ",".join(f"127.0.0.1:{port}" for port in self.ports))
-        for at in range(count if restore_from else 0):
-            self.offline(f"restore --from {restore_from} --node {at + 1} --cluster {self.peers} --data", at)
-        self.nodes = [self.spawn(at) for at in range(count)]
-        for node in self.nodes:
-            assert node.stdout.readline(), "a node did not start"
+        self.cluster = Cluster(loopback_nodes(program, self.home, count, ["--json", "--memory", "256MiB", *flags]))
+        stack.callback(self.cluster.kill)
+        super().__init__(program, self.cluster.bootstrap)
+        for node in self.cluster.nodes if restore_from else []:
+            command = f"restore --from {restore_from} --node {node.number} --cluster {node.members} --data".split()
+            done = subprocess.run([program, *command, node.data], capture_output=True, text=True)
+            assert done.returncode == 0, done
+        self.cluster.start()
+        for node in self.cluster.nodes:
+            node.wait_started(3 * SECONDS)
 
     @property
     def pid(self):
-        return self.nodes[0].pid
-
-    def offline(self, line, at):
-        """Runs a command on the directory of a stopped node."""
-        done = subprocess.run([self.program, *line.split(), self.home / str(at)], capture_output=True, text=True)
-        assert done.returncode == 0, done
-
-    def spawn(self, at):
-        flags = f"--node {at + 1} --cluster {self.peers} --listen 127.0.0.1:{self.ports[at]} --http 127.0.0.1:0"
-        command = [self.program, "serve", "--json", "--memory", "256MiB", "--data", self.home / str(at), *flags.split()]
-        with (self.home / f"node-{at + 1}.log").open("a") as log:
-            node = subprocess.Popen([*command, *self.flags], stdout=subprocess.PIPE, stderr=log)
-        self.stack.callback(lambda: (node.kill(), node.wait()))
-        return node
+        return self.cluster.nodes[0].process.pid
 
     def crash(self, at):
-        self.nodes[at].kill()
-        self.nodes[at].wait()
-        self.offline("inspect verify", at)
-        self.nodes[at] = self.spawn(at)
-        assert self.nodes[at].stdout.readline(), "a node did not restart"
+        node = self.cluster.nodes[at]
+        node.kill()
+        assert not (problem := node.verify()), problem
+        node.start()
+        node.wait_started(3 * SECONDS)
 
     def link(self, line="status old"):
         status = json.loads(self.run(f"link {line} --json"))

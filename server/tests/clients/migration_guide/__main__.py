@@ -7,8 +7,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from confluent_kafka import Producer
+from harness import wait_until
 
-from .site import SECONDS, Site, wait_until
+from .site import SECONDS, Site
 from .workload import MONTH_AGO_MS, Workload, read, table
 
 
@@ -17,7 +18,7 @@ def migrate(site: Site) -> None:
     site.follow("Prepare")
     assert "not found on the target" in site.jangbu("compare old new", code=1)
     site.follow("Mirror")
-    wait_until(lambda: read(site.new, "trimmed"), "the link copies")
+    wait_until(lambda: read(site.new, "trimmed"), "the link copies", SECONDS, pause=1)
     workload.write(int(time.time() * 1000))
     workload.trim(200)
     workload.register("late-value", scale=3)

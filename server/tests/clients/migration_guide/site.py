@@ -1,18 +1,16 @@
 """What the guide's reader has: Kafka, a registry, an empty jangbu cluster, two client files and a shell."""
 
-import json
 import os
 import re
 import select
 import shutil
 import signal
 import subprocess
-import time
 import tomllib
-from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from harness import Node
 from ports import free_port, free_ports
 from security.pki import Pki
 
@@ -21,13 +19,6 @@ GUIDE = CLIENTS.parents[2] / "docs/guides/migration.md"
 SECONDS = 600
 PASSWORD = "migration-secret"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
-
-
-def wait_until(done: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + SECONDS
-    while not done():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(1)
 
 
 def login(address: str, ca: object, user: str, password: str) -> dict[str, str]:
@@ -56,23 +47,25 @@ class Site:
         self.env |= {f"JANGBU_{name}_PASSWORD": PASSWORD for name in ("NEW", "USER_BILLING", "USER_READER")}
         self.start_kafka()
         self.start_jangbu()
-        self.shell = self.spawn("shell", "bash -eu")
+        self.shell = self.start_shell()
         text = GUIDE.read_text().replace("https://registry.example:8081", self.registry)
         text = text.replace("jangbu.example:9600", self.http).replace("kafka.example:9093", self.secured)
         self.sections = [section.split("\n", 1) for section in text.split("\n## ")[1:]]
 
-    def spawn(self, name: str, line: str) -> subprocess.Popen:
-        with (self.home / f"{name}.log").open("w") as log:
+    def start_shell(self) -> subprocess.Popen:
+        with (self.home / "shell.log").open("w") as log:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
-            process = subprocess.Popen(line.split(), cwd=self.home, env=self.env, start_new_session=True, **pipes)
+            process = subprocess.Popen(["bash", "-eu"], cwd=self.home, env=self.env, start_new_session=True, **pipes)
         self.stack.callback(end, process)
         return process
 
-    def line_of(self, process: subprocess.Popen) -> bytes:
-        assert select.select([process.stdout], [], [], SECONDS)[0], f"{process.args} timed out"
-        line = process.stdout.readline()
-        assert line, f"{process.args} failed"
-        return line
+    def start_node(self, name: str, data: Path | None, *flags: str, **addresses: str) -> Node:
+        binary, log = str(self.home / "jangbu"), self.home / f"{name}.log"
+        flags = ("--json", "--memory", "256MiB", *flags)
+        node = Node(binary, data, log, flags=flags, env=self.env, cwd=self.home, **addresses)
+        self.stack.callback(node.kill)
+        node.start()
+        return node
 
     def jangbu(self, line: str, code: int = 0) -> str:
         command = ["jangbu", *line.split()]
@@ -87,7 +80,8 @@ class Site:
         assert found == heading and blocks, f"the next section is {found}"
         self.shell.stdin.write(f"{{\n{''.join(blocks)}}} >&2 </dev/null\necho\n".encode())
         self.shell.stdin.flush()
-        self.line_of(self.shell)
+        assert select.select([self.shell.stdout], [], [], SECONDS)[0], f"the commands of {heading} timed out"
+        assert self.shell.stdout.readline(), f"the commands of {heading} failed"
         print(f"ok {heading}", flush=True)
 
     def start_kafka(self) -> None:
@@ -122,17 +116,17 @@ class Site:
         ports = {flag: free_ports(3) for flag in ("port", "http-port", "peer-port")}
         flags = " ".join(f"--{flag} {','.join(map(str, each))}" for flag, each in ports.items())
         self.jangbu(f"init --secure secure --nodes 127.0.0.1,127.0.0.1,127.0.0.1 {flags}")
-        serve, secure = "jangbu serve --json --memory 256MiB", self.home / "secure"
-        nodes = [self.spawn(f"node-{n}", f"{serve} --config secure/node-{n}/jangbu.toml") for n in (1, 2, 3)]
-        registry = self.spawn("registry", f"{serve} --data registry --listen 127.0.0.1:0 --http 127.0.0.1:0")
-        for node in nodes:
-            self.line_of(node)
-        for number in (1, 2, 3):
-            config = secure / f"node-{number}/jangbu.toml"
-            credentials = self.home / tomllib.loads(config.read_text())["data"] / "link-credentials"
+        secure = self.home / "secure"
+        configs = {f"node-{number}": f"secure/node-{number}/jangbu.toml" for number in (1, 2, 3)}
+        nodes = [self.start_node(name, None, "--config", path, kafka="", http="") for name, path in configs.items()]
+        registry = self.start_node("registry", self.home / "registry")
+        for node in [*nodes, registry]:
+            node.wait_started(SECONDS)
+        for path in configs.values():
+            credentials = self.home / tomllib.loads((self.home / path).read_text())["data"] / "link-credentials"
             credentials.mkdir()
             shutil.copy(self.home / "kafka.properties", credentials)
-        self.registry = f"http://{json.loads(self.line_of(registry))['http']}/registry"
+        self.registry = f"http://{registry.http}/registry"
         self.http, address = f"127.0.0.1:{ports['http-port'][0]}", f"127.0.0.1:{ports['port'][0]}"
         self.new = login(address, secure / "ca.pem", "admin", (secure / "admin.password").read_text().strip())
         self.billing = login(address, secure / "ca.pem", "billing", PASSWORD)

@@ -6,8 +6,9 @@ import time
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_STORED, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from harness import wait_until
 
-from .site import SECONDS, Site, wait_until
+from .site import SECONDS, Site
 
 MONTH_AGO_MS = int((time.time() - 31 * 86400) * 1000)
 COMPACT = "--config cleanup.policy=compact --config segment.ms=1000 --config min.cleanable.dirty.ratio=0.01"
@@ -63,7 +64,7 @@ class Workload:
         self.write(MONTH_AGO_MS)
         self.write(int(time.time() * 1000))
         self.trim(30)
-        wait_until(lambda: len(read(site.old, "accounts")) < self.committed, "Kafka has compacted")
+        wait_until(lambda: len(read(site.old, "accounts")) < self.committed, "Kafka has compacted", SECONDS, pause=1)
 
     def write_schema(self, scale: int) -> None:
         amount = {"type": "bytes", "logicalType": "decimal", "precision": 12, "scale": scale}

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cluster import direct
-from coordinator import Nodes
+from harness import Cluster, loopback_nodes
 from suite import equal
 
 from queues import failover
@@ -72,16 +72,16 @@ def test(ports: Mapping[str, int], binary: str, pattern: str = "") -> Iterator[s
     if pattern not in "failover":
         return
     with tempfile.TemporaryDirectory() as home:
-        nodes = Nodes(binary, Path(home))
+        cluster = Cluster(loopback_nodes(binary, Path(home)))
         try:
-            yield from failover.run(nodes, ports)
+            yield from failover.run(cluster, ports)
         except Exception as error:  # Reported with the nodes' logs.
             traceback.print_exc()
             for log in sorted(Path(home).glob("*.log")):
                 print(log.name, *log.read_text().splitlines()[-15:], sep="\n", file=sys.stderr)
             yield f"FAIL failover: {error!r}"
         finally:
-            nodes.kill(*nodes.running)
+            cluster.kill()
 
 
 def main() -> bool:

@@ -11,11 +11,11 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 
 from cluster import direct
-from coordinator import Nodes
+from harness import Cluster, attempts
 from suite import equal
 
-from queues.harness import GROUP_RESOURCE, attempts
-from queues.workers import Client, ClientError
+from queues.harness import GROUP_RESOURCE
+from queues.workers import TIMEOUT_S, Client, ClientError
 
 NODES = (1, 2, 3)
 LEADER, COORDINATOR = 1, 2
@@ -59,7 +59,7 @@ class Load:
 
     def await_progress(self, since: float) -> None:
         """Waits for the confirmation of records that were produced after that time."""
-        for _ in attempts(f"progress of {self.name}", 0.1):
+        for _ in attempts(f"progress of {self.name}", TIMEOUT_S, 0.1):
             for task in filter(Future.done, self.tasks):
                 task.result()
             if sum(self.produced.get(value, 0) > since for value in list(self.confirmed)) >= PROGRESS:
@@ -72,7 +72,7 @@ class Load:
     def check(self) -> None:
         self.stop_producing.set()
         self.tasks[0].result()
-        for _ in attempts(f"delivery of every record of {self.name}", 0.1):
+        for _ in attempts(f"delivery of every record of {self.name}", TIMEOUT_S, 0.1):
             if self.produced.keys() <= dict(self.delivered).keys():
                 break
         returned = [value for value, at in self.delivered if at > self.confirmed.get(value, at)]
@@ -84,7 +84,7 @@ def longest_gap(times: Sequence[float], since: float) -> float:
 
 
 def await_preferred_leaders(address: str) -> None:
-    for _ in attempts("preferred leaders on three nodes", 0.3):
+    for _ in attempts("preferred leaders on three nodes", TIMEOUT_S, 0.3):
         with suppress(OSError):
             metadata = direct.metadata(address)
             moved = [name for name, each in metadata.partitions.items() if each.leader != each.replicas[0]]
@@ -95,23 +95,22 @@ def await_preferred_leaders(address: str) -> None:
 
 
 def create_queue(address: str, library: str) -> str:
-    names = (f"{library}-{number}" for number, _ in enumerate(attempts("a coordinator", 0.02)))
+    names = (f"{library}-{number}" for number, _ in enumerate(attempts("a coordinator", TIMEOUT_S, 0.02)))
     name = next(name for name in names if direct.coordinator(address, name, False) == COORDINATOR)
     assert direct.create_topic(address, name, [[LEADER, 3, COORDINATOR]], {}), f"cannot create {name}"
     equal(direct.set_configs(address, GROUP_RESOURCE, name, {"share.auto.offset.reset": "earliest"}), None, "error")
     return name
 
 
-def run(nodes: Nodes, ports: Mapping[str, int]) -> Iterator[str]:
+def run(cluster: Cluster, ports: Mapping[str, int]) -> Iterator[str]:
     """Yields the lines of its report."""
-    address = nodes.bootstrap.split(",")[2]
-    for node in NODES:
-        nodes.start(node)
+    address = cluster.node(3).kafka
+    cluster.start()
     await_preferred_leaders(address)
-    next(_ for _ in attempts("the offsets topic", 0.1) if direct.coordinator(address, "any", False) > 0)
+    next(_ for _ in attempts("the offsets topic", TIMEOUT_S, 0.1) if direct.coordinator(address, "any", False) > 0)
     await_preferred_leaders(address)
     names = {library: create_queue(address, library) for library in ports}
-    loads = {library: Load(nodes.bootstrap, port, names[library]) for library, port in ports.items()}
+    loads = {library: Load(cluster.bootstrap, port, names[library]) for library, port in ports.items()}
 
     def await_progress() -> None:
         since = time.monotonic()
@@ -123,15 +122,14 @@ def run(nodes: Nodes, ports: Mapping[str, int]) -> Iterator[str]:
             await_preferred_leaders(address)
             await_progress()
             since = time.monotonic()
-            nodes.kill(node)
+            cluster.node(node).kill()
             await_progress()
             for library, load in loads.items():
                 yield f"# pauses of {library} after kill -9 of the {role}: {load.pauses(since)}"
-            nodes.start(node)
+            cluster.node(node).start()
         # Only the stored state remains, including what the second coordinator wrote.
-        nodes.kill(*NODES)
-        for node in NODES:
-            nodes.start(node)
+        cluster.kill()
+        cluster.start()
         await_progress()
         for library, load in loads.items():
             load.check()

@@ -3,12 +3,13 @@
 import itertools
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
 from typing import Any
 
 from cluster import direct
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from harness import attempts
 from suite import RUN, equal
 
 from queues.workers import TIMEOUT_S, Client, Delivery
@@ -21,15 +22,6 @@ Policy = Callable[[Delivery], str]
 
 def accept(_: Delivery) -> str:
     return "accept"
-
-
-def attempts(what: str, pause_s: float = 0) -> Iterator[None]:
-    """Loops until the caller leaves, and fails after the timeout."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < deadline:
-        yield
-        time.sleep(pause_s)
-    raise AssertionError(f"timed out: {what}")
 
 
 class Queue(ExitStack):
@@ -46,7 +38,7 @@ class Queue(ExitStack):
         self.producer = self.new_producer({})
 
     def create_topic(self, topic: str, configs: Mapping[str, str]) -> None:
-        for _ in attempts(f"creating {topic}", 0.2):
+        for _ in attempts(f"creating {topic}", TIMEOUT_S, 0.2):
             if direct.create_topic(self.address, topic, [[1]], configs):
                 return
 
@@ -56,7 +48,7 @@ class Queue(ExitStack):
     def new_producer(self, settings: Mapping[str, str]) -> Producer:
         # Only a flush sends a batch, but records that wait for metadata may be split into several.
         producer = Producer({"bootstrap.servers": self.address, "linger.ms": 20_000, **settings})
-        for _ in attempts("the topic's metadata", 0.2):
+        for _ in attempts("the topic's metadata", TIMEOUT_S, 0.2):
             if producer.list_topics(self.name, TIMEOUT_S).topics[self.name].partitions:
                 break
         return producer
@@ -89,7 +81,7 @@ class Queue(ExitStack):
 
     def take(self, worker: Client) -> list[Delivery]:
         """Waits for records, and leaves them locked."""
-        return next(records for _ in attempts("a delivery") if (records := self.poll(worker)))
+        return next(records for _ in attempts("a delivery", TIMEOUT_S) if (records := self.poll(worker)))
 
     def acknowledge(self, worker: Client, *types: str) -> None:
         if code := worker.acknowledge(types):
@@ -109,7 +101,7 @@ class Queue(ExitStack):
     def drain(self, worker: Client, policy: Policy = accept, partition: int = 0) -> None:
         """Works until a newly produced mark arrives alone. Lower offsets go first, so nothing else is available."""
         patience_s = 2
-        for _ in attempts("draining"):
+        for _ in attempts("draining", TIMEOUT_S):
             mark, values = f"{MARK}{next(self.marks)}", []
             self.produce(mark, partition=partition)
             # A group that starts at the end of the topic can miss a mark.

@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster import direct
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewPartitions
+from harness import attempts
 
-from queues.harness import Queue, attempts
+from queues.harness import Queue
 from queues.workers import TIMEOUT_S
 
 Scenario = Callable[[Queue], None]
@@ -89,7 +90,7 @@ def lock_expiry(queue: Queue) -> None:
     queue.produce("mark-ahead")
     time.sleep(2)
     other = queue.worker(limit=2)
-    for _ in attempts("the redelivery"):
+    for _ in attempts("the redelivery", TIMEOUT_S):
         records = queue.take(other)
         if expired := records[0].value == "a":
             queue.acknowledge(slow, "accept", "accept")
@@ -106,7 +107,7 @@ def close_releases(queue: Queue) -> None:
     # Kafka does not always count the delivery if the group becomes empty.
     queue.drain(other := queue.worker())
     worker.close()
-    for _ in attempts("the redelivery"):
+    for _ in attempts("the redelivery", TIMEOUT_S):
         if "b" in queue.work(other):
             return
 
@@ -172,7 +173,7 @@ def compacted_topic(queue: Queue) -> None:
     queue.configure({"cleanup.policy": "compact", **eager}, direct.TOPIC)
     for batch in (("a1", "b1", "c1", "d1", "e1"), ("a2", "c2"), ("a3", "c3", "e3")):
         queue.produce(*batch)
-    for _ in attempts("compaction", 1):
+    for _ in attempts("compaction", TIMEOUT_S, 1):
         queue.produce("mark-roll")
         if sum(record.key() != b"m" for record in queue.read(queue.name)) == 5:
             break
@@ -189,7 +190,7 @@ def several_workers(queue: Queue) -> None:
     for worker, count in held.items():
         queue.acknowledge(worker, *["accept"] * count)
     with ThreadPoolExecutor(len(workers)) as pool:
-        for _ in attempts("all deliveries"):
+        for _ in attempts("all deliveries", TIMEOUT_S):
             if not any(list(pool.map(queue.work, workers))) and len(queue.deliveries) == 400:
                 return
 
@@ -201,7 +202,7 @@ def record_limit(queue: Queue) -> None:
     queue.checkpoint()
     # Java may fetch once ahead, so which records of the batch remain varies.
     second = queue.worker(limit=3)
-    records = next(found for _ in attempts("a delivery") if (found := second.poll()))
+    records = next(found for _ in attempts("a delivery", TIMEOUT_S) if (found := second.poll()))
     queue.notes.append(f"second worker: {[record.attempt for record in records]}")
 
 
@@ -212,7 +213,7 @@ def added_partition(queue: Queue) -> None:
     queue.drain(worker := queue.worker())
     admin = AdminClient({"bootstrap.servers": queue.address})
     admin.create_partitions([NewPartitions(queue.name, 2)])[queue.name].result()
-    for _ in attempts("the new partition", 0.05):
+    for _ in attempts("the new partition", TIMEOUT_S, 0.05):
         if len(queue.producer.list_topics(queue.name, TIMEOUT_S).topics[queue.name].partitions) == 2:
             break
     queue.produce("early", partition=1)
@@ -226,7 +227,7 @@ def fail_records(queue: Queue, copy: bool, headers: dict[str, str]) -> None:
     queue.configure({"errors.deadletterqueue.copy.record.enable": str(copy).lower()})
     queue.produce("accept", "reject", "release", headers=headers)
     queue.drain(queue.worker(), lambda record: record.value)
-    letters = next(found for _ in attempts("dead letters", 0.5) if len(found := queue.read(target)) >= 2)
+    letters = next(found for _ in attempts("dead letters", TIMEOUT_S, 0.5) if len(found := queue.read(target)) >= 2)
     notes = []
     for letter in letters:
         fields = [("key", letter.key()), ("value", letter.value()), *letter.headers()]

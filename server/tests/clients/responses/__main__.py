@@ -10,7 +10,7 @@ from pathlib import Path
 from . import recording
 from .codec import definition
 from .compare import compare
-from .session import BROKER, METRICS, SCENARIOS, Session, StalledError, until
+from .session import BROKER, METRICS, SCENARIOS, Session, StalledError, repeat_until
 
 # Kafka has nothing to compare jangbu's extensions with.
 FIRST_EXTENSION_KEY = 10_000
@@ -29,7 +29,9 @@ def prepare(address):
         supported = {(it["Name"], it["MaxVersion"]) for it in response["SupportedFeatures"]}
         return supported == {(it["Name"], it["MaxVersionLevel"]) for it in response["FinalizedFeatures"]}
 
-    until(lambda: session.must("ApiVersions", 4, ClientSoftwareName="a", ClientSoftwareVersion="1"), is_finalized)
+    repeat_until(
+        lambda: session.must("ApiVersions", 4, ClientSoftwareName="a", ClientSoftwareVersion="1"), is_finalized
+    )
     session.configure(BROKER, "", SETTINGS)
     # The telemetry APIs are advertised only while a subscription exists.
     session.configure(METRICS, "any", {"metrics": "*"})

@@ -11,6 +11,8 @@ import struct
 import time
 import uuid
 
+from harness import attempts
+
 from .batches import batch, summary
 from .codec import NIL, Codec
 
@@ -55,12 +57,16 @@ def error_codes(value):
     return set()
 
 
-def until(attempt, is_done):
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not is_done(result := attempt()):
-        assert time.monotonic() < deadline, f"timed out; the last result was {result}"
-        time.sleep(0.01)
-    return result
+def repeat_until(attempt, is_done):
+    """Returns the first result of `attempt` that satisfies `is_done`."""
+    result = None
+
+    def describe():
+        return f"the expected result (the last was {result})"
+
+    for _ in attempts(describe, PATIENCE_SECONDS, 0.01):
+        if is_done(result := attempt()):
+            return result
 
 
 class Session:
@@ -96,7 +102,7 @@ class Session:
 
     def send(self, api, version, retry=TRANSIENT, **fields):
         codec = Codec(api, version)
-        response = until(lambda: self.exchange(codec, fields), lambda it: not error_codes(it) & set(retry))
+        response = repeat_until(lambda: self.exchange(codec, fields), lambda it: not error_codes(it) & set(retry))
         if REQUEST_TIMED_OUT in error_codes(response):
             raise StalledError(f"{api}: {response}")
         return response
@@ -128,7 +134,7 @@ class Session:
             self.wait_for(value, "DescribeConfigs", 4, Resources=[resource])
 
     def wait_for(self, text, api, version, **fields):
-        return until(lambda: self.send(api, version, **fields), lambda response: text in str(response))
+        return repeat_until(lambda: self.send(api, version, **fields), lambda response: text in str(response))
 
     def comparable(self, name, value):
         if isinstance(value, dict):

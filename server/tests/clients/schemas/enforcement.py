@@ -17,13 +17,13 @@ from confluent_kafka.schema_registry import (
     topic_subject_name_strategy,
 )
 from confluent_kafka.serialization import MessageField
-from coordinator import until
+from harness import wait_until
 from kafka import KafkaProducer
 from kafka.errors import InvalidRecordError
 from kafka.record import MemoryRecordsBuilder
 from suite import equal
 
-from schemas.harness import CHECK_VALUE, CHECK_VALUE_ID, NODES, Cluster, Record, Tests
+from schemas.harness import CHECK_VALUE, CHECK_VALUE_ID, NODES, TIMEOUT_S, Cluster, Record, Tests
 from schemas.samples import AVRO, JSON, SAMPLES, avro, message
 
 TESTS = Tests()
@@ -268,7 +268,11 @@ def a_new_schema_is_usable_on_another_node_at_once(cluster: Cluster) -> None:
     topic = cluster.name("at-once")
     assert direct.create_topic(cluster.address(1), topic, [[node] for node in NODES], CHECK_VALUE)
     for node in NODES:
-        until("a leader", lambda node=node: direct.produce(cluster.address(node), (topic, node - 1), None) is not None)
+        wait_until(
+            lambda node=node: direct.produce(cluster.address(node), (topic, node - 1), None) is not None,
+            "a leader",
+            TIMEOUT_S,
+        )
     clients = {node: cluster.registry(node) for node in NODES}
     for turn, (source, target) in enumerate(list(itertools.permutations(NODES, 2)) * 10):
         schema = avro("AtOnce", {"name": f"field{turn}", "type": "int", "default": 0})
@@ -287,6 +291,8 @@ def enforcement_is_switched_on_and_off_for_an_existing_topic(cluster: Cluster) -
         resource = ConfigResource("topic", topic, incremental_configs=[entry])
         admin.incremental_alter_configs([resource])[resource].result(30)
         for at in map(cluster.address, NODES):
-            until(f"{at} has the config", lambda at=at, want=value: direct.topic_config(at, topic, key) == want)
+            wait_until(
+                lambda at=at, want=value: direct.topic_config(at, topic, key) == want, f"{at} has the config", TIMEOUT_S
+            )
         outcome(topic, plain)
     assert_stored(cluster, topic, [plain, plain])

@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 import httpx2
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, SchemaRegistryError
-from coordinator import until
+from harness import wait_until
 from suite import equal
 
-from schemas.harness import CHECK_VALUE, NODES, Cluster, Record, Tests
+from schemas.harness import CHECK_VALUE, NODES, TIMEOUT_S, Cluster, Record, Tests
 from schemas.samples import AVRO, avro
 
 TESTS = Tests()
@@ -90,7 +90,7 @@ class Writers:
             recent = [each.node for each in self.acknowledged[start:]]
             return all(recent.count(node) >= PROGRESS for node in nodes)
 
-        until(f"registrations through nodes {sorted(nodes)}", progressed, 60)
+        wait_until(progressed, f"registrations through nodes {sorted(nodes)}", 60)
 
     def finish(self) -> None:
         self.stopping.set()
@@ -131,7 +131,7 @@ def read_back(client: SchemaRegistryClient, acknowledged: list[Acknowledged]) ->
 
 def find_leader(cluster: Cluster) -> int:
     while (leader := cluster.leader(TOPIC)) < 0:
-        until("the registry has a leader", lambda: cluster.leader(TOPIC) > 0)
+        wait_until(lambda: cluster.leader(TOPIC) > 0, "the registry has a leader", TIMEOUT_S)
     return leader
 
 
@@ -141,18 +141,18 @@ def fail_leaders(cluster: Cluster) -> list[Acknowledged]:
         writers.wait_for_progress(NODES)
         for _ in range(KILLS):
             leader = find_leader(cluster)
-            cluster.kill(leader)
+            cluster.node(leader).kill()
             writers.wait_for_progress(set(NODES) - {leader})
-            cluster.start(leader)
+            cluster.node(leader).start()
             writers.wait_for_progress(NODES)
         # A paused leader wakes up with requests in progress, and still believes that it leads.
         for _ in range(PAUSES):
             leader = find_leader(cluster)
-            cluster.running[leader].send_signal(signal.SIGSTOP)
+            cluster.node(leader).send(signal.SIGSTOP)
             try:
                 writers.wait_for_progress(set(NODES) - {leader})
             finally:
-                cluster.running[leader].send_signal(signal.SIGCONT)
+                cluster.node(leader).send(signal.SIGCONT)
             writers.wait_for_progress(NODES)
         writers.finish()
     finally:
@@ -170,7 +170,7 @@ def ids_survive_leader_kills_and_a_full_restart(cluster: Cluster) -> None:
     before = [read_back(cluster.registry(node), acknowledged) for node in NODES]
     assert all(each == before[0] for each in before), "the nodes disagree on versions"
 
-    cluster.kill(*NODES)
+    cluster.kill()
     cluster.start_all()
     cluster.accepts(topic, good)
     cluster.refuses(topic, Record(good.value[:-1]))

@@ -1,23 +1,24 @@
 """The cluster under test, and plain producing and consuming on it."""
 
 import itertools
-import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+import harness
 from cluster import direct
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient, SchemaRegistryError
-from coordinator import Nodes, until
+from harness import Node, loopback_nodes, wait_until
 from suite import equal
 
 from schemas.javascript import JavaScript
 
 T = TypeVar("T")
 NODES = (1, 2, 3)
+TIMEOUT_S = 90
 CHECK_VALUE_ID = {"confluent.value.schema.validation": "true"}
 CHECK_VALUE = {**CHECK_VALUE_ID, "jangbu.value.payload.validation": "true"}
 
@@ -28,9 +29,9 @@ class Record(NamedTuple):
     headers: list[tuple[str, bytes]] | None = None
 
 
-class Cluster(Nodes):
+class Cluster(harness.Cluster[Node]):
     def __init__(self, binary: str, home: Path) -> None:
-        super().__init__(binary, home)
+        super().__init__(loopback_nodes(binary, home))
         self.numbers = itertools.count()
         self.javascript = JavaScript()
         self.producer = self.new_producer()
@@ -46,35 +47,27 @@ class Cluster(Nodes):
         )
 
     def start_all(self) -> None:
-        for node in NODES:
-            self.start(node)
-        self.wait_ready()
+        self.start()
+        self.wait_ready(seconds=TIMEOUT_S)
 
-    def wait_ready(self) -> None:
-        until("all nodes are ready", lambda: all(self.is_ready(node) for node in NODES))
-
-    def is_ready(self, node: int) -> bool:
-        self.assert_running()
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.http[node - 1]}/readyz", timeout=5):
-                return len(direct.metadata(self.address(node)).brokers) == len(NODES)
-        except OSError:
-            return False
+    def not_ready(self, nodes: Sequence[Node]) -> str | None:
+        lagging = (node for node in nodes if len(direct.metadata(node.kafka).brokers) != len(NODES))
+        return super().not_ready(nodes) or next((f"{node} does not list all brokers" for node in lagging), None)
 
     def assert_running(self) -> None:
-        for node, process in self.running.items():
-            assert process.poll() is None, f"node {node} exited with code {process.returncode}"
+        for node in self.nodes:
+            node.check_running()
 
     def close(self) -> None:
-        self.kill(*self.running)
+        self.kill()
         self.javascript.close()
         self.consumer.close()
 
     def address(self, node: int) -> str:
-        return f"127.0.0.1:{self.kafka[node - 1]}"
+        return self.node(node).kafka
 
     def url(self, node: int) -> str:
-        return f"http://127.0.0.1:{self.http[node - 1]}/registry"
+        return f"http://{self.node(node).http}/registry"
 
     def registry(self, node: int) -> SchemaRegistryClient:
         """A client with empty caches that knows only this node."""
@@ -88,7 +81,7 @@ class Cluster(Nodes):
         """Creates a topic with one partition, whose preferred leader is node 3."""
         topic = self.name("topic")
         assert direct.create_topic(self.address(1), topic, [[3, 1, 2]], configs), f"cannot create a topic: {configs}"
-        until(f"{topic} has a leader", lambda: all(self.leader(topic, node) > 0 for node in NODES))
+        wait_until(lambda: all(self.leader(topic, node) > 0 for node in NODES), f"{topic} has a leader", TIMEOUT_S)
         return topic
 
     def leader(self, topic: str, according_to: int = 1) -> int:
@@ -106,7 +99,7 @@ class Cluster(Nodes):
                     answers.append(ask(self.address(leader)))
             return bool(answers)
 
-        until(f"the leader of {topic} responds", answered)
+        wait_until(answered, f"the leader of {topic} responds", TIMEOUT_S)
         return answers[0]
 
     def new_producer(self, settings: Mapping[str, Any] | None = None) -> Producer:

@@ -5,8 +5,9 @@ import subprocess
 import sys
 
 from cluster.tools import CONFIGS, NOISE
+from harness import wait_until
 
-from security.harness import ACLS, ADMIN_PASSWORD, CLIENTS_DIR, PASSWORD, Login, World, until
+from security.harness import ACLS, ADMIN_PASSWORD, CLIENTS_DIR, PASSWORD, TIMEOUT_S, Login, World
 
 BOB = ("--allow-principal", "User:bob")
 # Changes, and then queries whose output shows their result.
@@ -38,7 +39,7 @@ def matrix(world: World) -> None:
     command = [CLIENTS_DIR / "franz-go-secure", "matrix", *brokers, ADMIN_PASSWORD, PASSWORD]
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=400)
     print(done.stdout, file=sys.stderr)
-    node.stop()
+    node.stop(TIMEOUT_S)
     assert done.returncode == 0, done.stdout[-500:]
 
 
@@ -59,7 +60,7 @@ def tools(world: World) -> None:
     for step in TOOL_STEPS:
         if "--list" in step or "--describe" in step:
             # Kafka's broker learns of a change after the controller has acknowledged it.
-            until(f"both brokers print the same for {step}", lambda step=step: agree(step))
+            wait_until(lambda step=step: agree(step), f"both brokers print the same for {step}", TIMEOUT_S)
         else:
             assert agree(step), step
 

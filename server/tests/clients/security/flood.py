@@ -7,8 +7,9 @@ import time
 from contextlib import ExitStack, suppress
 
 from confluent_kafka import KafkaError, Producer
+from harness import wait_until
 
-from security.harness import TIMEOUT_S, World, until
+from security.harness import TIMEOUT_S, World
 from security.mechanisms import VALUE, confluent_kafka, librdkafka_settings
 
 CONNECTIONS_MAX, THREADS, FAILURES = 200, 40, 1000
@@ -48,7 +49,7 @@ def flood(world: World) -> None:
             attempts.append(1)
 
     def await_failures(count: int) -> None:
-        until(f"{count} logins have failed", lambda: send() or len(attempts) >= count)
+        wait_until(lambda: send() or len(attempts) >= count, f"{count} logins have failed", TIMEOUT_S)
 
     send()
     started = time.monotonic()
@@ -68,10 +69,10 @@ def flood(world: World) -> None:
         for count in range(THREADS, FAILURES + 1, THREADS):
             await_failures(count)
         assert node.is_ready()
-    logged = sum("audit" in line and "alice" in line for line in node.log().splitlines())
+    logged = sum("audit" in line and "alice" in line for line in node.logged().splitlines())
     windows = (time.monotonic() - started) // AUDIT_WINDOW_S + 2
     assert 0 < logged <= AUDITED_MAX * windows, f"{logged} audit events for {len(attempts)} failed logins"
-    node.stop()
+    node.stop(TIMEOUT_S)
 
 
 TESTS = [("flood-of-failed-logins", flood)]

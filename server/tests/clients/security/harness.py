@@ -4,16 +4,14 @@ import itertools
 import os
 import shlex
 import subprocess
-import time
-import urllib.request
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
 from cluster.tools import CONFIGS, Tools
-from ports import free_port
+from harness import Node, free_address, wait_until
 
 from security.pki import AUDIENCE, ISSUER, Pki
 
@@ -22,13 +20,6 @@ ACLS = "org.apache.kafka.tools.AclCommand"
 ADMIN_PASSWORD, PASSWORD = "admin-secret", "alice-secret"
 TIMEOUT_S = 90
 JAAS = "org.apache.kafka.common.security"
-
-
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.05)
 
 
 @dataclass(frozen=True)
@@ -87,42 +78,27 @@ class Login:
         return tools.text(lines)
 
 
-class Node:
-    """A jangbu process. Its log is kept across restarts."""
+class Broker(Node):
+    """A node with an address for each security protocol. The flags of each start select the listeners."""
 
-    def __init__(self, binary: str, home: Path) -> None:
-        self.binary, self.home, self.http = binary, home, f"127.0.0.1:{free_port()}"
-        self.addresses = {
-            name: f"127.0.0.1:{free_port()}" for name in ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
-        }
-        self.process: subprocess.Popen[bytes] | None = None
+    def __init__(self, binary: str, home: Path, number: int) -> None:
+        data, log = home / "data", home / "log"
+        super().__init__(binary, data, log, number=number, kafka="", http=free_address(), peer=free_address())
+        self.addresses = {name: free_address() for name in ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")}
         home.mkdir()
 
     def listen(self, *protocols: str) -> list[str]:
         return [word for name in protocols for word in ("--listen", f"{name}://{self.addresses[name]}")]
 
-    def start(self, flags: Sequence[str]) -> None:
-        command = [self.binary, "serve", "--data", str(self.home / "data"), "--http", self.http, *flags]
-        environment = {**os.environ, "JANGBU_BOOTSTRAP_USER": f"admin:{ADMIN_PASSWORD}"}
+    def start_with(self, flags: Sequence[str]) -> None:
         has_sasl = any(flag.startswith("SASL_") for flag in flags)
-        with (self.home / "log").open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment if has_sasl else None)
+        self.flags = flags
+        self.env = {**os.environ, "JANGBU_BOOTSTRAP_USER": f"admin:{ADMIN_PASSWORD}"} if has_sasl else None
+        self.start()
 
     def is_ready(self) -> bool:
-        assert self.process and self.process.poll() is None, f"the node exited: {self.log()[-500:]}"
-        try:
-            with urllib.request.urlopen(f"http://{self.http}/readyz", timeout=TIMEOUT_S):
-                return True
-        except OSError:
-            return False
-
-    def log(self) -> str:
-        return (self.home / "log").read_text()
-
-    def stop(self) -> None:
-        if self.process:
-            self.process.terminate()
-            self.process.wait(TIMEOUT_S)
+        self.check_running()
+        return self.readiness(TIMEOUT_S)[0]
 
 
 class World:
@@ -139,19 +115,19 @@ class World:
     def name(self, prefix: str) -> str:
         return f"{prefix}-{next(self.numbers)}"
 
-    def new_node(self) -> Node:
-        node = Node(self.binary, self.home / self.name("node"))
-        self.running.callback(node.stop)
+    def new_node(self, number: int = 1) -> Broker:
+        node = Broker(self.binary, self.home / self.name("node"), number)
+        self.running.callback(node.stop, TIMEOUT_S)
         return node
 
     def tool(self, login: Login, tool: str, *arguments: str, given: Sequence[str] | None = None) -> tuple[int, str]:
         self.tools.bootstrap = login.bootstrap
         return self.tools.raw(tool, "--command-config", login.java(self.tools), *arguments, given=given)
 
-    def admin(self, node: Node) -> Login:
+    def admin(self, node: Broker) -> Login:
         return Login(node.addresses["SASL_SSL"], "SASL_SSL", "SCRAM-SHA-512", "admin", ADMIN_PASSWORD, self.pki)
 
-    def add_alice(self, node: Node) -> None:
+    def add_alice(self, node: Broker) -> None:
         """With Kafka's tools. She and carol may use the topics and groups whose names begin with `app-`."""
         changes = [
             (CONFIGS, "--alter", "--user", "alice", "--add-config", f"SCRAM-SHA-{bits}=[password={PASSWORD}]")
@@ -163,26 +139,26 @@ class World:
             code, output = self.tool(self.admin(node), *change)
             assert code == 0, output
 
-    def secured_node(self, *more: str) -> Node:
+    def secured_node(self, *more: str) -> Broker:
         node, pki = self.new_node(), self.pki
         flags = [*node.listen("SASL_SSL", "SASL_PLAINTEXT", "SSL"), *pki.jangbu_flags(), "--authorize"]
         flags += ["--tls-ca", pki.path("ca.pem"), "--tls-client-auth", "required"]
         flags += ["--tls-principal-rules", "RULE:^CN=([^,]*),O=Example$/$1/,DEFAULT"]
         flags += ["--oauth-jwks", pki.path("jwks.json"), "--oauth-issuer", ISSUER, "--oauth-audience", AUDIENCE]
-        node.start([*flags, *more])
-        until("the node is ready", node.is_ready)
+        node.start_with([*flags, *more])
+        wait_until(node.is_ready, "the node is ready", TIMEOUT_S)
         self.add_alice(node)
         return node
 
     @cached_property
-    def node(self) -> Node:
+    def node(self) -> Broker:
         return self.secured_node()
 
     @cached_property
     def kafka(self) -> str:
         """The SASL_PLAINTEXT address of Kafka 4.4, which has the users admin and alice."""
         script, home = Path(__file__).parents[1] / "reference/kafka.sh", self.home / "kafka"
-        address = f"127.0.0.1:{free_port()}"
+        address = free_address()
         users = f'user_admin="{ADMIN_PASSWORD}" user_alice="{PASSWORD}"'
         settings = [
             "sasl.enabled.mechanisms=PLAIN",
@@ -198,6 +174,6 @@ class World:
         subprocess.run([script, "start", home, *settings], env=environment, check=True, stdout=subprocess.PIPE)
         return address
 
-    def alice(self, node: Node, protocol: str, mechanism: str) -> Login:
+    def alice(self, node: Broker, protocol: str, mechanism: str) -> Login:
         secret = self.pki.token("alice") if mechanism == "OAUTHBEARER" else PASSWORD
         return Login(node.addresses[protocol], protocol, mechanism, "alice" if mechanism else "carol", secret, self.pki)

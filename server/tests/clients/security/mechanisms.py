@@ -121,12 +121,12 @@ def reauthentication(world: World) -> None:
             break
     else:
         raise AssertionError(f"{totals['successful-reauthentication']} re-authentications in {count} records")
-    node.stop()
+    node.stop(TIMEOUT_S)
 
 
 def log_has_failures_and_no_secrets(world: World) -> None:
     refused(CLIENTS["franz-go"], world)
-    log = world.node.log()
+    log = world.node.logged()
     assert any("audit" in line and "alice" in line for line in log.splitlines()), log[-500:]
     # Every JWT begins with "eyJ".
     assert not [secret for secret in (ADMIN_PASSWORD, PASSWORD, "wrong-secret", "eyJ") if secret in log]

@@ -10,9 +10,9 @@ from typing import Any
 from cluster import direct
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from ports import free_port
+from harness import Cluster, wait_until
 
-from security.harness import TIMEOUT_S, Node, World, until
+from security.harness import TIMEOUT_S, Broker, World
 
 TOPIC, PARTITIONS = "app-rolling", 6
 
@@ -43,25 +43,33 @@ def writing(settings: Mapping[str, Any], acknowledged: list[bytes]) -> Iterator[
     assert producer.flush(TIMEOUT_S) == 0 and not errors, errors[:3]
 
 
-def roll(nodes: Sequence[Node], flags: Callable[[Node], list[str]], acknowledged: list[bytes]) -> None:
+def roll(nodes: Sequence[Broker], flags: Callable[[Broker], list[str]], acknowledged: list[bytes]) -> None:
     def progress(what: str) -> None:
         """Of every partition; a record's value names its partition."""
         start = len(acknowledged)
-        until(what, lambda: len({int(value) % PARTITIONS for value in acknowledged[start:]}) == PARTITIONS)
+        wait_until(
+            lambda: len({int(value) % PARTITIONS for value in acknowledged[start:]}) == PARTITIONS, what, TIMEOUT_S
+        )
 
     for node in nodes:
-        node.stop()
+        node.stop(TIMEOUT_S)
         progress("the other nodes accept writes")
-        node.start(flags(node))
-        until("the restarted node is ready", node.is_ready)
+        node.start_with(flags(node))
+        wait_until(node.is_ready, "the restarted node is ready", TIMEOUT_S)
         progress("all nodes accept writes")
 
 
-def wait_for_metadata(nodes: Sequence[Node]) -> None:
+def wait_for_metadata(nodes: Sequence[Broker]) -> None:
     """A node that lists a new topic has also applied the users and ACLs that were created before it."""
     addresses = [node.addresses["PLAINTEXT"] for node in nodes]
-    until("the marker topic exists", lambda: direct.create_topic(addresses[0], "marker", [[1, 2, 3]], {}))
-    until("every node lists it", lambda: all(("marker", 0) in direct.metadata(at).partitions for at in addresses))
+    wait_until(
+        lambda: direct.create_topic(addresses[0], "marker", [[1, 2, 3]], {}), "the marker topic exists", TIMEOUT_S
+    )
+    wait_until(
+        lambda: all(("marker", 0) in direct.metadata(at).partitions for at in addresses),
+        "every node lists it",
+        TIMEOUT_S,
+    )
 
 
 def stored(settings: Mapping[str, Any], count: int) -> list[bytes]:
@@ -73,36 +81,34 @@ def stored(settings: Mapping[str, Any], count: int) -> list[bytes]:
         values.extend(message.value() for message in consumer.consume(10_000, 0.2) if not message.error())
         return len(values) >= count
 
-    until("every record is read", read)
+    wait_until(read, "every record is read", TIMEOUT_S)
     consumer.close()
     return values
 
 
 def rolling(world: World) -> None:
-    nodes, peers = [world.new_node() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    cluster = ",".join(f"{number}@{peer}" for number, peer in enumerate(peers, 1))
+    nodes = Cluster([world.new_node(number) for number in (1, 2, 3)]).nodes
     secret = world.home / "peer-secret"
     secret.write_bytes(world.pki.openssl("rand", "-base64", "32"))
 
-    def member(node: Node) -> list[str]:
-        return ["--node", str(nodes.index(node) + 1), "--cluster", cluster]
-
-    def secured(node: Node) -> list[str]:
+    def secured(node: Broker) -> list[str]:
         flags = [*node.listen("SASL_SSL"), *world.pki.jangbu_flags(), "--authorize"]
-        return [*member(node), *flags, "--peer-secret-file", str(secret)]
+        return [*flags, "--peer-secret-file", str(secret)]
 
-    def both(node: Node) -> list[str]:
+    def both(node: Broker) -> list[str]:
         return [*node.listen("PLAINTEXT"), *secured(node), "--peer-auth", "optional", "--super-users", "User:ANONYMOUS"]
 
     def bootstrap(protocol: str) -> str:
         return ",".join(node.addresses[protocol] for node in nodes)
 
     for node in nodes:
-        node.start([*member(node), "--listen", node.addresses["PLAINTEXT"]])
+        node.start_with(["--listen", node.addresses["PLAINTEXT"]])
     plain, acknowledged = {"bootstrap.servers": bootstrap("PLAINTEXT")}, list[bytes]()
-    until("the cluster is ready", lambda: all(node.is_ready() for node in nodes))
+    wait_until(lambda: all(node.is_ready() for node in nodes), "the cluster is ready", TIMEOUT_S)
     admin = AdminClient({**plain, "log_level": 0})
-    until("all brokers are registered", lambda: len(admin.list_topics(timeout=TIMEOUT_S).brokers) == len(nodes))
+    wait_until(
+        lambda: len(admin.list_topics(timeout=TIMEOUT_S).brokers) == len(nodes), "all brokers are registered", TIMEOUT_S
+    )
     admin.create_topics([NewTopic(TOPIC, PARTITIONS, 3)])[TOPIC].result(TIMEOUT_S)
     with writing(plain, acknowledged):
         roll(nodes, both, acknowledged)
@@ -114,14 +120,18 @@ def rolling(world: World) -> None:
     assert sorted(stored(alice, len(acknowledged))) == sorted(acknowledged)
 
     outsider = world.new_node()
-    before = len(nodes[0].log())
-    outsider.start(["--listen", "127.0.0.1:0", "--join", peers[0], "--peer-listen", "127.0.0.1:0"])
-    until("a node without the secret is refused", lambda: "refused a peer connection" in nodes[0].log()[before:])
+    before = len(nodes[0].logged())
+    outsider.start_with(["--listen", "127.0.0.1:0", "--join", nodes[0].peer, "--peer-listen", "127.0.0.1:0"])
+    wait_until(
+        lambda: "refused a peer connection" in nodes[0].logged()[before:],
+        "a node without the secret is refused",
+        TIMEOUT_S,
+    )
     assert not outsider.is_ready()
     metadata = ["kcat", "-L", "-m", "2", "-b", nodes[0].addresses["PLAINTEXT"]]
     assert subprocess.run(metadata, capture_output=True).returncode != 0
     for node in [outsider, *nodes]:
-        node.stop()
+        node.stop(TIMEOUT_S)
 
 
 TESTS = [("rolling-restarts-secure-a-cluster", rolling)]

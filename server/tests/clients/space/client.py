@@ -12,8 +12,8 @@ from itertools import groupby
 
 from cluster import direct
 from cluster.direct import array
-from cluster.rig import until
 from cluster.wire import LIST_OFFSETS, PRODUCE, one, text
+from harness import wait_while
 
 from space.batches import Batch
 from space.model import Log, Topic
@@ -34,7 +34,7 @@ class Client:
         # The partition of every needle that was sent.
         self.origins: dict[bytes, direct.Partition] = {}
 
-    def until(self, problem: Callable[[], str | None], what: str, seconds: float | None = None) -> None:
+    def wait_while(self, problem: Callable[[], str | None], what: str, seconds: float | None = None) -> None:
         def attempt() -> str | None:
             self.supervise()
             found = "no response"
@@ -45,7 +45,7 @@ class Client:
                 if found:
                     self.placements = {}
 
-        until(attempt, what, seconds or self.patience)
+        wait_while(attempt, what, seconds or self.patience)
 
     def logs(self) -> list[Log]:
         return [log for topic in self.topics for log in topic.logs]
@@ -66,7 +66,7 @@ class Client:
         ids = list(self.brokers)
         turns = [(len(self.topics) + index) % len(ids) for index in range(topic.partitions)]
         replicas = [ids[turn:] + ids[:turn] for turn in turns]
-        self.until(
+        self.wait_while(
             lambda: None if direct.create_topic(self.address, topic.name, replicas, topic.configs) else "refused",
             f"availability: {topic.name} is created",
         )
@@ -83,7 +83,7 @@ class Client:
             code = int.from_bytes(direct.request(self.address, DELETE_TOPICS, 1, body).data[-2:])
             return None if code in (0, UNKNOWN_TOPIC) else f"error {code}"
 
-        self.until(attempt, f"availability: {name} is deleted")
+        self.wait_while(attempt, f"availability: {name} is deleted")
 
     def configure(self, topic: Topic, configs: Mapping[str, str]) -> None:
         def unaware() -> str | None:
@@ -93,19 +93,19 @@ class Client:
             return None
 
         what = f"availability: the configs of {topic.name} change"
-        self.until(lambda: direct.set_configs(self.address, direct.TOPIC, topic.name, configs) or unaware(), what)
+        self.wait_while(lambda: direct.set_configs(self.address, direct.TOPIC, topic.name, configs) or unaware(), what)
         for log in topic.logs if topic.is_brief else []:
             log.deletable = log.end
         topic.configs.update(configs)
 
     def configure_brokers(self, configs: Mapping[str, str]) -> None:
-        self.until(lambda: direct.set_configs(self.address, direct.BROKER, "", configs), "broker configs change")
+        self.wait_while(lambda: direct.set_configs(self.address, direct.BROKER, "", configs), "broker configs change")
 
     def delete_records(self, log: Log, offset: int) -> None:
         def attempt() -> None:
             direct.delete_records(self.leader(log), log.partition, offset)
 
-        self.until(attempt, f"availability: records of {log} are deleted")
+        self.wait_while(attempt, f"availability: records of {log} are deleted")
         log.trim(offset)
 
     def draw_request(self, draw: random.Random, topics: Sequence[Topic]) -> Request:
@@ -135,7 +135,7 @@ class Client:
         return next(iter(errors), "no leader responds") if request else None
 
     def send(self, request: Request) -> None:
-        self.until(lambda: self.offer(request), "availability: writes are accepted while the retained records fit")
+        self.wait_while(lambda: self.offer(request), "availability: writes are accepted while the retained records fit")
 
     def write(self, draw: random.Random, topics: Sequence[Topic], size: float, requests_max: int = 1 << 30) -> None:
         """Writes `size` stored bytes, or fewer if that takes too many requests."""
@@ -158,7 +158,7 @@ class Client:
             log.observe(start, fetched, time.time() * 1000)
             return None
 
-        self.until(attempt, f"durability: {log} can be read")
+        self.wait_while(attempt, f"durability: {log} can be read")
 
 
 def produce(address: str, request: Request, seconds: float) -> list[tuple[Log, int, int]]:

@@ -11,10 +11,9 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from cluster.failed import Failed
 from cluster.network import Place, run
-from cluster.nodes import Node
-from cluster.rig import Server
+from cluster.nodes import addresses
+from harness import Failed, Node
 
 from space.batches import needles_in
 
@@ -22,11 +21,10 @@ MIB = 1 << 20
 
 
 class Machine(Node):
-    get, metric, last_words = Server.get, Server.metric, Server.last_words
-
     def __init__(self, binary: str, home: Path, place: Place, size: int, settings: Mapping[str, int]) -> None:
         self.root, self.size, self.settings = home / f"disk{place.number}", size, settings
-        super().__init__(binary, place.number, home, place, self.root / "data")
+        data, log = self.root / "data", home / f"node{place.number}.log"
+        super().__init__(binary, data, log, number=place.number, launcher=place.enter, **addresses(place))
         self.root.mkdir()
         run("mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", str(self.root))
         self.foreign_file = self.root / "foreign"
@@ -36,16 +34,14 @@ class Machine(Node):
         self.is_watched, self.watch_lock = True, threading.Lock()
         threading.Thread(target=self.watch, daemon=True).start()
 
-    def __str__(self) -> str:
-        return f"node {self.number}"
-
-    def options(self) -> list[str]:
+    def start(self) -> None:
         """Omits the erasure deadline for a release without one, so that it is judged by what it does."""
         settings, path = dict(self.settings), self.log.with_suffix(".toml")
         if b"--erase" not in subprocess.check_output([self.binary, "serve", "--help"]):
             settings.pop("erase_deadline_ms", None)
         path.write_text("".join(f"{key} = {value}\n" for key, value in settings.items()))
-        return ["--config", str(path)]
+        self.flags = ["--config", str(path)]
+        super().start()
 
     def watch(self) -> None:
         while True:
@@ -54,7 +50,7 @@ class Machine(Node):
                     self.least_free = min(self.least_free, shutil.disk_usage(self.root).free)
             time.sleep(0.01)
 
-    def supervise(self, cluster: str) -> None:
+    def supervise(self) -> None:
         """Restarts the node after an intended exit. Raises `Failed` after any other, a panic or its own ENOSPC."""
         has_exited, end = not self.runs(), self.log_end()
         lines, self.log_checked = self.logged(self.log_checked).splitlines(), end
@@ -67,9 +63,9 @@ class Machine(Node):
             raise Failed(f"budget: {self} took the last byte of its disk: {self.breakdown()}")
         if has_exited:
             if not self.may_exit:
-                raise Failed(f"availability: {self} exited with {self.process.returncode}: {self.last_words()}")
+                raise Failed(f"availability: {self} exited with {self.process.returncode}: {self.log_tail()}")
             self.may_exit = False
-            self.start(cluster)
+            self.start()
 
     def crash(self) -> None:
         self.may_exit = True
@@ -116,8 +112,7 @@ class Machine(Node):
         return found
 
     def remove(self) -> None:
-        if self.runs():
-            self.kill()
+        self.kill()
         with self.watch_lock:
             self.is_watched = False
         run("umount", "-l", str(self.root))

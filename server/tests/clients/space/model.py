@@ -4,7 +4,7 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cluster.failed import Failed
+from harness import Failed
 
 from space.batches import Batch, Record, Shape, new_key
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 from functools import partial
 
-from cluster.failed import Failed
+from harness import Failed
 
 from space.client import Client
 from space.machine import MIB, Machine
@@ -26,7 +26,7 @@ def read_back(client: Client, awaits_cleaner: bool) -> None:
         return "it has superseded records or expired tombstones" if awaits_cleaner and log.awaits_compaction() else None
 
     for log in client.logs():
-        client.until(partial(unfinished, log), f"bound: {log} loses its obsolete records")
+        client.wait_while(partial(unfinished, log), f"bound: {log} loses its obsolete records")
 
 
 def allowance(node: Machine) -> float:
@@ -50,7 +50,7 @@ def over_bound(node: Machine, retained: int) -> str | None:
 
 
 def check_bound(client: Client, node: Machine) -> None:
-    client.until(partial(over_bound, node, client.stored_bytes()), "bound: disk use follows the retained records")
+    client.wait_while(partial(over_bound, node, client.stored_bytes()), "bound: disk use follows the retained records")
 
 
 def check_findable(client: Client, node: Machine, topics: Sequence[Topic]) -> None:
@@ -65,7 +65,7 @@ def check_findable(client: Client, node: Machine, topics: Sequence[Topic]) -> No
                     return f"{node} has {len(needles & found)} of {len(needles)} needles of {topic.name}"
         return None
 
-    client.until(hidden, "keys and values are found in files before their deletion")
+    client.wait_while(hidden, "keys and values are found in files before their deletion")
 
 
 def check_erased(client: Client, node: Machine, deadline_seconds: float) -> None:
@@ -85,4 +85,4 @@ def check_erased(client: Client, node: Machine, deadline_seconds: float) -> None
             raise Failed(f"erasure: {problem}; deleted by {deleted_by:.1f}, reported erased before {claimed:.1f}")
         return problem
 
-    client.until(remains, "erasure: deleted records are in no file", deadline_seconds + client.patience / 2)
+    client.wait_while(remains, "erasure: deleted records are in no file", deadline_seconds + client.patience / 2)

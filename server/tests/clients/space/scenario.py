@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable, Collection, Sequence
 
 from cluster import direct
-from cluster.failed import Failed
 from cluster.wire import text
+from harness import Cluster, Failed
 
 from space import oracles
 from space.batches import Batch, Shape
@@ -34,18 +34,17 @@ class Scenario:
         self, nodes: Sequence[Machine], patience: float, skipped: Collection[str], note: Callable[[str], None]
     ) -> None:
         self.nodes, self.small, self.skipped, self.note = nodes, nodes[-1], skipped, note
-        self.members = ",".join(f"{node.number}@{node.peer}" for node in nodes)
+        self.cluster = Cluster(nodes)
         self.client = Client({node.number: node.kafka for node in nodes}, self.supervise, patience)
         self.draw = random.Random()
         self.load = Workload(self.client, self.draw, CAPACITY_SHARE * self.small.size, note)
 
     def supervise(self) -> None:
         for node in self.nodes:
-            node.supervise(self.members)
+            node.supervise()
 
     def start(self) -> None:
-        for node in self.nodes:
-            node.start(self.members)
+        self.cluster.start()
         self.client.configure_brokers(BROKER_CONFIGS)
 
     def stop(self, node: Machine) -> None:
@@ -56,7 +55,7 @@ class Scenario:
         stop()
 
     def await_start(self, node: Machine) -> None:
-        self.client.until(
+        self.client.wait_while(
             lambda: None if direct.metadata(node.kafka).brokers else "no brokers", f"availability: {node} starts"
         )
 
@@ -71,7 +70,7 @@ class Scenario:
                     problem = f"{partition} is {placed}"
             return problem
 
-        self.client.until(lagging, "availability: all replicas catch up and can lead")
+        self.client.wait_while(lagging, "availability: all replicas catch up and can lead")
 
     def check(self, is_full: bool = False) -> None:
         """On a full disk the cleaner may wait, and a follower may hold what its leader has compacted away."""
@@ -83,7 +82,7 @@ class Scenario:
                 oracles.check_bound(self.client, node)
             if "erasure" not in self.skipped and (deadline_ms := node.settings.get("erase_deadline_ms")):
                 oracles.check_erased(self.client, node, deadline_ms / 1000)
-        self.client.until(lambda: self.note(oracles.usage(self.small, self.client.stored_bytes())), "metrics")
+        self.client.wait_while(lambda: self.note(oracles.usage(self.small, self.client.stored_bytes())), "metrics")
 
     def finish(self) -> None:
         self.supervise()
@@ -211,8 +210,8 @@ class Scenario:
             return None if used and self.small.number not in used else f"a new topic is on the nodes {used}"
 
         self.client.write(self.draw, topics, 1.1 * self.small.size - self.client.stored_bytes())
-        self.client.until(still_leads, "availability: the full node hands over its leaderships")
-        self.client.until(gets_replicas, "availability: the full node gets no new replicas")
+        self.client.wait_while(still_leads, "availability: the full node hands over its leaderships")
+        self.client.wait_while(gets_replicas, "availability: the full node gets no new replicas")
 
     def foreign(self) -> None:
         """Another program takes the last byte. A running node may exit on a failed write, but it must start again."""

@@ -3,8 +3,8 @@
 import contextlib
 
 from cluster import direct
-from cluster.failed import Failed
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from harness import Failed
 
 from space.client import Client
 
@@ -17,7 +17,7 @@ class Services:
         servers = ",".join(client.brokers.values())
         self.config = {"bootstrap.servers": servers, "log_level": 0, "reconnect.backoff.max.ms": 200}
         replicas = [sorted(client.brokers, reverse=True)]
-        client.until(lambda: None if direct.create_topic(client.address, name, replicas, {}) else "refused", name)
+        client.wait_while(lambda: None if direct.create_topic(client.address, name, replicas, {}) else "refused", name)
         self.aborted, self.committed = self.begin("aborted"), self.begin("committed")
 
     def begin(self, value: str) -> Producer:
@@ -27,7 +27,7 @@ class Services:
         producer.list_topics(self.name, self.client.patience)
         producer.begin_transaction()
         producer.produce(self.name, value.encode())
-        self.client.until(lambda: "no acknowledgement" if producer.flush(1) else None, "a transaction begins")
+        self.client.wait_while(lambda: "no acknowledgement" if producer.flush(1) else None, "a transaction begins")
         return producer
 
     def check(self) -> None:
@@ -72,6 +72,6 @@ class Services:
 
         with contextlib.closing(consumer):
             consumer.subscribe([self.name])
-            self.client.until(nothing_read, "availability: a group joins and reads on a full disk")
-            self.client.until(not_committed, "availability: a group commits on a full disk")
-            self.client.until(not_served, "availability: a group fetches its offset on a full disk")
+            self.client.wait_while(nothing_read, "availability: a group joins and reads on a full disk")
+            self.client.wait_while(not_committed, "availability: a group commits on a full disk")
+            self.client.wait_while(not_served, "availability: a group fetches its offset on a full disk")

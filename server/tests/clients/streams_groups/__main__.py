@@ -12,10 +12,11 @@ from contextlib import ExitStack
 from cluster.reference import Reference
 from confluent_kafka import Producer
 from exactly_once import VOCABULARY, Output
+from harness import wait_until
 from links.site import Jangbu, Side, directory
 from responses.session import BROKER, GROUP, Session
 
-from .instance import JAVA, SECONDS, Instance, until, until_shared
+from .instance import JAVA, SECONDS, Instance, until_shared, wait_on
 
 PROGRAM = sys.argv[1]
 LIMITS = {"group.streams.min.session.timeout.ms": "6000", "group.streams.min.heartbeat.interval.ms": "500"}
@@ -57,13 +58,6 @@ class JangbuNodes(Jangbu):
         super().__init__(stack, home, PROGRAM, 3)
         Session(self.address.split(",")[0], False).configure(BROKER, "", LIMITS)
 
-    def kill(self, node):
-        self.nodes[node - 1].kill()
-        self.nodes[node - 1].wait()
-
-    def restart(self, node):
-        self.nodes[node - 1] = self.spawn(node - 1)
-
 
 class KafkaNodes(Side):
     def __init__(self, stack, home):
@@ -72,21 +66,17 @@ class KafkaNodes(Side):
         super().__init__(PROGRAM, self.cluster.bootstrap)
         settings = LIMITS | {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
         for node in self.cluster.nodes:
-            node.start(self.cluster.list, "default.replication.factor=3", *(f"{k}={v}" for k, v in settings.items()))
-        until([], lambda: all(node.readiness()[0] for node in self.cluster.nodes), "Kafka listens")
-
-    def kill(self, node):
-        self.cluster.nodes[node - 1].kill()
-
-    def restart(self, node):
-        self.cluster.nodes[node - 1].start(self.cluster.list)
+            node.start("default.replication.factor=3", *(f"{k}={v}" for k, v in settings.items()))
+        wait_until(lambda: all(node.readiness()[0] for node in self.cluster.nodes), "Kafka listens", SECONDS)
 
 
 class Run:
     def __init__(self, stack, home, side):
         self.stack, self.home, self.side, self.instances = stack, home, side, []
         self.session = Session(side.address.split(",")[0], False)
-        until([], lambda: len(self.session.must("Metadata", 12)["Brokers"]) == 3, "three brokers are registered")
+        wait_until(
+            lambda: len(self.session.must("Metadata", 12)["Brokers"]) == 3, "three brokers are registered", SECONDS
+        )
         for topic in ("words", "counts"):
             side.run(f"topic create {topic} --partitions 3")
         self.session.configure(GROUP, "count", {f"streams.{name}": value for name, value in CONFIGS.items()})
@@ -106,7 +96,7 @@ class Run:
 
     def count(self, what):
         self.write()
-        until(self.instances, lambda: self.output.poll() == self.sent, f"every word is counted once {what}")
+        wait_on(self.instances, lambda: self.output.poll() == self.sent, f"every word is counted once {what}")
         until_shared(self.instances, self.partitions + 3)
         print(f"ok {self.home.name} counts exactly once {what}", flush=True)
 
@@ -118,10 +108,12 @@ class Run:
         self.start(1)
         self.start(2, "group.instance.id=static")
         self.count("in two instances")
-        until(self.instances, lambda: sum(it.standby for it in self.instances) == 3, "each store has a standby")
-        until(self.instances, self.agree_on_owners, "both instances know which one has each count")
+        wait_on(self.instances, lambda: sum(it.standby for it in self.instances) == 3, "each store has a standby")
+        wait_on(self.instances, self.agree_on_owners, "both instances know which one has each count")
         self.instances[0].tell("add-thread")
-        until(self.instances, lambda: (self.instances[0].threads, self.instances[0].active) == (2, 4), "a thread joins")
+        wait_on(
+            self.instances, lambda: (self.instances[0].threads, self.instances[0].active) == (2, 4), "a thread joins"
+        )
         self.count("with another thread")
         self.instances[1].close()
         self.instances.pop().kill()
@@ -133,9 +125,9 @@ class Run:
         self.start(1)
         coordinator = self.session.must("FindCoordinator", 3, Key="count")["NodeId"]
         self.write()
-        self.side.kill(coordinator)
+        self.side.cluster.node(coordinator).kill()
         self.count("after the coordinator is killed")
-        self.side.restart(coordinator)
+        self.side.cluster.node(coordinator).start()
         self.side.run("topic grow words --partitions 5")
         self.partitions = 5
         until_shared(self.instances, 8)
@@ -156,7 +148,7 @@ class Run:
         lines = [it for line in WHILE_RUNNING for it in self.tool(line)]
         self.instances.pop().close()
         lines += [it for line in AFTERWARDS for it in self.tool(line)]
-        until([], lambda: "count-" not in self.side.run("topic list"), "the internal topics are deleted")
+        wait_until(lambda: "count-" not in self.side.run("topic list"), "the internal topics are deleted", SECONDS)
         return [*lines, str(sorted(self.output.counts.items()))]
 
 

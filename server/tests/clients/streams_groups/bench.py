@@ -13,7 +13,7 @@ from links.site import Jangbu, Kafka, cpu_seconds, directory
 from responses.codec import Codec
 from responses.session import Session
 
-from .instance import Instance, until, until_shared
+from .instance import Instance, until_shared, wait_on
 
 PROGRAM = sys.argv[1]
 HANDOVERS, HEARTBEAT_SECONDS = 5, 5
@@ -38,7 +38,7 @@ def handover(side, home):
             leaves.tell("close")
             until_shared([stays], 6)
             times.append(time.monotonic() - began)
-            until(instances, lambda: leaves.state == "NOT_RUNNING", "the instance has closed")
+            wait_on(instances, lambda: leaves.state == "NOT_RUNNING", "the instance has closed")
             leaves.tell("start")
     return {"handover p50 s": statistics.median(times[1:]), "handover max s": max(times[1:])}
 

@@ -4,7 +4,8 @@ import os
 import queue
 import subprocess
 import threading
-import time
+
+from harness import wait_until
 
 JAVA = ["java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 JAVA += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
@@ -44,20 +45,26 @@ class Instance:
 
     def close(self):
         self.tell("close")
-        until([self], lambda: self.state == "NOT_RUNNING", "the instance has closed")
+        wait_on([self], lambda: self.state == "NOT_RUNNING", "the instance has closed")
 
     def kill(self):
         self.process.kill()
         self.process.wait()
 
 
-def until(instances, condition, what):
-    deadline = time.monotonic() + SECONDS
-    while not condition():
+def wait_on(instances, condition, what):
+    """Like `wait_until`, but fails when an instance exits, and reports the instances' states."""
+
+    def holds():
+        if condition():
+            return True
         assert all(it.process.poll() is None for it in instances), f"an instance exited before {what}"
-        states = [(it.state, it.threads, it.active, it.standby) for it in instances]
-        assert time.monotonic() < deadline, f"timed out waiting until {what}: {states}"
-        time.sleep(0.01)
+        return False
+
+    def describe():
+        return f"{what} ({[(it.state, it.threads, it.active, it.standby) for it in instances]})"
+
+    wait_until(holds, describe, SECONDS, pause=0.01)
 
 
 def until_shared(instances, tasks):
@@ -68,4 +75,4 @@ def until_shared(instances, tasks):
             it.state == "RUNNING" and it.active for it in instances
         )
 
-    until(instances, is_shared, f"{len(instances)} instances run {tasks} tasks")
+    wait_on(instances, is_shared, f"{len(instances)} instances run {tasks} tasks")

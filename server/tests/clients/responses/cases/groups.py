@@ -2,7 +2,7 @@
 
 import struct
 
-from ..session import GROUP, scenario, until
+from ..session import GROUP, repeat_until, scenario
 
 
 def joining(s, base="g", topic="t"):
@@ -44,7 +44,7 @@ def sharing(s, topic, base="share", member_id="m", configs=None):
         member["MemberEpoch"] = response["MemberEpoch"]
         return response["Assignment"]
 
-    until(heartbeat, lambda assignment: assignment and assignment["TopicPartitions"])
+    repeat_until(heartbeat, lambda assignment: assignment and assignment["TopicPartitions"])
     return member
 
 

@@ -1,6 +1,6 @@
 """Streams groups."""
 
-from ..session import GROUP, error_codes, scenario, until
+from ..session import GROUP, error_codes, repeat_until, scenario
 from .groups import committing, every_kind, joining, sharing, stable, subscribing
 
 NO_TASKS = dict(ActiveTasks=[], StandbyTasks=[], WarmupTasks=[])
@@ -44,8 +44,8 @@ def running(s, first, internal=()):
 
     # A heartbeat between the creation of two topics would add an epoch.
     topics, tasks = [dict(Name=s.name(base)) for base in internal], heartbeat()
-    until(missing, lambda codes: not codes)
-    tasks = tasks or until(heartbeat, bool)
+    repeat_until(missing, lambda codes: not codes)
+    tasks = tasks or repeat_until(heartbeat, bool)
     s.must("StreamsGroupHeartbeat", 0, **member | NO_TASKS | dict(ActiveTasks=tasks))
     return member
 
