@@ -11,11 +11,11 @@ use tracing_subscriber::filter::Targets;
 
 const FIXED_SEEDS: &str = include_str!("../seeds.txt");
 const EXAMPLES: &str = "Examples:
-  jangbu-simulation 17                 Replay one seed and print its timeline
-  jangbu-simulation 17 --verbose       The same, with debug logs
-  jangbu-simulation 1-100 250          Run these seeds
-  jangbu-simulation 1-10 --twice       Check that each gives the same trace twice
-  jangbu-simulation --minutes 60       Run fresh seeds for an hour
+  simulate 17                 Replay one seed and print its timeline
+  simulate 17 --verbose       The same, with debug logs
+  simulate 1-100 250          Run these seeds
+  simulate 1-10 --twice       Check that each gives the same trace twice
+  simulate --minutes 60       Run fresh seeds for an hour
 
 Exit status: 0 if every seed passed, 1 if any failed, 2 on any other error.";
 
@@ -33,8 +33,6 @@ pub(crate) struct Args {
     /// Start consecutive seeds, from a random one, for this long
     #[arg(long, group = "mode", value_parser = parse_minutes)]
     minutes: Option<Duration>,
-    #[arg(long, group = "mode", hide = true)]
-    pub child: Option<u64>,
     /// Run each seed in two processes, and fail if their traces differ
     #[arg(long)]
     pub twice: bool,

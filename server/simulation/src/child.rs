@@ -12,6 +12,8 @@ use tracing_subscriber::filter::Targets;
 use crate::world::World;
 use crate::{system, timeline};
 
+/// Set in a child, which has the command line of its parent.
+const SEED_VARIABLE: &str = "JANGBU_SIMULATION_CHILD";
 /// In the child's working directory.
 const OUTCOME_FILE: &str = "outcome.json";
 /// Unoptimised futures are large.
@@ -45,18 +47,14 @@ impl Outcome {
 }
 
 /// Runs `seed` in a child, whose timeline goes to `log` or else to standard output.
-pub(crate) fn spawn(
-    seed: u64,
-    filter: &Targets,
-    log: Option<&Path>,
-    timeout: Duration,
-) -> Result<Outcome> {
+pub(crate) fn spawn(seed: u64, log: Option<&Path>, timeout: Duration) -> Result<Outcome> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("jangbu-simulation-");
     let dir = builder.tempdir_in("/dev/shm").or_else(|_| builder.tempdir())?;
     // Unlike its path, this still names the program after a rebuild.
     let mut command = Command::new("/proc/self/exe");
-    command.args(["--child", &seed.to_string(), "--log", &filter.to_string()]).current_dir(&dir);
+    command.args(std::env::args_os().skip(1)).env(SEED_VARIABLE, seed.to_string());
+    command.current_dir(&dir);
     if let Some(log) = log {
         let file = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         command.stdout(file.try_clone()?).stderr(file);
@@ -83,6 +81,11 @@ fn wait(mut child: Child, timeout: Duration) -> Result<Option<ExitStatus>> {
     child.kill()?;
     child.wait()?;
     Ok(None)
+}
+
+/// The seed to run, if this process is a child.
+pub(crate) fn seed() -> Option<u64> {
+    std::env::var(SEED_VARIABLE).ok()?.parse().ok()
 }
 
 /// The child's `main`. Returns only on an error.

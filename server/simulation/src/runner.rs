@@ -72,18 +72,16 @@ fn progress_bar(args: &Args, count: Option<u64>) -> Result<ProgressBar> {
 }
 
 fn run_seed(args: &Args, seed: u64) -> Result<Outcome> {
-    let (filter, timeout) = (args.filter(), Duration::from_secs(args.timeout));
+    let timeout = Duration::from_secs(args.timeout);
     if args.is_replay() {
-        return child::spawn(seed, &filter, None, timeout);
+        return child::spawn(seed, None, timeout);
     }
     fs::create_dir_all(&args.keep)
         .with_context(|| format!("cannot create {}", args.keep.display()))?;
     let [log, second_log]: [PathBuf; 2] =
         ["log", "second.log"].map(|suffix| args.keep.join(format!("{seed}.{suffix}")));
-    let mut outcome = child::spawn(seed, &filter, Some(&log), timeout)?;
-    if args.twice
-        && child::spawn(seed, &filter, Some(&second_log), timeout)?.digest != outcome.digest
-    {
+    let mut outcome = child::spawn(seed, Some(&log), timeout)?;
+    if args.twice && child::spawn(seed, Some(&second_log), timeout)?.digest != outcome.digest {
         outcome.failure =
             Some(format!("determinism: the trace of {} differs", second_log.display()));
         return Ok(outcome);
