@@ -2,6 +2,9 @@
 //!
 //! rustc compiles the body of an `async fn`, and everything that it instantiates, in each crate that awaits it. A function
 //! that returns a boxed future is compiled once, at the cost of one allocation per call.
+//!
+//! The signature gets no bound such as `'a: 'b`. With one in scope, rustc does not cache its proofs of `Send`, and repeats
+//! them for every nested future (rust-lang/rust#157595).
 
 use proc_macro::TokenStream;
 use quote::quote;
@@ -23,9 +26,6 @@ pub fn boxed(_: TokenStream, item: TokenStream) -> TokenStream {
     }
     let mut inputs = Inputs::default();
     signature.inputs.iter_mut().for_each(|input| inputs.visit_fn_arg_mut(input));
-    for lifetime in &inputs.lifetimes {
-        signature.generics.params.push(parse_quote!(#lifetime: 'boxed));
-    }
     signature.generics.params.push(parse_quote!('boxed));
     let output = match &signature.output {
         ReturnType::Default => quote!(()),
@@ -42,11 +42,10 @@ pub fn boxed(_: TokenStream, item: TokenStream) -> TokenStream {
     quote!(#(#attrs)* #[inline(never)] #vis #sig { Box::pin(#future) }).into()
 }
 
-/// Collects the arguments of a signature, and names its elided lifetimes.
+/// Collects the arguments of a signature, and gives its elided lifetimes the name `'boxed`.
 #[derive(Default)]
 struct Inputs {
     names: Vec<Ident>,
-    lifetimes: Vec<Lifetime>,
 }
 
 impl VisitMut for Inputs {
@@ -56,8 +55,7 @@ impl VisitMut for Inputs {
 
     fn visit_lifetime_mut(&mut self, lifetime: &mut Lifetime) {
         if lifetime.ident == "_" {
-            *lifetime = Lifetime::new(&format!("'elided{}", self.lifetimes.len()), lifetime.span());
-            self.lifetimes.push(lifetime.clone());
+            *lifetime = Lifetime::new("'boxed", lifetime.span());
         }
     }
 
@@ -70,8 +68,11 @@ impl VisitMut for Inputs {
     }
 
     fn visit_type_reference_mut(&mut self, reference: &mut TypeReference) {
-        reference.lifetime.get_or_insert_with(|| parse_quote!('_));
-        visit_mut::visit_type_reference_mut(self, reference);
+        self.visit_lifetime_mut(reference.lifetime.get_or_insert_with(|| parse_quote!('_)));
+        // A caller cannot shorten the lifetimes behind `&mut`. They outlive the reference without a name or a bound.
+        if reference.mutability.is_none() {
+            self.visit_type_mut(&mut reference.elem);
+        }
     }
 
     /// The lifetimes in `Fn(&T)` are its own.
