@@ -90,8 +90,9 @@ apis! {
 }
 
 macro_rules! calls {
-    ($($request:ident),* $(,)?) => {
+    (#[$inlining:meta] $($request:ident),* $(,)?) => {
         $(impl Call for messages::$request {
+            #[$inlining]
             fn call<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<Self::Response>> {
                 Box::pin(async move { connection.submit(self, Duration::ZERO)?.answer().await })
             }
@@ -100,6 +101,7 @@ macro_rules! calls {
 }
 
 calls!(
+    #[inline(never)]
     MetadataRequest,
     SaslHandshakeRequest,
     ListOffsetsRequest,
@@ -109,8 +111,10 @@ calls!(
     FindCoordinatorRequest
 );
 
+// An application sends few of these. With `inline`, their codecs are compiled only in a crate that does.
 #[cfg(feature = "admin")]
 calls!(
+    #[inline]
     ApiVersionsRequest,
     CreatePartitionsRequest,
     DeleteRecordsRequest,
