@@ -1,4 +1,4 @@
-//! The data directory and the object store of release 0.3.0 open whole, together and the object store alone.
+//! The data directory and the object store of each release from 0.3.0 on open whole, together and the object store alone.
 //!
 //! `scripts/write-store-fixture` says what they hold. The tests pass on any date: no record or group offset expires, and
 //! the only old restore point that a running node must keep is the newest.
@@ -109,7 +109,15 @@ fn assert_share_groups_continue(node: &Node) {
 
 #[test]
 fn the_store_of_0_3_0_opens_whole_with_its_remote_tier_users_and_acls() {
-    let fixture = Fixture::unpack(&[DATA, OBJECTS]);
+    assert_opens_whole(&Fixture::unpack(&[DATA, OBJECTS]), 10);
+}
+
+#[test]
+fn the_store_of_0_4_0_opens_whole_with_its_remote_tier_users_and_acls() {
+    assert_opens_whole(&Fixture::unpack(&["release-0.4.0", "release-0.4.0-objects"]), 12);
+}
+
+fn assert_opens_whole(fixture: &Fixture, metadata_version: u64) {
     let data = fixture.path("data");
     assert!(std::fs::read_dir(data.join("payloads")).unwrap().count() > 0);
     let node = fixture.start(&["--hold-version"]);
@@ -117,7 +125,7 @@ fn the_store_of_0_3_0_opens_whole_with_its_remote_tier_users_and_acls() {
     let partition = &ask(&node, "topic describe tiered")[0]["partitions"][0];
     assert!(covers(partition, &tiers), "{partition}");
     assert_prints_the_same(&node, &fixture.read("expected.jsonl"));
-    assert_eq!(node.metric("jangbu_metadata_version"), 10);
+    assert_eq!(node.metric("jangbu_metadata_version"), metadata_version);
     drop(node);
     assert_eq!(fixture.read("data/jangbu-format"), "jangbu storage format 5\n");
 
@@ -181,7 +189,15 @@ fn the_backup_of_0_3_0_continues_and_outlives_its_old_points() {
 
 #[test]
 fn the_object_store_of_0_3_0_alone_restores_the_cluster() {
-    let fixture = Fixture::unpack(&[OBJECTS]);
+    assert_restores_whole(&Fixture::unpack(&[OBJECTS]));
+}
+
+#[test]
+fn the_object_store_of_0_4_0_alone_restores_the_cluster() {
+    assert_restores_whole(&Fixture::unpack(&["release-0.4.0-objects"]));
+}
+
+fn assert_restores_whole(fixture: &Fixture) {
     let node = fixture.restore(&[]);
     assert_prints_the_same(&node, &fixture.read("restored.jsonl"));
     assert_eq!(node.ok(&["consume", "tail", "--from-beginning"]), "backed up\n");
