@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import select
 import signal
 import socket
@@ -131,13 +132,16 @@ class Node:
             process.wait(seconds)
 
     def terminate(self) -> None:
-        """Sends SIGTERM and requires exit code 0."""
+        """Sends SIGTERM and requires exit code 0 and a log without a panic."""
         self.send(signal.SIGTERM)
         self.expect_clean_exit()
 
     def expect_clean_exit(self) -> None:
         if code := self.process.wait(STOP_SECONDS):
             raise Failed(f"{self} exited with {code} after SIGTERM")
+        # The node survives a panic in a request, and the client's retry would hide it.
+        if self.log and (panic := re.search(r".* panicked at .*", self.logged())):
+            raise Failed(f"{self} panicked: {panic[0]}")
 
     def get(self, path: str, timeout: float = 10) -> str:
         with WITHOUT_PROXY.open(f"http://{self.http}{path}", timeout=timeout) as response:

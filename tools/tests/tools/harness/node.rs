@@ -1,6 +1,7 @@
 //! One `jangbu serve` process: [`Serve`] describes it, and [`Node`] controls it.
 //!
-//! The log goes to a file. It is printed when the node is dropped, so a failed test shows it.
+//! The log goes to a file. It is printed when the node is dropped, so a failed test shows it. A panic in it fails the
+//! test, because a node survives an assertion that fails in a request, and the client's retry would hide it.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -91,7 +92,8 @@ impl Serve {
         }
         let log = File::create(dir.path().join("log")).unwrap();
         let child = self.command.stdout(Stdio::piped()).stderr(log).spawn().unwrap();
-        Node { child, dir, banner: Value::Null }
+        let may_panic = self.command.get_envs().any(|(name, _)| name == "FAILPOINTS");
+        Node { child, dir, banner: Value::Null, may_panic }
     }
 }
 
@@ -102,6 +104,8 @@ pub(crate) struct Node {
     dir: TempDir,
     /// The `ready` event; null until it has been awaited.
     pub(crate) banner: Value,
+    /// Whether it has fail points.
+    may_panic: bool,
 }
 
 impl Node {
@@ -215,6 +219,10 @@ impl Drop for Node {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        eprintln!("log of process {} at {}:\n{}", self.pid(), self.banner["kafka"], self.log());
+        let log = self.log();
+        eprintln!("log of process {} at {}:\n{log}", self.pid(), self.banner["kafka"]);
+        if !self.may_panic && !std::thread::panicking() {
+            assert!(!log.contains(" panicked at "), "the node panicked");
+        }
     }
 }
