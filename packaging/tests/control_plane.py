@@ -65,7 +65,7 @@ def start_control_plane():
 
 
 def save_images():
-    build_image("docker.io/library/jangbu:0.4.0")
+    build_image("docker.io/library/jangbu:0.5.0")
     build_image("docker.io/library/jangbu:0.3.0", INPUT / "released")
     pause = f'FROM {BASE}\nCOPY catatonit /pause\nUSER 65535\nENTRYPOINT ["/pause", "-P"]\n'
     run(f"cd {HOME}; mkdir pause; cp /usr/bin/catatonit pause; cat >pause/Containerfile", pause)

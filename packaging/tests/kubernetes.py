@@ -25,7 +25,7 @@ VALUES = {
     **STORE,
     "objectStore": {"url": "file:///backup/old"},
     "external": {"enabled": True, "type": "NodePort", "brokers": ADDRESSES},
-    "operator": {"image": "jangbu:0.4.0"},
+    "operator": {"image": "jangbu:0.5.0"},
     "clusterFile": {
         "secret": "passwords",
         "content": {
@@ -55,7 +55,7 @@ def ledgers():
         {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backup"}, "spec": claim},
     )
     run(f"chown 10001 /srv/backup; {kubectl} create secret generic passwords --from-literal APP=app-password")
-    release.install({**VALUES, "image": {"tag": "0.3.0" if "upgrade" in steps else "0.4.0"}})
+    release.install({**VALUES, "image": {"tag": "0.3.0" if "upgrade" in steps else "0.5.0"}})
     outside = release.client(",".join(f"{HOST}:{it['port']}" for it in ADDRESSES[:3]), "app", "app-password")
     return [Ledger("inside", release.client()), Ledger("outside", outside)]
 
@@ -87,11 +87,11 @@ def metadata_version():
 def upgrade():
     ledgers()
     before = metadata_version()
-    held = "--set image.tag=0.4.0,holdVersion=true"
+    held = "--set image.tag=0.5.0,holdVersion=true"
     release.upgrade(held)
     check(
         "every pod is upgraded, and the version is held",
-        (release.images(), metadata_version()) == ({"jangbu:0.4.0"}, before),
+        (release.images(), metadata_version()) == ({"jangbu:0.5.0"}, before),
     )
     check_writes("upgraded from 0.3.0")
     run("helm rollback jangbu -n streams --timeout 12m")
@@ -196,7 +196,7 @@ def over_release(name, target, settings):
     target.cli("kubernetes wait")
     check(
         f"{name}.yaml upgrades every pod, and keeps the volumes",
-        (target.images(), run(claims)) == ({"jangbu:0.4.0"}, before),
+        (target.images(), run(claims)) == ({"jangbu:0.5.0"}, before),
     )
     ledger.check(f"applied {name}.yaml")
     return ledger
