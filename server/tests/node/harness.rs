@@ -38,6 +38,8 @@ fn log_if_asked() {
 
 pub(crate) fn config(data: &Path) -> Config {
     log_if_asked();
+    // As `jangbu serve` does. Under `cargo test`, the nodes of all running tests share the limit.
+    rlimit::increase_nofile_limit(u64::MAX).unwrap();
     Config {
         data: data.to_owned(),
         listen: "127.0.0.1:0".parse().unwrap(),

@@ -26,7 +26,7 @@ impl Files {
     fn openssl(&self, line: &str) -> Vec<u8> {
         let mut command = Command::new("openssl");
         command.args(line.split_whitespace()).current_dir(&self.0).env("PASSWORD", PASSWORD);
-        let output = command.output().unwrap();
+        let output = command.output().expect("openssl is installed");
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         output.stdout
     }

@@ -64,6 +64,10 @@ pub(super) async fn untouched<F: Future>(future: F) -> F::Output {
 }
 
 #[cfg(test)]
+#[path = "../../../../tests/node/own_process.rs"]
+mod own_process;
+
+#[cfg(test)]
 mod tests {
     use std::hint::black_box;
 
@@ -88,10 +92,12 @@ mod tests {
         resident_kib().saturating_sub(before)
     }
 
-    #[tokio::test]
-    async fn room_that_is_not_used_is_not_made_of_what_was_just_freed() {
-        let apart = rooms(async || untouched(async { Vec::with_capacity(ROOM) }).await).await;
-        let anywhere = rooms(async || Vec::with_capacity(ROOM)).await;
-        assert!(apart < anywhere / 4, "{apart} KiB and {anywhere} KiB more");
+    #[test]
+    fn room_that_is_not_used_is_not_made_of_what_was_just_freed() {
+        own_process::in_own_process(async || {
+            let apart = rooms(async || untouched(async { Vec::with_capacity(ROOM) }).await).await;
+            let anywhere = rooms(async || Vec::with_capacity(ROOM)).await;
+            assert!(apart < anywhere / 4, "{apart} KiB and {anywhere} KiB more");
+        });
     }
 }
