@@ -15,13 +15,16 @@ from checks.runner import Step
 CAPACITY_PER_CORE = 3
 SUITE_LOAD = 2
 
+# For rustc, as in scripts/build.
+HUGE_PAGES = ["MALLOC_CONF=thp:always,metadata_thp:always"] * os.path.exists("/sys/kernel/mm/transparent_hugepage")
+
 CLIENTS = "server/tests/clients"
 JANGBU = rust.JANGBU
 
 # The first tier runs the Rust tests in these folders, and the second tier the others, ...
 CORE_FOLDERS = ("engine", "server")
 # ... except those whose name contains one of these.
-SOAK_TESTS = ["ageing::", "backup_seeds", "incident_seeds", "careless_seeds", "queue_seeds", "streams_seeds"]
+SOAK_TESTS = ["ageing::"]
 # One of each kind: links, elections, racks, metadata, damage, backups, share and streams groups, a second history
 # and a careless operator.
 QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086"]
@@ -31,7 +34,8 @@ SYSTEM_CLIENTS = ["java", "franz-go", "frames"]
 
 def cargo(name: str, *command: str) -> Step:
     # The timeout allows for compiling the bundled RocksDB.
-    return Step(name, ["nice", "-n", "10", *command], load=0, timeout_seconds=3 * 3600, resource="cargo")
+    command = ("nice", "-n", "10", "env", *HUGE_PAGES, *command)
+    return Step(name, command, load=0, timeout_seconds=3 * 3600, resource="cargo")
 
 
 def unittest(name: str, directory: str, *options: str) -> Step:
@@ -39,7 +43,7 @@ def unittest(name: str, directory: str, *options: str) -> Step:
 
 
 BUILD = cargo("build the binary", "scripts/build", "dev")
-BUILD_SIMULATION = cargo("build the simulation", *rust.build(rust.SIMULATION_TEST))
+BUILD_SIMULATION = cargo("build the simulation", *rust.build_example("simulate"))
 CHECK_DOCS = Step("links and module headers", ["scripts/check-docs"])
 RUSTDOC = replace(
     cargo("rustdoc", "cargo", "doc", "--locked", "--workspace", "--no-deps", "--document-private-items"),
@@ -65,8 +69,14 @@ def clients(names: Sequence[str]) -> Step:
     return suite(f"Kafka clients: {', '.join(names)}", "scripts/with-node", JANGBU, "sh", "-c", run, minutes=30)
 
 
-def rust_tests(subject: str, is_core: bool) -> list[Step]:
-    selection = rust.select(lambda source: (source.relative_to(rust.ROOT).parts[0] in CORE_FOLDERS) == is_core)
+def folders(is_core: bool) -> list[str]:
+    """Selects the tests of `cargo test` inside the core folders, or outside them."""
+    return rust.select(
+        lambda source, is_default: is_default and (source.relative_to(rust.ROOT).parts[0] in CORE_FOLDERS) == is_core
+    )
+
+
+def rust_tests(subject: str, selection: Sequence[str]) -> list[Step]:
     build = cargo(f"build the tests of {subject}", *rust.build(selection))
     skipped = (word for name in SOAK_TESTS for word in ("--skip", name))
     run = suite(f"Rust tests of {subject}", *rust.test(*skipped, selection=selection), minutes=60)
@@ -94,15 +104,17 @@ def test() -> list[Step]:
         clients(QUICK_CLIENTS),
         script("kill -9", "crash.sh", "--kills", "3"),
         script("failover in a cluster", "coordinator.sh", "1"),
-        *rust_tests("the engine and the server", is_core=True),
+        *rust_tests("the engine and the server", folders(is_core=True)),
         simulation("cluster simulation, twelve seeds", *QUICK_SEEDS),
     ]
 
 
 def lint() -> list[Step]:
     return [
-        clippy("clippy", "--workspace", "--all-targets"),
+        # The pattern adds the tests that `cargo test` leaves out.
+        clippy("clippy", "--workspace", "--lib", "--bins", "--tests", "--benches", "--examples", "--test=*"),
         Step("rustfmt", ["cargo", "fmt", "--all", "--check"]),
+        Step("one binary, and no file of one machine", ["scripts/check-repository"]),
         Step("layers", ["scripts/check-layers"]),
         Step("Python, shell, Go and workflow linters", ["scripts/lint"], has_tests=True),
         Step("console linters, unit tests and bundle", ["scripts/console", "check"], has_tests=True),
@@ -117,7 +129,8 @@ def system() -> list[Step]:
         BUILD_SIMULATION,
         suite("console in a browser", "scripts/test-console", JANGBU, minutes=20),
         script("TLS, SASL and ACLs", "security.sh"),
-        *rust_tests("the client and the tools", is_core=False),
+        *rust_tests("the client and the tools", folders(is_core=False)),
+        *rust_tests("the tools with mounts and other clients", ["--workspace", "--test=system"]),
         replace(cargo("doctests", "cargo", "test", "--locked", "--workspace", "--doc"), has_tests=True),
         clients(SYSTEM_CLIENTS),
         simulation("cluster simulation, seeds that have failed", "--fixed"),

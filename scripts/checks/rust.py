@@ -16,14 +16,16 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 JANGBU = str(TARGET / "debug/jangbu")
-SIMULATION = str(TARGET / "debug/jangbu-simulation")
-SCALE = str(TARGET / "release/jangbu-scale")
-# With jangbu-tools selected, most dependencies are those of `make build`.
-SCALE_PROGRAM = ("-p", "jangbu-tools", "-p", "jangbu-simulation", "--features=simulation", "--bin=jangbu-scale")
-# Building this test builds the simulation.
-SIMULATION_TEST = ("--workspace", "--test=replay")
-# Selecting only some packages changes the features of dependencies and recompiles them, unless these are among them.
-ALL_FEATURES = ("--package=jangbu-tools", "--package=jangbu-simulation", "--package=jangbu-benches")
+SIMULATION = str(TARGET / "debug/examples/simulate")
+SCALE = str(TARGET / "soak/release/examples/scale")
+# Optimised builds with test hooks have a directory of their own, so that they cannot replace the release binary.
+OPTIMISED = ("--release", f"--target-dir={TARGET / 'soak'}")
+# Selecting only some packages changes the features of dependencies and recompiles them, unless this is among them.
+ALL_FEATURES = "--package=jangbu-tools"
+
+
+def build_example(name: str, *options: str) -> list[str]:
+    return ["cargo", "build", "--locked", "--workspace", f"--example={name}", *options]
 
 
 def build(selection: Sequence[str]) -> list[str]:
@@ -48,16 +50,19 @@ def may_have(source: Path, name: str) -> bool:
     return all(part in names for part in name.split(":"))
 
 
-def select(is_wanted: Callable[[Path], bool]) -> list[str]:
-    """Options that select the test executables whose source directory is wanted; none if there is no such executable."""
+def select(is_wanted: Callable[[Path, bool], bool]) -> list[str]:
+    """Options that select the wanted test executables; none if there is no such executable.
+
+    `is_wanted` gets the source directory of each, and whether a plain `cargo test` runs it.
+    """
     command = ["cargo", "metadata", "--no-deps", "--format-version", "1"]
     options = set()
     for package in json.loads(subprocess.check_output(command, cwd=ROOT))["packages"]:
         for target in package["targets"]:
-            if target["test"] and is_wanted(Path(target["src_path"]).parent):
-                kind = target["kind"][0]
+            kind = target["kind"][0]
+            if (target["test"] or kind == "test") and is_wanted(Path(target["src_path"]).parent, target["test"]):
                 options |= {f"--package={package['name']}", "--lib" if kind == "lib" else f"--{kind}={target['name']}"}
-    return sorted(options.union(ALL_FEATURES)) if options else []
+    return sorted({*options, ALL_FEATURES}) if options else []
 
 
 def run(*commands: Sequence[str]) -> int:
@@ -68,14 +73,14 @@ def run(*commands: Sequence[str]) -> int:
 def main() -> int:
     match sys.argv[1:]:
         case ["one", name, *arguments] if name:
-            selection = select(lambda source: may_have(source, name))
+            selection = select(lambda source, _: may_have(source, name))
             if not selection:
                 sys.exit(f"error: no test name contains {name!r}")
             return run(test(name, *arguments, selection=selection))
         case ["sim", *arguments]:
-            return run(build(SIMULATION_TEST), [SIMULATION, *arguments])
+            return run(build_example("simulate"), [SIMULATION, *arguments])
         case ["scale", *arguments]:
-            return run(["cargo", "build", "--release", "--locked", *SCALE_PROGRAM], [SCALE, *arguments])
+            return run(build_example("scale", *OPTIMISED), [SCALE, *arguments])
     sys.exit(__doc__)
 
 

@@ -12,15 +12,15 @@ from dataclasses import replace
 from checks import plan, rust
 from checks.plan import BUILD, CLIENTS
 from checks.runner import Step
+from checks.rust import OPTIMISED
 
 RELEASE = str(rust.TARGET / "release/jangbu")
 BUILD_RELEASE = plan.cargo("build the release binary", "scripts/build", "release")
-# A directory of its own, because this build has test hooks and would replace the release binary.
-OPTIMISED = ["--release", f"--target-dir={rust.TARGET / 'soak'}"]
-BUILD_OPTIMISED_TESTS = plan.cargo("build the optimised tests", *rust.build(["--workspace", "--tests", *OPTIMISED]))
+BUILD_OPTIMISED_TESTS = plan.cargo("build the optimised tests", *rust.build(["--workspace", *OPTIMISED]))
 CLUSTER = f'{CLIENTS}/cluster.sh "$JANGBU"'
 POWER_CUTS = f'{CLIENTS}/powercut.sh "$JANGBU"'
 BENCH = 'benches/side-by-side/bench {} --jangbu "$JANGBU"'
+RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 DEPLOYMENTS = ("systemd", "compose", "kubernetes")
 FRESH_SEED = "$((RANDOM * 32768 + RANDOM))"
 # What a part may take beyond its share: a last round, and the build of an earlier release.
@@ -88,14 +88,14 @@ def upgrades() -> list[Step]:
     upgrade, rollback = (again(f'{CLUSTER} {name} --released "$RELEASED"') for name in ("upgrade", "rollback"))
     shrink = f'{CLUSTER} space --minutes "$MINUTES" --released "$RELEASED" --steps churn'
     return [
-        *(part(f"rolling upgrade from {each}", released(each, upgrade), 1) for each in ("0.1.0", "0.2.0", "0.3.0")),
-        *(part(f"rollback of one node to {each}", released(each, rollback), 1) for each in ("0.2.0", "0.3.0")),
-        *(part(f"a store of {each} shrinks", released(each, shrink), 1) for each in ("0.1.0", "0.2.0")),
+        *(part(f"rolling upgrade from {each}", released(each, upgrade), 1) for each in RELEASES),
+        *(part(f"rollback of one node to {each}", released(each, rollback), 1) for each in RELEASES[1:]),
+        *(part(f"a store of {each} shrinks", released(each, shrink), 1) for each in RELEASES[:2]),
     ]
 
 
 def compatibility() -> list[Step]:
-    tests = rust.test("client::", "everyday::", selection=["--workspace", "--test=tools"])
+    tests = rust.test("client::", "everyday::", selection=["--workspace", "--test=tools", "--test=system"])
     against_kafka = shlex.join(["scripts/with-kafka", *tests])
     return [
         part("every Kafka client", f"""scripts/with-node "$JANGBU" sh -c '{CLIENTS}/run.sh "$BOOTSTRAP"'"""),
@@ -132,7 +132,7 @@ def delivery() -> list[Step]:
 
 
 def randomised() -> list[Step]:
-    simulation = f'"{rust.TARGET}/soak/release/jangbu-simulation"'
+    simulation = f'"{rust.TARGET}/soak/release/examples/simulate"'
     decoders = ["panic", "decode", "damage", "changed", "come_back", "frames"]
     models = ["model::", "table::", "retention::", "reclamation::"]
     damage = ["damage::", "corruption::", "inspect::", "crash::"]
@@ -144,12 +144,14 @@ def randomised() -> list[Step]:
         rust_part("decoders with mutated input", 6, cases, "--lib", decoders),
         rust_part("schemas with mutated input", 6, cases, "--lib", ["fuzz_"]),
         rust_part("engine damage", 5, "JANGBU_DAMAGE_SEEDS=20", "--test=engine", damage),
-        rust_part("ageing, and the other long Rust tests", 6, "JANGBU_AGEING_DAYS=400", "--tests", plan.SOAK_TESTS),
+        rust_part("ageing", 3, "JANGBU_AGEING_DAYS=400", "--test=node", ["ageing::"]),
+        rust_part("cluster simulation with injected bugs", 3, "", "--test=injected_bugs", []),
         part("cluster simulation, seeds 1 to 220", f"{simulation} 1-220", build=BUILD_OPTIMISED_TESTS),
-        part("cluster simulation, fresh seeds", f'{simulation} --minutes "$MINUTES"', 12, BUILD_OPTIMISED_TESTS),
+        # In the shared build, which has debug assertions.
+        part("cluster simulation, fresh seeds", f'"{rust.SIMULATION}" --minutes "$MINUTES"', 12, plan.BUILD_SIMULATION),
     ]
 
 
 def soak() -> list[Step]:
-    builds = [BUILD_RELEASE, BUILD, BUILD_OPTIMISED_TESTS]
+    builds = [BUILD_RELEASE, BUILD, plan.BUILD_SIMULATION, BUILD_OPTIMISED_TESTS]
     return [*builds, *faults(), *upgrades(), *compatibility(), *delivery(), *randomised()]

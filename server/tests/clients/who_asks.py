@@ -45,7 +45,7 @@ ELSEWHERE = {
     88: "Streams (three-node suite)",
     89: "`kafka-streams-groups`",
 }
-CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test", "tools", "--", "client::"]
+CRATE = ["cargo", "test", "--release", "--locked", "-q", "-p", "jangbu-tools", "--test=tools", "--test=system", "--", "client::"]
 
 
 class Relay:
