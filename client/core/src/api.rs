@@ -154,4 +154,8 @@ calls!(
 );
 
 #[cfg(feature = "share")]
-calls!(ShareAcknowledgeRequest, DescribeShareGroupOffsetsRequest);
+calls!(
+    #[inline(never)]
+    ShareAcknowledgeRequest,
+    DescribeShareGroupOffsetsRequest
+);
