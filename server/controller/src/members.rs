@@ -99,6 +99,10 @@ impl Controller {
         }
         jangbu_log::info!(?brokers, "changing the metadata quorum voters");
         self.group.change_members(new).await?;
+        if !brokers.contains(&self.broker) {
+            // The successor adds the observers.
+            return Ok(());
+        }
         // A former voter has left the group, and needs the log as an observer.
         for former in old {
             let id = former.broker();

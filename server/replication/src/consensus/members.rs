@@ -11,7 +11,7 @@ use jangbu_boxed::boxed;
 use jangbu_engine::{EntryKind, Index};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Instant as _, ServerState};
+use openraft::{ChangeMembers, Instant as _, RaftState, ServerState};
 use tokio::time::Instant;
 
 use super::control::TICK;
@@ -142,6 +142,7 @@ impl<L: Log> Group<L> {
         }
         let raft = self.awake().await?;
         self.renew_lease().await?;
+        check_member(&raft, self.replica.id).await?;
         let added =
             raft.call(move |core| async move { core.add_learner(replica.0, (), false).await });
         added.await.map(|_| ()).map_err(|error| refused(&error))
@@ -157,7 +158,7 @@ impl<L: Log> Group<L> {
         let voters: BTreeSet<u64> = voters.iter().map(|replica| replica.0).collect();
         let raft = self.awake().await?;
         self.renew_lease().await?;
-        change(&raft, ChangeMembers::ReplaceAllVoters(voters)).await
+        change(&raft, self.replica.id, ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
     /// Lets all learners leave the group.
@@ -171,7 +172,7 @@ impl<L: Log> Group<L> {
             return Ok(());
         }
         let raft = self.awake().await?;
-        change(&raft, ChangeMembers::RemoveNodes(learners)).await
+        change(&raft, self.replica.id, ChangeMembers::RemoveNodes(learners)).await
     }
 
     /// A learner leaves the group.
@@ -182,7 +183,7 @@ impl<L: Log> Group<L> {
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
         let raft = self.awake().await?;
         self.renew_lease().await?;
-        change(&raft, ChangeMembers::RemoveNodes([replica.0].into())).await
+        change(&raft, self.replica.id, ChangeMembers::RemoveNodes([replica.0].into())).await
     }
 
     /// Who belongs to the group.
@@ -245,7 +246,21 @@ pub(super) fn members(stored: &StoredMembership) -> Members {
     }
 }
 
-async fn change<L: Log>(raft: &Instance<L>, change: ChangeMembers<u64, ()>) -> Result<(), Error> {
+/// A leader that has removed itself leaves further changes of the members to its successor, as openraft asserts.
+async fn check_member<L: Log>(raft: &Instance<L>, own: ReplicaId) -> Result<(), Error> {
+    let read = move |state: &RaftState<Types>| {
+        state.membership_state.effective().membership().get_node(&own.0).is_some()
+    };
+    let is_member = raft.call(move |core| async move { core.with_raft_state(read).await });
+    is_member.await.map_err(|_| Error::Stopped)?.then_some(()).ok_or(Error::NotLeader)
+}
+
+async fn change<L: Log>(
+    raft: &Instance<L>,
+    own: ReplicaId,
+    change: ChangeMembers<u64, ()>,
+) -> Result<(), Error> {
+    check_member(raft, own).await?;
     let changed = raft.call(|core| async move { core.change_membership(change, false).await });
     changed.await.map(|_| ()).map_err(|error| refused(&error))
 }

@@ -258,9 +258,9 @@ fn a_sole_voter_that_follows_a_removed_leader_confirms_no_read_and_takes_its_app
         sleep(30 * SECOND).await;
         assert!(removed.leads());
         assert!(matches!(sole.linearize().await, Err(Error::NotLeader)));
-        removed.add_learner(removed.replica()).await.unwrap();
-        sleep(SECOND).await;
-        assert_eq!(sole.members().learners, [removed.replica()]);
+        assert!(matches!(removed.add_learner(removed.replica()).await, Err(Error::NotLeader)));
+        produce(&removed, (0, 0, 1)).await.unwrap();
+        assert_eq!(sole.last_index(), removed.last_index());
         sole.elect().await;
         sleep(SECOND).await;
         sole.linearize().await.unwrap();
