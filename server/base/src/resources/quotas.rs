@@ -29,6 +29,8 @@ use rate::Rate;
 
 /// Clients that are measured at the same time.
 const CLIENTS_MAX: usize = 10_000;
+/// A search for idle clients visits them all, so it must not run for each request of one that found no place.
+const SWEEP_INTERVAL_MS: u64 = 100;
 
 /// What is limited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -108,8 +110,8 @@ pub struct Client<'a> {
 #[derive(Debug)]
 pub struct Quotas {
     begun: Instant,
-    clients: Mutex<HashMap<(Kind, Scope), Rate>>,
-    buckets: Mutex<HashMap<(Kind, Scope), Bucket>>,
+    clients: Mutex<Measures<Rate>>,
+    buckets: Mutex<Measures<Bucket>>,
     throttled: [(Counter, Counter); Kind::ALL.len()],
 }
 
@@ -174,8 +176,7 @@ impl Quotas {
             return Duration::ZERO;
         };
         let mut clients = self.clients.lock();
-        let scope = room_for(&mut clients, (kind, scope.shortened()), |rate| rate.is_idle(now_ms));
-        let rate = clients.entry(scope).or_default();
+        let rate = clients.of((kind, scope.shortened()), now_ms, |rate| rate.is_idle(now_ms));
         rate.record(amount, now_ms);
         Duration::from_millis(rate.pause_ms(limit, now_ms)).min(kind.pause_max())
     }
@@ -207,17 +208,28 @@ pub fn at_most(bytes: i32, most: f64) -> i32 {
     bytes.min(most as i32)
 }
 
-/// The measure that a client is counted in: its own, unless there is no room for another one.
-fn room_for<T>(
-    clients: &mut HashMap<(Kind, Scope), T>,
-    wanted: (Kind, Scope),
-    is_idle: impl Fn(&T) -> bool,
-) -> (Kind, Scope) {
-    if clients.len() < CLIENTS_MAX || wanted.1 == Scope::Node || clients.contains_key(&wanted) {
-        return wanted;
+/// A bounded set of measures.
+#[derive(Debug, Default)]
+struct Measures<T> {
+    by_scope: HashMap<(Kind, Scope), T>,
+    next_sweep_ms: u64,
+}
+
+impl<T: Default> Measures<T> {
+    /// The measure that a client is counted in: its own, or a shared one if the set is full.
+    fn of(&mut self, wanted: (Kind, Scope), now_ms: u64, is_idle: impl Fn(&T) -> bool) -> &mut T {
+        let fits = |measures: &HashMap<_, _>| {
+            measures.len() < CLIENTS_MAX
+                || wanted.1 == Scope::Node
+                || measures.contains_key(&wanted)
+        };
+        if !fits(&self.by_scope) && now_ms >= self.next_sweep_ms {
+            self.next_sweep_ms = now_ms + SWEEP_INTERVAL_MS;
+            self.by_scope.retain(|_, usage| !is_idle(usage));
+        }
+        let key = if fits(&self.by_scope) { wanted } else { (wanted.0, Scope::default()) };
+        self.by_scope.entry(key).or_default()
     }
-    clients.retain(|_, usage| !is_idle(usage));
-    if clients.len() < CLIENTS_MAX { wanted } else { (wanted.0, Scope::default()) }
 }
 
 #[cfg(test)]
@@ -281,7 +293,7 @@ mod tests {
             let client = "\u{1f980}".repeat(8_000) + end;
             quotas.charge_at(&table, Kind::Produce, anonymous(&client), 10_000.0, 0);
         }
-        assert_eq!(quotas.clients.lock().len(), 1, "they share a measure");
+        assert_eq!(quotas.clients.lock().by_scope.len(), 1, "they share a measure");
         let pause =
             quotas.charge_at(&table, Kind::Produce, anonymous(&"\u{1f980}".repeat(100)), 1.0, 0);
         assert!(pause >= std::time::Duration::from_secs(10));
@@ -293,10 +305,10 @@ mod tests {
         for client in 0..2 * CLIENTS_MAX {
             quotas.charge_at(&table, Kind::Produce, anonymous(&client.to_string()), 10.0, 0);
         }
-        assert!(quotas.clients.lock().len() <= CLIENTS_MAX + 1);
+        assert!(quotas.clients.lock().by_scope.len() <= CLIENTS_MAX + 1);
         let pause = quotas.charge_at(&table, Kind::Produce, anonymous("one more"), 1.0, 0);
         assert!(pause > Duration::ZERO, "they share what is left");
         let later = quotas.charge_at(&table, Kind::Produce, anonymous("another"), 1.0, 60_000);
-        assert_eq!((later, quotas.clients.lock().len()), (Duration::ZERO, 1));
+        assert_eq!((later, quotas.clients.lock().by_scope.len()), (Duration::ZERO, 1));
     }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::bucket::Bucket;
-use super::{Kind, Quotas, Scope, room_for};
+use super::{Kind, Quotas, Scope};
 
 /// What a fetch may take beyond its part of the balance, so that throttled responses do not shrink to single batches.
 const SLICE_S: f64 = 0.2;
@@ -64,8 +64,7 @@ impl Account<'_> {
 
     fn with_bucket<T>(&self, now_ms: u64, work: impl FnOnce(&mut Bucket) -> T) -> T {
         let mut buckets = self.quotas.buckets.lock();
-        let key = room_for(&mut buckets, (self.kind, self.scope.clone()), |b| b.is_full(now_ms));
-        let bucket = buckets.entry(key).or_default();
+        let bucket = buckets.of((self.kind, self.scope.clone()), now_ms, |it| it.is_full(now_ms));
         bucket.refill(self.limit, now_ms);
         work(bucket)
     }
