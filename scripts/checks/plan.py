@@ -21,10 +21,8 @@ HUGE_PAGES = ["MALLOC_CONF=thp:always,metadata_thp:always"] * os.path.exists("/s
 CLIENTS = "server/tests/clients"
 JANGBU = rust.JANGBU
 
-# The first tier runs the Rust tests in these folders, and the second tier the others, ...
+# The first tier runs the Rust tests in these folders, and the second tier the others.
 CORE_FOLDERS = ("engine", "server")
-# ... except those whose name contains one of these.
-SOAK_TESTS = ["ageing::"]
 # One of each kind: links, elections, racks, metadata, damage, backups, share and streams groups, a second history
 # and a careless operator.
 QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086"]
@@ -78,8 +76,7 @@ def folders(is_core: bool) -> list[str]:
 
 def rust_tests(subject: str, selection: Sequence[str]) -> list[Step]:
     build = cargo(f"build the tests of {subject}", *rust.build(selection))
-    skipped = (word for name in SOAK_TESTS for word in ("--skip", name))
-    run = suite(f"Rust tests of {subject}", *rust.test(*skipped, selection=selection), minutes=60)
+    run = suite(f"Rust tests of {subject}", *rust.test(selection=selection), minutes=60)
     return [build, replace(run, load=CAPACITY_PER_CORE, needs=[build.name], resource="cargo")]
 
 

@@ -33,7 +33,7 @@ def build(selection: Sequence[str]) -> list[str]:
 
 
 def test(*filters: str, selection: Sequence[str]) -> list[str]:
-    """Runs the tests whose name contains one of `filters`. `--skip` and the text after it leave tests out."""
+    """Runs the tests whose name contains one of `filters`."""
     # Many tests wait for a node.
     threads = f"--test-threads={2 * len(os.sched_getaffinity(0))}"
     if nextest := os.environ.get("JANGBU_NEXTEST"):

@@ -29,7 +29,7 @@ use super::restart::ready;
 use super::retention::{create_with, earliest};
 
 /// Unless `JANGBU_AGEING_DAYS` says otherwise, as it does in `make soak`.
-const DAYS: i64 = 120;
+const DAYS: i64 = 40;
 const SHIFTS: i64 = 2;
 const SHIFT: Duration = Duration::from_secs(12 * 3600);
 const MIB: f64 = 1_048_576.0;
