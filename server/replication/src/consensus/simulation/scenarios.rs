@@ -260,6 +260,7 @@ fn a_sole_voter_that_follows_a_removed_leader_confirms_no_read_and_takes_its_app
         assert!(matches!(sole.linearize().await, Err(Error::NotLeader)));
         assert!(matches!(removed.add_learner(removed.replica()).await, Err(Error::NotLeader)));
         produce(&removed, (0, 0, 1)).await.unwrap();
+        removed.append_decision(marker(ID, 0, false), false, 1).await.unwrap();
         assert_eq!(sole.last_index(), removed.last_index());
         sole.elect().await;
         sleep(SECOND).await;
