@@ -50,6 +50,7 @@ build: ## Build target/release/jangbu, to deploy or measure; with JANGBU_ROCKSDB
 rocksdb: ## Make cargo link a prebuilt RocksDB, and restore it if the cache was deleted; JANGBU_ROCKSDB=bundled undoes that
 	@scripts/install-deps build
 	@scripts/prebuilt-rocksdb
+	@echo "cargo links the $$([ -e .cargo/prebuilt.toml ] && echo prebuilt || echo bundled) RocksDB"
 
 console: ## Rebuild the committed bundle of the web console
 	@scripts/console build

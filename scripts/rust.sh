@@ -6,6 +6,10 @@ if ! command -v cargo >/dev/null 2>&1 && [ -x "${CARGO_HOME:-$HOME/.cargo}/bin/c
   PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
   export PATH
 fi
+case "${JANGBU_ROCKSDB:-prebuilt}" in
+  prebuilt | bundled) ;;
+  *) echo "error: JANGBU_ROCKSDB is '$JANGBU_ROCKSDB'; use prebuilt or bundled" >&2; exit 2 ;;
+esac
 rust_wanted="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
 if ! rust_has="$(cargo --version 2>/dev/null)"; then
   echo "error: cargo is missing or does not run; jangbu needs Rust $rust_wanted or newer (Debian's package is too old)." >&2
