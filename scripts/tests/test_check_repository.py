@@ -45,6 +45,15 @@ class CheckRepositoryTest(unittest.TestCase):
         self.track("benches/rival/src/main.rs")
         self.assert_fails("rival in rival")
 
+    def test_a_package_that_cargo_cannot_read_and_a_missing_command_are_named(self):
+        self.track("stray/Cargo.toml", PACKAGE.format("stray"))
+        self.track("stray/src/main.rs")
+        self.assert_fails("cannot count the binaries")
+        self.assertEqual(
+            self.check("--unchanged-by", "./missing").stderr,
+            "error: cannot run './missing': No such file or directory\n",
+        )
+
     def test_an_ignored_file_fails(self):
         self.track("local.toml")
         self.assert_fails("local.toml is tracked and ignored")
