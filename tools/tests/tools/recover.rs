@@ -123,6 +123,7 @@ fn two_survivors_of_five_continue_each_partition_from_the_longer_log() {
     stdout(site.recover(1, "--export 1.survey"));
     stdout(site.recover(2, "--export 2.survey"));
     assert_fails(&site.recover(1, "--survey 2.survey --yes"), 1, "this node (1) is missing");
+    std::fs::write(site.path("2.log"), "INFO the node is ready\n").unwrap();
     assert_fails(&site.recover(1, "--survey 1.survey 2.log --yes"), 1, "is not a survey");
     let plan = parsed(site.recover(1, "--survey 1.survey 2.survey --yes --json"));
     assert_eq!(outlook(&plan, "a"), json!([[2, 1], 100, "none"]));
