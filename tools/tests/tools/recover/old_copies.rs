@@ -131,8 +131,7 @@ fn records_of_a_second_history_are_kept_until_the_operator_appends_or_discards_t
     assert_eq!(site.json(&format!("cluster conflicts --discard {forgotten}")), None, "unconfirmed");
     site.ok(&format!("cluster conflicts --discard {forgotten} --yes"));
     site.ok(&format!("cluster conflicts --discard {metadata}"));
-    let log = |machine| std::fs::read_to_string(site.path(&format!("{machine}.log"))).unwrap();
-    assert!((1..=3).any(|machine| log(machine).contains("discard_conflict")), "it is audited");
+    assert!((1..=3).any(|machine| site.log(machine).contains("discard_conflict")), "it is audited");
     site.kill(&[1]);
     site.serve(&[1]);
     assert_eq!(site.json(&format!("cluster conflicts --append {t}")).unwrap()["records"], 20);

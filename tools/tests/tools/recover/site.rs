@@ -63,6 +63,10 @@ impl Site {
         self.cluster.launch(&nodes(machines));
     }
 
+    pub(super) fn log(&self, machine: usize) -> String {
+        self.cluster.node(machine - 1).log()
+    }
+
     pub(super) fn await_log(&self, machine: usize, text: &str) {
         self.cluster.node(machine - 1).await_log(text);
     }
