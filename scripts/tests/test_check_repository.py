@@ -33,7 +33,7 @@ class CheckRepositoryTest(unittest.TestCase):
         self.assertIn(text, done.stderr)
 
     def test_one_binary_with_examples_and_similar_paths_passes(self):
-        self.track("notes", "https://example.com/home/page $dir/root/etc ${dir}/home/user /rootfs /home")
+        self.track("notes", "https://example.com/home/page $dir/root/etc /proc/{pid}/root /rootfs /home")
         self.assertEqual(self.check().returncode, 0)
 
     def test_a_second_binary_in_the_same_package_fails(self):
@@ -60,7 +60,7 @@ class CheckRepositoryTest(unittest.TestCase):
 
     def test_a_home_directory_fails(self):
         for home in ("root", "home/ada", "Users/ada"):
-            for form in ('"/{}/.cache"', "-Wl,-rpath,/{}/lib", "file:///{}/a", "-L/{}/lib", "HOME=/{}"):
+            for form in ('"/{}/.cache"', "-Wl,-rpath,/{}/lib", "file:///{}/a", "-L/{}/lib", "HOME=/{}", "A:-/{}"):
                 with self.subTest(form.format(home)):
                     self.track("settings", "\n" + form.format(home))
                     self.assert_fails(f"settings:2 has the path of a home directory, /{home}")
