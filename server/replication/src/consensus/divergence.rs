@@ -35,7 +35,23 @@ use crate::mutation::{self, Mutation};
 type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 
 /// A leader, and what this replica had committed when it accepted that leader. `None` if it has not accepted it.
-type Inherited = Option<(Vote, Option<LogId>)>;
+type Inherited = Option<(Vote, Option<Committed>)>;
+
+/// The last entry that a replica knows to be committed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Committed {
+    id: LogId,
+    /// It is a membership beyond the commit index, which a later one shows to be committed. No rollback undoes that.
+    is_implied: bool,
+}
+
+impl Committed {
+    fn of(state: &RaftState<Types>) -> Option<Self> {
+        let (local, members) =
+            (state.local_committed().copied(), *state.membership_state.committed().log_id());
+        local.max(members).map(|id| Self { id, is_implied: members > local })
+    }
+}
 
 /// Entries without contents that a fingerprint passes over.
 const LOOK_BACK: usize = 8;
@@ -99,10 +115,12 @@ pub(super) fn guard<L: Log>(
         if !request.entries.iter().all(is_plain) {
             replica.pace.lock().need();
         }
+        // A delayed append waits for a snapshot that has overtaken it.
+        let staging = replica.staging.lock().await;
         if inherited.is_none_or(|(vote, _)| vote != request.vote) {
-            let _staging = replica.staging.lock().await;
             inherited = accept(&raft, request.vote).await;
         }
+        drop(staging);
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|e| e.log_id));
         if replica.rolls_back_for(ids, inherited) || replica.differs(&request, inherited).await {
             return None;
@@ -115,7 +133,7 @@ pub(super) fn guard<L: Log>(
 /// Makes the replica follow the leader with this vote, so that no older one can commit any more, and returns what is committed.
 /// The caller holds the staging lock, so that no snapshot begins meanwhile.
 pub(super) async fn accept<L: Log>(raft: &Instance<L>, vote: Vote) -> Inherited {
-    let read = |state: &RaftState<Types>| (*state.vote_ref(), state.local_committed().copied());
+    let read = |state: &RaftState<Types>| (*state.vote_ref(), Committed::of(state));
     let accepted = raft.call(move |core| async move {
         // Needed even if the vote is known: while a snapshot is installed, the state is ahead of the log.
         let empty =
@@ -136,32 +154,38 @@ pub(super) async fn is_contradicted<L: Log>(
     previous: LogId,
 ) -> bool {
     let read = move |state: &RaftState<Types>| {
-        let is_replaced =
-            |committed: &LogId| previous.index <= committed.index && previous > *committed;
-        vote >= *state.vote_ref() && state.local_committed().is_some_and(is_replaced)
+        let is_replaced = |Committed { id, .. }| previous.index <= id.index && previous > id;
+        vote >= *state.vote_ref() && Committed::of(state).is_some_and(is_replaced)
     };
     raft.call(move |core| async move { core.with_raft_state(read).await }).await.unwrap_or(false)
 }
 
-/// Truncates the entries of later terms than `last` from a log that ends before a snapshot up to `last`. A deposed leader wrote
-/// them and they can never commit, but openraft asserts that such a snapshot is newer than the whole log.
-pub(super) async fn truncate_for_snapshot<L: Log>(
+/// Brings the log into the state that openraft asserts when it installs a snapshot up to `last`: every entry is older than `last`.
+///
+/// A log that continues beyond `last` commits it instead, and openraft then skips the snapshot. Entries that contradict `last` are
+/// truncated: a deposed leader wrote them, and they can never commit.
+pub(super) async fn prepare_for_snapshot<L: Log>(
     raft: &Instance<L>,
     log: &L,
     last: Option<LogId>,
     inherited: Inherited,
 ) {
-    let Some((last, (vote, committed))) = last.zip(inherited) else { return };
-    let end = codec::engine_log_id(&last);
-    if committed >= Some(last) || log.state().last.is_none_or(|own| own.index >= end.index) {
-        return;
+    let Some((last, (vote, _))) = last.zip(inherited) else { return };
+    // openraft truncates from an entry that conflicts. An error shows again when the snapshot is installed.
+    let probe = |previous, leader_commit| {
+        let prev_log_id = Some(previous);
+        let empty = AppendEntriesRequest { vote, prev_log_id, entries: vec![], leader_commit };
+        raft.call(move |core| async move { drop(core.append_entries(empty).await) })
+    };
+    let (end, own) = (codec::engine_log_id(&last), || log.state().last.map(|own| own.index));
+    if own() >= Some(end.index) {
+        probe(last, (own() > Some(end.index)).then_some(last)).await;
     }
-    let Some(later) = log.epochs().into_iter().find(|epoch| epoch.term > end.term) else { return };
-    // openraft truncates from an entry that conflicts.
-    let prev_log_id = Some(LogId::new_term_index(end.term.0, later.first_index.0));
-    let probe = AppendEntriesRequest { vote, prev_log_id, entries: vec![], leader_commit: None };
-    // An error shows again when the snapshot is installed.
-    let _ = raft.call(move |core| async move { core.append_entries(probe).await }).await;
+    if own() < Some(end.index)
+        && let Some(later) = log.epochs().into_iter().find(|epoch| epoch.term > end.term)
+    {
+        probe(LogId::new_term_index(end.term.0, later.first_index.0), None).await;
+    }
 }
 
 impl<L: Log> Replica<L> {
@@ -172,13 +196,13 @@ impl<L: Log> Replica<L> {
         inherited: Inherited,
     ) -> bool {
         let Some((leader, Some(committed))) = inherited else { return false };
-        let Some(index) = first_difference(self.applier.log(), ids, committed) else {
+        let Some(index) = first_difference(self.applier.log(), ids, committed.id) else {
             return false;
         };
         if mutation::is_on(Mutation::NoDivergenceGuard) {
             return false;
         }
-        if !self.flags.is_relaxed() {
+        if !self.flags.is_relaxed() || committed.is_implied {
             self.report_conflict(leader);
         } else if let Some(switch) = self.switch.get().and_then(std::sync::Weak::upgrade) {
             platform::spawn(switch.roll_back(index));

@@ -23,6 +23,7 @@ use openraft::metrics::{RaftDataMetrics, RaftMetrics, RaftServerMetrics};
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::runtime::Handle;
+use tokio::sync::OwnedMutexGuard;
 
 use super::ReplicaId;
 use super::faults::Patience;
@@ -36,7 +37,10 @@ pub(super) type Core<L> = Raft<Types, Applier<L>>;
 
 /// A Raft instance. Clones share it, and are counted along with the calls in progress.
 #[derive(Debug)]
-pub(super) struct Instance<L: Log>(Core<L>, Arc<Patience>, Arc<()>, Tenure);
+pub(super) struct Instance<L: Log>(Core<L>, Arc<Patience>, Arc<Changing>, Tenure);
+
+/// Locked during a change of the members.
+type Changing = Arc<tokio::sync::Mutex<()>>;
 
 impl<L: Log> Clone for Instance<L> {
     fn clone(&self) -> Self {
@@ -52,6 +56,11 @@ impl<L: Log> Instance<L> {
     /// Whether there is another clone, or a call in progress.
     pub(super) fn is_in_use(&self) -> bool {
         Arc::strong_count(&self.2) > 1
+    }
+
+    /// The right to change the members, unless a change is in progress.
+    pub(super) fn begin_change(&self) -> Option<OwnedMutexGuard<()>> {
+        Arc::clone(&*self.2).try_lock_owned().ok()
     }
 
     /// On the leader, how far the log of each other replica is known to match.

@@ -15,7 +15,7 @@ use openraft::{ChangeMembers, Instant as _, RaftState, ServerState};
 use tokio::time::Instant;
 
 use super::control::TICK;
-use super::instance::{Instance, to_the_end};
+use super::instance::{Core, Instance, to_the_end};
 use super::log::Log;
 use super::replica::{Replica, Seat};
 use super::types::{Payload, StoredMembership, Types};
@@ -142,10 +142,8 @@ impl<L: Log> Group<L> {
         }
         let raft = self.awake().await?;
         self.renew_lease().await?;
-        check_member(&raft, self.replica.id).await?;
-        let added =
-            raft.call(move |core| async move { core.add_learner(replica.0, (), false).await });
-        added.await.map(|_| ()).map_err(|error| refused(&error))
+        exclusively(&raft, move |core| async move { core.add_learner(replica.0, (), false).await })
+            .await
     }
 
     /// Makes these the voters, in one joint step; voters that are not among them leave the group. Done once it is
@@ -158,7 +156,7 @@ impl<L: Log> Group<L> {
         let voters: BTreeSet<u64> = voters.iter().map(|replica| replica.0).collect();
         let raft = self.awake().await?;
         self.renew_lease().await?;
-        change(&raft, self.replica.id, ChangeMembers::ReplaceAllVoters(voters)).await
+        change(&raft, ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
     /// Lets all learners leave the group.
@@ -172,7 +170,7 @@ impl<L: Log> Group<L> {
             return Ok(());
         }
         let raft = self.awake().await?;
-        change(&raft, self.replica.id, ChangeMembers::RemoveNodes(learners)).await
+        change(&raft, ChangeMembers::RemoveNodes(learners)).await
     }
 
     /// A learner leaves the group.
@@ -183,7 +181,7 @@ impl<L: Log> Group<L> {
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
         let raft = self.awake().await?;
         self.renew_lease().await?;
-        change(&raft, self.replica.id, ChangeMembers::RemoveNodes([replica.0].into())).await
+        change(&raft, ChangeMembers::RemoveNodes([replica.0].into())).await
     }
 
     /// Who belongs to the group.
@@ -246,23 +244,32 @@ pub(super) fn members(stored: &StoredMembership) -> Members {
     }
 }
 
-/// A leader that has removed itself leaves further changes of the members to its successor, as openraft asserts.
-async fn check_member<L: Log>(raft: &Instance<L>, own: ReplicaId) -> Result<(), Error> {
-    let read = move |state: &RaftState<Types>| {
-        state.membership_state.effective().membership().get_node(&own.0).is_some()
-    };
-    let is_member = raft.call(move |core| async move { core.with_raft_state(read).await });
-    is_member.await.map_err(|_| Error::Stopped)?.then_some(()).ok_or(Error::NotLeader)
+async fn change<L: Log>(raft: &Instance<L>, change: ChangeMembers<u64, ()>) -> Result<(), Error> {
+    exclusively(raft, |core| async move { core.change_membership(change, false).await }).await
 }
 
-async fn change<L: Log>(
+/// Runs a change of the members. A leader that has removed itself leaves that to its successor, as openraft asserts. Changes do not
+/// overlap, so that none removes it between the check and the proposal.
+async fn exclusively<L: Log, T, F>(
     raft: &Instance<L>,
-    own: ReplicaId,
-    change: ChangeMembers<u64, ()>,
-) -> Result<(), Error> {
-    check_member(raft, own).await?;
-    let changed = raft.call(|core| async move { core.change_membership(change, false).await });
-    changed.await.map(|_| ()).map_err(|error| refused(&error))
+    change: impl FnOnce(Core<L>) -> F + Send + 'static,
+) -> Result<(), Error>
+where
+    F: Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>> + Send,
+{
+    let in_progress = || Error::Members("another membership change is in progress".to_owned());
+    let (changing, own) = (raft.begin_change().ok_or_else(in_progress)?, raft.id());
+    let is_member = move |state: &RaftState<Types>| {
+        state.membership_state.effective().membership().get_node(&own).is_some()
+    };
+    let changed = raft.call(move |core| async move {
+        let _changing = changing;
+        if !core.with_raft_state(is_member).await.map_err(|_| Error::Stopped)? {
+            return Err(Error::NotLeader);
+        }
+        change(core).await.map(drop).map_err(|error| refused(&error))
+    });
+    changed.await
 }
 
 /// Waits until a term after `term` has a leader, which should be `leader`.

@@ -257,9 +257,26 @@ impl Way {
         let kind = if is_pre_vote { Request::PreVote } else { Request::Vote };
         let vote =
             proto::Vote { topic: self.flags.topic(), ..wire::to_vote_request(self.to, request) };
-        match self.control(RPCTypes::Vote, kind(vote), timeout).await? {
+        let response = match self.control(RPCTypes::Vote, kind(vote), timeout).await? {
             Response::Voted(voted) => read(Some(voted), wire::voted),
             _ => read(None, wire::voted),
+        }?;
+        // A pre-vote names the term after the current one.
+        let term = request.vote.leader_id().term.saturating_sub(u64::from(is_pre_vote));
+        Ok(VoteResponse { vote: self.disown(response.vote, term), ..response })
+    }
+
+    /// The vote in a response to a request of `term`, as openraft may adopt it.
+    ///
+    /// If this replica's disk went back in time, a peer can return a later vote for this very replica, and openraft would lead or
+    /// stand in that term with a log that no voter has seen. A vote for the peer only raises the term: the peer has voted in it, so
+    /// it cannot use that vote.
+    fn disown(&self, vote: Vote, term: u64) -> Vote {
+        let leader = vote.leader_id();
+        if leader.voted_for == self.from.0 && leader.term > term {
+            Vote::new(leader.term, self.to.replica.0)
+        } else {
+            vote
         }
     }
 
@@ -290,7 +307,7 @@ impl Way {
             let error = peer::Error::Unreachable { node, reason };
             return Err(self.refused(&error, RPCTypes::AppendEntries, timeout));
         }
-        let previous = request.prev_log_id;
+        let (previous, term) = (request.prev_log_id, request.vote.leader_id().term);
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let is_empty = request.entries.is_empty();
         let lone = self.beats && is_empty && self.detour().is_none();
@@ -310,7 +327,12 @@ impl Way {
         }
         let answer =
             answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
-        read(answer, |appended| wire::appended(appended, previous, last))
+        Ok(match read(answer, |appended| wire::appended(appended, previous, last))? {
+            Err(StreamAppendError::HigherVote(vote)) => {
+                Err(StreamAppendError::HigherVote(self.disown(vote, term)))
+            }
+            result => result,
+        })
     }
 }
 
@@ -421,7 +443,8 @@ impl RaftNetworkV2<Types> for Way {
                     .map(|()| SnapshotResponse::new(vote));
             }
             self.connected().await?;
-            self.send(vote, snapshot, option.soft_ttl()).await
+            let response = self.send(vote, snapshot, option.soft_ttl()).await?;
+            Ok(SnapshotResponse::new(self.disown(response.vote, vote.leader_id().term)))
         };
         tokio::select! {
             biased;

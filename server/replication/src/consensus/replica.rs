@@ -379,7 +379,7 @@ impl<L: Log> Remote for Replica<L> {
                 ));
             }
             let raft = self.asked().await?;
-            divergence::truncate_for_snapshot(&raft, log, meta.last_log_id, inherited).await;
+            divergence::prepare_for_snapshot(&raft, log, meta.last_log_id, inherited).await;
             let snapshot = Snapshot { meta, snapshot: data };
             let installed = raft.call(|core| async move {
                 let installed = core.install_full_snapshot(vote, snapshot).await;

@@ -1,6 +1,7 @@
 //! Three replicas on three nodes are one log, whoever leads and whatever breaks.
 
 mod cluster;
+mod histories;
 mod power_cut;
 mod quiesced;
 

@@ -193,6 +193,13 @@ pub(super) fn append(
         return Err(format!("the leader of term {term} refers to entries of a later term"));
     }
     let entries = entries(sent.entries, payloads, prev_log_id.as_ref(), term)?;
+    // Within one log, ids and indexes have the same order.
+    let mut ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
+    if let Some(committed) = leader_commit
+        && let Some(id) = ids.find(|id| committed.cmp(id) != committed.index.cmp(&id.index))
+    {
+        return Err(format!("committed entry {committed} and entry {id} cannot be in one log"));
+    }
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 

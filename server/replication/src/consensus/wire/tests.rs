@@ -40,7 +40,11 @@ prop_compose! {
             entries.push(Entry { log_id: LogId::new_term_index(term, index), payload });
             index += 1;
         }
-        let leader_commit = committed.map(|index| LogId::new_term_index(term, index));
+        let ids = Vec::from_iter(prev_log_id.into_iter().chain(entries.iter().map(|e| e.log_id)));
+        let leader_commit = committed.map(|index| {
+            let next = ids.iter().find(|id| id.index >= index);
+            LogId::new_term_index(next.map_or(term, |id| id.committed_leader_id().term), index)
+        });
         AppendEntriesRequest { vote: Vote::new_committed(term, 7), prev_log_id, entries, leader_commit }
     }
 }
@@ -130,6 +134,18 @@ fn a_match_outside_the_append_is_refused() {
     let is_read = |matching| appended(to_appended(Ok(matching)), id(1, 5), id(2, 9)).is_ok();
     assert!([id(1, 5), id(1, 7), id(2, 9)].into_iter().all(is_read));
     assert!(![None, id(1, 4), id(1, 10), id(2, 4), id(2, 10)].into_iter().any(is_read));
+}
+
+#[test]
+fn a_commit_index_that_cannot_be_in_the_leaders_log_is_refused() {
+    let id = |term, index| Some(proto::LogId { term, index });
+    let is_read = |committed| {
+        let vote = Some(proto::RaftVote { term: 3, replica: 7, committed: true });
+        let sent = proto::Append { vote, previous: id(2, 5), committed, ..Default::default() };
+        append(sent, Vec::new()).is_ok()
+    };
+    assert!([None, id(1, 2), id(2, 5), id(2, 9), id(3, 6)].into_iter().all(is_read));
+    assert!(![id(1, 5), id(1, 9), id(3, 5), id(3, 2)].into_iter().any(is_read));
 }
 
 #[test]
