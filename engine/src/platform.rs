@@ -2,21 +2,22 @@
 //!
 //! Invariant: a fallback reports the feature as unsupported, as some file systems on Linux do, so callers have one code path.
 
-pub(crate) use self::system::{
-    BAD_STRUCTURE, DIRECT, holes_free_space, punch_hole, use_huge_pages,
-};
-pub use self::system::{allocate, evict};
+pub(crate) use self::system::{BAD_STRUCTURE, direct_alignment, holes_free_space, punch_hole};
+pub use self::system::{DIRECT, allocate, evict, is_in_memory, use_huge_pages};
 
 #[cfg(target_os = "linux")]
 mod system {
     use std::fs::File;
     use std::path::Path;
 
-    use rustix::fs::{Advice, FallocateFlags, FsWord, OFlags, fadvise, fallocate, statfs};
+    use rustix::fs::{
+        Advice, AtFlags, FallocateFlags, FsWord, OFlags, StatxFlags, fadvise, fallocate, statfs,
+        statx,
+    };
     use rustix::io::{Errno, Result};
 
     /// The flag for direct I/O; empty where there is none.
-    pub(crate) const DIRECT: OFlags = OFlags::DIRECT;
+    pub const DIRECT: OFlags = OFlags::DIRECT;
 
     /// How a file system reports damage to its own structures.
     pub(crate) const BAD_STRUCTURE: Errno = Errno::UCLEAN;
@@ -24,6 +25,7 @@ mod system {
     /// File system types, from `linux/magic.h`.
     const BTRFS: FsWord = 0x9123_683e;
     const TMPFS: FsWord = 0x0102_1994;
+    const RAMFS: FsWord = 0x8584_58f6;
 
     /// Reserves the blocks of a range, and extends the file to its end.
     ///
@@ -33,7 +35,13 @@ mod system {
         fallocate(file, FallocateFlags::empty(), start, bytes)
     }
 
-    pub(crate) fn use_huge_pages(memory: &memmap2::MmapMut) -> std::io::Result<()> {
+    /// The alignment that direct I/O on `file` needs; 0 if the kernel does not say, as before 6.1.
+    pub(crate) fn direct_alignment(file: &File) -> usize {
+        let found = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+        found.map_or(0, |found| found.stx_dio_offset_align.max(found.stx_dio_mem_align) as usize)
+    }
+
+    pub fn use_huge_pages(memory: &memmap2::MmapMut) -> std::io::Result<()> {
         memory.advise(memmap2::Advice::HugePage)
     }
 
@@ -44,6 +52,11 @@ mod system {
     /// Drops a file's clean pages from the page cache, if possible.
     pub fn evict(file: &File) {
         let _ = fadvise(file, 0, None, Advice::DontNeed);
+    }
+
+    /// Whether `dir` is on tmpfs or ramfs.
+    pub fn is_in_memory(dir: &Path) -> bool {
+        statfs(dir).is_ok_and(|found| [TMPFS, RAMFS].contains(&found.f_type))
     }
 
     /// Whether holes free their blocks on the file system of `dir`.
@@ -74,7 +87,7 @@ mod system {
     use rustix::fs::OFlags;
     use rustix::io::{Errno, Result};
 
-    pub(crate) const DIRECT: OFlags = OFlags::empty();
+    pub const DIRECT: OFlags = OFlags::empty();
     pub(crate) const BAD_STRUCTURE: Errno = Errno::IO;
 
     /// Always unsupported.
@@ -82,7 +95,11 @@ mod system {
         Err(Errno::OPNOTSUPP)
     }
 
-    pub(crate) fn use_huge_pages(_: &memmap2::MmapMut) -> std::io::Result<()> {
+    pub(crate) fn direct_alignment(_: &File) -> usize {
+        0
+    }
+
+    pub fn use_huge_pages(_: &memmap2::MmapMut) -> std::io::Result<()> {
         Err(Errno::OPNOTSUPP.into())
     }
 
@@ -92,6 +109,10 @@ mod system {
 
     /// Does nothing: there is no way to drop a file from the page cache.
     pub fn evict(_: &File) {}
+
+    pub fn is_in_memory(_: &Path) -> bool {
+        false
+    }
 
     pub(crate) fn holes_free_space(_: &Path) -> bool {
         false

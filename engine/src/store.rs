@@ -14,6 +14,7 @@ pub(crate) mod groups;
 pub(crate) mod hardware_crc;
 pub(crate) mod identity;
 pub(crate) mod journal;
+pub(crate) mod lock;
 pub(crate) mod lost;
 pub(crate) mod payload;
 pub(crate) mod read_error;

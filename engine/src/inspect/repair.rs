@@ -26,11 +26,9 @@ mod tables;
 mod wal;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
-
-use rustix::fs::{FlockOperation, flock};
 
 use self::damage::Damage;
 use self::holes::Outline;
@@ -49,6 +47,7 @@ use crate::store::db::preflight::{self, Findings, REPAIRED_ID, REPAIRING, Scope}
 use crate::store::db::{Db, failed};
 use crate::store::descriptors::{self, Budget};
 use crate::store::format::{self, unusable};
+use crate::store::lock::Lock;
 use crate::store::payload::recovery::{self, Recorded};
 use crate::store::read_error::is_resource_shortage;
 use crate::store::watermark::{self, Watermark};
@@ -92,17 +91,10 @@ pub(super) fn run(dir: &Path, mode: Mode) -> Result<Repair> {
     format::check_existing(dir)?;
     preflight::check_unlocked(dir)?;
     // RocksDB's lock is free between the steps.
-    let lock = File::open(dir).map_err(unusable(dir, dir))?;
-    if flock(&lock, FlockOperation::NonBlockingLockExclusive) == Err(rustix::io::Errno::WOULDBLOCK)
-    {
-        return Err(Error::Locked { dir: dir.to_owned() });
-    }
+    let _lock = Lock::take(dir)?;
     let mut damage = Damage::load(dir);
     damage.reasons.extend(lacked_format.then(|| "the storage format file was damaged".to_owned()));
-    let repaired = repair_locked(dir, mode, damage);
-    // Closing is not enough while a forked child shares the descriptor.
-    let _ = flock(&lock, FlockOperation::Unlock);
-    repaired
+    repair_locked(dir, mode, damage)
 }
 
 fn repair_locked(dir: &Path, mode: Mode, mut damage: Damage) -> Result<Repair> {

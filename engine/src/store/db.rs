@@ -15,6 +15,8 @@ pub(crate) mod open;
 mod options;
 pub(crate) mod preflight;
 pub(crate) mod property;
+mod prune;
+mod released;
 pub(crate) mod reopen;
 pub(crate) mod stamp;
 pub(crate) mod stats;

@@ -8,8 +8,9 @@ use std::path::Path;
 use crate::error::Result;
 use crate::platform::{self, DIRECT};
 use crate::store::format::unusable;
+use crate::store::payload::buffer::BLOCK_BYTES;
 
-/// `None` if the file system has no direct I/O. Any other error says nothing about that.
+/// `None` if the file system has no direct I/O in blocks of [`BLOCK_BYTES`]. Any other error says nothing about that.
 fn open_direct(path: &Path) -> io::Result<Option<File>> {
     if DIRECT.is_empty() {
         return Ok(None);
@@ -20,7 +21,7 @@ fn open_direct(path: &Path) -> io::Result<Option<File>> {
         {
             Ok(None)
         }
-        opened => opened.map(Some),
+        opened => Ok(Some(opened?).filter(|file| platform::direct_alignment(file) <= BLOCK_BYTES)),
     }
 }
 
@@ -29,7 +30,7 @@ pub(crate) fn is_supported(dir: &Path) -> Result<bool> {
     let path = dir.join(super::format::FILE);
     let is_supported = open_direct(&path).map_err(unusable(dir, &path))?.is_some();
     if !is_supported {
-        tracing::info!(dir = %dir.display(), "the file system has no direct I/O; using the page cache");
+        tracing::info!(dir = %dir.display(), "the file system has no direct I/O in 4 KiB blocks; using the page cache");
     }
     Ok(is_supported)
 }

@@ -35,6 +35,11 @@ pub(crate) fn store(dir: &Path) -> PathBuf {
     dir.join("store")
 }
 
+/// Whether an engine has ever been opened in `dir`.
+pub(crate) fn exists(dir: &Path) -> bool {
+    dir.join(FILE).exists() || store(dir).join("CURRENT").exists()
+}
+
 /// The path of an SST file.
 pub(crate) fn table(dir: &Path, table: &rocksdb::LiveFile) -> PathBuf {
     store(dir).join(table.name.trim_start_matches('/'))
@@ -64,10 +69,17 @@ pub(crate) fn set_marker(dir: &Path, name: &str, exists: bool) -> Result<()> {
 
 /// Replaces a file atomically; durable on return.
 pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    replace_with(path, |file| file.write_all(contents))
+}
+
+/// As [`replace`], with what `write` writes. A failure leaves no space taken.
+pub(crate) fn replace_with(
+    path: &Path,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;
-    file.write_all(contents)?;
-    file.sync_all()?;
+    write(&mut file).and_then(|()| file.sync_all()).inspect_err(|_| _ = fs::remove_file(&new))?;
     fs::rename(new, path)?;
     File::open(path.with_file_name("."))?.sync_all()
 }

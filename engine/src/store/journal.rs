@@ -28,7 +28,7 @@ use crate::options::Options;
 use crate::store::db::log_file::wal_path;
 
 /// The extension of a segment file that waits for its reuse.
-const SPARE: &str = "spare";
+pub(crate) const SPARE: &str = "spare";
 /// A store gets spares once it has been synced this often without any.
 const BUSY_SYNCS: u64 = 256;
 /// After a write that a caller has waited for, this many syncs write through the page cache, so that the next one waits for no disk.

@@ -28,8 +28,6 @@ use crate::store::format::{self, unusable};
 use crate::store::read_error::is_file_damage;
 use crate::store::sst::{self, Extent, Reader};
 
-const READ_BYTES: u64 = 512 << 10;
-
 /// How the repairs of a running engine stand.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
@@ -57,20 +55,8 @@ pub(crate) fn is_recoverable(file: &LiveFile) -> bool {
     [KEYS, COMPACTED].contains(&file.column_family_name.as_str())
 }
 
-/// Verifies a whole file on the disk.
 fn verify(path: &Path, size: u64) -> io::Result<()> {
-    let mut reader = Reader::open(path, size)?;
-    let layout = reader.layout(false)?;
-    let part = |block: &sst::Block| block.extent.start / READ_BYTES;
-    for run in layout.blocks.chunk_by(|a, b| part(a) == part(b)) {
-        let (start, end) = (run[0].extent.start, run[run.len() - 1].extent.end);
-        let mut rest = reader.read(Extent { start, end })?;
-        for block in run {
-            let bytes = rest.split_off(..length(block.extent)).unwrap_or_default();
-            sst::verify(bytes, block.extent.start, layout.salt)?;
-        }
-    }
-    Ok(())
+    sst::verify_file(path, size, false)
 }
 
 /// Whether everything but the data blocks of a file can be read.

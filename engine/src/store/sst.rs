@@ -154,6 +154,23 @@ pub(crate) fn seal(block: &mut [u8], offset: u64, salt: u32) {
     }
 }
 
+/// Verifies a whole file on the disk. The index of a bucket has `first_keys`.
+pub(crate) fn verify_file(path: &Path, size: u64, first_keys: bool) -> io::Result<()> {
+    const READ_BYTES: u64 = 512 << 10;
+    let mut reader = Reader::open(path, size)?;
+    let layout = reader.layout(first_keys)?;
+    let part = |block: &Block| block.extent.start / READ_BYTES;
+    for run in layout.blocks.chunk_by(|a, b| part(a) == part(b)) {
+        let (start, end) = (run[0].extent.start, run[run.len() - 1].extent.end);
+        let mut rest = reader.read(Extent { start, end })?;
+        for Block { extent, .. } in run {
+            let length = usize::try_from(extent.end - extent.start).unwrap_or(usize::MAX);
+            verify(rest.split_off(..length).unwrap_or_default(), extent.start, layout.salt)?;
+        }
+    }
+    Ok(())
+}
+
 /// Checks a block with its trailer, read at `offset`; returns its contents and compression type.
 pub(crate) fn verify(block: &[u8], offset: u64, salt: u32) -> io::Result<(&[u8], u8)> {
     let (covered, stored) = block.split_last_chunk::<4>().ok_or_else(unsupported)?;

@@ -17,6 +17,8 @@ const DELETE_IN_FAMILY: u8 = 4;
 const PUT_IN_FAMILY: u8 = 5;
 const DELETE_RANGE_IN_FAMILY: u8 = 14;
 const DELETE_RANGE: u8 = 15;
+/// Deletes the empty key of a column family that does not exist. It takes a sequence number, and costs almost nothing.
+pub(crate) const NO_OPERATION: [u8; 7] = [DELETE_IN_FAMILY, 0xff, 0xff, 0xff, 0xff, 7, 0];
 
 pub(crate) struct Put<'a> {
     pub(crate) family: u64,
@@ -44,6 +46,25 @@ fn operation<'a>(rest: &mut &'a [u8]) -> Option<(u8, Put<'a>)> {
     let key = prefixed(rest)?;
     let value = if matches!(kind, DELETE | DELETE_IN_FAMILY) { &[] } else { prefixed(rest)? };
     Some((kind, Put { family, key, value }))
+}
+
+/// A batch with [`NO_OPERATION`] for each operation that `is_left_out`, by its column family and sequence number. `None` if one does not
+/// decode.
+pub(crate) fn without(batch: &[u8], is_left_out: impl Fn(u64, u64) -> bool) -> Option<Vec<u8>> {
+    let (header, mut rest) = batch.split_at_checked(HEADER_BYTES)?;
+    let first = u64::from_le_bytes(*header.first_chunk()?);
+    let count = u32::from_le_bytes(*header.last_chunk()?);
+    let mut kept = header.to_vec();
+    for sequence in first..first.checked_add(count.into())? {
+        let before = rest;
+        match is_left_out(operation(&mut rest)?.1.family, sequence) {
+            true => kept.extend(NO_OPERATION),
+            false => kept.extend_from_slice(&before[..before.len() - rest.len()]),
+        }
+    }
+    // Its stamp.
+    kept.extend_from_slice(rest);
+    Some(kept)
 }
 
 /// Whether a batch has as many operations as it states, and the record batches in it match their checksums.

@@ -50,6 +50,7 @@ impl Checkpoints {
 
 /// Runs until the engine is closed or has failed.
 pub(crate) fn run(core: &Core) {
+    let mut is_failing = false;
     loop {
         let mut is_due = core.checkpoints.is_due.lock();
         core.checkpoints.changed.wait_while(&mut is_due, |is_due| !*is_due);
@@ -62,9 +63,13 @@ pub(crate) fn run(core: &Core) {
             tracing::debug!(%error, "failed to prefill a journal segment");
         }
         drop(db);
-        if let Err(error) = take_if_due(core) {
+        let taken = take_if_due(core);
+        let was_failing = std::mem::replace(&mut is_failing, taken.is_err());
+        if let Err(error) = taken {
             // If it stops writes too, the log threads report it.
-            tracing::debug!(%error, "failed to take a checkpoint");
+            if !was_failing && !core.is_closed() {
+                tracing::warn!(%error, "failed to take a checkpoint; the journal grows until one succeeds");
+            }
             std::thread::sleep(RETRY_PAUSE);
         }
     }

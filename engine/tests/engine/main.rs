@@ -24,6 +24,7 @@ mod opening;
 mod payloads;
 mod read_cache;
 mod reclamation;
+mod recovery;
 mod resizing;
 mod retention;
 mod salvage;

@@ -17,5 +17,6 @@ mod holes;
 mod power_failure;
 mod relaxed;
 mod salvage;
+mod starts;
 mod table_failures;
 mod transactions;

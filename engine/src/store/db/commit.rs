@@ -16,11 +16,10 @@ use crate::encoding::{keys, rows};
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::journal::{Boundary, Journal};
+use crate::store::write_batch::NO_OPERATION;
 
 /// The node value that every opening writes: the number of the last change it found.
 const OPENED: &str = "opened";
-/// Deletes the empty key of a column family that does not exist. It takes a sequence number, and costs almost nothing.
-const NO_OPERATION: [u8; 7] = [4, 0xff, 0xff, 0xff, 0xff, 7, 0];
 /// Leaving rows out copies the batch, which costs more than it saves with this many bytes for each.
 const COPIED_BYTES_PER_ROW_MAX: usize = 16 << 10;
 

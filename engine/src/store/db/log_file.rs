@@ -97,6 +97,14 @@ pub(crate) fn scan(path: &Path, each: impl FnMut(Record)) -> io::Result<()> {
     Ok(())
 }
 
+/// The first record of a WAL file, if it is intact and has exactly `bytes`.
+pub(super) fn first_record(path: &Path, bytes: usize) -> Option<Vec<u8>> {
+    let mut start = vec![0; RECYCLABLE_HEADER_BYTES + bytes];
+    File::open(path).ok()?.read_exact_at(&mut start, 0).ok()?;
+    let (kind, record) = fragment(&start, number(path))?;
+    (kind == FULL && record.len() == bytes).then(|| record.to_vec())
+}
+
 struct Scan<F> {
     number: Option<[u8; 4]>,
     record: Record,

@@ -43,14 +43,15 @@ const FILE_FIELD_MAX: u64 = 17;
 pub(super) struct Table {
     pub(super) family: u64,
     pub(super) bytes: u64,
+    /// The highest sequence number in it.
+    pub(super) last_sequence: u64,
 }
 
 /// What an edit says about SST files. Their column family follows them.
 #[derive(Default)]
 struct Edit {
     family: u64,
-    /// Numbers and sizes.
-    added: Vec<(u64, u64)>,
+    added: Vec<(u64, Table)>,
     last_sequence: u64,
 }
 
@@ -77,8 +78,13 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
+    /// The path of its file.
+    pub(super) fn current(store: &Path) -> io::Result<PathBuf> {
+        Ok(store.join(fs::read_to_string(store.join("CURRENT"))?.trim_end()))
+    }
+
     pub(crate) fn read(store: &Path) -> io::Result<Self> {
-        let path = store.join(fs::read_to_string(store.join("CURRENT"))?.trim_end());
+        let path = Self::current(store)?;
         let mut manifest = Self { families: [(0, "default".to_owned())].into(), ..Self::default() };
         let mut decoded = Ok(());
         log_file::scan(&path, |record| {
@@ -99,7 +105,7 @@ impl Manifest {
             decoded.ok_or_else(|| unknown(format_args!("MANIFEST tag or field (tag {tag})")))?;
         }
         let Edit { family, added, last_sequence } = edit;
-        self.tables.extend(added.into_iter().map(|(at, bytes)| (at, Table { family, bytes })));
+        self.tables.extend(added.into_iter().map(|(at, table)| (at, Table { family, ..table })));
         let flushed = self.flushed.entry(family).or_default();
         *flushed = last_sequence.max(*flushed);
         log_file::append(&mut self.contents, None, bytes);
@@ -153,8 +159,11 @@ impl Manifest {
 
     /// The paths and sizes of the live SST files.
     pub(super) fn table_files(&self) -> impl Iterator<Item = (PathBuf, u64)> {
-        let path = |number| self.path.with_file_name(format!("{number:06}.sst"));
-        self.tables.iter().map(move |(number, table)| (path(*number), table.bytes))
+        self.tables.iter().map(|(number, table)| (self.table_path(*number), table.bytes))
+    }
+
+    pub(super) fn table_path(&self, number: u64) -> PathBuf {
+        self.path.with_file_name(format!("{number:06}.sst"))
     }
 
     fn edit(&mut self, numbers: &[u64], text: &str) {
@@ -219,7 +228,7 @@ impl Edit {
         let (_level, number, bytes) = (varint(rest)?, varint(rest)?, varint(rest)?);
         let (_first_key, _last_key) = (prefixed(rest)?, prefixed(rest)?);
         let (_first, last) = (varint(rest)?, varint(rest)?);
-        self.added.push((number, bytes));
+        self.added.push((number, Table { family: 0, bytes, last_sequence: last }));
         self.last_sequence = self.last_sequence.max(last);
         loop {
             match varint(rest)? {

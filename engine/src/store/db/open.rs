@@ -7,13 +7,14 @@ use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
 use super::options::{Kinds, database_options, node_options};
 use super::reopen::SHARED;
 use super::trash::Trash;
-use super::{COMPACTED, Db, KEYS, failed, merge, preflight, tables};
+use super::{COMPACTED, Db, KEYS, failed, merge, preflight, released, tables};
 use crate::encoding::keys::{BucketId, META};
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::descriptors::{self, Budget};
 use crate::store::direct_io;
-use crate::store::format;
+use crate::store::format::{self, unusable};
+use crate::store::lock::Lock;
 use crate::store::payload::{self, Payloads};
 use crate::store::read_error::is_damage;
 use crate::store::watermark::{self, Stated, Watermark};
@@ -27,6 +28,7 @@ impl Db {
         budget: Budget,
         compacts: bool,
     ) -> Result<(Self, Vec<BucketId>)> {
+        let _lock = Lock::take(dir)?;
         preflight::admit(dir, options, budget)?;
         let (db, buckets) = Self::open_as_it_is(dir, options, budget, compacts)?;
         let is_wide = |id: &BucketId| db.bucket_tables(*id) > budget.readable_tables_max();
@@ -171,6 +173,10 @@ impl Db {
         database.set_max_open_files(open_files_max);
         database.set_table_cache_num_shard_bits(0);
         database.set_max_file_opening_threads(1);
+        let wal_dir = released::hide(&store).map_err(unusable(dir, &store))?;
+        if let Some(wal_dir) = &wal_dir {
+            database.set_wal_dir(wal_dir.path());
+        }
         let names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
         let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
         let names = names.into_iter().filter(|name| name == "default" || wanted(name));

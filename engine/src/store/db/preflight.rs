@@ -4,7 +4,7 @@
 //! That is safe after a crash, and destroys records after damage.
 //!
 //! Invariants:
-//! - A refusal deletes nothing and needs no disk space.
+//! - A refusal deletes nothing and needs no disk space. A store that is admitted is pruned (`prune.rs`).
 //! - Unless the watermark confirms that the store is complete, whatever the opening deletes is kept in `store/lost`.
 //! - A start replays no entries into the view: the WAL may be from a run with more memory, and a view cannot flush.
 
@@ -18,7 +18,7 @@ use super::open::refused;
 use super::options::max_open_files;
 use super::stamp::Stamp;
 use super::wal::Survey;
-use super::{Db, failed, tables, wal, wal_gaps};
+use super::{Db, failed, prune, released, tables, wal, wal_gaps};
 use crate::encoding::keys::{self, BucketId, META, Tag};
 use crate::encoding::rows::{self, BucketState};
 use crate::error::{Error, Result};
@@ -62,19 +62,20 @@ pub(crate) struct Findings {
     is_unconfirmed: bool,
 }
 
-/// Refuses the start, or prepares for it.
+/// Refuses the start, or prepares for it. The caller holds the directory's lock.
 pub(super) fn admit(dir: &Path, options: &Options, budget: Budget) -> Result<()> {
     check_unlocked(dir)?;
     if dir.join(REPAIRING).exists() {
         return Err(damaged(dir, "a repair is unfinished"));
     }
+    let synced = prune::sync_manifest(dir);
     let findings = examine(dir, options, budget, Scope::Metadata)?;
     if let Some(reason) = &findings.lost_rows {
         return Err(damaged(dir, reason));
     }
     match findings.lost_bucket.map(|reason| damaged(dir, &reason)).or(findings.loss) {
         Some(error) if !options.accept_loss => Err(error),
-        None if !findings.is_unconfirmed => Ok(()),
+        None if !findings.is_unconfirmed => synced.map_or(Ok(()), |synced| prune::run(dir, synced)),
         _ => keep_wal_and(dir, &findings.strays),
     }
 }
@@ -115,6 +116,8 @@ pub(crate) fn examine(
     if !format::store(dir).join("CURRENT").exists() {
         return examine_absent(dir, mark);
     }
+    let store = format::store(dir);
+    released::set_aside(&store).map_err(unusable(dir, &store))?;
     // A repair replays the records behind a gap too.
     if !dir.join(REPAIRING).exists() {
         wal_gaps::guard(dir)?;
@@ -123,7 +126,6 @@ pub(crate) fn examine(
         Db::view(dir, options, max_open_files(budget), true, wanted)
     };
     let (db, families) = view(&|name| scope == Scope::All || name == META)?;
-    let store = format::store(dir);
     let manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
     if manifest.has_flipped_bit {
         return Err(damaged(dir, "a record of the MANIFEST is damaged"));

@@ -15,6 +15,7 @@ use crate::encoding::keys::META;
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::format;
+use crate::store::lock::Lock;
 use crate::store::read_error::is_damage;
 use crate::store::shared::suspects::named;
 
@@ -75,6 +76,7 @@ impl Db {
         self.inner.cancel_all_background_work(true);
         let (files, sequence) = (self.shared_files()?, self.journal().last());
         let buckets = bucket_files(&self)?;
+        let _lock = Lock::wait(&dir)?;
         drop((self.commits.take(), self.inner));
         while_closed(&files);
         // Read-only first: with a damaged MANIFEST or WAL, opening would delete what a salvage needs.

@@ -78,6 +78,24 @@ pub(crate) fn survey(files: &[PathBuf], store: &[u8]) -> io::Result<Survey> {
     Ok(survey)
 }
 
+/// Passes on the batches of a segment that continue from the sequence number `next`. Returns the one after them, and whether others
+/// lie behind a gap.
+pub(super) fn each_batch(
+    file: &Path,
+    mut next: u64,
+    mut each: impl FnMut(&[u8]) -> io::Result<()>,
+) -> io::Result<(u64, bool)> {
+    let (mut has_gap, mut result) = (false, Ok(()));
+    log_file::scan(file, |record| {
+        let Some(sequences) = sequences(&record, &[]) else { return };
+        has_gap |= sequences.start != next;
+        if !has_gap && result.is_ok() {
+            (next, result) = (sequences.end, each(&record.bytes));
+        }
+    })?;
+    result.map(|()| (next, has_gap))
+}
+
 /// RocksDB takes such a block for preallocated space.
 fn starts_with_zeros(file: &Path) -> bool {
     let mut header = [1; 7];

@@ -5,6 +5,7 @@
 //! sequence u64, little-endian | count u32 = 0 | 3 (log data) | length 8 | needed u64
 //! ```
 
+pub(crate) const BYTES: usize = 22;
 const MIDDLE: [u8; 6] = [0, 0, 0, 0, 3, 8];
 
 pub(super) fn encode(sequence: u64, needed: u64) -> Vec<u8> {

@@ -61,6 +61,11 @@ impl LostRows {
     }
 }
 
+/// Whether any range waits for the next opening.
+pub(crate) fn exists(dir: &Path) -> bool {
+    dir.join(FILE).exists()
+}
+
 pub(crate) fn read(dir: &Path) -> Result<Vec<LostRows>> {
     let path = dir.join(FILE);
     let bytes = match fs::read(&path) {
