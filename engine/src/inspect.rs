@@ -41,8 +41,8 @@ pub use verify::{Problem, Report};
 /// A stopped store, open for looking.
 #[derive(Debug)]
 pub struct Store {
-    dir: PathBuf,
-    db: Db,
+    pub(crate) dir: PathBuf,
+    pub(crate) db: Db,
     families: Vec<BucketId>,
     /// Held as long as the store is looked at.
     _lock: Option<File>,
@@ -289,7 +289,7 @@ impl Store {
     }
 
     /// The partitions whose row can be read.
-    fn ids(&self) -> Result<Vec<PartitionId>> {
+    pub(crate) fn ids(&self) -> Result<Vec<PartitionId>> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound([Tag::Partition as u8 + 1]);
         let start = [Tag::Partition as u8];

@@ -1,12 +1,9 @@
-//! Partition logs on RocksDB: ordered, durable, one write path and one sync for all partitions.
+//! Durable logs on RocksDB. An application starts with [`embedded::Store`].
 //!
-//! Entries carry a Raft index and, when they hold a record batch, Kafka offsets; either order can
-//! be rebuilt from the stored data.
-//!
-//! Not here: what may be read (`server/replication/src/partition.rs`), consensus (`server/replication/src/consensus`),
-//! the network, the Kafka protocol beyond the fixed header of a record batch.
+#![doc = include_str!("../README.md")]
 
 pub mod clock;
+pub mod embedded;
 mod encoding;
 mod engine;
 mod error;
@@ -46,6 +43,8 @@ pub use maintenance::compression::BackgroundCompression;
 pub use maintenance::scrub::Checksum;
 pub use maintenance::scrub::files::{FileDamage, FileStep, SstFile};
 pub use maintenance::space::{EngineSpace, ReclaimRules};
+#[doc(hidden)]
+pub use maintenance::{disk, rules};
 pub use metrics::histogram::{Histogram, HistogramSnapshot};
 pub use metrics::stats::{DiskUsage, EngineStats, LevelStats, StoreStats};
 pub use options::{Options, RetentionClass};

@@ -1,4 +1,4 @@
-"""scripts/check-api refuses to break a released item, in a small workspace with the client's three crates."""
+"""scripts/check-api refuses to break a released item, in a small workspace with the client's crates and an engine."""
 
 import os
 import shutil
@@ -16,7 +16,11 @@ def manifest(name, rest=""):
 
 
 FILES = {
-    "Cargo.toml": '[workspace]\nresolver = "3"\nmembers = ["client"]\n[workspace.package]\nversion = "0.3.0"\n',
+    "Cargo.toml": '[workspace]\nresolver = "3"\nmembers = ["client", "engine"]\npackage.version = "0.3.0"\n',
+    "engine/Cargo.toml": manifest("jangbu-engine"),
+    "engine/api.txt": "",
+    "engine/examples/follow.rs": "fn main() {}",
+    "engine/src/lib.rs": "pub struct Options { pub bytes: u64 }",
     "client/Cargo.toml": manifest(
         "jangbu-client", '[features]\nschema = []\n[dependencies]\njangbu-client-core.path = "core"'
     ),
@@ -47,7 +51,7 @@ class CheckApi(unittest.TestCase):
         (cls.root / "scripts").mkdir()
         shutil.copy(CHECK, cls.root / "scripts")
         cls.check("--write").check_returncode()
-        cls.released = {**FILES, "client/api.txt": (cls.root / "client/api.txt").read_text()}
+        cls.released = {**FILES, **{name: (cls.root / name).read_text() for name in FILES if name.endswith("api.txt")}}
 
     @classmethod
     def write(cls, files):
@@ -81,6 +85,10 @@ class CheckApi(unittest.TestCase):
     def test_a_removed_item_is_refused_even_with_write(self):
         self.edit(CORE, "pub fn close(self) {}", "")
         self.assert_refused("fn jangbu_client::Client::close(self)", "--write")
+
+    def test_the_engine_is_checked_too(self):
+        self.edit("engine/src/lib.rs", "u64", "u32")
+        self.assert_refused("jangbu_engine::Options.bytes: u64")
 
     def test_a_removed_reexport_is_refused(self):
         self.edit(CORE, "pub use jangbu_wire::murmur2;", "")

@@ -17,7 +17,18 @@ const SHOWN_MAX: usize = 15;
 /// Kafka's codecs, by number.
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-type Names = BTreeMap<PartitionId, (String, usize)>;
+/// The topic and the number of each partition. A log of an embedded store has only a name.
+type Names = BTreeMap<PartitionId, (String, Option<usize>)>;
+
+fn names(store: &Store) -> Names {
+    match store.log_names() {
+        Some(names) => names.into_iter().map(|(id, name)| (id, (name, None))).collect(),
+        None => {
+            let names = jangbu_server::topic_names(store).into_iter();
+            names.map(|(id, (topic, number))| (id, (topic, Some(number)))).collect()
+        }
+    }
+}
 
 /// Runs one of the inspect commands.
 pub(crate) fn run(command: &InspectCommand, json: bool) -> anyhow::Result<()> {
@@ -40,7 +51,7 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
         }?);
     };
     let store = Store::open(dir)?;
-    let names = jangbu_server::topic_names(&store);
+    let names = names(&store);
     let losses =
         store.salvage_report().filter(|report| report.at_ms >= begun_ms).unwrap_or_default().losses;
     let mut unnamed = store.partitions()?;
@@ -79,7 +90,8 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
         let (id, start, last) = (log.id, log.log_start, log.end.0 - 1);
         output::line(&format!("  lost its topic: log {id}, offsets {start}..{last}"))?;
     }
-    if store.forgotten()? == Some(Forgotten::All) {
+    let is_embedded = jangbu_engine::embedded::is_store(dir);
+    if !is_embedded && store.forgotten()? == Some(Forgotten::All) {
         if losses.is_empty() {
             output::line("no records were lost from the logs that were found")?;
         }
@@ -91,6 +103,10 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
         output::line("no records were lost")?;
     }
     let dir = dir.display();
+    if is_embedded {
+        output::line("next, open the store once with StoreOptions::accept_loss")?;
+        return Ok(output::line(&format!("then check it:  jangbu inspect verify {dir}"))?);
+    }
     output::line(&format!("to check the store:  jangbu inspect verify {dir}"))?;
     Ok(output::line(&format!("to start the node:   jangbu serve --data {dir} --accept-loss"))?)
 }
@@ -166,14 +182,15 @@ fn report_json(report: &Report) -> Value {
 
 fn name(names: &Names, id: PartitionId) -> String {
     match names.get(&id) {
-        Some((topic, number)) => format!("{topic}-{number}"),
+        Some((topic, Some(number))) => format!("{topic}-{number}"),
+        Some((name, None)) => name.clone(),
         None if id.0 == 0 => "(metadata)".to_owned(),
         None => "(no topic)".to_owned(),
     }
 }
 
 fn partitions(store: &Store, json: bool) -> anyhow::Result<()> {
-    let names = jangbu_server::topic_names(store);
+    let names = names(store);
     let mut rows = Vec::new();
     for info in store.partitions()? {
         let name = name(&names, info.id);
@@ -242,9 +259,11 @@ fn dump(store: &Store, args: &DumpArgs, json: bool) -> anyhow::Result<()> {
     let id = match (&args.topic, args.id) {
         (_, Some(id)) => PartitionId(id),
         (Some(topic), None) => {
-            let wanted = (topic.clone(), args.partition);
-            let names = jangbu_server::topic_names(store);
-            match names.iter().find(|(_, name)| **name == wanted) {
+            let names = names(store);
+            match names
+                .iter()
+                .find(|(_, (name, number))| name == topic && number.unwrap_or(0) == args.partition)
+            {
                 Some((id, _)) => *id,
                 None => bail!(
                     "partition {topic}-{} not found; list partitions with `jangbu inspect partitions` and select one with --id",

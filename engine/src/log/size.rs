@@ -6,7 +6,7 @@
 //!
 //! Invariant: a position is a function of the log before it; truncation and purging change none that stays.
 //!
-//! Not here: when retention applies (`server/replication/src/retention.rs`), retention by time (`expiry.rs`), freeing the space (`space.rs`).
+//! Not here: when retention applies (`rules/retention.rs`), retention by time (`expiry.rs`), freeing the space (`space.rs`).
 
 use crate::encoding::entry::EntryKind;
 use crate::encoding::record::RECORD_HEADER_BYTES;

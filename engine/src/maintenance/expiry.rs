@@ -2,7 +2,7 @@
 //!
 //! The sparse index skips what has certainly expired, and entry headers decide about the rest.
 //!
-//! Not here: when retention applies (`server/replication/src/retention.rs`), retention by size (`size.rs`), the append times of
+//! Not here: when retention applies (`rules/retention.rs`), retention by size (`size.rs`), the append times of
 //! batches without a timestamp (`append_times.rs`).
 
 use crate::clock;

@@ -13,6 +13,7 @@ mod compression;
 mod corruption;
 mod crash;
 mod damage;
+mod embedded;
 mod faults;
 mod files;
 mod group_commit;

@@ -10,6 +10,7 @@ mod keyed;
 mod replica;
 
 mod clock;
+mod embedded;
 mod failures;
 mod faults;
 mod frames;

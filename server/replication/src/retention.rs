@@ -1,40 +1,27 @@
-//! What retention takes away: a topic's settings and a clock in, limits out.
+//! Applies the engine's rules of retention to a topic's settings.
 //!
-//! Kafka deletes whole segments. Here time-based retention is exact to the batch, and size-based retention to a row of the
-//! sparse index, about every 128 KiB.
-//!
-//! Not here: finding the offset (the engine's `expiry.rs` and `size.rs`), moving the log start (`partition.rs`), and doing
-//! it from time to time (`housekeeping.rs`).
+//! Not here: moving the log start (`partition.rs`), and doing it from time to time (`housekeeping.rs`).
 
 use jangbu_engine::RetentionClass;
+pub use jangbu_engine::rules::retention::Limits;
+use jangbu_engine::rules::retention::Retention;
 
 use crate::mutation::{self, Mutation};
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 
-/// Expired batches stay for at most this part of `retention.ms`, ...
-const SLACK_PART: i64 = 64;
-/// ... and at most this long.
-const SLACK_MAX_MS: i64 = 600_000;
+fn configured(settings: &TopicSettings) -> Retention {
+    Retention { ms: settings.retention_ms, bytes: settings.retention_bytes }
+}
 
-/// How much a partition may keep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
-    /// Batches all of whose timestamps lie before this, in ms, have expired.
-    pub(crate) expired_before_ms: Option<i64>,
-    /// As many bytes as are kept at least.
-    pub(crate) kept_bytes: Option<u64>,
+fn effective(settings: &TopicSettings) -> Retention {
+    if settings.deletes_old_records { configured(settings) } else { Retention::UNLIMITED }
 }
 
 /// What a partition of a topic may keep at `now_ms`; `None` when nothing is ever taken away.
 pub fn limits(settings: &TopicSettings, now_ms: i64) -> Option<Limits> {
-    if !settings.deletes_old_records {
-        return None;
-    }
-    let kept_ms = settings.retention_ms >> u32::from(mutation::is_on(Mutation::EarlyRetention));
-    let expired_before_ms = (kept_ms >= 0).then(|| now_ms.saturating_sub(kept_ms));
-    let kept_bytes = u64::try_from(settings.retention_bytes).ok();
-    let limits = Limits { expired_before_ms, kept_bytes };
-    (expired_before_ms.is_some() || kept_bytes.is_some()).then_some(limits)
+    let mut retention = effective(settings);
+    retention.ms >>= u32::from(mutation::is_on(Mutation::EarlyRetention));
+    retention.limits(now_ms)
 }
 
 /// The settings with the retention that applies to the disk.
@@ -59,25 +46,14 @@ pub fn local_limits(
     limits(&local(settings, extra), now_ms).filter(|_| extra.tiering.copies())
 }
 
-/// How long a batch may stay after it has expired. Moving a log start costs a read and a Raft entry, which a node with
-/// thousands of partitions cannot spend on each of them at every pass. Half of `segment.ms` is left for the check interval.
+/// How long a batch may stay after it has expired. Half of `segment.ms` is left for the check interval.
 pub fn slack_ms(settings: &TopicSettings, extra: &ExtraSettings) -> i64 {
-    (settings.retention_ms / SLACK_PART).min(extra.segment_ms / 2).clamp(0, SLACK_MAX_MS)
+    configured(settings).slack_ms().min(extra.segment_ms / 2).max(0)
 }
 
-/// Busy compacted topics leave their buckets within about this time; the active segments of slow ones are relocated.
-const CLEANED_MS: i64 = 3_600_000;
-
-/// The class of a topic's partitions: those share buckets whose space comes back at about the same time.
+/// The class of a topic's partitions.
 pub fn class(settings: &TopicSettings) -> RetentionClass {
-    if settings.compact {
-        return RetentionClass::from_retention_ms(CLEANED_MS);
-    }
-    if settings.deletes_old_records && settings.retention_bytes >= 0 {
-        return RetentionClass::SIZE_LIMITED;
-    }
-    let keeps = if settings.deletes_old_records { settings.retention_ms } else { -1 };
-    RetentionClass::from_retention_ms(keeps)
+    effective(settings).class(settings.compact)
 }
 
 #[cfg(test)]

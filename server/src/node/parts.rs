@@ -11,7 +11,7 @@ use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::{Config, Role};
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::resources::disk::{self, Ballast, Disk, Sizing};
+use jangbu_base::resources::disk::{self, Ballast, Disk};
 
 /// Where a node that joins listens for other nodes unless told otherwise, beside where it listens for clients.
 const PEER_PORT: u16 = 9093;
@@ -59,15 +59,21 @@ pub(super) fn engine_options(config: &Config, sizes: &Sizes) -> Result<Options, 
         let text = format!("the data directory {} cannot be used: {error}", config.data.display());
         Error::Start(text)
     };
+    if jangbu_engine::embedded::is_store(&config.data) {
+        return Err(Error::Start(format!(
+            "{} holds the logs of an application that embeds the engine, not a broker's data; use a different data directory",
+            config.data.display()
+        )));
+    }
     std::fs::create_dir_all(&config.data).map_err(unusable)?;
     let total_bytes = disk::volume(&config.data).map_err(unusable)?.total;
-    let options = Sizing::new(config, sizes).options(total_bytes);
+    let options = disk::sizing(config, sizes).options(total_bytes);
     options.validate().map_err(Error::Start)?;
     Ok(options)
 }
 
 pub(super) fn open_disk(config: &Config, sizes: &Sizes, engine: Engine) -> Disk {
-    Disk::new(config.data.clone(), Sizing::new(config, sizes), Some(engine))
+    Disk::new(config.data.clone(), disk::sizing(config, sizes), Some(engine))
 }
 
 pub(super) async fn open_engine(

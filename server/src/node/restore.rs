@@ -31,7 +31,7 @@ use jangbu_base::config::{Config, ObjectStoreConfig, Role, voter_count};
 use jangbu_base::platform::{spawn_blocking, volume};
 use jangbu_base::protocol::proto::metadata::BackupPolicy;
 use jangbu_base::protocol::version;
-use jangbu_base::resources::disk::{Disk, Sizing};
+use jangbu_base::resources::disk::{self, Disk};
 use jangbu_controller::{Broker, Data, METADATA, replica_id, successor};
 use jangbu_coordinator::restore::required_topic;
 use jangbu_remote::{PATIENCE, Store, catalog, index, names};
@@ -406,7 +406,7 @@ fn check_space(config: &Config, summary: &Summary) -> Result<(), Error> {
     let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
     let found = volume(existing).map_err(failed)?;
     let (free, reserve) =
-        (found.free, Sizing::new(config, &Sizes::of(config)).reserve_bytes(found.total));
+        (found.free, disk::sizing(config, &Sizes::of(config)).reserve_bytes(found.total));
     let needed = (summary.bytes - summary.tiered_bytes).saturating_add(reserve);
     if summary.resumes || !found.is_limited() || needed <= free {
         return Ok(());

@@ -4,6 +4,7 @@
 //! privileged: the node runs as the calling user.
 
 mod budget;
+mod recovery;
 mod site;
 mod volumes;
 

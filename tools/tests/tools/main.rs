@@ -23,6 +23,7 @@ mod compare;
 mod consume_where;
 mod credentials;
 mod dead_letters;
+mod embedded;
 mod everyday;
 mod healing;
 mod init;

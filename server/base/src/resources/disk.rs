@@ -1,330 +1,54 @@
-//! The space budget of the data directory's file system, which admits every writer by priority.
+//! The engine's space budget, for a node: writers wait on the runtime, and a task measures the disk.
 //!
-//! Invariants:
-//! - A writer holds a [`Grant`] from its admission until the engine or Raft has its bytes.
-//! - The ledger is never locked across I/O.
-//! - The thresholds follow the volume's size at each measurement, and the engine's sizes soon after.
-//!
-//! Not here: the thresholds (`disk/limits.rs`, `disk/inodes.rs`), the accounting (`disk/ledger.rs`), the priority of a replica's appends
+//! Not here: the thresholds and the ballast (`engine/src/maintenance/disk.rs`), the priority of a replica's appends
 //! (`server/broker/src/space.rs`).
 
-mod ballast;
-pub mod cost;
-mod inodes;
-mod ledger;
-mod limits;
-mod shortage;
-mod sizing;
-
-use std::fmt::Display;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jangbu_boxed::boxed;
-use jangbu_engine::Engine;
-use jangbu_panics::sync::Mutex;
+pub use jangbu_engine::disk::{
+    Ballast, Grant, NEARLY_FULL, Priority, RETRY, Shortage, Sizing, cost,
+};
+use jangbu_engine::disk::{Budget, PERIOD, STEP_PATIENCE};
+use jangbu_engine::{Engine, Options};
 use tokio_util::sync::CancellationToken;
 
-pub use self::ballast::Ballast;
-use self::ledger::{Ledger, Sample};
-use self::limits::Limits;
-pub use self::limits::Priority;
-pub use self::shortage::{NEARLY_FULL, Shortage};
-pub use self::sizing::Sizing;
+use crate::config::Config;
+use crate::config::memory::Sizes;
 pub use crate::platform::volume;
-use crate::platform::{Inodes, Volume, is_simulated, spawn_blocking};
+use crate::platform::{is_simulated, spawn_blocking};
 
-/// The time between measurements, ...
-const PERIOD: Duration = Duration::from_millis(250);
-/// ... and while a writer waits for room.
-pub const RETRY: Duration = Duration::from_millis(10);
-/// Writers check at most this often whether another program has filled the disk.
-const CHECK_INTERVAL: Duration = Duration::from_millis(1);
-/// How long a step of background work waits for room.
-const STEP_PATIENCE: Duration = Duration::from_millis(200);
-const STEP_BYTES_MIN: u64 = 4 << 10;
-/// The disk counts as pressed for this long after a writer found no room.
-const PRESSED_AFTER_DENIAL: Duration = Duration::from_secs(2);
-/// For this long after a release, the ballast keeps what a restart needs: the program that filled the disk may still be writing.
-const RELEASE_PAUSE: Duration = Duration::from_secs(2);
-/// The ballast keeps its peak size for this long.
-const BALLAST_HOLD: Duration = Duration::from_secs(30);
 /// Below the cleaner's floor a coordinator's write is delayed by this much per byte of its cost, and at most by ...
 const THROTTLE_MICROS: u64 = 4;
 /// ... this part of its patience.
 const THROTTLE_PARTS: u32 = 4;
-/// At most one refusal is logged in this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// The engine is resized when the volume's size has changed by this part, ...
-const RESIZE_PART: u64 = 8;
-/// ... at most this often. On ZFS the size changes all the time.
-const RESIZE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Space for one write.
-#[derive(Debug)]
-#[must_use = "the space is held only until the grant is dropped"]
-pub struct Grant {
-    ledger: Arc<Mutex<Ledger>>,
-    bytes: u64,
-}
-
-impl Drop for Grant {
-    fn drop(&mut self) {
-        self.ledger.lock().give_back(self.bytes);
-    }
-}
-
-/// Lets something happen at most once per interval.
-#[derive(Debug, Default)]
-struct Pacer(Mutex<Option<Instant>>);
-
-impl Pacer {
-    fn is_due(&self, interval: Duration) -> bool {
-        let (now, mut last) = (Instant::now(), self.0.lock());
-        let is_due = last.is_none_or(|last| now >= last + interval);
-        if is_due {
-            *last = Some(now);
-        }
-        is_due
-    }
-}
-
-/// The size that the ballast should have, and when that much was last needed.
-#[derive(Debug)]
-struct Wanted {
-    bytes: u64,
-    since: Instant,
-    /// When it last gave up space to a full disk.
-    released: Option<Instant>,
+/// What a node is configured with, whatever its volume.
+pub fn sizing(config: &Config, sizes: &Sizes) -> Sizing {
+    let engine = Options { accept_loss: config.accept_loss, ..sizes.engine() };
+    Sizing { engine, reserve: config.disk_reserve_bytes }
 }
 
 /// The data directory's file system.
 #[derive(Debug)]
-pub struct Disk {
-    dir: PathBuf,
-    sizing: Sizing,
-    /// The size of the volume that the engine's sizes are for.
-    engine_total: AtomicU64,
-    /// Without one, nothing is pending and there is no ballast.
-    engine: Option<Engine>,
-    ledger: Arc<Mutex<Ledger>>,
-    /// Locked for the whole of a measurement.
-    ballast_wanted: Mutex<Wanted>,
-    refused: AtomicU64,
-    checks: Pacer,
-    retries: Pacer,
-    refusal_log: Pacer,
-    ballast_log: Pacer,
-    resizes: Pacer,
-}
+pub struct Disk(Budget);
 
-fn is_recent(denial: Option<Instant>) -> bool {
-    denial.is_some_and(|at| at.elapsed() < PRESSED_AFTER_DENIAL)
+impl Deref for Disk {
+    type Target = Budget;
+
+    fn deref(&self) -> &Budget {
+        &self.0
+    }
 }
 
 impl Disk {
-    /// The budget for `engine` in `dir`. The engine has the [options](Sizing::options) for the present volume. Allocates the
-    /// ballast.
+    /// See [`Budget::new`].
     pub fn new(dir: PathBuf, sizing: Sizing, engine: Option<Engine>) -> Self {
         // RocksDB's sizes differ between runs, and a simulated volume has no blocks for a ballast.
-        let engine = engine.filter(|_| !is_simulated());
-        let total = volume(&dir).unwrap_or_default().total;
-        let limits = sizing.limits(total);
-        let disk = Self {
-            dir,
-            sizing,
-            engine_total: AtomicU64::new(total),
-            ballast_wanted: Mutex::new(Wanted {
-                bytes: limits.ballast,
-                since: Instant::now(),
-                released: None,
-            }),
-            engine,
-            ledger: Arc::new(Mutex::new(Ledger::new(limits, Instant::now()))),
-            refused: AtomicU64::new(0),
-            checks: Pacer::default(),
-            retries: Pacer::default(),
-            refusal_log: Pacer::default(),
-            ballast_log: Pacer::default(),
-            resizes: Pacer::default(),
-        };
-        disk.look();
-        disk
-    }
-
-    /// Measures the disk and adjusts the ballast.
-    pub fn look(&self) {
-        self.measure(&mut self.ballast_wanted.lock());
-    }
-
-    fn measure(&self, ballast_wanted: &mut Wanted) {
-        let begun = Instant::now();
-        // In this order, so that a flush in between is counted twice rather than missed.
-        let pending = self.engine.as_ref().map_or(0, Engine::pending_write_bytes);
-        let volume = match volume(&self.dir) {
-            Ok(found) => found,
-            Err(error) => {
-                return jangbu_log::warn!(%error, "cannot determine the free space in the data directory");
-            }
-        };
-        let mut sample = Sample { volume, pending, ballast: Ballast::of(&self.dir).bytes() };
-        let limits = self.sizing.limits(volume.total);
-        if let Some(inodes) = sample.volume.inodes.as_mut().filter(|_| self.engine.is_some()) {
-            self.adjust_inode_ballast(inodes);
-        }
-        self.adjust_ballast(&mut sample, &limits, ballast_wanted);
-        let working = self.engine.as_ref().map_or(0, Engine::working_space_bytes);
-        let mut ledger = self.ledger.lock();
-        ledger.limits = limits;
-        ledger.limits.working = working;
-        let was_short = ledger.short_since.is_some();
-        ledger.measured(sample, begun, Instant::now());
-        let is_short = ledger.short_since.is_some();
-        drop(ledger);
-        let (free, reserve) = (sample.volume.free, limits.reserve);
-        let free_inodes = sample.volume.inodes.map(|inodes| inodes.free);
-        if is_short && !was_short {
-            jangbu_log::warn!(
-                free,
-                pending,
-                reserve,
-                free_inodes,
-                "the disk is nearly full; rejecting writes"
-            );
-        } else if was_short && !is_short {
-            jangbu_log::info!(free, reserve, "disk space recovered; accepting writes");
-        }
-    }
-
-    fn adjust_inode_ballast(&self, inodes: &mut Inodes) {
-        let ballast = Ballast::of(&self.dir);
-        let adjusted = ballast.inodes().and_then(|held| {
-            let target = inodes::ballast_target(*inodes, held);
-            if target != held {
-                ballast.set_inodes(target)?;
-                inodes.free = (inodes.free.saturating_add(held)).saturating_sub(target);
-            }
-            Ok(())
-        });
-        if let Err(error) = adjusted
-            && self.ballast_log.is_due(LOG_INTERVAL)
-        {
-            jangbu_log::warn!(%error, "cannot adjust the ballast's inodes; will retry");
-        }
-    }
-
-    fn adjust_ballast(&self, sample: &mut Sample, limits: &Limits, wanted: &mut Wanted) {
-        let Sample { volume: Volume { total, free, .. }, pending, ballast: held } = *sample;
-        let Some(engine) = &self.engine else { return };
-        // The volume may have shrunk.
-        wanted.bytes = wanted.bytes.min(Limits::ballast_bound(total));
-        let needed = limits.ballast_needed(total, pending, engine.compaction_space_bytes());
-        let may_grow =
-            needed.saturating_sub(wanted.bytes) <= self.room(Priority::Records).min(free);
-        if may_grow && (needed >= wanted.bytes || wanted.since.elapsed() >= BALLAST_HOLD) {
-            *wanted = Wanted { bytes: needed, since: Instant::now(), ..*wanted };
-        }
-        let (released, wanted) = (&mut wanted.released, wanted.bytes);
-        let mut target = limits.ballast_target(held, wanted, free, pending);
-        if released.is_some_and(|at| at.elapsed() < RELEASE_PAUSE) {
-            target = target.max(limits.restart_bytes(pending).min(held));
-        }
-        if target == held || (target != wanted && target.abs_diff(held) < held / 64) {
-            return;
-        }
-        match Ballast::of(&self.dir).resize(target) {
-            Ok(()) => {
-                (sample.volume.free, sample.ballast) =
-                    ((free + held).saturating_sub(target), target);
-                if target < held.min(wanted) {
-                    *released = Some(Instant::now());
-                    if self.ballast_log.is_due(LOG_INTERVAL) {
-                        jangbu_log::warn!(
-                            free,
-                            left = target,
-                            "the disk is full; releasing ballast"
-                        );
-                    }
-                }
-            }
-            Err(error) if self.ballast_log.is_due(LOG_INTERVAL) => {
-                jangbu_log::warn!(%error, "cannot resize the ballast file; will retry");
-            }
-            Err(_) => {}
-        }
-    }
-
-    /// Gives the engine the sizes for a volume that has grown or shrunk, once there is room to reopen it. Blocks.
-    fn resize_engine(&self) {
-        let (total, before) = (self.total_bytes(), self.engine_total.load(Ordering::Relaxed));
-        let is_due = total.abs_diff(before) > before / RESIZE_PART
-            && self.room(Priority::Quorum) > 0
-            && self.resizes.is_due(RESIZE_INTERVAL);
-        let Some(engine) = self.engine.as_ref().filter(|_| is_due) else { return };
-        match engine.resize(&self.sizing.options(total)) {
-            Ok(true) => {
-                self.engine_total.store(total, Ordering::Relaxed);
-                jangbu_log::info!(
-                    before,
-                    total,
-                    "the volume was resized; adjusted the storage engine"
-                );
-            }
-            Ok(false) | Err(jangbu_engine::Error::Closed) => {}
-            Err(error) => {
-                jangbu_log::warn!(%error, "cannot adjust the storage engine to the volume")
-            }
-        }
-    }
-
-    /// Releases ballast if another program has filled the disk since the last measurement. Cheap enough for every write.
-    pub fn check(&self) {
-        if !self.checks.is_due(CHECK_INTERVAL) {
-            return;
-        }
-        let Ok(found) = volume(&self.dir) else { return };
-        let last = self.ledger.lock().sample.volume;
-        let inodes = found.inodes.zip(last.inodes);
-        if found.free < last.free / 2
-            || inodes.is_some_and(|(found, last)| found.free < last.free / 2)
-        {
-            self.look();
-        }
-    }
-
-    /// The space to ask for a batch in its stored form. In a `keyed` topic on a nearly full disk this decompresses it.
-    pub fn cost_of(&self, batch: &[u8], keyed: bool) -> u64 {
-        cost::of_batch(batch, keyed, || self.ledger.lock().measured_room(Priority::Upkeep))
-    }
-
-    /// Takes `bytes` from the budget.
-    ///
-    /// # Errors
-    /// [`Shortage`]. A caller that gives up reports it to [`Disk::refuse`].
-    pub fn admit(&self, priority: Priority, bytes: u64) -> Result<Grant, Shortage> {
-        self.check();
-        let grant = || Grant { ledger: Arc::clone(&self.ledger), bytes };
-        if self.ledger.lock().take(priority, bytes) {
-            return Ok(grant());
-        }
-        let has_returns = self.ledger.lock().has_returns();
-        if has_returns
-            && self.retries.is_due(RETRY)
-            && let Some(mut wanted) = self.ballast_wanted.try_lock()
-        {
-            self.measure(&mut wanted);
-        }
-        let mut ledger = self.ledger.lock();
-        if ledger.take(priority, bytes) {
-            return Ok(grant());
-        }
-        ledger.denied_at = Some(Instant::now());
-        if bytes > ledger.measured_room(Priority::Cleaner) {
-            ledger.too_large_at = ledger.denied_at;
-        }
-        Err(Shortage::of(&ledger, priority, bytes))
+        Self(Budget::new(dir, sizing, engine.filter(|_| !is_simulated()), volume))
     }
 
     /// Admits a coordinator's write within `patience`. Coordinators slow down before they use the space in which their topics
@@ -344,7 +68,7 @@ impl Disk {
         }
     }
 
-    /// As [`Disk::admit`], but waits up to `patience` for room.
+    /// As [`Budget::admit`], but waits up to `patience` for room.
     async fn admit_within(
         &self,
         priority: Priority,
@@ -368,84 +92,14 @@ impl Disk {
         bytes_max: u64,
         factor: u64,
     ) -> Option<(Grant, u64)> {
-        // Grants count for a while after their return, so quick steps would leave no room for clients.
         let deadline = Instant::now() + STEP_PATIENCE;
-        while self.ledger.lock().is_contended() && Instant::now() < deadline {
+        while self.is_contended() && Instant::now() < deadline {
             tokio::time::sleep(RETRY).await;
             self.look();
         }
-        let room = self.ledger.lock().measured_room(priority);
-        let bytes = (room / 4 / factor).max(STEP_BYTES_MIN).min(bytes_max);
-        // Waiting helps only if other grants are in the way.
-        let can_fit = room >= bytes * factor && !(priority == Priority::Records && self.is_short());
-        let patience = if can_fit { STEP_PATIENCE } else { Duration::ZERO };
+        let (bytes, patience) = self.size_step(priority, bytes_max, factor);
         let grant = self.admit_within(priority, bytes * factor, patience).await;
         grant.ok().map(|grant| (grant, bytes))
-    }
-
-    /// Counts a refused write and logs it, at a limited rate. Returns the message for its sender.
-    pub fn refuse(&self, writer: impl Display, cause: impl Display) -> String {
-        let total = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
-        if self.refusal_log.is_due(LOG_INTERVAL) {
-            jangbu_log::warn!(%writer, %cause, total, "write refused for lack of disk space");
-        }
-        cause.to_string()
-    }
-
-    /// The bytes that a writer may use now.
-    pub fn room(&self, priority: Priority) -> u64 {
-        self.ledger.lock().room(priority)
-    }
-
-    /// The bytes that the next step of reclamation may write. Measures the disk.
-    pub fn reclaim_room(&self) -> u64 {
-        self.look();
-        let ledger = self.ledger.lock();
-        // Reclamation holds no grant, so it leaves half of what others may take meanwhile.
-        ledger.room(Priority::Upkeep) - ledger.room(Priority::Cleaner) / 2
-    }
-
-    /// Whether records are refused.
-    pub fn is_short(&self) -> bool {
-        self.ledger.lock().short_since.is_some()
-    }
-
-    /// Whether records are refused, or a write has just been too large for the room that is left.
-    pub fn is_refusing(&self) -> bool {
-        let ledger = self.ledger.lock();
-        ledger.short_since.is_some() || is_recent(ledger.too_large_at)
-    }
-
-    /// Whether writes are refused or delayed, or soon will be.
-    pub fn is_pressed(&self) -> bool {
-        let ledger = self.ledger.lock();
-        ledger.measured_room(Priority::Records) <= ledger.limits.reserve / 2
-            || is_recent(ledger.denied_at)
-    }
-
-    /// The size of the ballast file.
-    pub fn ballast_bytes(&self) -> u64 {
-        self.ledger.lock().sample.ballast
-    }
-
-    /// Writes refused since the start.
-    pub fn refused_writes(&self) -> u64 {
-        self.refused.load(Ordering::Relaxed)
-    }
-
-    /// Free bytes below which records are refused.
-    pub fn reserve_bytes(&self) -> u64 {
-        self.ledger.lock().limits.reserve
-    }
-
-    /// Bytes of the file system; 0 if it has no limit, and then so are the free bytes and the reserve.
-    pub fn total_bytes(&self) -> u64 {
-        self.ledger.lock().sample.volume.total
-    }
-
-    /// Bytes of it that were free at the last measurement.
-    pub fn free_bytes(&self) -> u64 {
-        self.ledger.lock().sample.volume.free
     }
 
     /// Measures periodically until the node drains.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use jangbu_engine::rules::SKIPPED_OFFSETS;
 use jangbu_engine::{Engine, Offset, PartitionId, PartitionLog};
 
 use super::Replicas;
@@ -13,9 +14,6 @@ use crate::{now_ms, topics};
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::version;
 use jangbu_replication::consensus::force;
-
-/// More records than a lost journal or SST file can have held.
-const SKIPPED_OFFSETS: i32 = 1_000_000_000;
 
 /// A partition that has continued at `offset` since `at_ms`, and may have been longer.
 #[derive(Debug, Clone, Copy)]

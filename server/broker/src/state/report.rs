@@ -9,7 +9,8 @@ use jangbu_engine::{CleanStep, PartitionId};
 use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 
-use super::choice::{Dirt, ratio};
+use super::choice::Dirt;
+use jangbu_engine::rules::cleaning::ratio;
 
 /// A partition that could not be cleaned is tried again after this, twice as late each time, ...
 const RETRY_MIN: Duration = Duration::from_secs(15);

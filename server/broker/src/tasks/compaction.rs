@@ -26,13 +26,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_engine::rules::cleaning::{self, BUILD_PARTS, Pass, SMALL_STEP_BYTES, next_bytes};
 use jangbu_engine::{CleanRules, Error as EngineError, KeyIndex, Offset, PartitionId};
 use tokio::time::Instant;
 
 use self::ages::Ages;
 use self::pace::Work;
 use self::uncleaned::{Roll, UncleanedEnd};
-use crate::state::choice::{self, Dirt, Pass, due};
+use crate::state::choice::{Dirt, due};
 use crate::topics::is_internal;
 use crate::{Broker, now_ms};
 use jangbu_base::config::kafka::TopicSettings;
@@ -40,12 +41,6 @@ use jangbu_base::resources::disk::Priority;
 use jangbu_base::resources::disk::cost::{CLEANING_FACTOR, INDEXING_FACTOR};
 use jangbu_replication::partition::{Error, Partition};
 
-/// What one step reads of a log, about, when nothing is appended meanwhile: the more, the fewer syncs are waited for, ...
-const STEP_BYTES: u64 = 16 << 20;
-/// ... and otherwise: appends wait behind what it writes, which is an eighth at most, and for the processor.
-const SMALL_STEP_BYTES: u64 = 4 << 20;
-/// Where a key index is built, a step reads one part in so many of that: a row is written for each record.
-const BUILD_PARTS: u64 = 4;
 /// Steps in which one partition's committed transactions are indexed before the next partition has its turn.
 const INDEX_STEPS_MAX: usize = 64;
 /// How often is looked whether there is a reason for a round, and how dirty all partitions are while one goes on.
@@ -313,8 +308,8 @@ async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result
     let end = if is_pressed(broker) { end } else { partition.holds.limit_cleaning(end) };
     // Bounded by the last stable offset, and by how far committed transactions are indexed.
     let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
-    let cleanliness = choice::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
-    let is_urgent = tracked.is_paused || (is_full && choice::may_free_space(&cleanliness));
+    let cleanliness = cleaning::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
+    let is_urgent = tracked.is_paused || (is_full && cleaning::may_free_space(&cleanliness));
     let (name, last_ms) = (one.name.clone(), broker.compaction.last_ms(partition.id()));
     Ok(Dirt { name, partition, settings, until, cleanliness, seen, last_ms, is_urgent })
 }
@@ -366,11 +361,6 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
 /// Whether space is too short for the cleaner to wait for the backup.
 fn is_pressed(broker: &Broker) -> bool {
     broker.disk.is_pressed() || broker.disk.is_refusing()
-}
-
-/// What the step after one reads that was alone, or not.
-fn next_bytes(is_alone: bool) -> u64 {
-    if is_alone { STEP_BYTES } else { SMALL_STEP_BYTES }
 }
 
 /// Bytes a second that cleaning may read and write.

@@ -1,14 +1,14 @@
 //! What a node does from time to time: move log starts as retention says, give space back, and notice steps of the clock.
 //!
-//! Retention runs at its configured interval, and sooner when much has been written or space is short. Reclamation follows it, follows
-//! any change within about a second, and repeats while it makes progress. A pass that fails is tried again at the next.
+//! Reclamation follows retention, and repeats while it makes progress. A pass that fails is tried again at the next.
 //!
-//! Not here: how much is kept (`retention.rs`), which buckets can go (the engine's `space.rs`).
+//! Not here: when a pass is due and how much is kept (the engine's `rules.rs`), which buckets can go (its `space.rs`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jangbu_boxed::boxed;
+use jangbu_engine::rules::schedule::Schedule;
 use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
 use tokio::task::JoinSet;
 
@@ -21,38 +21,6 @@ use jangbu_replication::retention::{self, Limits};
 const PARALLEL_MAX: usize = 16;
 /// How often the task checks whether a pass is due.
 const TICK: Duration = Duration::from_millis(250);
-/// An early pass waits at least this long, unless space is short, ...
-const EARLY_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// ... and this many times as long as the last pass took, which bounds the cost on a node with many partitions.
-const EARLY_COST_FACTOR: u32 = 100;
-const PRESSED_COST_FACTOR: u32 = 4;
-/// The longest time between two passes of reclamation.
-const RECLAIM_PERIOD_MAX: Duration = Duration::from_secs(30);
-
-/// The last pass of one kind.
-struct Pass {
-    ended: Instant,
-    /// The wall clock then, which erasure follows.
-    ended_ms: i64,
-    took: Duration,
-    /// The engine's counter of appended bytes or of changes when it began.
-    count: u64,
-}
-
-impl Pass {
-    fn since(begun: Instant, count: u64) -> Self {
-        Self { ended: Instant::now(), ended_ms: now_ms(), took: begun.elapsed(), count }
-    }
-
-    fn is_next_due(&self, period: Duration, pressed: bool, has_changed: bool) -> bool {
-        let pause = match (pressed, has_changed) {
-            (true, _) => self.took * PRESSED_COST_FACTOR,
-            (false, true) => (self.took * EARLY_COST_FACTOR).max(EARLY_PAUSE_MIN),
-            (false, false) => period,
-        };
-        self.ended.elapsed() >= pause.min(period)
-    }
-}
 
 /// Runs until the node drains.
 #[boxed]
@@ -80,19 +48,13 @@ async fn follow_clock(broker: &Broker) {
 async fn run_passes(broker: &Arc<Broker>) {
     let period = Duration::from_millis(broker.config.retention_check_ms);
     let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
-    let (mut expiry, mut reclamation) =
-        (Pass::since(Instant::now(), 0), Pass::since(Instant::now(), 0));
+    let mut schedule = Schedule::new(period, erase_deadline);
     let (mut has_more, mut remote_expiry) = (true, JoinSet::new());
     tokio::time::sleep(period.min(TICK)).await;
     loop {
         let (stats, usage) = (broker.engine.stats(), broker.engine.disk_usage());
         let pressed = broker.disk.is_pressed();
-        let has_grown = stats.appended_bytes - expiry.count
-            > usage.allowance_bytes / 4 + usage.retained_bytes / 32;
-        // An expired record counts as deleted from the time that it expires.
-        let is_overdue =
-            Duration::from_millis(now_ms().abs_diff(expiry.ended_ms)) >= erase_deadline / 8;
-        if is_overdue || expiry.is_next_due(period, pressed, has_grown) {
+        if schedule.is_expiry_due(&stats, &usage, pressed) {
             let begun = Instant::now();
             let (remote, local): (Vec<_>, Vec<_>) =
                 broker.replicas.all().into_iter().partition(|one| one.has_remote_records());
@@ -106,21 +68,16 @@ async fn run_passes(broker: &Arc<Broker>) {
             if let Err(error) = broker.controller.trim_log().await {
                 jangbu_log::debug!(%error, "metadata log purge failed; retrying at the next pass");
             }
-            (expiry, has_more) = (Pass::since(begun, stats.appended_bytes), true);
+            schedule.expired(begun, &stats);
+            has_more = true;
         }
-        if has_more
-            || reclamation.is_next_due(
-                RECLAIM_PERIOD_MAX,
-                pressed,
-                stats.changes != reclamation.count || usage.compressible_bytes > 0,
-            )
-        {
+        if has_more || schedule.is_reclamation_due(&stats, &usage, pressed) {
             let begun = Instant::now();
             has_more = reclaim(broker, pressed, erase_deadline).await.unwrap_or_else(|error| {
                 jangbu_log::warn!(%error, "failed to reclaim disk space; retrying at the next pass");
                 false
             });
-            reclamation = Pass::since(begun, stats.changes);
+            schedule.reclaimed(begun, &stats);
             broker.disk.look();
         }
         if !has_more {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use jangbu_boxed::boxed;
+use jangbu_engine::rules::cleaning;
 use jangbu_engine::{ActiveSegment, CleanRules, CleanStep, Cleanliness, Offset};
 
 use super::{Error, Partition};
@@ -58,18 +59,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(Offset, Cleanliness), Error> {
         let end = end.min(self.indexed());
-        self.on_disk(move |log| {
-            let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
-            let mut until = end;
-            if lag_ms > 0 {
-                let since_ms = now_ms.saturating_sub(lag_ms);
-                let young = log.find_timestamp(since_ms, settled, end)?;
-                let young = young.map_or(end, |young| young.base_offset);
-                until = log.first_appended_since(since_ms, young)?.max(settled).min(end);
-            }
-            Ok((until, log.cleanliness(until)?))
-        })
-        .await
+        self.on_disk(move |log| cleaning::dirt(&log, end, lag_ms, now_ms)).await
     }
 
     /// One step of cleaning; `None` while another replica is sent what is settled, or while that is uploaded and space is not

@@ -54,15 +54,7 @@ impl Partition {
         if local_start == until {
             return Ok(None);
         }
-        self.on_disk(move |log| {
-            let by_time = limits.expired_before_ms.map(|before| {
-                let overdue = log.start_by_time(before.saturating_sub(slack_ms), until)?;
-                overdue.map_or(Ok(None), |_| log.start_by_time(before, until))
-            });
-            let by_size = limits.kept_bytes.map(|kept| log.start_by_size(kept, until));
-            Ok(by_time.transpose()?.flatten().max(by_size.transpose()?.flatten()))
-        })
-        .await
+        self.on_disk(move |log| limits.start(&log, slack_ms, until)).await
     }
 
     /// Allows the engine to compress the log at a zstd `level`, or forbids it.

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use jangbu_engine::Engine;
+use jangbu_engine::rules::cleaning;
 use tokio::time::Instant;
 
 /// Appends are let pass while the queue holds more than one part in this many of what it may.
@@ -16,10 +17,6 @@ const QUEUE_PARTS: usize = 8;
 const GLANCE: Duration = Duration::from_millis(10);
 /// ... and how often at most before one step.
 const GLANCES: u32 = 100;
-/// While nothing is appended it rests for one part in this many of the time that it works.
-const ALONE_PARTS: u32 = 16;
-/// The longest rest, unless the configured rate requires more.
-const REST_MAX: Duration = Duration::from_secs(10);
 /// How often the rate is read again during a wait: it may have been raised.
 const RATE_CHECK: Duration = Duration::from_secs(1);
 
@@ -58,8 +55,7 @@ impl<'a> Work<'a> {
     pub async fn rest(self, bytes: u64, waited: Duration, rate: impl Fn() -> f64) -> bool {
         let is_alone = self.engine.stats().appended_bytes == self.appended_bytes;
         let worked = self.begun.elapsed().saturating_sub(waited);
-        let least = if is_alone { worked / ALONE_PARTS } else { worked };
-        tokio::time::sleep(least.min(REST_MAX)).await;
+        tokio::time::sleep(cleaning::rest(worked, is_alone)).await;
         self.throttle(bytes, rate).await;
         is_alone
     }

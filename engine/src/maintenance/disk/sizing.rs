@@ -1,10 +1,8 @@
 //! Fits the engine's sizes and the thresholds to the present size of the volume. Pure.
 
-use jangbu_engine::Options;
+use crate::options::Options;
 
 use super::limits::Limits;
-use crate::config::Config;
-use crate::config::memory::Sizes;
 
 /// Startup, and creating or dropping a bucket, take time linear in their number.
 const BUCKETS_PER_DISK: u64 = 1024;
@@ -12,16 +10,12 @@ const BUCKETS_PER_DISK: u64 = 1024;
 /// What a node is configured with, whatever its volume.
 #[derive(Debug, Clone)]
 pub struct Sizing {
-    pub(in crate::resources) engine: Options,
-    pub(in crate::resources) reserve: Option<u64>,
+    pub engine: Options,
+    /// The free bytes below which records are refused, instead of the default.
+    pub reserve: Option<u64>,
 }
 
 impl Sizing {
-    pub fn new(config: &Config, sizes: &Sizes) -> Self {
-        let engine = Options { accept_loss: config.accept_loss, ..sizes.engine() };
-        Self { engine, reserve: config.disk_reserve_bytes }
-    }
-
     /// The engine's sizes on a volume of `total_bytes`, where 0 is no limit. They are smaller on a small volume, and buckets are
     /// larger on a very large one.
     pub fn options(&self, total_bytes: u64) -> Options {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::inodes;
 use super::limits::{Limits, Priority};
-use crate::platform::Volume;
+use super::volume::Volume;
 
 /// The time that a proposed batch is given to pass from Raft's queue to the engine's.
 const HANDOFF: Duration = Duration::from_millis(50);
@@ -106,6 +106,18 @@ impl Ledger {
         self.short_since.is_none() && self.granted > self.measured_room(Priority::Records) / 3
     }
 
+    /// What a start would write if the process were killed once the engine has all that is granted. A grant counts every byte twice.
+    pub(super) fn unflushed(&self, pending: u64) -> u64 {
+        pending + self.granted / 2
+    }
+
+    /// Whether the ballast has become too small for that since the measurement.
+    pub(super) fn has_outgrown_ballast(&self) -> bool {
+        let Sample { volume, pending, ballast } = self.sample;
+        let needed = |bytes| self.limits.ballast_needed(volume.total, bytes, 0);
+        needed(self.unflushed(pending)) > needed(pending).max(ballast)
+    }
+
     /// Whether a new measurement could find more room without anything being freed.
     pub(super) fn has_returns(&self) -> bool {
         self.returned + self.aging > 0
@@ -130,10 +142,10 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
-    use jangbu_engine::Options;
+    use crate::options::Options;
 
     use super::*;
-    use crate::platform::Inodes;
+    use crate::maintenance::disk::Inodes;
 
     const MIB: u64 = 1 << 20;
 

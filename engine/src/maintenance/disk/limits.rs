@@ -6,7 +6,7 @@
 //! ```
 //! Room is free space less what the engine has yet to write. Metadata, votes, markers and log start moves are never refused.
 
-use jangbu_engine::Options;
+use crate::options::Options;
 
 /// The ballast of an idle node, unless the disk is very small or very large.
 const BALLAST_BYTES: u64 = 16 << 20;

@@ -1,7 +1,7 @@
 //! The disk space that a batch may take. Every byte counts twice: in the write-ahead log and in an SST file.
 
-use jangbu_engine::batch::{HEADER_BYTES, Header};
-use jangbu_engine::records::codec;
+use crate::encoding::batch::{HEADER_BYTES, Header};
+use crate::encoding::records::codec;
 
 /// The key, header and index rows of a Raft entry.
 const ENTRY_BYTES: u64 = 128;

@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 
 use super::inodes::BALLAST_MAX;
-use crate::platform::volume;
+use super::volume::volume;
 
 const FILE_NAME: &str = "ballast";
 const INODES_NAME: &str = "ballast-inodes";
 /// The file is allocated in about this many extents, because Btrfs frees only whole ones.
 const EXTENTS: u64 = 32;
 const EXTENT_BYTES_MIN: u64 = 64 << 10;
-/// Recovery writes one SST file for each memtable that the WAL fills, so it gets the ballast's inodes unless this many are free.
+/// Recovery writes one SST file for each memtable that the journal fills, so it gets the ballast's inodes unless this many are free.
 const RECOVERY_INODES: u64 = 4096;
 
 /// The ballast of a data directory.
@@ -51,7 +51,7 @@ impl Ballast {
             let file = if bytes > 0 { ballast.resize(to_bytes) } else { Ok(()) };
             let files = if inodes > 0 { ballast.set_inodes(to_inodes) } else { Ok(()) };
             if let Err(error) = file.and(files) {
-                jangbu_log::warn!(%error, "cannot resize the ballast");
+                tracing::warn!(target: super::LOG_TARGET, %error, "cannot resize the ballast");
             }
         };
         resize(0, 0);
@@ -74,8 +74,7 @@ impl Ballast {
             return file.set_len(bytes);
         }
         let extent = (bytes / EXTENTS).max(1).next_multiple_of(EXTENT_BYTES_MIN);
-        let allocate =
-            |at: u64| jangbu_engine::platform::allocate(&file, at, extent.min(bytes - at));
+        let allocate = |at: u64| crate::platform::allocate(&file, at, extent.min(bytes - at));
         let allocated = match (0..bytes.div_ceil(extent)).map(|n| n * extent).try_for_each(allocate)
         {
             Err(Errno::OPNOTSUPP) => {

@@ -7,7 +7,7 @@
 //! All of these shrink on a file system with fewer than 512 inodes.
 
 use super::limits::Priority;
-use crate::platform::Inodes;
+use super::volume::Inodes;
 
 /// Covers a flush of every column family, or a restart, twice.
 pub(super) const BALLAST_MAX: u64 = 64;

@@ -32,23 +32,27 @@ impl Shortage {
         };
         Self { lack, since: ledger.short_since }
     }
-}
 
-impl fmt::Display for Shortage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// What is free, and what is needed.
+    pub(crate) fn figures(&self) -> String {
         match self.lack {
-            Lack::Bytes { free, pending, reserve, needed } => write!(
-                f,
-                "{NEARLY_FULL}: {} MiB free, {} MiB not yet flushed, reserve {} MiB; the write needs up to {} KiB",
+            Lack::Bytes { free, pending, reserve, needed } => format!(
+                "{} MiB free, {} MiB not yet flushed, reserve {} MiB; the write needs up to {} KiB",
                 free >> 20,
                 pending >> 20,
                 reserve >> 20,
                 needed.div_ceil(1024)
             ),
             Lack::Inodes { free, needed } => {
-                write!(f, "{NEARLY_FULL}: {free} inodes free; the write needs {needed}")
+                format!("{free} inodes free; the write needs {needed}")
             }
         }
+    }
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{NEARLY_FULL}: {}", self.figures())
     }
 }
 

@@ -1,0 +1,59 @@
+//! Blocking without a runtime: on a future, and until the store closes.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use jangbu_panics::sync::{Condvar, Mutex};
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// The output of `future`, or `None` at the `deadline`.
+pub(super) fn block_on<F: Future + Unpin>(
+    mut future: F,
+    deadline: Option<Instant>,
+) -> Option<F::Output> {
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    loop {
+        if let Poll::Ready(output) = Pin::new(&mut future).poll(&mut Context::from_waker(&waker)) {
+            return Some(output);
+        }
+        match deadline {
+            Some(deadline) => {
+                thread::park_timeout(deadline.checked_duration_since(Instant::now())?)
+            }
+            None => thread::park(),
+        }
+    }
+}
+
+/// Ends the background threads.
+#[derive(Debug, Default)]
+pub(super) struct Stop {
+    is_set: Mutex<bool>,
+    changed: Condvar,
+}
+
+impl Stop {
+    pub(super) fn set(&self) {
+        *self.is_set.lock() = true;
+        self.changed.notify_all();
+    }
+
+    /// Sleeps for `time`, unless it is set meanwhile. Returns whether to go on.
+    pub(super) fn sleep(&self, time: Duration) -> bool {
+        let (deadline, mut is_set) = (Instant::now() + time, self.is_set.lock());
+        while !*is_set && Instant::now() < deadline {
+            self.changed.wait_until(&mut is_set, deadline);
+        }
+        !*is_set
+    }
+}

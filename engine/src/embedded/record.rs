@@ -1,0 +1,170 @@
+//! Records as an application gives and gets them, and their encoding as a Kafka record batch.
+
+use std::borrow::Cow;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+
+use super::error::{Error, Result};
+use crate::clock;
+use crate::encoding::batch::{HEADER_BYTES, Header};
+use crate::encoding::records::{self, Head, NO_HEADERS};
+
+/// The most that the records of one append may take, with about ten bytes of overhead each.
+pub const BATCH_BYTES_MAX: usize = 64 << 20;
+
+/// A key or a value: a `String`, a `Vec<u8>`, or a reference to anything that holds bytes.
+#[derive(Debug, Clone)]
+pub struct Field<'a>(Cow<'a, [u8]>);
+
+impl<'a, T: AsRef<[u8]> + ?Sized> From<&'a T> for Field<'a> {
+    fn from(bytes: &'a T) -> Self {
+        Self(Cow::Borrowed(bytes.as_ref()))
+    }
+}
+
+impl From<Vec<u8>> for Field<'_> {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Cow::Owned(bytes))
+    }
+}
+
+impl From<String> for Field<'_> {
+    fn from(text: String) -> Self {
+        text.into_bytes().into()
+    }
+}
+
+/// A record to append. Anything that converts to a [`Field`] is also a record with just that value.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct NewRecord<'a> {
+    key: Option<Field<'a>>,
+    value: Option<Field<'a>>,
+    timestamp: Option<SystemTime>,
+}
+
+impl<'a> NewRecord<'a> {
+    /// A record without a key.
+    pub fn new(value: impl Into<Field<'a>>) -> Self {
+        Self { key: None, value: Some(value.into()), timestamp: None }
+    }
+
+    /// A record that [`Log::get`](super::Log::get) finds by its key.
+    pub fn keyed(key: impl Into<Field<'a>>, value: impl Into<Field<'a>>) -> Self {
+        Self { key: Some(key.into()), ..Self::new(value) }
+    }
+
+    /// A record that says that `key` has no value any more.
+    pub fn tombstone(key: impl Into<Field<'a>>) -> Self {
+        Self { key: Some(key.into()), value: None, timestamp: None }
+    }
+
+    /// Sets its timestamp, which is otherwise the time of the append. It is stored in whole milliseconds, and retention goes by it.
+    pub fn at(self, timestamp: SystemTime) -> Self {
+        Self { timestamp: Some(timestamp), ..self }
+    }
+}
+
+impl<'a, T: Into<Field<'a>>> From<T> for NewRecord<'a> {
+    fn from(value: T) -> Self {
+        Self::new(value)
+    }
+}
+
+/// A stored record. It shares its memory with the other records of its append.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    pub(super) offset: u64,
+    pub(super) timestamp_ms: i64,
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+}
+
+impl Record {
+    /// Its position in the log.
+    #[must_use]
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Its timestamp.
+    #[must_use]
+    pub fn timestamp(&self) -> SystemTime {
+        let since = Duration::from_millis(self.timestamp_ms.max(0).unsigned_abs());
+        SystemTime::UNIX_EPOCH + since
+    }
+
+    /// Its key, if it has one.
+    #[must_use]
+    pub fn key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    /// Its value, which is empty for a tombstone.
+    #[must_use]
+    pub fn value(&self) -> &[u8] {
+        self.value.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it deletes its key.
+    #[must_use]
+    pub fn is_tombstone(&self) -> bool {
+        self.value.is_none()
+    }
+}
+
+/// `None` before 1970.
+pub(super) fn unix_ms(time: SystemTime) -> Option<i64> {
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    Some(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}
+
+/// The records of one append.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) bytes: Bytes,
+    pub(super) count: u32,
+    pub(super) keyed_count: u32,
+}
+
+impl Batch {
+    pub(super) fn encode<'a>(all: impl Iterator<Item = NewRecord<'a>>) -> Result<Self> {
+        let (now_ms, expected) = (clock::now_ms(), all.size_hint().0);
+        let (mut bytes, mut header, mut keyed_count) = (Vec::new(), Header::new(0, now_ms), 0);
+        for record in all {
+            let timestamp = record.timestamp.map_or(Some(now_ms), unix_ms).ok_or_else(|| {
+                Error::Invalid("a record's timestamp must not be before 1970".to_owned())
+            })?;
+            let offset_delta = header.record_count;
+            if offset_delta == 0 {
+                (header.base_timestamp, header.max_timestamp) = (timestamp, timestamp);
+            }
+            let head = Head {
+                timestamp_delta: timestamp - header.base_timestamp,
+                offset_delta: offset_delta.into(),
+            };
+            let [key, value] =
+                [&record.key, &record.value].map(|field| field.as_ref().map(|it| &*it.0));
+            let encoded = records::NewRecord { head, key, value };
+            let size = encoded.encoded_bytes(NO_HEADERS);
+            if bytes.len().max(HEADER_BYTES) + size > BATCH_BYTES_MAX {
+                let problem = "the records of one append exceed 64 MiB; split them";
+                return Err(Error::Invalid(problem.to_owned()));
+            }
+            if offset_delta == 0 {
+                let likely = (size + 4).saturating_mul(expected).min(1 << 20).max(size);
+                bytes.reserve(HEADER_BYTES + likely);
+                bytes.resize(HEADER_BYTES, 0);
+            }
+            encoded.put_encoded(&mut bytes, NO_HEADERS);
+            header.max_timestamp = header.max_timestamp.max(timestamp);
+            (header.last_offset_delta, header.record_count) = (offset_delta, offset_delta + 1);
+            keyed_count += u32::from(key.is_some());
+        }
+        if let Some((start, body)) = bytes.split_first_chunk_mut() {
+            *start = header.seal(body);
+        }
+        Ok(Self { bytes: bytes.into(), count: header.record_count.unsigned_abs(), keyed_count })
+    }
+}

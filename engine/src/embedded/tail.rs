@@ -1,0 +1,95 @@
+//! The synced end of a log, and those who wait for it to move.
+//!
+//! Bound: one waker for each [`Wait`] that exists.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use jangbu_panics::sync::Mutex;
+
+use super::error::{Error, Result};
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    end: AtomicU64,
+    waits: AtomicU64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// By the awaited offset and the number of the wait.
+    wakers: BTreeMap<(u64, u64), Waker>,
+    /// Why the end will never move again.
+    error: Option<Error>,
+}
+
+impl Tail {
+    pub(super) fn new(end: u64) -> Self {
+        Self { end: end.into(), waits: 0.into(), state: Mutex::default() }
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        self.end.load(Ordering::Acquire)
+    }
+
+    /// Everything below `end` is synced.
+    pub(super) fn advance(&self, end: u64) {
+        let before = self.end.fetch_max(end, Ordering::AcqRel);
+        debug_assert!(before < end, "appends complete in order");
+        let mut state = self.state.lock();
+        let later = state.wakers.split_off(&(end, 0));
+        let reached = std::mem::replace(&mut state.wakers, later);
+        drop(state);
+        reached.into_values().for_each(Waker::wake);
+    }
+
+    /// Fails all waits for later records.
+    pub(super) fn close(&self, error: Error) {
+        let mut state = self.state.lock();
+        state.error.get_or_insert(error);
+        let wakers = std::mem::take(&mut state.wakers);
+        drop(state);
+        wakers.into_values().for_each(Waker::wake);
+    }
+
+    pub(super) fn wait(self: &Arc<Self>, offset: u64) -> Wait {
+        Wait { tail: Arc::clone(self), key: (offset, self.waits.fetch_add(1, Ordering::Relaxed)) }
+    }
+}
+
+/// The future of [`Log::wait_async`](super::Log::wait_async).
+#[derive(Debug)]
+#[must_use = "it does nothing unless it is awaited"]
+pub struct Wait {
+    tail: Arc<Tail>,
+    key: (u64, u64),
+}
+
+impl Future for Wait {
+    type Output = Result<()>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let waker = context.waker().clone();
+        let mut state = self.tail.state.lock();
+        if self.tail.end() > self.key.0 {
+            return Poll::Ready(Ok(()));
+        }
+        if let Some(error) = &state.error {
+            return Poll::Ready(Err(error.clone()));
+        }
+        // Dropping a waker can run any code.
+        let _replaced = state.wakers.insert(self.key, waker);
+        drop(state);
+        Poll::Pending
+    }
+}
+
+impl Drop for Wait {
+    fn drop(&mut self) {
+        let _removed = self.tail.state.lock().wakers.remove(&self.key);
+    }
+}
