@@ -22,9 +22,9 @@ pub(crate) struct Page<'a> {
     /// The table.
     pub rows: Vec<Vec<String>>,
     /// How the table and the charts are to be read.
-    pub how: &'static str,
+    pub how: &'a str,
     /// Charts, each with its heading.
-    pub charts: Vec<(&'static str, String)>,
+    pub charts: Vec<(&'a str, String)>,
     /// The load, an object.
     pub load: &'a Value,
 }

@@ -152,7 +152,7 @@ pub(crate) fn spread(values: &[f64]) -> String {
 }
 
 /// Three digits, as far as they say something.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         0.0..10.0 => format!("{value:.2}"),
         10.0..100.0 => format!("{value:.1}"),

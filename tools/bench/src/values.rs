@@ -1,6 +1,10 @@
 //! Record values of one size, generated before the clock starts. Each carries a stamp, from which a consumer derives
 //! its latency.
 
+use std::io::Read;
+use std::path::Path;
+
+use anyhow::{Context, ensure};
 use bytes::{Bytes, BytesMut};
 use jangbu_cli::PayloadKind;
 
@@ -11,6 +15,10 @@ const JSON_STAMP: std::ops::Range<usize> = JSON_START.len()..JSON_START.len() + 
 pub(crate) const JSON_BYTES_MIN: usize = JSON_STAMP.end + 2;
 /// JSON and random values repeat after about this much, which is far more than a batch.
 const POOL_BYTES: usize = 16 << 20;
+/// Of a user's file, at most this much is used, ...
+const FILE_BYTES_MAX: u64 = 256 << 20;
+/// ... and it needs this much: compression would find the repetitions of a shorter one.
+const FILE_BYTES_MIN: usize = 1 << 20;
 /// Hexadecimal values are overlapping cuts that start within this many bytes.
 const HEX_BYTES: usize = 1 << 16;
 
@@ -62,15 +70,61 @@ impl Values {
         Self { kind, size, pool: pool.into() }
     }
 
-    /// The value with this number.
-    pub(crate) fn stamped(&self, number: u64, stamp: u64) -> BytesMut {
+    /// Consecutive pieces of a file. The stamp replaces the first eight bytes of each.
+    pub(crate) fn from_file(path: &Path, size: usize) -> anyhow::Result<Self> {
+        let (mut pool, name) = (Vec::new(), path.display());
+        // The recovery workload reads it twice.
+        let found = path.metadata().with_context(|| format!("cannot read {name}"))?;
+        ensure!(found.is_file(), "{name} is not a regular file");
+        let read = std::fs::File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut pool));
+        read.with_context(|| format!("cannot read {name}"))?;
+        ensure!(
+            pool.len() >= size,
+            "{name} has {} bytes, which is less than one record of {size}",
+            pool.len()
+        );
+        if pool.len() < FILE_BYTES_MIN {
+            jangbu_terminal::output::note(&format!(
+                "warning: {name} is below 1 MiB, so its repetitions compress better than real data"
+            ));
+        }
+        let count = (1..=pool.len() / size).rev().find(|count| prime_from(*count) == *count);
+        pool.truncate(count.unwrap_or(1) * size);
+        Ok(Self { kind: PayloadKind::Random, size, pool: pool.into() })
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// After how many values they repeat, but for their stamps.
+    pub(crate) fn distinct(&self) -> u64 {
+        (self.pool.len() / self.size) as u64
+    }
+
+    fn unstamped(&self, number: u64) -> &[u8] {
         let start = match self.kind {
             PayloadKind::Hex => index(number.wrapping_mul(61), HEX_BYTES),
             PayloadKind::Json | PayloadKind::Random => {
                 index(number, self.pool.len() / self.size) * self.size
             }
         };
-        let mut value = BytesMut::from(&self.pool[start..start + self.size]);
+        &self.pool[start..start + self.size]
+    }
+
+    /// Whether `value` is the one with this number, stamped with it.
+    pub(crate) fn matches(&self, number: u64, value: &[u8]) -> bool {
+        let stamp = if self.kind == PayloadKind::Json { JSON_STAMP } else { 0..8 };
+        let expected = self.unstamped(number);
+        self.stamp(value) == Some(number)
+            && value[..stamp.start] == expected[..stamp.start]
+            && value[stamp.end..] == expected[stamp.end..]
+    }
+
+    /// The value with this number.
+    pub(crate) fn stamped(&self, number: u64, stamp: u64) -> BytesMut {
+        let mut value = BytesMut::from(self.unstamped(number));
         if self.kind == PayloadKind::Json {
             for (place, digit) in value[JSON_STAMP].iter_mut().rev().enumerate() {
                 *digit = b"0123456789abcdef"[index(stamp >> (4 * place), 16)];
@@ -155,6 +209,8 @@ mod tests {
             for number in [0, 0x1234_abcd, u64::MAX] {
                 let value = values.stamped(number, number);
                 assert_eq!((value.len(), values.stamp(&value)), (300, Some(number)));
+                assert!(values.matches(number, &value) && !values.matches(number, &value[..299]));
+                assert!(!values.matches(number, &values.stamped(number ^ 1, number)));
             }
             assert_eq!(values.stamp(b"short"), None);
         }

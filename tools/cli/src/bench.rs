@@ -69,11 +69,17 @@ Examples:
 Examples:
   jangbu bench mixed --rate 50000 --seconds 60")]
     Mixed(LoadArgs),
-    /// Benchmark the storage engine in-process: append with fsync, then read back, without network or replication.
+    /// Benchmark the storage engine and its disk in-process, without network or replication.
     #[command(after_help = "\
+Each run first measures the disk itself, and reports the engine as a share of that. Without --workload, it appends
+batches as a broker does and scans them three times.
+
 Examples:
   jangbu bench engine
-  jangbu bench engine /mnt/disk --partitions 1000 --batch 64KiB --bytes 10GiB --rounds 5 --report engine.html")]
+  jangbu bench engine /mnt/disk --partitions 1000 --batch 64KiB --bytes 10GiB --rounds 5 --report engine.html
+  jangbu bench engine /mnt/disk --workload append --batch 1KiB --rate 20000 --seconds 30
+  jangbu bench engine --workload replay --json > before.json
+  jangbu bench engine --workload replay --compare before.json")]
     Engine(EngineArgs),
 }
 
@@ -213,25 +219,69 @@ pub struct LoadArgs {
     pub report: Option<PathBuf>,
 }
 
+/// A question about the engine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Workload {
+    /// Rate, syncs per second and latency of appends
+    Append,
+    /// What a reader at the tail, and one on a backlog, cost the writer
+    Mixed,
+    /// Sequential reads, and seeks by offset and time, cold and warm
+    Replay,
+    /// Key lookups in a compacted log while it is overwritten
+    Lookup,
+    /// Write and space amplification, and stalls, at a size limit of a quarter of --bytes
+    Retention,
+    /// The time to start after a kill, and whether every acknowledged record is there
+    Recovery,
+}
+
+/// The data that the engine gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum EnginePayload {
+    /// Incompressible bytes
+    Random,
+    /// Web-shop events with random fields
+    Json,
+}
+
 /// A load on the engine.
 #[derive(Debug, Args)]
 pub struct EngineArgs {
     /// Directory on the disk to measure; a temporary subdirectory is created in it and deleted afterwards
     #[arg(default_value = ".", value_name = "DIR")]
     pub dir: PathBuf,
-    /// Number of partitions; batches are appended round-robin
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
-    pub partitions: u32,
+    /// What to measure
+    #[arg(long, value_enum, conflicts_with = "relaxed")]
+    pub workload: Option<Workload>,
+    /// Number of partitions; batches are appended round-robin [default: 1000, or fewer to suit the workload]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub partitions: Option<u32>,
     /// Batch size
     #[arg(long, default_value = "16KiB", value_name = "BYTES", value_parser = batch_size)]
     pub batch: usize,
-    /// Amount of data appended per round
-    #[arg(long, default_value = "1GiB", value_name = "BYTES", value_parser = jangbu_base::config::parse_bytes)]
-    pub bytes: usize,
+    /// Amount of data appended per round [default: 1GiB, unless --seconds is given]
+    #[arg(long, value_name = "BYTES", value_parser = jangbu_base::config::parse_bytes)]
+    pub bytes: Option<usize>,
+    /// Stop appending after this long in each round, or at --bytes if that comes first
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=LONGEST))]
+    pub seconds: Option<u64>,
+    /// Appends in flight at most [default: 256, or fewer to fit 64 MiB]
+    #[arg(long, requires = "workload", value_parser = clap::value_parser!(u32).range(1..))]
+    pub concurrency: Option<u32>,
+    /// Start this many appends per second, instead of as many as possible; latency counts from the scheduled start
+    #[arg(long, requires = "workload", value_parser = clap::value_parser!(u32).range(1..))]
+    pub rate: Option<u32>,
+    /// Content of the records
+    #[arg(long, value_enum, default_value = "random")]
+    pub payload: EnginePayload,
+    /// Cut the records from the first 256 MiB of this file instead
+    #[arg(long, value_name = "FILE", conflicts_with = "payload")]
+    pub input: Option<PathBuf>,
     /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// Acknowledge before fsync, as with `jangbu.durability=relaxed`
+    /// Acknowledge before fsync, as with `jangbu.durability=relaxed`; not with --workload
     #[arg(long)]
     pub relaxed: bool,
     /// Write SST files through the page cache instead of with direct I/O
@@ -240,6 +290,12 @@ pub struct EngineArgs {
     /// Write a self-contained HTML report with tables and charts
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
+    /// Show what has changed beyond the noise since the run whose --json output is in this file
+    #[arg(long, value_name = "FILE.json")]
+    pub compare: Option<PathBuf>,
+    /// Be the process that the recovery workload kills
+    #[arg(long, hide = true, requires = "workload")]
+    pub child: bool,
 }
 
 fn bytes_within(text: &str, least: usize, most: usize) -> Result<usize, String> {

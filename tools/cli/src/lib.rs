@@ -39,7 +39,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-pub use bench::{BenchCommand, EngineArgs, LoadArgs, PayloadKind, Preset};
+pub use bench::{BenchCommand, EngineArgs, EnginePayload, LoadArgs, PayloadKind, Preset, Workload};
 pub use cluster::{
     BrokerArgs, ClusterCommand, ClusterImportArgs, ConflictsArgs, DiscardArgs, DrainArgs,
 };

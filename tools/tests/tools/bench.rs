@@ -139,14 +139,115 @@ fn the_engine_alone_is_measured_and_leaves_nothing() {
         assert!(number(pass, "/mb_per_s/0") > 0.0);
     }
     assert!(number(&passes[0], "/written_per_byte/0") >= 1.0, "what is appended is written");
+    assert!(
+        number(&told, "/baseline/write_mb_per_s") > 0.0
+            && number(&passes[0], "/percent_of_disk/0") > 0.0
+    );
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     let page = std::fs::read_to_string(page).unwrap();
-    assert_eq!(page.matches("<svg").count(), 2, "{page}");
+    assert_eq!(page.matches("<svg").count(), 2 + 2 * passes.len(), "{page}");
+}
+
+/// Runs `bench engine` in `dir`. Returns what it printed, or its error.
+fn engine(dir: &TempDir, flags: &str) -> Result<String, String> {
+    let output = jangbu()
+        .args(["bench", "engine"])
+        .args(flags.split(' '))
+        .current_dir(dir)
+        .output()
+        .unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn passes(dir: &TempDir, flags: &str) -> Vec<Value> {
+    let printed = engine(dir, &format!("--rounds=1 --json {flags}")).unwrap();
+    serde_json::from_str::<Value>(&printed).unwrap()["passes"].as_array().unwrap().clone()
+}
+
+#[test]
+fn the_flush_of_small_batches_counts_as_written() {
+    // The system's temporary directory may be a tmpfs.
+    let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    for workload in ["", " --workload=append --concurrency=64"] {
+        let passes = passes(&dir, &format!("--batch=1KiB --bytes=4MiB --partitions=500{workload}"));
+        assert!(number(&passes[0], "/written_per_byte/0") >= 2.0, "{workload}");
+    }
+}
+
+#[test]
+fn every_workload_of_the_engine_runs_on_its_defaults_and_leaves_nothing() {
+    let dir = TempDir::new().unwrap();
+    for (workload, figures) in [
+        ("append", &["/0/p99_ms", "/0/syncs_per_s"][..]),
+        ("mixed", &["/1/percent_of_alone", "/2/p50_ms", "/4/mb_per_s"]),
+        ("replay", &["/0/percent_of_disk", "/2/p99_9_ms", "/5/max_ms"]),
+        ("lookup", &["/0/mb_per_s", "/1/ops_per_s", "/2/p50_ms"]),
+        ("retention", &["/0/space_amplification", "/0/verified"]),
+        ("recovery", &["/0/start_ms", "/0/acknowledged", "/1/mb_per_s"]),
+    ] {
+        for size in ["--bytes=1", "--bytes=2MiB --payload=json"] {
+            let passes = Value::from(passes(&dir, &format!("--workload={workload} {size}")));
+            assert!(
+                figures.iter().all(|figure| number(&passes, &format!("{figure}/0")) > 0.0),
+                "{passes:#}"
+            );
+        }
+    }
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
+}
+
+#[test]
+fn a_rate_that_the_engine_cannot_reach_shows_as_latency() {
+    let dir = TempDir::new().unwrap();
+    let pass = &passes(
+        &dir,
+        "--workload=append --batch=128 --rate=100000000 --concurrency=1 --bytes=64KiB",
+    )[0];
+    // All were due at once, so half of the 512 have waited for 256 others.
+    let waited_for = number(pass, "/p50_ms/0") / 1000.0 * number(pass, "/ops_per_s/0");
+    assert!(waited_for > 2.0, "{pass:#}");
+    let slow = &passes(&dir, "--workload=append --rate=2 --seconds=1")[0];
+    assert!(number(slow, "/ops_per_s/0") <= 2.0, "{slow:#}");
+}
+
+#[test]
+fn a_run_of_the_engine_on_a_users_file_is_compared_with_an_earlier_one() {
+    let dir = TempDir::new().unwrap();
+    std::fs::write(
+        dir.path().join("rows.csv"),
+        String::from_iter((0..50_000).map(|row| format!("{row},a\n"))),
+    )
+    .unwrap();
+    let flags = "--workload=recovery --bytes=1MiB --rounds=1 --input=rows.csv";
+    let mut earlier: Value =
+        serde_json::from_str(&engine(&dir, &format!("{flags} --json")).unwrap()).unwrap();
+    earlier["passes"][0]["start_ms"] = [1e9].into();
+    std::fs::write(dir.path().join("earlier.json"), format!("\u{feff}{earlier:#}")).unwrap();
+    let printed = engine(&dir, &format!("{flags} --compare=earlier.json")).unwrap();
+    assert!(
+        printed.lines().any(|line| line.contains("start_ms") && line.ends_with("-100 %")),
+        "{printed}"
+    );
+    for (flags, error) in [
+        ("--compare=earlier.json", "measured with --workload recovery"),
+        ("--compare=rows.csv", "not the output of"),
+        ("--input=earlier.json", "less than one record"),
+        ("--bytes=1000000GiB", "could fill the disk"),
+        ("--workload=append --seconds=30000000", "could fill the disk"),
+        ("--workload=append --concurrency=1000000", "exceeds 1 GiB"),
+        ("--report=missing/page.html", "does not exist"),
+        ("missing", "cannot create a directory in missing"),
+    ] {
+        let refused = engine(&dir, flags).unwrap_err();
+        assert!(refused.contains(error), "{flags}: {refused}");
+    }
 }
 
 #[test]
 fn both_cold_scans_of_the_engine_read_from_the_disk() {
     const BYTES: u64 = 8 << 20;
+    const BASELINE_BYTES: u64 = 32 << 20;
     // The system's temporary directory may be a tmpfs.
     let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // A shell's counters include those of the children that it has waited for.
@@ -160,7 +261,7 @@ fn both_cold_scans_of_the_engine_read_from_the_disk() {
     assert!(output.status.success(), "{output:?}");
     let printed = String::from_utf8(output.stdout).unwrap();
     let read: u64 = printed.split_whitespace().last().unwrap().parse().unwrap();
-    assert!(read > BYTES * 3 / 2, "{printed}");
+    assert!(read > BASELINE_BYTES + BYTES * 3 / 2, "{printed}");
 }
 
 #[test]

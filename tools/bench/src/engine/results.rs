@@ -1,0 +1,137 @@
+//! The figures of all rounds, as a table and as JSON.
+
+use serde_json::{Map, Value};
+
+use super::baseline::Baseline;
+use super::meter::{Bound, Course, Pass};
+use super::passes::label;
+use crate::summary::spread;
+
+/// Something that a pass measures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Figure {
+    /// Its field in `--json` output. Scripts depend on it.
+    pub key: &'static str,
+    pub label: &'static str,
+}
+
+impl Figure {
+    pub(super) const MB_PER_S: Self = Self::new("mb_per_s", "MB/s");
+    pub(super) const PERCENT_OF_DISK: Self = Self::new("percent_of_disk", "% of the disk");
+    pub(super) const PERCENT_OF_ALONE: Self = Self::new("percent_of_alone", "% of the rate alone");
+    pub(super) const OPS_PER_S: Self = Self::new("ops_per_s", "operations/s");
+    pub(super) const SYNCS_PER_S: Self = Self::new("syncs_per_s", "syncs/s");
+    pub(super) const P50_MS: Self = Self::new("p50_ms", "p50 ms");
+    pub(super) const P99_MS: Self = Self::new("p99_ms", "p99 ms");
+    pub(super) const P99_9_MS: Self = Self::new("p99_9_ms", "p99.9 ms");
+    pub(super) const MAX_MS: Self = Self::new("max_ms", "max ms");
+    pub(super) const P50_IN_SYNCS: Self =
+        Self::new("p50_in_disk_syncs", "p50 in syncs of the disk");
+    pub(super) const CPU_S_PER_GB: Self = Self::new("cpu_s_per_gb", "CPU-s/GB");
+    pub(super) const WRITTEN_PER_BYTE: Self = Self::new("written_per_byte", "written/byte");
+    pub(super) const STALLED_MS: Self = Self::new("stalled_ms", "stalled for flushes, ms");
+    pub(super) const SPACE: Self = Self::new("space_amplification", "disk use/limit, mean");
+    pub(super) const SPACE_MAX: Self = Self::new("space_amplification_max", "disk use/limit, max");
+    pub(super) const START_MS: Self = Self::new("start_ms", "start ms");
+    pub(super) const ACKNOWLEDGED: Self = Self::new("acknowledged", "records acknowledged");
+    pub(super) const VERIFIED: Self = Self::new("verified", "records verified");
+    pub(super) const LOST: Self = Self::new("lost", "records lost");
+
+    const fn new(key: &'static str, label: &'static str) -> Self {
+        Self { key, label }
+    }
+}
+
+/// The same pass of all rounds.
+pub(super) struct Passes {
+    pub what: &'static str,
+    figures: Vec<(Figure, Vec<f64>)>,
+    pub courses: Vec<Course>,
+}
+
+impl Passes {
+    pub(super) fn values(&self, figure: Figure) -> &[f64] {
+        self.figures.iter().find(|(known, _)| *known == figure).map_or(&[], |(_, values)| values)
+    }
+}
+
+pub(super) struct Results {
+    pub baseline: Baseline,
+    pub all: Vec<Passes>,
+}
+
+impl Results {
+    pub(super) fn new(baseline: Baseline) -> Self {
+        Self { baseline, all: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, mut pass: Pass) {
+        let Baseline { write_mb_per_s, read_mb_per_s, sync_p50_ms, .. } = self.baseline;
+        let disk = if pass.bound == Bound::Writes { write_mb_per_s } else { read_mb_per_s };
+        if let Some(rate) = pass.get(Figure::MB_PER_S).filter(|_| pass.bound != Bound::Other) {
+            pass.figures.insert(1, (Figure::PERCENT_OF_DISK, 100.0 * rate / disk));
+        }
+        if let Some(p50) =
+            pass.get(Figure::P50_MS).filter(|_| pass.bound == Bound::Writes && sync_p50_ms > 0.0)
+        {
+            pass = pass.with(Figure::P50_IN_SYNCS, p50 / sync_p50_ms);
+        }
+        let at = self.all.iter().position(|known| known.what == pass.what).unwrap_or_else(|| {
+            self.all.push(Passes { what: pass.what, figures: Vec::new(), courses: Vec::new() });
+            self.all.len() - 1
+        });
+        let passes = &mut self.all[at];
+        passes.courses.push(pass.course);
+        for (figure, value) in pass.figures {
+            match passes.figures.iter_mut().find(|(known, _)| *known == figure) {
+                Some((_, values)) => values.push(value),
+                None => passes.figures.push((figure, vec![value])),
+            }
+        }
+    }
+
+    /// Each figure is a list with one value for each round.
+    pub(super) fn to_json(&self) -> Value {
+        let object = |passes: &Passes| {
+            let mut fields = Map::from_iter([("what".to_owned(), passes.what.into())]);
+            if !passes.values(Figure::CPU_S_PER_GB).is_empty() {
+                // It stays empty if the kernel does not count writes.
+                fields.insert(Figure::WRITTEN_PER_BYTE.key.to_owned(), Value::Array(Vec::new()));
+            }
+            fields.extend(
+                passes
+                    .figures
+                    .iter()
+                    .map(|(figure, values)| (figure.key.to_owned(), values.clone().into())),
+            );
+            Value::Object(fields)
+        };
+        self.all.iter().map(object).collect()
+    }
+
+    /// The header and the rows: one for each pass, or one for each figure if the passes are a workload's.
+    pub(super) fn table(&self, is_workload: bool) -> (Vec<&'static str>, Vec<Vec<String>>) {
+        if is_workload {
+            let rows = self.all.iter().flat_map(|passes| {
+                let names = std::iter::once(passes.what).chain(std::iter::repeat(""));
+                let figures = names.zip(&passes.figures);
+                figures.map(|(name, (figure, values))| {
+                    vec![name.to_owned(), figure.label.to_owned(), spread(values)]
+                })
+            });
+            return (vec!["pass", "figure", "median (range)"], rows.collect());
+        }
+        let columns = [
+            Figure::MB_PER_S,
+            Figure::CPU_S_PER_GB,
+            Figure::WRITTEN_PER_BYTE,
+            Figure::PERCENT_OF_DISK,
+        ];
+        let row = |passes: &Passes| {
+            let cells = columns.map(|figure| spread(passes.values(figure)));
+            std::iter::once(label(passes.what).to_owned()).chain(cells).collect()
+        };
+        let header = std::iter::once("median (range)").chain(columns.map(|figure| figure.label));
+        (header.collect(), self.all.iter().map(row).collect())
+    }
+}
