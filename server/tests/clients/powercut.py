@@ -1,21 +1,20 @@
 #!/usr/bin/env python3
 """Power cuts in the middle of writing: every acknowledged record is back at its offset, once and in order.
 
-Usage: powercut.py [--compacted | --reclaim [--seed N]] [--cuts N] [--minutes M] [--partitions P] [--drop-one] [--skip-sync payloads|wal] JANGBU
+Usage: powercut.py [--compacted | --reclaim [--seed N] | --embedded] [--cuts N] [--minutes M] [--partitions P] [--memory SIZE] [--drop-one] [--skip-sync payloads|wal] JANGBU
 
-Needs root: the data lies on an ext4 file system of its own, in a file on a loop device, and a cut is FS_IOC_SHUTDOWN
-without flushing the journal, which drops whatever was not synced.
+Needs root: the data lies on an ext4 file system of its own, on a disk with a volatile write cache (write_cache.py).
 
 A cut takes the network first and then the disk: clients reach the node over a wire that this program holds, and
-no byte passes it any more when the file system goes down. That order is the point. The ioctl aborts the journal, and
-an fdatasync that is under way meanwhile may answer success although its bytes are lost (disk.py shows it without any
-database); in a real power cut no call returns. So what is answered after the ioctl must reach nobody.
+no byte passes it any more when the disk goes down. In a real power cut no call returns, so nothing that the node
+says afterwards may reach anybody.
 
 A cut falls while clients write, while the node starts, or while it stops. Producers are librdkafka's (idempotent,
 acks=all), the readers librdkafka's and kafka-python's. Small and large records alternate: powercut_load.py.
 
 With --compacted a topic is written to and cleaned meanwhile: powercut_compacted.py.
 With --reclaim the cuts fall while the space of deleted records is reclaimed: powercut_reclaim.py.
+With --embedded they fall on a program that embeds the engine: powercut_embedded.py.
 
 --drop-one takes one record (with --compacted, one key) away from what was read: the check must then fail, which shows that it can.
 --skip-sync removes the node's syncs of payload files or of the WAL, and the check must fail too.
@@ -35,12 +34,14 @@ import time
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import powercut_compacted
+import powercut_embedded
 import powercut_reclaim
 from crash import check_what_is_there, report
-from disk import Disk, DiskFailed
+from disk import DiskFailed
 from harness import Node, StartFailed, free_address
 from ports import free_port
 from powercut_load import SKIPPABLE, MixedWriter, without_sync
+from write_cache import CachedDisk
 
 
 class Wire:
@@ -108,12 +109,12 @@ class Wire:
 class Rig:
     """The node, its disk and the wire to its clients."""
 
-    def __init__(self, binary, launcher, disk):
+    def __init__(self, binary, launcher, disk, flags):
         self.disk, port = disk, free_port()
         self.wire = Wire(port)
         self.address = f"127.0.0.1:{self.wire.port}"
         self.node = Node(binary, pathlib.Path(disk.root, "data"), kafka=f"127.0.0.1:{port}", http=free_address(),
-                         flags=["--advertise", self.address, "--log-filter", "warn"], launcher=launcher)
+                         flags=["--advertise", self.address, "--log-filter", "warn", *flags], launcher=launcher)
         self.ended_itself = 0
 
     def cut(self):
@@ -131,8 +132,16 @@ class Rig:
         self.wire.mend()
 
     def cut_while_starting(self):
+        """At any time, or just after recovery has changed a file."""
+        def files():
+            store = pathlib.Path(self.disk.root, "data/store")
+            return {path.name for pattern in ("*.sst", "*.log", "*.new") for path in store.glob(pattern)}
+
+        before, end, waits = files(), time.monotonic() + random.uniform(0, 1), random.random() < 0.7
         self.node.start()
-        time.sleep(random.uniform(0, 0.4))
+        while time.monotonic() < end + waits and not (waits and files() != before):
+            time.sleep(0.001)
+        time.sleep(random.uniform(0, 0.03))
         self.cut()
 
     def cut_while_stopping(self):
@@ -148,7 +157,8 @@ class Rig:
             self.cut()
         if made % 5 == 2:
             self.cut_while_starting()
-            return 2
+            self.cut_while_starting()
+            return 3
         return 1
 
 
@@ -186,7 +196,7 @@ def check(rig, options):
     rig.cut()
     rig.node.start_listening()
     bad |= check_what_is_there(rig.address, topic, writer, options)
-    print(f"# {made + 3} cuts, {writer.count()} acknowledged records")
+    print(f"# {made + 3} cuts, {writer.count()} acknowledged records, {rig.disk.lost_sectors} sector writes lost")
     print(f"# the node ended by itself within 0.1 s of {rig.ended_itself} cuts")
     return bad
 
@@ -195,6 +205,8 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--compacted", action="store_true")
     parser.add_argument("--reclaim", action="store_true")
+    parser.add_argument("--embedded", action="store_true")
+    parser.add_argument("--memory", help="of the node; with little, flushes and checkpoints fall between the cuts")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30), help="of the workload of --reclaim")
     parser.add_argument("--cuts", type=int, default=20)
     parser.add_argument("--minutes", type=float, default=0, help="go on at least this long")
@@ -212,9 +224,11 @@ def main():
     options = arguments()
     disk = rig = None
     try:
-        disk = Disk(size=powercut_reclaim.DISK_SIZE) if options.reclaim else Disk()
+        disk = CachedDisk(powercut_reclaim.DISK_SIZE) if options.reclaim else CachedDisk()
         prefix = without_sync(options.skip_sync, disk.home) if options.skip_sync else []
-        rig = Rig(options.jangbu, prefix, disk)
+        if options.embedded:
+            sys.exit(powercut_embedded.check(options.jangbu, prefix, disk, options.cuts))
+        rig = Rig(options.jangbu, prefix, disk, ["--memory", options.memory] if options.memory else [])
         suite = powercut_reclaim.check if options.reclaim else powercut_compacted.check if options.compacted else check
         bad = suite(rig, options)
         sys.exit(1 if bad else 0)
