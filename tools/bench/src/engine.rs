@@ -117,8 +117,3 @@ fn one_round(plan: &Plan<'_>, dir: &Scratch) -> anyhow::Result<Vec<Pass>> {
         Some(Workload::Recovery) => recovery::run(plan, dir),
     }
 }
-
-#[expect(clippy::cast_precision_loss, reason = "counts and sizes are far below 2^53")]
-fn real(number: u64) -> f64 {
-    number as f64
-}

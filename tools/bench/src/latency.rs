@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
+use crate::to_f64;
+
 /// Longer ones count as this: ten minutes.
 const LONGEST_US: u64 = 600_000_000;
 
@@ -73,11 +75,6 @@ impl Latencies {
 
 fn ms(us: u64) -> f64 {
     to_f64(us) / 1000.0
-}
-
-#[expect(clippy::cast_precision_loss, reason = "counts and times are far below 2^53")]
-fn to_f64(number: u64) -> f64 {
-    number as f64
 }
 
 #[cfg(test)]

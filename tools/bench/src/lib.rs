@@ -125,3 +125,8 @@ async fn sides(args: &LoadArgs) -> anyhow::Result<Vec<Side>> {
     }
     Ok(sides)
 }
+
+#[expect(clippy::cast_precision_loss, reason = "counts, sizes and times are far below 2^53")]
+fn to_f64(number: u64) -> f64 {
+    number as f64
+}

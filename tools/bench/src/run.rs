@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::Side;
 use super::latency::Latencies;
 use super::load::{Kind, Load};
+use super::to_f64;
 use super::usage::Usage;
 
 /// Time between two points of the throughput's curve.
@@ -224,9 +225,4 @@ async fn consumers(
         consumers.push(consumer);
     }
     Ok(consumers)
-}
-
-#[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
-fn to_f64(count: u64) -> f64 {
-    count as f64
 }

@@ -15,9 +15,9 @@ use memmap2::MmapMut;
 use serde_json::{Value, json};
 
 use super::plan::Plan;
-use super::real;
 use crate::latency::Latencies;
 use crate::summary::number;
+use crate::to_f64;
 use crate::values::next;
 
 /// One huge page, so that a request has one segment.
@@ -104,7 +104,7 @@ fn measure(path: &Path, bytes_max: u64) -> io::Result<Baseline> {
         bytes += REQUEST_BYTES as u64;
     }
     file.sync_data()?;
-    let rate = |began: Instant| real(bytes) / began.elapsed().as_secs_f64() / 1e6;
+    let rate = |began: Instant| to_f64(bytes) / began.elapsed().as_secs_f64() / 1e6;
     let write_mb_per_s = rate(began);
     platform::evict(&file);
     let began = Instant::now();

@@ -4,11 +4,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::real;
 use super::results::Figure;
 use crate::chart::Line;
 use crate::latency::Latencies;
 use crate::summary::number;
+use crate::to_f64;
 use crate::usage::Usage;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -139,7 +139,8 @@ impl Meter {
         bound: Bound,
         has_costs: bool,
     ) -> anyhow::Result<Pass> {
-        let rate = (Figure::MB_PER_S, real(self.bytes) / self.began.elapsed().as_secs_f64() / 1e6);
+        let rate =
+            (Figure::MB_PER_S, to_f64(self.bytes) / self.began.elapsed().as_secs_f64() / 1e6);
         let figures =
             [vec![rate], self.latencies(), if has_costs { self.costs()? } else { Vec::new() }]
                 .concat();
@@ -147,7 +148,7 @@ impl Meter {
             what,
             bound,
             figures,
-            course: self.course(|interval| real(interval.bytes) / 1e6),
+            course: self.course(|interval| to_f64(interval.bytes) / 1e6),
         })
     }
 
@@ -157,7 +158,8 @@ impl Meter {
         let points = points
             .into_iter()
             .filter_map(|(figure, percent)| Some((figure, self.latencies.at(percent)?)));
-        let rate = (Figure::OPS_PER_S, real(self.operations) / self.began.elapsed().as_secs_f64());
+        let rate =
+            (Figure::OPS_PER_S, to_f64(self.operations) / self.began.elapsed().as_secs_f64());
         std::iter::once(rate)
             .chain(points)
             .chain([(Figure::MAX_MS, self.latencies.longest())])
@@ -166,7 +168,7 @@ impl Meter {
 
     /// What the whole process has used for each byte of the pass.
     fn costs(&self) -> anyhow::Result<Vec<(Figure, f64)>> {
-        let (used, bytes) = (Usage::of("self")?.since(&self.usage), real(self.bytes.max(1)));
+        let (used, bytes) = (Usage::of("self")?.since(&self.usage), to_f64(self.bytes.max(1)));
         let written = used.written.map(|written| (Figure::WRITTEN_PER_BYTE, written / bytes));
         Ok(std::iter::once((Figure::CPU_S_PER_GB, used.cpu_s / bytes * 1e9))
             .chain(written)
@@ -175,20 +177,20 @@ impl Meter {
 
     /// Ends a pass that is measured in operations.
     pub(super) fn operations(self, what: &'static str) -> Pass {
-        let course = self.course(|interval| real(interval.operations));
+        let course = self.course(|interval| to_f64(interval.operations));
         Pass { what, bound: Bound::Other, figures: self.latencies(), course }
     }
 
     fn course(&self, amount: fn(&Interval) -> f64) -> Course {
         let (seconds, mut course) = (self.interval.as_secs_f64(), Course::default());
         for (interval, number) in self.intervals.iter().zip(1..) {
-            let at = real(number) * seconds;
+            let at = to_f64(number) * seconds;
             // A chart leaves zeros out, and a stall must show.
             course.rate.push((at, (amount(interval) / seconds).max(f64::MIN_POSITIVE)));
             if interval.operations > 0 {
                 course
                     .mean_ms
-                    .push((at, interval.total.as_secs_f64() * 1e3 / real(interval.operations)));
+                    .push((at, interval.total.as_secs_f64() * 1e3 / to_f64(interval.operations)));
                 course.max_ms.push((at, interval.longest.as_secs_f64() * 1e3));
             }
         }

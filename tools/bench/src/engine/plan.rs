@@ -14,7 +14,7 @@ use jangbu_engine::disk::{Sizing, volume};
 use jangbu_terminal::output::human_bytes;
 use serde_json::{Value, json};
 
-use super::real;
+use crate::to_f64;
 use crate::values::Values;
 
 const BYTES: u64 = 1 << 30;
@@ -121,7 +121,7 @@ impl<'a> Plan<'a> {
     /// Refuses a run that may fill the disk. One that time bounds can be judged only with the disk's rate.
     pub(super) fn check_space(&self, dir: &Path, mb_per_s: Option<f64>) -> anyhow::Result<()> {
         let volume = volume(dir).with_context(|| format!("cannot measure {}", dir.display()))?;
-        let fixed = self.args.rate.map(|rate| f64::from(rate) * real(self.args.batch as u64));
+        let fixed = self.args.rate.map(|rate| f64::from(rate) * to_f64(self.args.batch as u64));
         let rate = [fixed, mb_per_s.map(|rate| rate * 1e6)].into_iter().flatten().reduce(f64::min);
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
         let by_time = self.limit.time.map(|time| (rate.unwrap_or(0.0) * time.as_secs_f64()) as u64);

@@ -14,10 +14,10 @@ use jangbu_terminal::{output, progress};
 
 use super::meter::{Bound, Meter, Pass};
 use super::plan::{Limit, Plan};
-use super::real;
 use super::results::Figure;
 use super::scratch::evict;
 use super::store::{Bench, beside};
+use crate::to_f64;
 
 /// How often the writer prints its count.
 const REPORT_INTERVAL: Duration = Duration::from_millis(2);
@@ -47,7 +47,7 @@ pub(super) fn run(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Vec<Pass>> {
     let counts =
         [(Figure::ACKNOWLEDGED, acknowledged), (Figure::VERIFIED, verified), (Figure::LOST, lost)];
     let figures = std::iter::once((Figure::START_MS, start_ms))
-        .chain(counts.map(|(figure, count)| (figure, real(count))));
+        .chain(counts.map(|(figure, count)| (figure, to_f64(count))));
     let start = Pass {
         what: "start after a kill",
         bound: Bound::Other,

@@ -10,10 +10,10 @@ use jangbu_terminal::output;
 
 use super::meter::{Meter, Pass};
 use super::plan::{Limit, Plan};
-use super::real;
 use super::results::Figure;
 use super::scratch::disk_bytes;
 use super::store::{Bench, beside};
+use crate::to_f64;
 
 const LIMIT_PARTS: u64 = 4;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,9 +36,9 @@ pub(super) fn run(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Vec<Pass>> {
             let (mut sum, mut most, mut samples) = (0.0, 0, 0.0);
             loop {
                 let (is_last, bytes) = (!goes_on(), disk_bytes(dir)?);
-                (sum, most, samples) = (sum + real(bytes), most.max(bytes), samples + 1.0);
+                (sum, most, samples) = (sum + to_f64(bytes), most.max(bytes), samples + 1.0);
                 if is_last {
-                    return Ok((sum / samples, real(most)));
+                    return Ok((sum / samples, to_f64(most)));
                 }
                 thread::sleep(SAMPLE_INTERVAL);
             }
@@ -61,11 +61,11 @@ pub(super) fn run(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Vec<Pass>> {
         "retention has deleted more than the limit allows"
     );
     bench.store.close()?;
-    let limit = real(kept * batch * plan.logs);
+    let limit = to_f64(kept * batch * plan.logs);
     Ok(vec![
         pass.with(Figure::SPACE, mean / limit)
             .with(Figure::SPACE_MAX, most / limit)
-            .with(Figure::VERIFIED, real(verified)),
+            .with(Figure::VERIFIED, to_f64(verified)),
     ])
 }
 

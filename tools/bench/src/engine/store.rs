@@ -16,9 +16,9 @@ use jangbu_terminal::progress::{Progress, Unit};
 
 use super::meter::{Bound, Meter, Pass};
 use super::plan::{Limit, Plan};
-use super::real;
 use super::results::Figure;
 use super::scratch::evict;
+use crate::to_f64;
 
 /// The longest that the writer sleeps without checking whether it was asked to stop.
 const NAP: Duration = Duration::from_millis(100);
@@ -139,8 +139,11 @@ impl<'a> Bench<'a> {
         let (after, seconds) = (self.store.stats(), meter.began.elapsed().as_secs_f64());
         Ok(meter
             .throughput(what, Bound::Writes, true)?
-            .with(Figure::SYNCS_PER_S, real(after.syncs - before.syncs) / seconds)
-            .with(Figure::STALLED_MS, real(after.flush_wait_nanos - before.flush_wait_nanos) / 1e6))
+            .with(Figure::SYNCS_PER_S, to_f64(after.syncs - before.syncs) / seconds)
+            .with(
+                Figure::STALLED_MS,
+                to_f64(after.flush_wait_nanos - before.flush_wait_nanos) / 1e6,
+            ))
     }
 
     /// Sends appends from one thread, and times each from its intended start.
