@@ -1,4 +1,6 @@
 //! The lock on the data directory for work that changes files while RocksDB, and so its own lock, is closed.
+//!
+//! It is held on the format file, because a wrapper or the embedding program may lock the directory itself.
 
 use std::fs::File;
 use std::path::Path;
@@ -6,7 +8,7 @@ use std::path::Path;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::error::{Error, Result};
-use crate::store::format::unusable;
+use crate::store::format::{self, unusable};
 
 /// Excludes other starts and repairs. On a file system without `flock` it excludes nothing.
 #[derive(Debug)]
@@ -24,7 +26,8 @@ impl Lock {
     }
 
     fn with(dir: &Path, operation: FlockOperation) -> Result<Self> {
-        let file = File::open(dir).map_err(unusable(dir, dir))?;
+        let path = dir.join(format::FILE);
+        let file = File::open(&path).map_err(unusable(dir, &path))?;
         match rustix::io::retry_on_intr(|| flock(&file, operation)) {
             Err(rustix::io::Errno::WOULDBLOCK) => Err(Error::Locked { dir: dir.to_owned() }),
             _ => Ok(Self(file)),

@@ -55,6 +55,14 @@ fn a_start_writes_no_row_that_is_flushed_already() {
 }
 
 #[test]
+fn a_store_starts_although_its_caller_has_locked_the_directory() {
+    let dir = directory(&killed());
+    let held = fs::File::open(dir.path()).unwrap();
+    held.lock().unwrap();
+    assert_whole(dir.path(), 0..1000);
+}
+
+#[test]
 fn the_journal_keeps_the_rows_of_a_damaged_sst_file() {
     let mut files = killed();
     let table = files.iter_mut().find(|(path, bytes)| is_of("family bucket", (path, bytes)));

@@ -76,7 +76,8 @@ impl Db {
         self.inner.cancel_all_background_work(true);
         let (files, sequence) = (self.shared_files()?, self.journal().last());
         let buckets = bucket_files(&self)?;
-        let _lock = Lock::wait(&dir)?;
+        // If the format file cannot be opened, no other start gets as far as pruning.
+        let _lock = Lock::wait(&dir).ok();
         drop((self.commits.take(), self.inner));
         while_closed(&files);
         // Read-only first: with a damaged MANIFEST or WAL, opening would delete what a salvage needs.
