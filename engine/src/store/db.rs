@@ -13,6 +13,7 @@ pub(crate) mod manifest;
 mod merge;
 pub(crate) mod open;
 mod options;
+mod outdated;
 pub(crate) mod preflight;
 pub(crate) mod property;
 mod prune;

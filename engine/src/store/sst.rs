@@ -12,6 +12,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -96,6 +97,18 @@ impl Reader {
         let metaindex = self.contents(metaindex, salt)?;
         let mut blocks = named_blocks(&metaindex).into_iter().flatten();
         Ok(blocks.find(|(name, _)| name == b"rocksdb.properties").ok_or_else(unsupported)?.1)
+    }
+
+    /// The id of the file's column family, and its lowest sequence number.
+    pub(crate) fn origin(&mut self) -> io::Result<(u64, u64)> {
+        let ((salt, _), properties) = (self.footer()?, self.properties()?);
+        let (contents, mut family, mut first) = (self.contents(properties, salt)?, None, None);
+        for_each_entry(&contents, |name, value| match name {
+            b"rocksdb.column.family.id" => family = varint(&mut &contents[value]),
+            b"rocksdb.key.smallest.seqno" => first = varint(&mut &contents[value]),
+            _ => {}
+        });
+        family.zip(first).ok_or_else(unsupported)
     }
 
     /// Verifies everything but the data blocks, and lists those. The index of a bucket has `first_keys`.
@@ -206,6 +219,26 @@ pub(crate) fn entries(contents: &[u8]) -> Option<&[u8]> {
     // The upper four bits are flags.
     let restarts = usize::try_from(u32::from_le_bytes(*restarts) & 0x0fff_ffff).ok()?;
     rest.get(..rest.len().checked_sub(restarts.checked_mul(4)?)?)
+}
+
+/// Passes each key of a block, and where its value is, to `each`.
+pub(crate) fn for_each_entry(
+    contents: &[u8],
+    mut each: impl FnMut(&[u8], Range<usize>),
+) -> Option<()> {
+    let has_restarts = !contents.ends_with(&[0; 4]);
+    let entries = if has_restarts { entries(contents)? } else { &[] };
+    let (mut rest, mut key) = (entries, Vec::new());
+    while !rest.is_empty() {
+        let mut number = || usize::try_from(varint(&mut rest)?).ok();
+        let (shared, unshared, value_bytes) = (number()?, number()?, number()?);
+        key.truncate(shared);
+        key.extend(rest.split_off(..unshared)?);
+        let start = entries.len() - rest.len();
+        rest.split_off(..value_bytes)?;
+        each(&key, start..start + value_bytes);
+    }
+    Some(())
 }
 
 /// The blocks that a metaindex lists. Every entry is a restart point, so keys share no prefix.

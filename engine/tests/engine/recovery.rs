@@ -3,9 +3,10 @@
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use jangbu_engine::inspect::{Repair, Store, repair};
-use jangbu_engine::{Engine, Offset, Options, PartitionId};
+use jangbu_engine::{Engine, Error, Offset, Options, PartitionId};
 
 use crate::damage::{Files, directory, files, is_of, stable_files};
 use crate::fixture::{append, batch_entry, indexes, log, open, segments, small};
@@ -125,11 +126,27 @@ fn released_segments_without_a_gap_make_up_for_a_manifest_that_lacks_the_end_of_
     let mut copy = stable_files(&engine, dir.path());
     engine.flush().unwrap();
     copy.extend(stable_files(&engine, dir.path()));
-    let manifest =
-        copy.keys().find(|path| path.to_string_lossy().contains("MANIFEST")).unwrap().clone();
-    // Its last record is the flush of `meta`, which follows that of the bucket.
-    copy.get_mut(&manifest).unwrap().pop();
+    // That of `meta`, which follows that of the bucket.
+    cut_last_flush(&mut copy);
     assert_whole(directory(&copy).path(), 0..100);
+}
+
+/// A flush ends with a record of about 16 bytes, which lists no file.
+fn cut_last_flush(files: &mut Files) {
+    let manifest =
+        files.iter_mut().find(|(path, bytes)| is_of("MANIFEST", (path, bytes))).unwrap().1;
+    manifest.truncate(manifest.len() - 40);
+}
+
+#[test]
+fn a_start_may_end_before_its_first_flush_is_in_the_manifest() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut files = stable_files(&open(dir.path(), options()), dir.path());
+    files
+        .retain(|path, bytes| !is_of(".log", (path, bytes)) && !path.ends_with("jangbu-watermark"));
+    assert!(table_bytes(&files) > 0);
+    cut_last_flush(&mut files);
+    open(directory(&files).path(), options()).close().unwrap();
 }
 
 #[test]
@@ -137,6 +154,6 @@ fn released_segments_do_not_stand_in_for_a_missing_one() {
     let dir = directory(&copied_twice(true));
     let all = segments(dir.path());
     fs::remove_file(&all[all.len() - 2]).unwrap();
-    let refused = Engine::open(dir.path(), options(), std::sync::Arc::new(|_| ()));
-    assert!(matches!(refused, Err(jangbu_engine::Error::Lost { .. })), "{refused:?}");
+    let refused = Engine::open(dir.path(), options(), Arc::new(|_| ()));
+    assert!(matches!(refused, Err(Error::Lost { .. })), "{refused:?}");
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use fail::FailScenario;
-use jangbu_engine::inspect::Store;
+use jangbu_engine::inspect::{Store, repair};
 use jangbu_engine::{
     Engine, Entry, Error, Index, KeyRecord, Offset, Options, PartitionId, PartitionLog,
     RetentionClass,
@@ -17,7 +17,7 @@ use proptest::prelude::RngExt;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use tempfile::TempDir;
 
-use crate::fixture::{PowerCut, append, open, small};
+use crate::fixture::{PowerCut, append, batch_entry, durable, log, open, small};
 use crate::keyed::{batch, entry};
 
 const KEYS: u32 = 50;
@@ -130,4 +130,36 @@ fn the_files_of_earlier_attempts_are_deleted_before_recovery_writes_and_no_secon
     fail::cfg_callback("engine-prune-after-segment", look).unwrap();
     assert!(contents(&open(killed.path(), options())) == contents(&engine));
     assert_eq!(*seen.lock().unwrap(), Some((0, true)));
+}
+
+#[test]
+fn a_manifest_without_the_last_flush_of_a_checkpoint_under_load_is_refused_until_it_is_repaired() {
+    let (_scenario, dir) = (FailScenario::setup(), tempfile::tempdir().unwrap());
+    let engine = open(dir.path(), options());
+    let written = log(&engine, 1);
+    let write = move || {
+        let next = written.state().last.map_or(0, |last| last.index.0 + 1);
+        append(&written, vec![batch_entry(next, 1, 1, 100)]);
+    };
+    write();
+    engine.flush().unwrap();
+    durable(|done| log(&engine, 1).save_vote("new".into(), done)).unwrap();
+    // The bucket's flush, which is the first, then reaches beyond the checkpoint.
+    fail::cfg_callback("engine-checkpoint-before-flush", write).unwrap();
+    engine.flush().unwrap();
+    fail::remove("engine-checkpoint-before-flush");
+    let (killed, current) =
+        (copy(dir.path()), fs::read_to_string(dir.path().join("store/CURRENT")));
+    let manifest = killed.path().join("store").join(current.unwrap().trim());
+    let bytes = fs::read(&manifest).unwrap();
+    fs::write(&manifest, &bytes[..bytes.len() - 40]).unwrap();
+    let vote = |accept_loss| {
+        let engine =
+            Engine::open(killed.path(), Options { accept_loss, ..options() }, Arc::new(|_| ()))?;
+        Ok(log(&engine, 1).vote())
+    };
+    let refused = vote(false);
+    assert!(matches!(refused, Err(Error::Damaged { .. })), "{refused:?}");
+    repair(killed.path()).unwrap();
+    assert_eq!(vote(true).unwrap(), Some("new".into()));
 }

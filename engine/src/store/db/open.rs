@@ -19,6 +19,15 @@ use crate::store::payload::{self, Payloads};
 use crate::store::read_error::is_damage;
 use crate::store::watermark::{self, Stated, Watermark};
 
+/// The column families of a read-only view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shown<'a> {
+    All,
+    /// This one and `default`. A row of `meta` takes memory once however often it was written, but keeps its first sequence number. So
+    /// only a point lookup is sure to find its last value, and only if it is never deleted by range.
+    Only(&'a str),
+}
+
 impl Db {
     /// Opens or creates RocksDB in the data directory `dir`; returns the buckets found too. Unless it `compacts`, all
     /// compactions are suspended.
@@ -142,30 +151,33 @@ impl Db {
     pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
         let budget = Budget::new(descriptors::default_share());
         let files = tables::open_all_if_possible(&format::store(dir), budget);
-        let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict, |_| true);
+        let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict, Shown::All);
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         view(true).or_else(|_| view(false))
     }
 
     /// Opens a quarantined snapshot read-only, with few descriptors: the node is running.
     pub(crate) fn open_snapshot(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
-        Self::view(dir, &Options::default(), 20, false, |_| true)
+        Self::view(dir, &Options::default(), 20, false, Shown::All)
     }
 
-    /// Opens RocksDB read-only, with `default` and the other column families that are `wanted`. Their part of the WAL is replayed
-    /// into memory, however large it is. Returns all buckets.
+    /// Opens RocksDB read-only. What is `shown` of the WAL is replayed into memory, however large it is. Returns all buckets.
     pub(super) fn view(
         dir: &Path,
         options: &Options,
         open_files_max: i32,
         is_strict: bool,
-        wanted: impl Fn(&str) -> bool,
+        shown: Shown<'_>,
     ) -> Result<(Self, Vec<BucketId>)> {
         let store = format::store(dir);
-        let kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
+        let mut kinds = Kinds::new(options).map_err(failed("building RocksDB options"))?;
         let bytes = options.memtables_bytes_max;
         let memtables = WriteBufferManager::new_write_buffer_manager(bytes, false);
         let mut database = rocksdb::Options::default();
+        if shown != Shown::All {
+            database.set_allow_concurrent_memtable_write(false);
+            kinds.overwrite_metadata_in_place();
+        }
         database.set_paranoid_checks(is_strict);
         database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
         // The manifest has them, and RocksDB crashes when it recovers such a store without being told.
@@ -179,7 +191,10 @@ impl Db {
         }
         let names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
         let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
-        let names = names.into_iter().filter(|name| name == "default" || wanted(name));
+        let names = names.into_iter().filter(|name| match shown {
+            Shown::All => true,
+            Shown::Only(wanted) => name == "default" || name == wanted,
+        });
         let families = names.map(|name| kinds.descriptor(name));
         let inner = DB::open_cf_descriptors_read_only(&database, &store, families, false)
             .map_err(|error| refused(dir, error))?;
@@ -241,4 +256,49 @@ pub(super) fn refused(dir: &Path, source: rocksdb::Error) -> Error {
         return Error::Damaged { dir, reason: text };
     }
     Error::Storage { operation: "opening the data directory", source }
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::WriteBatch;
+
+    use super::*;
+    use crate::encoding::keys;
+    use crate::encoding::rows::{self, BucketRow, BucketState};
+    use crate::options::RetentionClass;
+
+    fn open(dir: &Path) -> Db {
+        format::prepare(dir).unwrap();
+        let budget = Budget::new(descriptors::default_share());
+        Db::open(dir, &Options::default(), budget, true).unwrap().0
+    }
+
+    #[test]
+    fn a_start_sees_the_last_state_of_a_bucket_although_an_earlier_one_was_flushed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (db, id) = (open(dir.path()), BucketId { seq: 1, class: RetentionClass(0) });
+        for state in [BucketState::Active, BucketState::Closed, BucketState::Dropping] {
+            db.raw().flush_cf(&db.meta()).unwrap();
+            let (mut batch, row) =
+                (WriteBatch::default(), BucketRow { state, created_ms: 0, bytes: 0 });
+            batch.put_cf(&db.meta(), keys::bucket(id), rows::bucket(&row));
+            db.write(batch).unwrap();
+        }
+        drop(db);
+        assert!(open(dir.path()).row(&keys::bucket(id)).unwrap().is_some());
+    }
+
+    #[test]
+    fn the_view_of_a_start_holds_an_overwritten_row_once() {
+        let (dir, options) = (tempfile::tempdir().unwrap(), Options::default());
+        let (db, mut batch) = (open(dir.path()), WriteBatch::default());
+        (0..50_000_u64).for_each(|at| batch.put_cf(&db.meta(), keys::GROUP, at.to_be_bytes()));
+        db.write(batch).unwrap();
+        let bytes = |shown| {
+            let view = Db::view(dir.path(), &options, 20, true, shown).unwrap().0;
+            assert_eq!(view.row(&keys::GROUP).unwrap().unwrap()[..], 49_999_u64.to_be_bytes());
+            view.family_bytes(&view.meta())
+        };
+        assert!(10 * bytes(Shown::Only(META)) < bytes(Shown::All));
+    }
 }

@@ -197,6 +197,11 @@ impl Kinds {
         }
     }
 
+    /// For a database that is not written to concurrently. An overwritten row keeps its sequence number (`MemTable::Update`).
+    pub(super) fn overwrite_metadata_in_place(&mut self) {
+        self.meta.set_inplace_update_support(true);
+    }
+
     /// How a column family is opened, by its name.
     pub(super) fn descriptor(&self, name: String) -> ColumnFamilyDescriptor {
         let kind = match name.as_str() {

@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 use rocksdb::{DB, InfoLogger, IteratorMode, LogLevel, ReadOptions};
 
 use super::manifest::Manifest;
-use super::open::refused;
+use super::open::{Shown, refused};
 use super::options::max_open_files;
 use super::stamp::Stamp;
 use super::wal::Survey;
-use super::{Db, failed, prune, released, tables, wal, wal_gaps};
+use super::{Db, failed, outdated, prune, released, tables, wal, wal_gaps};
 use crate::encoding::keys::{self, BucketId, META, Tag};
 use crate::encoding::rows::{self, BucketState};
 use crate::error::{Error, Result};
@@ -122,10 +122,8 @@ pub(crate) fn examine(
     if !dir.join(REPAIRING).exists() {
         wal_gaps::guard(dir)?;
     }
-    let view = |wanted: &dyn Fn(&str) -> bool| {
-        Db::view(dir, options, max_open_files(budget), true, wanted)
-    };
-    let (db, families) = view(&|name| scope == Scope::All || name == META)?;
+    let view = |shown: Shown<'_>| Db::view(dir, options, max_open_files(budget), true, shown);
+    let (db, families) = view(if scope == Scope::All { Shown::All } else { Shown::Only(META) })?;
     let manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
     if manifest.has_flipped_bit {
         return Err(damaged(dir, "a record of the MANIFEST is damaged"));
@@ -136,8 +134,9 @@ pub(crate) fn examine(
     let survey = wal::survey(&wal::live_files(dir)?, &store_id).map_err(unusable(dir, &store))?;
     let strays = tables_except(dir, manifest.table_files().map(|(path, _)| path).collect())?;
     let mut findings = Findings { strays, ..Findings::default() };
-    if !findings.strays.is_empty() {
-        check_manifest_reaches_wal(dir, &manifest, mark.filter(|mark| mark.store == store_id))?;
+    let synced = mark.filter(|mark| mark.store == store_id).map(|mark| mark.sequence);
+    if outdated::omits_tables(&manifest, &findings.strays, synced) {
+        return Err(damaged(dir, "the MANIFEST is truncated or outdated, and omits SST files"));
     }
     findings.awaits_acceptance = identity.starts_with(REPAIRED_ID.as_bytes())
         && mark.is_some_and(|mark| mark.store != store_id);
@@ -150,7 +149,7 @@ pub(crate) fn examine(
     }
     let has_entries = |id: BucketId| {
         let name = id.family();
-        Ok(was_written(&name, &manifest, &survey) && view(&|it| it == name)?.0.has_entries(id))
+        Ok(was_written(&name, &manifest, &survey) && view(Shown::Only(&name))?.0.has_entries(id))
     };
     match findings.buckets(&db, &families, has_entries) {
         Err(Error::Storage { source, .. }) if is_damage(&source) => {
@@ -195,17 +194,6 @@ pub(crate) fn unlisted_tables(dir: &Path, db: &Db) -> Result<Vec<PathBuf>> {
 
 fn tables_except(dir: &Path, live: HashSet<PathBuf>) -> Result<Vec<PathBuf>> {
     Ok(format::files(dir, "sst")?.into_iter().filter(|file| !live.contains(file)).collect())
-}
-
-/// RocksDB takes a truncated or outdated MANIFEST for complete. It is not, if the change after its last one is in no WAL file.
-fn check_manifest_reaches_wal(dir: &Path, manifest: &Manifest, mark: Option<Mark>) -> Result<()> {
-    let (flushed, logged) =
-        (manifest.last_sequence, wal_gaps::oldest_sequence(&format::store(dir)));
-    let has_more = mark.map_or(logged.is_some(), |mark| mark.sequence > flushed);
-    if has_more && logged.is_none_or(|first| first > flushed.saturating_add(1)) {
-        return Err(damaged(dir, "the MANIFEST is truncated or outdated, and omits SST files"));
-    }
-    Ok(())
 }
 
 fn check_complete(
@@ -276,7 +264,11 @@ impl Findings {
         db.tagged(Tag::Partition).try_for_each(|row| row.map(drop))?;
         let mut states = BTreeMap::new();
         for row in db.tagged(Tag::Bucket) {
-            let (key, value) = row?;
+            let key = row?.0;
+            // The iterator's value may be outdated: see `Shown::Only`.
+            let value =
+                db.raw().get_cf(&db.meta(), &key).map_err(failed("reading log metadata"))?;
+            let value = value.unwrap_or_default();
             match keys::bucket_id(&key).zip(rows::decode_bucket(&value)) {
                 Some((id, row)) => _ = states.insert(id, row.state),
                 None => self.lost_rows = Some("cannot decode a bucket metadata row".to_owned()),

@@ -8,7 +8,7 @@
 use rocksdb::{DB, ErrorKind, LiveFile};
 
 use super::families::Families;
-use super::open::refused;
+use super::open::{Shown, refused};
 use super::options::{Kinds, max_open_files, node_options};
 use super::{COMPACTED, Db, KEYS, failed};
 use crate::encoding::keys::META;
@@ -81,7 +81,7 @@ impl Db {
         drop((self.commits.take(), self.inner));
         while_closed(&files);
         // Read-only first: with a damaged MANIFEST or WAL, opening would delete what a salvage needs.
-        let (view, _) = Self::view(&dir, &options, max_open_files(self.budget), true, |_| true)?;
+        let (view, _) = Self::view(&dir, &options, max_open_files(self.budget), true, Shown::All)?;
         if view.inner.latest_sequence_number() < sequence || bucket_files(&view)? < buckets {
             let reason = "the MANIFEST or the journal has lost changes".to_owned();
             return Err(Error::Damaged { dir, reason });

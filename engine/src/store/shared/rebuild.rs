@@ -173,23 +173,6 @@ fn read_block(file: &File, extent: Extent, salt: u32) -> io::Result<Vec<u8>> {
     Ok(block)
 }
 
-/// Passes each key of a block, and where its value is, to `each`.
-fn for_each_entry(contents: &[u8], mut each: impl FnMut(&[u8], Range<usize>)) -> Option<()> {
-    let has_restarts = !contents.ends_with(&[0; 4]);
-    let entries = if has_restarts { sst::entries(contents)? } else { &[] };
-    let (mut rest, mut key) = (entries, Vec::new());
-    while !rest.is_empty() {
-        let mut number = || usize::try_from(varint(&mut rest)?).ok();
-        let (shared, unshared, value_bytes) = (number()?, number()?, number()?);
-        key.truncate(shared);
-        key.extend(rest.split_off(..unshared)?);
-        let start = entries.len() - rest.len();
-        rest.split_off(..value_bytes)?;
-        each(&key, start..start + value_bytes);
-    }
-    Some(())
-}
-
 /// The entries in the data blocks of a file.
 #[derive(Debug, Default)]
 struct Counts {
@@ -199,7 +182,7 @@ struct Counts {
 
 impl Counts {
     fn add(&mut self, contents: &[u8]) -> Option<()> {
-        for_each_entry(contents, |key, _| {
+        sst::for_each_entry(contents, |key, _| {
             self.entries += 1;
             // A key ends with its type, 0 for a deletion, and seven bytes of sequence number.
             self.deletions += u64::from(key.last_chunk::<8>().is_some_and(|end| end[0] == 0));
@@ -210,7 +193,7 @@ impl Counts {
     fn store(&self, block: &mut [u8]) -> Option<()> {
         let contents = block.split_last_chunk::<5>()?.0;
         let (mut ranges, mut fields) = (None, Vec::new());
-        for_each_entry(contents, |name, value| match name {
+        sst::for_each_entry(contents, |name, value| match name {
             b"rocksdb.num.range-deletions" => ranges = varint(&mut &contents[value]),
             b"rocksdb.num.entries" => fields.push((value, self.entries)),
             b"rocksdb.deleted.keys" => fields.push((value, self.deletions)),
