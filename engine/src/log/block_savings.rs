@@ -6,6 +6,7 @@
 use crate::encoding::at_rest::LARGE_BATCH_BYTES;
 use crate::encoding::usage::{share, weight};
 use crate::error::Result;
+use crate::ids::Index;
 use crate::log::PartitionLog;
 use crate::log::size::Extent;
 use crate::store::db::BLOCK_BYTES;
@@ -34,18 +35,16 @@ impl PartitionLog {
             let key = (segment.first, bucket.file_bytes);
             let mut saved = known.iter().find(|(at, _)| *at == key).map(|(_, saved)| *saved);
             let has_large = stored >= entries * LARGE_BATCH_BYTES as u64;
-            if saved.is_none() && has_large {
-                if left == 0 {
-                    continue;
-                }
-                if !core.read()?.is_inline(segment.bucket, self.id(), segment.first) {
-                    measured.push((key, 0));
-                    left -= 1;
-                    continue;
-                }
+            if saved.is_none() && has_large && left == 0 {
+                continue;
             }
             if saved.is_none() && (has_large || stored >= MEASURED_BYTES_MIN) && left > 0 {
-                let db = core.read()?;
+                let (db, middle) = (core.read()?, Index(segment.first.0 + entries / 2));
+                left -= 1;
+                if !db.is_inline(segment.bucket, self.id(), middle) {
+                    measured.push((key, 0));
+                    continue;
+                }
                 let unflushed =
                     db.first_unflushed(segment.bucket, self.id(), &range).unwrap_or(next);
                 let flushed = share(stored, unflushed.0 - segment.first.0, entries);
@@ -54,7 +53,6 @@ impl PartitionLog {
                     self.id(),
                     &range,
                 )));
-                left -= 1;
             }
             measured.extend(saved.map(|saved| (key, saved)));
             let average =

@@ -4,20 +4,22 @@
 //!
 //! Invariant: near damage, a row counts only if it has the term that the log's epochs state, so a truncated entry never returns.
 
+use std::cell::RefCell;
 use std::ops::Range;
 
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, ReadOptions};
 
 use super::read::{READ_AT_ONCE_MAX, Walk};
-use crate::encoding::at_rest;
+use crate::encoding::at_rest::{self, LARGE_BATCH_BYTES};
 use crate::encoding::entry::EntryKind;
 use crate::encoding::keys::{self, BucketId};
-use crate::encoding::record::{self, Body, Head, RECORD_HEADER_BYTES};
+use crate::encoding::record::{self, Body, Head, Pointer, RECORD_HEADER_BYTES};
 use crate::error::{Error, Result};
 use crate::ids::Index;
 use crate::store::carve::Window;
 use crate::store::db::{Db, failed};
+use crate::store::payload::Ahead;
 use crate::store::read_error::is_damage;
 
 pub(crate) struct Rows<'a> {
@@ -33,6 +35,7 @@ pub(crate) struct Rows<'a> {
     /// The current value, if there is no iterator.
     carved: Vec<u8>,
     has_fault: bool,
+    ahead: RefCell<Ahead>,
 }
 
 impl<'a> Rows<'a> {
@@ -55,6 +58,7 @@ impl<'a> Rows<'a> {
             window,
             carved,
             has_fault,
+            ahead: RefCell::default(),
         };
         rows.iterator = rows.seek(walk.bytes.min(READ_AT_ONCE_MAX));
         rows
@@ -177,15 +181,25 @@ impl<'a> Rows<'a> {
                     .corrupt(head.index, format!("batch in {} ({why})", self.bucket.family()))),
             },
             Body::External(pointer) => {
-                let batch = self
-                    .walk
-                    .payload_file(self.db, self.bucket)
-                    .and_then(|file| file.batch(&pointer));
+                let batch = self.external(&pointer);
                 batch.map_err(|error| {
                     payloads.unreadable((partition.id, head.index), self.bucket, &error)
                 })
             }
         }
+    }
+
+    fn external(&self, pointer: &Pointer) -> std::io::Result<Bytes> {
+        if let Some(batch) = self.ahead.borrow().batch(pointer) {
+            return Ok(batch);
+        }
+        let file = self.walk.payload_file(self.db, self.bucket)?;
+        let size = self.db.payloads.size(self.bucket).filter(|_| pointer.bytes < LARGE_BATCH_BYTES);
+        // A bad sector fails the whole request, and the batch is then read alone.
+        if let Some(Ok(ahead)) = size.map(|size| file.ahead(pointer, size)) {
+            self.ahead.replace(ahead);
+        }
+        self.ahead.borrow().batch(pointer).map_or_else(|| file.batch(pointer), Ok)
     }
 
     /// As [`Rows::payload`]; `None` if it is damaged.

@@ -29,7 +29,7 @@ const DURATIONS: &[u64] = &[
 /// Upper bounds of the bytes of a write group: 4 KiB to 16 MiB, each four times the one before.
 const GROUP_BYTES: &[u64] = &[4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20, 16 << 20];
 /// Upper bounds of the commands of a write group.
-const GROUP_COMMANDS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512];
+const GROUP_COMMANDS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048];
 
 /// What an engine has done.
 #[derive(Debug)]

@@ -6,6 +6,7 @@
 //!
 //! Not here: acting on it (`maintenance/compression.rs`).
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -22,7 +23,7 @@ const SAVING_PART: u64 = 4;
 /// A smaller saving is not worth a change of RocksDB's options.
 const SAVING_BYTES_MIN: u64 = 32 << 10;
 /// A probe looks at this much of a batch, ...
-const PROBE_BYTES: usize = 4 << 10;
+pub(crate) const PROBE_BYTES: usize = 4 << 10;
 /// ... of one batch in this many.
 const PROBE_INTERVAL: u32 = 64;
 
@@ -34,9 +35,10 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// Counts a large uncompressed batch.
-    pub(crate) fn add(&self, batch: &[u8]) {
+    /// Counts a large uncompressed batch, or a run of small ones.
+    pub(crate) fn add<'a>(&self, batch: impl FnOnce() -> Cow<'a, [u8]>) {
         if self.batches.fetch_add(1, Ordering::Relaxed).is_multiple_of(PROBE_INTERVAL) {
+            let batch = batch();
             let bytes = batch.len().min(PROBE_BYTES);
             let sample = &batch[(batch.len() - bytes) / 2..][..bytes];
             let shrinks = at_rest::saving(sample) as u64 >= bytes as u64 / SAVING_PART;
@@ -103,8 +105,8 @@ impl Window {
         }
         let kind = if is_inline { &mut self.inline } else { &mut self.external };
         kind.bytes += value.len() as u64;
-        // Only inline batches are compressed together.
-        if is_inline || kind.sample.is_empty() {
+        // Inline batches are compressed together, and so are small ones once their bucket is rewritten.
+        if is_inline || kind.sample.is_empty() || value.len() < PROBE_BYTES {
             let wanted = value.len().min(SAMPLE_BYTES - kind.sample.len());
             kind.sample.extend_from_slice(&value[(value.len() - wanted) / 2..][..wanted]);
         }

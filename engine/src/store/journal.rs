@@ -26,6 +26,7 @@ use jangbu_panics::sync::Mutex;
 use self::segment::{Segment, Tail};
 use crate::options::Options;
 use crate::store::db::log_file::wal_path;
+use crate::store::write_batch::{HEADER_BYTES, header};
 
 /// The extension of a segment file that waits for its reuse.
 pub(crate) const SPARE: &str = "spare";
@@ -105,7 +106,7 @@ impl Journal {
             }
         }
         let mut tail = Tail::new(Segment::create(store, number, is_direct)?)?;
-        tail.append([&marker::encode(next, next), &[]])?;
+        tail.append([&marker::encode(next, next)])?;
         let state = State {
             tail,
             next,
@@ -133,12 +134,12 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Adds an encoded write batch of `count` operations, perhaps only to the buffer. Returns its last sequence number.
-    pub(crate) fn append(&self, batch: &[u8], count: usize) -> io::Result<u64> {
+    /// Adds a write batch of `count` encoded operations, perhaps only to the buffer. Returns its last sequence number.
+    pub(crate) fn append(&self, [first, second]: [&[u8]; 2], count: usize) -> io::Result<u64> {
         assert!(count > 0, "a batch takes at least one sequence number");
         let mut state = self.state.lock();
         let (end, prefilled) = (state.tail.end(), state.tail.segment.prefilled_bytes);
-        let is_full = end + batch.len() as u64 > prefilled
+        let is_full = end + (HEADER_BYTES + first.len() + second.len()) as u64 > prefilled
             && (end >= self.segment_bytes || !state.spares.is_empty());
         if is_full && state.unsynced.len() < UNSYNCED_MAX {
             match self.next_segment(&mut state) {
@@ -146,8 +147,8 @@ impl Journal {
                 Err(error) => tracing::debug!(%error, "failed to start a journal segment"),
             }
         }
-        let sequence = state.next.to_le_bytes();
-        state.tail.append([&sequence, &batch[sequence.len()..]])?;
+        let header = header(state.next, count);
+        state.tail.append([&header, first, second])?;
         state.next += count as u64;
         Ok(state.next - 1)
     }
@@ -354,7 +355,7 @@ impl State {
     }
 
     fn append_marker(&mut self) -> io::Result<()> {
-        self.tail.append([&marker::encode(self.next, self.needed), &[]])
+        self.tail.append([&marker::encode(self.next, self.needed)])
     }
 }
 
@@ -365,7 +366,7 @@ mod tests {
     /// A journal with one unsynced batch before the boundary.
     fn rolled(dir: &tempfile::TempDir) -> (Journal, Boundary) {
         let journal = Journal::start(dir.path(), (1, 1), false, &Options::default()).unwrap();
-        journal.append(&[0; 16], 1).unwrap();
+        journal.append([&[0; 4], &[]], 1).unwrap();
         let boundary = journal.roll().unwrap().unwrap();
         (journal, boundary)
     }

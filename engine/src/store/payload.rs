@@ -8,7 +8,7 @@
 //! - RocksDB gets a pointer only after the batch is synced.
 //! - A batch that is read is checked against its CRC and the header in its row.
 //!
-//! Not here: the layout (`payload/frame.rs`), startup (`payload/recovery.rs`), which batches go here (`writer/frames.rs`).
+//! Not here: the layout (`payload/frame.rs`), startup (`payload/recovery.rs`), which batches go here (`writer/placement.rs`).
 
 pub(crate) mod buffer;
 pub(crate) mod frame;
@@ -43,6 +43,8 @@ const REQUEST_BYTES_MAX: usize = 512 << 10;
 const GAP_BYTES_MAX: u64 = 16 << 10;
 /// A shorter request costs less through the page cache, whose readahead also brings in the neighbors of other partitions.
 const DIRECT_BYTES_MIN: usize = 32 << 10;
+/// With its alignment, this fits a buffer on the heap.
+const AHEAD_BYTES: usize = 60 << 10;
 
 /// The payload files of a data directory.
 #[derive(Debug)]
@@ -200,7 +202,30 @@ pub(crate) struct Reader<'a> {
     may_switch: bool,
 }
 
+/// A part of a payload file that was read ahead for the batches of a run.
+#[derive(Debug, Default)]
+pub(crate) struct Ahead {
+    position: u64,
+    bytes: Bytes,
+}
+
+impl Ahead {
+    /// The verified batch, unless it lies elsewhere or is damaged.
+    pub(crate) fn batch(&self, pointer: &Pointer) -> Option<Bytes> {
+        let start = usize::try_from(pointer.position.checked_sub(self.position)?).ok()?;
+        let stored = self.bytes.get(start..)?.get(..pointer.bytes)?;
+        verified(pointer, Bytes::copy_from_slice(stored)).ok()
+    }
+}
+
 impl Reader<'_> {
+    /// Reads a small batch and those after it, within a file of `file_bytes`.
+    pub(crate) fn ahead(&self, pointer: &Pointer, file_bytes: u64) -> io::Result<Ahead> {
+        let left = usize::try_from(file_bytes.saturating_sub(pointer.position));
+        let bytes = left.map_or(AHEAD_BYTES, |left| left.min(AHEAD_BYTES));
+        Ok(Ahead { position: pointer.position, bytes: self.read(pointer.position, bytes)? })
+    }
+
     /// Reads and verifies one batch, in its stored form. A read that fails is repeated once.
     pub(crate) fn batch(&self, pointer: &Pointer) -> io::Result<Bytes> {
         let read = || verified(pointer, self.read(pointer.position, pointer.bytes)?);

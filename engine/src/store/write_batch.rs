@@ -8,7 +8,7 @@ use crate::encoding::{at_rest, batch, keys};
 use crate::ids::PartitionId;
 use crate::store::db::log_file::{prefixed, varint};
 
-const HEADER_BYTES: usize = 12;
+pub(crate) const HEADER_BYTES: usize = 12;
 /// An operation of this size ends before the records of an entry would begin.
 const SMALL_BYTES: usize = record::RECORD_HEADER_BYTES + batch::HEADER_BYTES;
 const DELETE: u8 = 0;
@@ -24,6 +24,15 @@ pub(crate) struct Put<'a> {
     pub(crate) family: u64,
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
+}
+
+/// The start of a batch of `count` operations.
+pub(crate) fn header(sequence: u64, count: usize) -> [u8; HEADER_BYTES] {
+    let count = u32::try_from(count).expect("RocksDB counts operations in 32 bits");
+    let mut header = [0; HEADER_BYTES];
+    header[..8].copy_from_slice(&sequence.to_le_bytes());
+    header[8..].copy_from_slice(&count.to_le_bytes());
+    header
 }
 
 /// The puts outside `default`, up to the first operation that does not decode.

@@ -290,7 +290,9 @@ impl Core {
             }
             return Ok(false);
         };
-        self.uncache(freed);
+        if freed > 0 {
+            self.uncache(freed);
+        }
         if cached > 0 {
             self.cache_bytes.fetch_add(cached + SHARE_BYTES, Ordering::Relaxed);
             self.shares.lock().push_back(Share { partition: Arc::clone(partition), seq });

@@ -88,6 +88,12 @@ thread_local! {
     static UNPARK: Waker = Arc::new(Unpark(thread::current())).into();
 }
 
+/// A waker that unparks this thread.
+pub(crate) fn unparker() -> Waker {
+    // The thread's locals may have been destroyed.
+    UNPARK.try_with(Waker::clone).unwrap_or_else(|_| Arc::new(Unpark(thread::current())).into())
+}
+
 /// A queue that many push into, and that several threads drain in turns.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {

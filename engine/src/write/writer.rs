@@ -13,6 +13,7 @@
 //!   to end calls `on_failure`, once.
 
 mod frames;
+mod placement;
 mod relocate;
 
 use std::collections::BTreeSet;
@@ -22,7 +23,8 @@ use std::time::Instant;
 
 use rocksdb::WriteBatch;
 
-use self::frames::{Placement, Route};
+use self::frames::{Contents, Route};
+use self::placement::Placement;
 use crate::encoding::entry::Epoch;
 use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, BucketId, Tag};
@@ -46,7 +48,7 @@ use crate::write::queue::Turn;
 use crate::write::{plug, sync};
 
 const GROUP_BYTES_MAX: usize = 4 << 20;
-const GROUP_COMMANDS_MAX: usize = 512;
+const GROUP_COMMANDS_MAX: usize = 2048;
 /// So much goes along with a group that has waited for the sync before its own: writing it takes less time than another sync.
 /// More of it is better written while this group is synced.
 const LATE_BYTES_MAX: usize = 64 << 10;
@@ -295,6 +297,7 @@ struct Writer<'db> {
     bucket: Option<(BucketId, Family<'db>)>,
     /// Where the batches of the current group go.
     placement: Placement,
+    contents: Contents,
     /// What the current group does to the bookkeeping rows.
     bookkeeping: Changes,
     effects: Effects,
@@ -305,7 +308,7 @@ struct Writer<'db> {
 impl<'db> Writer<'db> {
     fn new(core: &'db Core, db: &'db Db) -> Self {
         let [meta, keys, compacted, node] = db.others();
-        let (bucket, placement, bookkeeping, effects) = Default::default();
+        let (bucket, placement, contents, bookkeeping, effects) = Default::default();
         Self {
             core,
             db,
@@ -315,6 +318,7 @@ impl<'db> Writer<'db> {
             node,
             bucket,
             placement,
+            contents,
             bookkeeping,
             effects,
             last_logged: 0,
@@ -351,12 +355,20 @@ impl<'db> Writer<'db> {
             !commands.iter().any(awaits_relocation),
             "a relocation takes effect before the next command of its log is written"
         );
-        self.place(commands)?;
+        let arranged = placement::arrange(commands);
+        self.place(&arranged)?;
         let route = match &*commands {
             [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] => {
                 self.relocate(partition, piece, self.placement.takes(command, partition))?
             }
-            _ => self.build_and_commit(commands, before_sync)?,
+            _ => {
+                let batch = self.build(&arranged)?;
+                let (begun, has_relaxed) =
+                    (Instant::now(), commands.iter().any(Command::is_relaxed));
+                let route = self.commit(batch, has_relaxed, || before_sync(commands))?;
+                self.core.counters.group_write.observe_duration(begun.elapsed());
+                route
+            }
         };
         // What no sync follows at once survives the process all the same.
         let has_relaxed = commands.iter().any(Command::is_relaxed);
@@ -377,29 +389,23 @@ impl<'db> Writer<'db> {
         Ok(route)
     }
 
-    fn build_and_commit(
-        &mut self,
-        commands: &mut [Command],
-        before_sync: impl FnOnce(&mut [Command]),
-    ) -> Result<Route> {
-        let bytes = bytes_of(&*commands) + commands.len() * COMMAND_OVERHEAD;
+    /// The rows of arranged commands.
+    fn build(&mut self, commands: &[&Command]) -> Result<WriteBatch> {
+        let bytes = bytes_of(commands.iter().copied()) + commands.len() * COMMAND_OVERHEAD;
         let framed_bytes = self.placement.bytes;
         let mut batch = WriteBatch::with_capacity_bytes(bytes - framed_bytes + (1 << 10));
-        for command in &*commands {
-            self.add(command, &mut batch)?;
-            if let Some(partition) = &command.partition {
-                self.track(partition, &command.op, &mut batch);
+        for commands in placement::by_log(commands) {
+            commands.iter().try_for_each(|command| self.add(command, &mut batch))?;
+            if let Some(Command { partition: Some(partition), op, .. }) = commands.last() {
+                self.track(partition, op, &mut batch);
             }
         }
-        let (begun, counters) = (Instant::now(), &self.core.counters);
+        let counters = &self.core.counters;
         let is_change = !batch.is_empty() || !self.bookkeeping.is_empty();
         counters.changes.fetch_add(is_change.into(), Ordering::Relaxed);
         counters.group_bytes.observe((batch.size_in_bytes() + framed_bytes) as u64);
         counters.group_commands.observe(commands.len() as u64);
-        let has_relaxed = commands.iter().any(Command::is_relaxed);
-        let route = self.commit(batch, has_relaxed, || before_sync(commands))?;
-        counters.group_write.observe_duration(begun.elapsed());
-        Ok(route)
+        Ok(batch)
     }
 
     fn add(&mut self, command: &Command, batch: &mut WriteBatch) -> Result<()> {
@@ -612,7 +618,7 @@ impl<'db> Writer<'db> {
     ) -> Result<BucketId> {
         let before = batch.len();
         let (bucket, closed) = self.core.buckets.lock().target(class, bytes, self.db, batch)?;
-        self.placement.opens_bucket |= batch.len() > before;
+        self.contents.opens_bucket |= batch.len() > before;
         self.effects.flushes.extend(closed);
         Ok(bucket)
     }

@@ -116,6 +116,28 @@ fn has_compressed(dir: &Path, text: &str) -> bool {
 }
 
 #[test]
+fn a_run_stays_inline_if_it_shrinks_and_otherwise_counts_as_uncompressed() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    write(&engine, Flushes, 1, 2000, 1000);
+    assert_eq!(engine.payload_file_bytes(), 0);
+    write(&engine, Flushes, RANDOM, 1000, 1000);
+    assert!(engine.payload_file_bytes() > 1_000_000);
+    assert!(size(&engine, CatchUp) < 2_200_000);
+    assert!(reported(&engine, 1) < 800_000 && reported(&engine, RANDOM) > 1_000_000);
+}
+
+#[test]
+fn a_run_that_was_written_at_peak_load_is_compressed_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    write(&engine, Deferred, 1, 8000, 1000);
+    assert!(engine.payload_file_bytes() > 7_000_000);
+    assert!(size(&engine, CatchUp) < 3_000_000);
+    assert_eq!(served(&engine, 1, 0..8000, 1000), 8000);
+}
+
+#[test]
 fn batches_of_one_record_shrink_when_they_are_flushed_and_sizes_follow() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
@@ -123,7 +145,7 @@ fn batches_of_one_record_shrink_when_they_are_flushed_and_sizes_follow() {
     let json = size(&engine, CatchUp);
     assert!(json < 8000 * 300 * 4 / 10, "{json}");
     assert!(engine.disk_usage().retained_bytes.abs_diff(json) < json / 10);
-    write(&engine, Flushes, RANDOM, 500, 1000);
+    write(&engine, Flushes, RANDOM, 550, 900);
     size(&engine, CatchUp);
     assert_eq!(engine.disk_usage().relocated_bytes, 0);
     drop(engine);

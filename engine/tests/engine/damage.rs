@@ -5,16 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use jangbu_engine::inspect::{Repair, Store, repair};
-use jangbu_engine::{CleanRules, Engine, Error, Index, LogId, Offset, Options, Term};
+use jangbu_engine::{CleanRules, Engine, Error, Index, LogId, Offset, Options, PartitionLog, Term};
 use kafka_protocol::records::Compression;
 use proptest::prelude::{Rng, RngExt};
 use proptest::test_runner::{RngAlgorithm, TestRng};
+use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::fixture::{append, log, open, payload_files, small};
+use crate::fixture::{append, batch_entry, log, open, payload_files, small};
 use crate::keyed::{Read, batch, entry, read_all, records_of};
 
 const PLAIN: u32 = 1;
@@ -281,6 +283,37 @@ fn large_batches(purged: u64) -> Files {
     assert_eq!(store.verify(|_, _| ()).unwrap().problems, []);
     store.dump(jangbu_engine::PartitionId(PLAIN), |entry| entry.unwrap().1.is_some()).unwrap();
     files(dir.path())
+}
+
+/// A run of 100 batches of the plain log, of which `harm` changes the payload file, after the loss of `meta` and a repair.
+fn repaired_run(harm: impl FnOnce(&fs::File)) -> (tempfile::TempDir, PartitionLog) {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options(false));
+    append(&log(&engine, PLAIN), (0..100).map(|at| batch_entry(at, 1, 1, 1000)).collect());
+    engine.close().unwrap();
+    drop(open(dir.path(), options(false)));
+    let mut files = files(dir.path());
+    files.retain(|path, bytes| !is_of("family meta", (path, bytes)));
+    let dir = directory(&files);
+    harm(&fs::File::options().write(true).open(&payload_files(dir.path())[0]).unwrap());
+    repair(dir.path()).unwrap();
+    let log = log(&start(dir.path(), true).unwrap(), PLAIN);
+    (dir, log)
+}
+
+#[test]
+fn a_repair_tells_the_swept_part_of_a_run_from_a_zeroed_block() {
+    // Erasure frees every byte, and other sweeps whole blocks.
+    for unit in [1, 4096] {
+        let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let (_dir, log) =
+            repaired_run(|file| fallocate(file, mode, 0, (56 + 49 * 1065) / unit * unit).unwrap());
+        assert_eq!(log.faults().entries, [], "{unit}");
+        assert!((46..=49).contains(&log.state().log_start_offset.0), "{:?}", log.state());
+        assert_eq!(log.read(Offset(49), Offset(100), usize::MAX).unwrap().len(), 51);
+    }
+    let (_dir, log) = repaired_run(|file| file.write_all_at(&[0; 4096], 12 * 4096).unwrap());
+    assert_eq!(log.read(Offset(0), Offset(40), usize::MAX).unwrap().len(), 40);
 }
 
 #[test]

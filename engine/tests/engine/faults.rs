@@ -42,6 +42,8 @@ impl Node {
     /// Log 1 has the entries 0..40, of two offsets each and filled with their index. Term 2 starts at 20.
     fn filled(bytes: usize) -> Self {
         let node = Self::new(options());
+        // Smaller ones would form a run.
+        node.engine.set_payload_files(bytes >= 8 << 10);
         append(&node.log(), (0..40).map(|at| batch_entry(at, 1 + at / 20, 2, bytes)).collect());
         node.engine.flush().unwrap();
         node

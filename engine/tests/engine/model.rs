@@ -42,6 +42,12 @@ fn step() -> impl Strategy<Value = Step> {
                 count, records, bytes, new_term, blank
             }
         ),
+        // A run.
+        3 => (70usize..120, 1u32..20, 1000usize..3000, any::<bool>(), any::<bool>()).prop_map(
+            |(count, records, bytes, new_term, blank)| Step::Append {
+                count, records, bytes, new_term, blank
+            }
+        ),
         1 => any::<bool>().prop_map(Step::PayloadFiles),
         4 => (0.0..1.2f64).prop_map(Step::Truncate),
         3 => (0.0..0.7f64).prop_map(Step::Purge),

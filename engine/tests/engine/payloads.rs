@@ -1,18 +1,21 @@
-//! Large batches in payload files: written once, replayed after a power cut, verified when read, and freed with their bucket.
+//! Large batches and runs of small ones in payload files: written once, replayed after a power cut, verified when read, and freed with their bucket.
 
 use std::fs::{self, OpenOptions};
-use std::os::unix::fs::FileExt;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use jangbu_engine::inspect::{Problem, Repair, Store, repair};
 use jangbu_engine::{
     Engine, Error, Index, LogId, Offset, Options, PartitionId, PartitionLog, PayloadPart,
-    RetentionClass, Term, batch,
+    ReclaimRules, RetentionClass, Term, batch,
 };
 
 use crate::fixture::{
-    PowerCut, append, batch_entry, indexes, log, open, payload_files, plain_and_stored, segments,
+    PowerCut, append, append_lazily, batch_entry, durable, indexes, log, open, payload_files,
+    plain_and_stored, segments,
 };
 
 const LARGE: usize = 200_000;
@@ -21,7 +24,7 @@ fn uncached() -> Options {
     Options { cache_bytes_max: 0, ..Options::default() }
 }
 
-fn append_large(log: &PartitionLog, range: std::ops::Range<u64>) {
+fn append_large(log: &PartitionLog, range: Range<u64>) {
     range.for_each(|index| append(log, vec![batch_entry(index, 1, 1, LARGE)]));
 }
 
@@ -80,11 +83,13 @@ fn large_batches_are_written_once_and_read_back_with_and_without_direct_io() {
 }
 
 #[test]
-fn small_batches_stay_inline_and_so_do_all_without_payload_files() {
+fn a_few_small_batches_stay_inline_and_so_do_all_without_payload_files() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), uncached());
     let log = log(&engine, 1);
-    append(&log, (0..100).map(|index| batch_entry(index, 1, 1, 3_000)).collect());
+    for first in (0..100).step_by(20) {
+        append(&log, (first..first + 20).map(|index| batch_entry(index, 1, 1, 3_000)).collect());
+    }
     engine.set_payload_files(false);
     append_large(&log, 100..102);
     assert_eq!(payload_files(dir.path()).len(), 0);
@@ -92,6 +97,67 @@ fn small_batches_stay_inline_and_so_do_all_without_payload_files() {
     append_large(&log, 102..104);
     assert_eq!(payload_files(dir.path()).len(), 1);
     assert_eq!(read_all(&log), Vec::from_iter(0..104));
+}
+
+#[test]
+fn a_run_of_small_batches_is_written_once_unless_they_are_tiny() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), uncached());
+    let entries = |range: Range<u64>, size: fn(u64) -> usize| {
+        Vec::from_iter(range.map(|index| batch_entry(index, 1, 1, size(index))))
+    };
+    append(&log(&engine, 1), entries(0..500, |_| 500));
+    assert_eq!(engine.payload_file_bytes(), 0);
+    let cut = PowerCut::keep_wal(dir.path());
+    append(&log(&engine, 1), entries(500..700, |index| if index % 50 == 0 { 10 } else { 1_000 }));
+    assert!((200_000..250_000).contains(&engine.payload_file_bytes()));
+    assert_eq!(read_all(&log(&engine, 1)), Vec::from_iter(0..700));
+    let copy = cut.keep_frames(dir.path());
+    assert_eq!(read_all(&log(&open(copy.path(), uncached()), 1)), Vec::from_iter(0..700));
+    assert_eq!(problems(copy.path()), []);
+}
+
+/// Makes one write group of the appends of `work`, by keeping both log threads busy.
+fn in_one_group(engine: &Engine, work: impl FnOnce()) {
+    let (other, (resume, resumed)) = (log(engine, 99), mpsc::channel());
+    let (completed, completion) = mpsc::channel();
+    let stall = move |_| completed.send(()).map(|()| resumed.recv().unwrap()).unwrap();
+    other.save_vote("first".into(), Box::new(stall)).unwrap();
+    completion.recv().unwrap();
+    let before = engine.stats().sync.count();
+    other.save_vote("second".into(), Box::new(|_| ())).unwrap();
+    while engine.stats().sync.count() == before {
+        std::thread::yield_now();
+    }
+    work();
+    resume.send(()).unwrap();
+    durable(|done| other.save_vote("last".into(), done)).unwrap();
+}
+
+#[test]
+fn the_runs_of_interleaved_logs_lie_apart_and_are_freed_without_copying() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Options { bucket_bytes_max: 2 << 20, ..uncached() });
+    let logs = [log(&engine, 1), log(&engine, 2)];
+    for first in (0..2000).step_by(500) {
+        in_one_group(&engine, || {
+            for index in first..first + 500 {
+                logs.iter()
+                    .for_each(|log| append_lazily(log, vec![batch_entry(index, 1, 1, 1_000)]));
+            }
+        });
+    }
+    let allocated = || -> u64 {
+        payload_files(dir.path()).iter().map(|file| file.metadata().unwrap().blocks() * 512).sum()
+    };
+    assert!(allocated() > 4_000_000);
+    engine.delete(PartitionId(1)).unwrap();
+    let (room, last_stable) = (&|| 0, &|_| Offset(i64::MAX));
+    let rules = ReclaimRules { pressed: true, erase_deadline: Duration::MAX, room, last_stable };
+    assert!((0..100).any(|_| !engine.reclaim(&rules).unwrap()));
+    assert!(allocated() < 2_400_000, "{}", allocated());
+    assert_eq!(engine.disk_usage().relocated_bytes, 0);
+    assert_eq!(read_all(&logs[1]), Vec::from_iter(0..2000));
 }
 
 #[test]

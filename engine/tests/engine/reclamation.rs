@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jangbu_engine::{
-    CleanRules, Engine, Index, LogId, Offset, Options, PartitionId, PartitionLog, ReclaimRules,
-    RetentionClass, Term, clock, inspect,
+    CleanRules, Engine, Index, LogId, NewEntry, Offset, Options, PartitionId, PartitionLog,
+    ReclaimRules, RetentionClass, Term, clock, inspect,
 };
 use kafka_protocol::records::Compression;
 use proptest::prelude::*;
@@ -85,6 +85,8 @@ fn erase(engine: &Engine) {
 enum Action {
     /// Rounds of one batch for each of these logs, of these sizes, in shared write groups.
     Write(usize, Vec<(u32, usize)>),
+    /// This many batches of this size in one append.
+    Run(u32, i64, usize),
     /// Deletes this percentage of a log's records.
     Trim(u32, i64),
     Truncate(u32),
@@ -99,6 +101,7 @@ fn action() -> impl Strategy<Value = Action> {
     let bytes = prop_oneof![60..600_usize, 1_000..7_000_usize, 8_000..90_000_usize];
     prop_oneof![
         6 => (1..40_usize, prop::collection::vec((0..LOGS, bytes), 1..5)).prop_map(|(rounds, logs)| Action::Write(rounds, logs)),
+        2 => (0..LOGS, 70..200_i64, 1_000..3_000_usize).prop_map(|(id, count, bytes)| Action::Run(id, count, bytes)),
         3 => (0..LOGS, 1..=100_i64).prop_map(|(id, percent)| Action::Trim(id, percent)),
         2 => (0..LOGS).prop_map(Action::Truncate),
         1 => (0..LOGS).prop_map(Action::Delete),
@@ -135,9 +138,18 @@ impl Case {
         log
     }
 
-    fn write(&mut self, id: u32, bytes: usize) {
-        let (log, mut records) = (self.log(id), Vec::new());
-        let base = log.state().end_offset.0;
+    /// Appends `count` batches at once.
+    fn write(&mut self, id: u32, count: i64, bytes: usize) {
+        let log = self.log(id);
+        let end = log.state().end_offset.0;
+        append_lazily(
+            &log,
+            (0..count).map(|at| self.entry(id, end + at * RECORDS, bytes)).collect(),
+        );
+    }
+
+    fn entry(&mut self, id: u32, base: i64, bytes: usize) -> NewEntry {
+        let mut records = Vec::new();
         for offset in base..base + RECORDS {
             // Neighbors often share a key, also within a batch.
             let key = random(!(u64::from(id) * 100 + offset.cast_unsigned() / 2 % 11), 24);
@@ -153,7 +165,7 @@ impl Case {
             });
         }
         let batch = keyed::batch(&records, base, Compression::None);
-        append_lazily(&log, vec![keyed::entry((base / RECORDS).cast_unsigned(), 1, batch)]);
+        keyed::entry((base / RECORDS).cast_unsigned(), 1, batch)
     }
 
     fn keep(&mut self, id: u32, stays: impl Fn(&Read) -> bool) {
@@ -180,8 +192,9 @@ impl Case {
     fn apply(&mut self, action: &Action) {
         match *action {
             Action::Write(rounds, ref logs) => {
-                logs.repeat(rounds).into_iter().for_each(|(id, bytes)| self.write(id, bytes));
+                logs.repeat(rounds).into_iter().for_each(|(id, bytes)| self.write(id, 1, bytes));
             }
+            Action::Run(id, count, bytes) => self.write(id, count, bytes),
             Action::Trim(id, percent) => {
                 let start = self.log(id).state().end_offset.0 * percent / 100;
                 self.log(id).set_log_start(Offset(start)).unwrap();
@@ -210,6 +223,12 @@ impl Case {
                 self.assert_erased();
             }
         }
+    }
+
+    /// Deletes a log that has shared its buckets with log 2.
+    fn half_delete(&mut self, bytes: usize) {
+        self.apply(&Action::Write(4_000_000 / bytes, vec![(1, bytes), (2, bytes)]));
+        self.apply(&Action::Delete(1));
     }
 
     /// Closing waits for the files that RocksDB deletes in the background.
@@ -286,6 +305,16 @@ fn index_rows_of_superseded_records_are_erased_in_a_range_that_was_truncated() {
 }
 
 #[test]
+fn records_are_erased_from_a_run_that_stays_in_part() {
+    let mut case = Case::new();
+    for action in
+        [Action::Run(1, 200, 1_000), Action::Trim(1, 33), Action::Truncate(1), Action::Erase]
+    {
+        case.apply(&action);
+    }
+}
+
+#[test]
 fn records_are_erased_from_the_batch_that_holds_the_log_start() {
     for id in [1, COMPACTED] {
         let mut case = Case::new();
@@ -298,17 +327,10 @@ fn records_are_erased_from_the_batch_that_holds_the_log_start() {
     }
 }
 
-/// An engine in which a deleted log shared its buckets with log 2.
-fn half_deleted(bytes: usize) -> Case {
-    let mut case = Case::new();
-    case.apply(&Action::Write(4_000_000 / bytes, vec![(1, bytes), (2, bytes)]));
-    case.apply(&Action::Delete(1));
-    case
-}
-
 #[test]
 fn large_batches_are_freed_without_free_space_or_copying() {
-    let mut case = half_deleted(200_000);
+    let mut case = Case::new();
+    case.half_delete(200_000);
     reclaim(&case.engine, true, 0);
     assert_eq!(case.engine.disk_usage().relocated_bytes, 0);
     assert!(allocated(&payload_files(case.dir.path())) < 4_400_000);
@@ -316,8 +338,10 @@ fn large_batches_are_freed_without_free_space_or_copying() {
 }
 
 #[test]
-fn small_batches_are_copied_only_when_there_is_room() {
-    let mut case = half_deleted(4_000);
+fn inline_batches_are_copied_only_when_there_is_room() {
+    let mut case = Case::new();
+    case.engine.set_payload_files(false);
+    case.half_delete(4_000);
     reclaim(&case.engine, true, 1_000);
     let usage = case.engine.disk_usage();
     assert_eq!(usage.relocated_bytes, 0);
@@ -330,7 +354,8 @@ fn small_batches_are_copied_only_when_there_is_room() {
 
 #[test]
 fn a_payload_file_with_a_hard_link_is_copied_and_not_changed() {
-    let mut case = half_deleted(200_000);
+    let mut case = Case::new();
+    case.half_delete(200_000);
     let link = case.dir.path().join("backup");
     std::fs::hard_link(&payload_files(case.dir.path())[0], &link).unwrap();
     let before = std::fs::read(&link).unwrap();

@@ -22,6 +22,7 @@ use crate::log::logs::live;
 use crate::log::read::{READ_AT_ONCE_MAX, Walk};
 use crate::state::command::Op;
 use crate::store::db::Db;
+use crate::store::payload::frame;
 use crate::store::payload::holes::Precision;
 
 /// Bytes of rows that one iterator reads.
@@ -47,7 +48,7 @@ impl Run {
 struct Found {
     usage: UsageRow,
     rows: u64,
-    /// Their batches in the payload file, each of at least 8 KiB.
+    /// Their batches in the payload file. Neighbors are joined, so that a range covers a large batch or a run.
     batches: Vec<Range<u64>>,
 }
 
@@ -166,7 +167,10 @@ fn read_chunk(run: &mut Run, found: &mut Found) -> Result<bool> {
         }
         let value = rows.value();
         if let Body::External(pointer) = record::body(value) {
-            found.batches.push(pointer.position..pointer.end());
+            match found.batches.last_mut().filter(|last| frame::follows(last.end, &pointer)) {
+                Some(last) => last.end = pointer.end(),
+                None => found.batches.push(pointer.position..pointer.end()),
+            }
         }
         found.usage.add_row(value);
         found.rows += 1;

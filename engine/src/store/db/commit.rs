@@ -16,30 +16,67 @@ use crate::encoding::{keys, rows};
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::journal::{Boundary, Journal};
-use crate::store::write_batch::NO_OPERATION;
+use crate::store::write_batch::{HEADER_BYTES, NO_OPERATION, header};
 
 /// The node value that every opening writes: the number of the last change it found.
 const OPENED: &str = "opened";
-/// Leaving rows out copies the batch, which costs more than it saves with this many bytes for each.
-const COPIED_BYTES_PER_ROW_MAX: usize = 16 << 10;
+/// Up to this size, copying a batch costs less than a second write to RocksDB.
+const COPIED_BYTES_MAX: usize = 16 << 10;
 
-/// The part of a write batch that RocksDB needs at once. What follows is bookkeeping, which it gets at checkpoints.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Prefix {
-    bytes: usize,
-    count: usize,
+/// One write batch of the journal, in two parts.
+#[derive(Default)]
+pub(crate) struct Batch {
+    /// What RocksDB needs at once.
+    pub(crate) rows: WriteBatch,
+    /// What it gets only at checkpoints, and the stamp. Replay of frames starts from these rows, so those of a frame must not be
+    /// flushed before the journal is synced.
+    pub(crate) bookkeeping: WriteBatch,
 }
 
-impl Prefix {
-    /// All that `batch` holds now.
-    pub(crate) fn of(batch: &WriteBatch) -> Self {
-        Self { bytes: batch.size_in_bytes(), count: batch.len() }
+impl Batch {
+    pub(crate) fn of(rows: WriteBatch) -> Self {
+        Self { rows, ..Self::default() }
+    }
+
+    /// The number of its operations.
+    pub(crate) fn count(&self) -> usize {
+        self.rows.len() + self.bookkeeping.len()
+    }
+
+    fn operations(&self) -> [&[u8]; 2] {
+        [&self.rows, &self.bookkeeping].map(|part| &part.data()[HEADER_BYTES..])
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.rows.size_in_bytes() + self.bookkeeping.size_in_bytes() - HEADER_BYTES
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let [rows, bookkeeping] = self.operations();
+        [&header(0, self.count()), rows, bookkeeping].concat()
+    }
+
+    /// Gives RocksDB the rows, and empty operations that take the sequence numbers of the rest.
+    fn apply(self, db: &DB) -> std::result::Result<(), rocksdb::Error> {
+        let left_out = self.bookkeeping.len();
+        let write_padded = |count, operations: &[u8]| {
+            let bytes = HEADER_BYTES + operations.len() + left_out * NO_OPERATION.len();
+            let mut batch = Vec::with_capacity(bytes);
+            batch.extend_from_slice(&header(0, count + left_out));
+            batch.extend_from_slice(operations);
+            (0..left_out).for_each(|_| batch.extend_from_slice(&NO_OPERATION));
+            write_without_wal(db, WriteBatch::from_data(&batch))
+        };
+        if left_out > 0 && self.rows.size_in_bytes() <= COPIED_BYTES_MAX {
+            return write_padded(self.rows.len(), self.operations()[0]);
+        }
+        write_without_wal(db, self.rows)?;
+        if left_out > 0 { write_padded(0, &[]) } else { Ok(()) }
     }
 }
 
 struct Logged {
-    batch: WriteBatch,
-    prefix: Prefix,
+    batch: Batch,
     last: u64,
     /// Whether a synced frame has a copy. It is then durable as soon as all earlier batches are.
     is_framed: bool,
@@ -52,20 +89,6 @@ pub(super) struct Commits {
     logged: Mutex<VecDeque<Logged>>,
     /// Held while a batch is applied. After an error, only reopening the store applies the rest.
     failure: Mutex<Option<Error>>,
-}
-
-impl Logged {
-    fn into_rows(self) -> WriteBatch {
-        let left_out = self.batch.len() - self.prefix.count;
-        // Replay of frames starts from the bookkeeping rows, so those of a frame must not be flushed before the journal is synced.
-        if !self.is_framed && self.prefix.bytes >= left_out * COPIED_BYTES_PER_ROW_MAX {
-            return self.batch;
-        }
-        let mut rows = Vec::with_capacity(self.prefix.bytes + left_out * NO_OPERATION.len());
-        rows.extend_from_slice(&self.batch.data()[..self.prefix.bytes]);
-        (0..left_out).for_each(|_| rows.extend_from_slice(&NO_OPERATION));
-        WriteBatch::from_data(&rows)
-    }
 }
 
 fn write_without_wal(db: &DB, batch: WriteBatch) -> std::result::Result<(), rocksdb::Error> {
@@ -114,20 +137,20 @@ impl Db {
     }
 
     /// Adds a batch to the journal's buffer, unless it is empty. Calls must not overlap.
-    pub(crate) fn log(&self, batch: WriteBatch, prefix: Prefix, is_framed: bool) -> Result<()> {
+    pub(crate) fn log(&self, batch: Batch, is_framed: bool) -> Result<()> {
         fail::fail_point!("engine-write-before", |_| Err(super::injected("writing")));
-        if !batch.is_empty() {
+        if let count @ 1.. = batch.count() {
             if let Some(watermark) = &self.watermark {
-                watermark.written(batch.size_in_bytes());
+                watermark.written(batch.bytes());
             }
-            let last = self.journal().append(batch.data(), batch.len());
+            let last = self.journal().append(batch.operations(), count);
             let last = last.map_err(self.file_error("writing the journal"))?;
             let mut logged = self.commits().logged.lock();
             assert!(
-                logged.back().is_none_or(|previous| previous.last + batch.len() as u64 == last),
+                logged.back().is_none_or(|previous| previous.last + count as u64 == last),
                 "batches have consecutive sequence numbers"
             );
-            logged.push_back(Logged { batch, prefix, last, is_framed });
+            logged.push_back(Logged { batch, last, is_framed });
         }
         fail::fail_point!("engine-write-after", |_| Err(super::injected("writing")));
         Ok(())
@@ -179,7 +202,7 @@ impl Db {
             let Some(next) = next else { return Ok(self.inner.latest_sequence_number()) };
             before_each();
             let last = next.last;
-            match write_without_wal(&self.inner, next.into_rows()) {
+            match next.batch.apply(&self.inner) {
                 Ok(()) => {
                     assert_eq!(self.inner.latest_sequence_number(), last, "batches are in order")
                 }
@@ -200,8 +223,7 @@ impl Db {
     /// Writes a batch outside the write groups. It is durable after [`Db::settle`], and may not be readable before.
     pub(crate) fn stage(&self, batch: WriteBatch) -> Result<()> {
         if self.commits.is_some() {
-            let prefix = Prefix::of(&batch);
-            return self.log(batch, prefix, false);
+            return self.log(Batch::of(batch), false);
         }
         let mut options = WriteOptions::default();
         // A repair may have lost a bucket. That is reported when the buckets are loaded.

@@ -7,10 +7,10 @@
 //! ```
 //! Producers do not know the store id, so their records cannot pass for a write group.
 
-use rocksdb::WriteBatch;
 use twox_hash::XxHash3_64;
 
 use super::Db;
+use super::commit::Batch;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stamp {
@@ -31,11 +31,11 @@ impl Stamp {
 
 impl Db {
     /// Ends a write batch with its stamp, unless it is empty.
-    pub(crate) fn stamp(&self, batch: &mut WriteBatch, framed: u64) {
-        if let Some(watermark) = self.watermark.as_ref().filter(|_| !batch.is_empty()) {
+    pub(crate) fn stamp(&self, batch: &mut Batch, framed: u64) {
+        if let Some(watermark) = self.watermark.as_ref().filter(|_| batch.count() > 0) {
             let (store, synced) = watermark.position();
             let words = [XxHash3_64::oneshot(store), synced, framed].map(u64::to_be_bytes);
-            batch.put_log_data(words.as_flattened());
+            batch.bookkeeping.put_log_data(words.as_flattened());
         }
     }
 }

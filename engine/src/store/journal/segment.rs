@@ -116,9 +116,9 @@ impl Tail {
     }
 
     /// Adds one record, which consists of `parts`. Writes whenever the buffer is full.
-    pub(super) fn append(&mut self, mut parts: [&[u8]; 2]) -> io::Result<()> {
+    pub(super) fn append<const N: usize>(&mut self, mut parts: [&[u8]; N]) -> io::Result<()> {
         let mut is_first = true;
-        while let left @ 1.. = parts[0].len() + parts[1].len() {
+        while let left @ 1.. = parts.iter().map(|part| part.len()).sum() {
             if self.buffer.bytes().len() - self.used < 2 * BLOCK_BYTES {
                 self.write()?;
             }

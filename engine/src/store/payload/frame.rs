@@ -19,6 +19,7 @@ use super::buffer::{BLOCK_BYTES, Buffer};
 use super::{Payloads, Reader};
 use crate::encoding::at_rest;
 use crate::encoding::keys::BucketId;
+use crate::encoding::record::Pointer;
 use crate::encoding::rows::GroupRow;
 
 const MAGIC: [u8; 4] = *b"jbfr";
@@ -64,6 +65,11 @@ impl Header {
     fn batches_position(&self) -> u64 {
         self.position + HEADER_BYTES as u64
     }
+}
+
+/// Whether a batch comes right after the one that ends at `end`.
+pub(crate) fn follows(end: u64, batch: &Pointer) -> bool {
+    batch.position.checked_sub(end) == Some(LENGTH_BYTES as u64)
 }
 
 /// A frame that is being assembled at the end of a bucket's file.

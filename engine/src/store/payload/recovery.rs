@@ -237,12 +237,27 @@ fn frames_from(
     Ok(())
 }
 
-/// Whether all whole blocks of a batch are zeros, as after its space was reclaimed.
+/// Whether a batch looks as after its space was reclaimed: its whole blocks are zeros. If it has none, it is zeros itself or a block
+/// that it shares is, and a hole is near: damage can zero a single block.
 pub(crate) fn is_punched(file: &Reader<'_>, pointer: &Pointer) -> bool {
-    let first = pointer.position.next_multiple_of(BLOCK_BYTES as u64);
-    let bytes = usize::try_from(pointer.end().saturating_sub(first)).unwrap_or(0);
-    let blocks = file.read(first, bytes - bytes % BLOCK_BYTES);
-    blocks.is_ok_and(|blocks| !blocks.is_empty() && blocks.iter().all(|byte| *byte == 0))
+    const BLOCK: u64 = BLOCK_BYTES as u64;
+    let is_zeros = |start: u64, end: u64| {
+        let read = usize::try_from(end - start).map(|bytes| file.read(start, bytes));
+        matches!(read, Ok(Ok(bytes)) if bytes.iter().all(|byte| *byte == 0))
+    };
+    let (start, end) = (pointer.position, pointer.end());
+    let whole = start.next_multiple_of(BLOCK)..end / BLOCK * BLOCK;
+    if !whole.is_empty() {
+        return is_zeros(whole.start, whole.end);
+    }
+    let mut shared = start / BLOCK..end.div_ceil(BLOCK);
+    let hole = seek(&file.file, SeekFrom::Hole(shared.start.saturating_sub(1) * BLOCK));
+    let is_near = |hole| {
+        hole <= shared.end * BLOCK && file.file.metadata().is_ok_and(|found| hole < found.len())
+    };
+    hole.is_ok_and(is_near)
+        && (is_zeros(start, end)
+            || shared.any(|block| is_zeros(block * BLOCK, (block + 1) * BLOCK)))
 }
 
 /// Writes the rows of the frames that RocksDB lacks; durable on return.
