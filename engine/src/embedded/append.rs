@@ -1,10 +1,12 @@
 //! The queue of appends, and the thread that hands them to the engine, which may block.
 //!
+//! Small appends to one log that wait here together share a batch, as in a Kafka producer. None waits for that.
+//!
 //! Invariants:
-//! - Appends reach the engine in the order in which they were queued, and each is completed exactly once.
+//! - The appends to a log reach the engine in the order in which they were queued, and each is completed exactly once.
 //! - A log's synced end moves before the append completes, so its caller can read it.
 //!
-//! Bound: a queued batch belongs to its future. Those whose future was dropped take at most [`ABANDONED_BYTES_MAX`], and one more.
+//! Bound: queued records belong to their future. Those whose future was dropped take at most [`ABANDONED_BYTES_MAX`], and one more append.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -28,6 +30,8 @@ use crate::maintenance::disk::{Budget, Grant, Priority, RETRY};
 /// The term of every entry.
 pub(super) const TERM: Term = Term(1);
 const ABANDONED_BYTES_MAX: usize = 64 << 20;
+/// Appends share a batch up to this size. Reading one of its records reads all of it.
+const SHARED_BYTES_MAX: usize = 32 << 10;
 /// What a queued append takes beside its batch, about.
 const JOB_BYTES: usize = 256;
 /// How long an append waits for disk space that other writes hold only for the moment.
@@ -35,27 +39,29 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 type Offsets = Result<Range<u64>>;
 
-/// What an append and its future share.
+/// What a batch and the futures of its appends share.
 #[derive(Debug, Default)]
 struct Slot {
-    result: Option<Offsets>,
-    waker: Option<Waker>,
-    /// Its size, until it leaves the queue.
-    queued_bytes: usize,
-    is_abandoned: bool,
+    /// Its first offset.
+    result: Option<Result<u64>>,
+    /// One for each future that has had to wait.
+    wakers: Vec<Option<Waker>>,
+    /// The size of the appends whose futures were dropped while it was queued.
+    abandoned_bytes: usize,
+    has_left_queue: bool,
 }
 
-/// Completes a future with the first result that it gets, if need be by being dropped.
+/// Completes the futures of a batch with the first result that it gets, if need be by being dropped.
 #[derive(Debug)]
 struct Completion(Arc<Mutex<Slot>>);
 
 impl Completion {
-    fn complete(&self, result: impl FnOnce() -> Offsets) {
+    fn complete(&self, result: impl FnOnce() -> Result<u64>) {
         let mut slot = self.0.lock();
         slot.result.get_or_insert_with(result);
-        let waker = slot.waker.take();
+        let wakers = std::mem::take(&mut slot.wakers);
         drop(slot);
-        waker.into_iter().for_each(Waker::wake);
+        wakers.into_iter().flatten().for_each(Waker::wake);
     }
 }
 
@@ -74,9 +80,23 @@ struct Job {
 }
 
 #[derive(Debug, Default)]
+struct Jobs {
+    waiting: VecDeque<Job>,
+    is_closed: bool,
+}
+
+impl Jobs {
+    /// The last job of `log`, unless it has been taken.
+    fn last_of(&mut self, log: &Arc<OpenLog>) -> Option<&mut Job> {
+        // Jobs are taken all at once, so a place that holds a job of this log is current.
+        let job = self.waiting.get_mut(log.place_in_queue.load(Ordering::Relaxed))?;
+        Arc::ptr_eq(&job.log, log).then_some(job)
+    }
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The jobs, and whether it is closed.
-    jobs: Mutex<(VecDeque<Job>, bool)>,
+    jobs: Mutex<Jobs>,
     changed: Condvar,
     abandoned_bytes: Arc<AtomicUsize>,
 }
@@ -87,23 +107,32 @@ impl Queue {
         if self.abandoned_bytes.load(Ordering::Relaxed) >= ABANDONED_BYTES_MAX {
             return Append::ready(Err(Error::Overloaded));
         }
-        let queued_bytes = batch.bytes.len() + JOB_BYTES;
-        let slot = Arc::new(Mutex::new(Slot { queued_bytes, ..Slot::default() }));
-        let (completion, queued) = (Arc::new(Completion(Arc::clone(&slot))), Instant::now());
-        let job = Job { log: Arc::clone(log), batch, queued, completion };
+        let (bytes, count) = (batch.size(), u64::from(batch.count()));
         let mut jobs = self.jobs.lock();
-        if jobs.1 {
+        if jobs.is_closed {
             return Append::ready(Err(log.error(crate::error::Error::Closed)));
         }
-        jobs.0.push_back(job);
+        let last = jobs.last_of(log).filter(|job| job.batch.size() + bytes <= SHARED_BYTES_MAX);
+        let (slot, first) = if let Some(job) = last {
+            let first = u64::from(job.batch.count());
+            job.batch.extend(&batch);
+            (Arc::clone(&job.completion.0), first)
+        } else {
+            let (slot, queued) = (Arc::default(), Instant::now());
+            let completion = Arc::new(Completion(Arc::clone(&slot)));
+            log.place_in_queue.store(jobs.waiting.len(), Ordering::Relaxed);
+            jobs.waiting.push_back(Job { log: Arc::clone(log), batch, queued, completion });
+            (slot, 0)
+        };
         drop(jobs);
         self.changed.notify_one();
-        Append { slot, abandoned_bytes: Some(Arc::clone(&self.abandoned_bytes)) }
+        let queued = Some((bytes + JOB_BYTES, Arc::clone(&self.abandoned_bytes)));
+        Append { slot, records: first..first + count, waker: None, queued }
     }
 
     /// Takes no more appends. Those that are queued are still made.
     pub(super) fn close(&self) {
-        self.jobs.lock().1 = true;
+        self.jobs.lock().is_closed = true;
         self.changed.notify_one();
     }
 
@@ -112,17 +141,17 @@ impl Queue {
         let (_closing, mut taken) = (FailOnDrop(self), VecDeque::new());
         loop {
             let mut jobs = self.jobs.lock();
-            self.changed.wait_while(&mut jobs, |(jobs, is_closed)| jobs.is_empty() && !*is_closed);
-            std::mem::swap(&mut jobs.0, &mut taken);
+            self.changed.wait_while(&mut jobs, |jobs| jobs.waiting.is_empty() && !jobs.is_closed);
+            std::mem::swap(&mut jobs.waiting, &mut taken);
             drop(jobs);
             if taken.is_empty() {
                 return;
             }
             while let Some(job) = taken.pop_front() {
                 let mut slot = job.completion.0.lock();
-                let bytes = std::mem::take(&mut slot.queued_bytes);
-                if slot.is_abandoned {
-                    self.abandoned_bytes.fetch_sub(bytes, Ordering::Relaxed);
+                slot.has_left_queue = true;
+                if slot.abandoned_bytes > 0 {
+                    self.abandoned_bytes.fetch_sub(slot.abandoned_bytes, Ordering::Relaxed);
                 }
                 drop(slot);
                 job.submit(budget);
@@ -136,7 +165,10 @@ struct FailOnDrop<'a>(&'a Queue);
 
 impl Drop for FailOnDrop<'_> {
     fn drop(&mut self) {
-        let _failed = std::mem::replace(&mut *self.0.jobs.lock(), (VecDeque::new(), true));
+        let mut jobs = self.0.jobs.lock();
+        jobs.is_closed = true;
+        let _failed = std::mem::take(&mut jobs.waiting);
+        drop(jobs);
     }
 }
 
@@ -148,43 +180,40 @@ pub(super) fn next_entry(log: &LogState, batch: Bytes) -> NewEntry {
 
 impl Job {
     fn submit(self, budget: &Budget) {
-        let _grant = match self.prepare(budget) {
+        let Self { log, batch, queued, completion } = self;
+        let (count, has_keys, batch) = (batch.count(), batch.keyed_count > 0, batch.seal());
+        let prepared = admit(budget, budget.cost_of(&batch, has_keys), queued).and_then(|grant| {
+            // A log pays for a key index from its first key on.
+            let keyed = if has_keys { log.partition.set_keyed(true) } else { Ok(()) };
+            keyed.map(|()| grant).map_err(|error| log.error(error))
+        });
+        let _grant = match prepared {
             Ok(grant) => grant,
-            Err(error) => return self.completion.complete(|| Err(error)),
+            Err(error) => return completion.complete(|| Err(error)),
         };
-        let Self { log, batch, completion, .. } = self;
         let state = log.partition.state();
         let start = state.end_offset.0.unsigned_abs();
-        let offsets = start..start + u64::from(batch.count);
-        let entry = next_entry(&state, batch.bytes);
         let (tail, shared) = (Arc::clone(&log.tail), Arc::clone(&completion));
         let done = Box::new(move |result: crate::error::Result<()>| {
-            let result = result.map(|()| tail.advance(offsets.end));
-            shared.complete(|| result.map(|()| offsets).map_err(Error::of));
+            let result = result.map(|()| tail.advance(start + u64::from(count)));
+            shared.complete(|| result.map(|()| start).map_err(Error::of));
         });
-        if let Err(error) = log.partition.append(vec![entry], done) {
+        if let Err(error) = log.partition.append(vec![next_entry(&state, batch)], done) {
             let error = log.error(error);
             completion.complete(|| Err(error));
         }
     }
+}
 
-    fn prepare(&self, budget: &Budget) -> Result<Grant> {
-        let has_keys = self.batch.keyed_count > 0;
-        let cost = budget.cost_of(&self.batch.bytes, has_keys);
-        let grant = loop {
-            match budget.admit(Priority::Records, cost) {
-                Ok(grant) => break grant,
-                Err(shortage) if shortage.since.is_some() || self.queued.elapsed() >= PATIENCE => {
-                    return Err(Error::DiskFull(shortage.figures()));
-                }
-                Err(_) => std::thread::sleep(RETRY),
+fn admit(budget: &Budget, cost: u64, queued: Instant) -> Result<Grant> {
+    loop {
+        match budget.admit(Priority::Records, cost) {
+            Ok(grant) => return Ok(grant),
+            Err(shortage) if shortage.since.is_some() || queued.elapsed() >= PATIENCE => {
+                return Err(Error::DiskFull(shortage.figures()));
             }
-        };
-        // A log pays for a key index from its first key on.
-        if has_keys {
-            self.log.partition.set_keyed(true).map_err(|error| self.log.error(error))?;
+            Err(_) => std::thread::sleep(RETRY),
         }
-        Ok(grant)
     }
 }
 
@@ -195,13 +224,19 @@ impl Job {
 #[must_use = "only its result tells whether the records were stored"]
 pub struct Append {
     slot: Arc<Mutex<Slot>>,
-    abandoned_bytes: Option<Arc<AtomicUsize>>,
+    /// Its records within their batch.
+    records: Range<u64>,
+    /// Its place among the slot's wakers.
+    waker: Option<usize>,
+    /// Its size and the queue's count of abandoned bytes, until it is known to be complete.
+    queued: Option<(usize, Arc<AtomicUsize>)>,
 }
 
 impl Append {
-    pub(super) fn ready(result: Offsets) -> Self {
+    /// One without records, at the offset `result`.
+    pub(super) fn ready(result: Result<u64>) -> Self {
         let slot = Arc::new(Mutex::new(Slot { result: Some(result), ..Slot::default() }));
-        Self { slot, abandoned_bytes: None }
+        Self { slot, records: 0..0, waker: None, queued: None }
     }
 
     /// Blocks until it is complete.
@@ -217,13 +252,19 @@ impl Future for Append {
     type Output = Result<Range<u64>>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Offsets> {
-        let waker = context.waker().clone();
-        let mut slot = self.slot.lock();
-        if let Some(result) = &slot.result {
-            return Poll::Ready(result.clone());
+        let (this, waker) = (self.get_mut(), context.waker().clone());
+        let mut slot = this.slot.lock();
+        if let Some(result) = slot.result.clone() {
+            this.queued = None;
+            let Range { start, end } = this.records;
+            return Poll::Ready(result.map(|first| first + start..first + end));
         }
+        let place = *this.waker.get_or_insert_with(|| {
+            slot.wakers.push(None);
+            slot.wakers.len() - 1
+        });
         // Dropping a waker can run any code.
-        let _replaced = slot.waker.replace(waker);
+        let _replaced = slot.wakers[place].replace(waker);
         drop(slot);
         Poll::Pending
     }
@@ -231,11 +272,13 @@ impl Future for Append {
 
 impl Drop for Append {
     fn drop(&mut self) {
-        let Some(abandoned_bytes) = &self.abandoned_bytes else { return };
+        let Some((bytes, abandoned_bytes)) = &self.queued else { return };
         let mut slot = self.slot.lock();
-        slot.is_abandoned = true;
-        abandoned_bytes.fetch_add(slot.queued_bytes, Ordering::Relaxed);
-        let _waker = slot.waker.take();
+        if !slot.has_left_queue {
+            slot.abandoned_bytes += bytes;
+            abandoned_bytes.fetch_add(*bytes, Ordering::Relaxed);
+        }
+        let _waker = self.waker.and_then(|place| slot.wakers.get_mut(place)?.take());
         drop(slot);
     }
 }

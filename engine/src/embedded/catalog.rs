@@ -2,10 +2,13 @@
 //!
 //! A log's name and options are stored where a replica keeps its vote, so they are deleted with it.
 //!
-//! Invariant: a log is handed out only once its name is durable, so one without a name is empty unless a repair has lost the name.
+//! Invariants:
+//! - A log is handed out only once its name is durable, so one without a name is empty unless a repair has lost the name.
+//! - Opening the store reads only the names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use jangbu_panics::sync::Mutex;
 
@@ -16,7 +19,8 @@ use super::tail::Tail;
 use crate::encoding::keys::Tag;
 use crate::error::Error as EngineError;
 use crate::ids::{Offset, PartitionId};
-use crate::log::logs::Engine;
+use crate::log::handle::Handle;
+use crate::log::logs::{Engine, live};
 use crate::log::{self, PartitionLog, recovery};
 use crate::maintenance::disk::{Budget, Priority};
 use crate::store::db::Db;
@@ -33,19 +37,20 @@ pub(super) struct OpenLog {
     pub(super) partition: PartitionLog,
     pub(super) options: Mutex<LogOptions>,
     pub(super) tail: Arc<Tail>,
+    /// Where its last job was put in the queue of appends, whose lock guards this.
+    pub(super) place_in_queue: AtomicUsize,
 }
 
 impl OpenLog {
     fn open(
-        engine: &Engine,
-        id: PartitionId,
+        partition: PartitionLog,
         name: &str,
         options: LogOptions,
     ) -> crate::error::Result<Arc<Self>> {
-        let partition = engine.log(id, options.retention.class(options.is_compacted))?;
         // Recovery has synced all that it found.
         let tail = Arc::new(Tail::new(partition.state().end_offset.0.unsigned_abs()));
-        let log = Self { name: name.to_owned(), partition, options: Mutex::new(options), tail };
+        let (name, place_in_queue) = (name.to_owned(), AtomicUsize::default());
+        let log = Self { name, partition, options: Mutex::new(options), tail, place_in_queue };
         log.apply(options).map(|()| Arc::new(log))
     }
 
@@ -67,23 +72,43 @@ impl OpenLog {
     }
 
     pub(super) fn error(&self, error: EngineError) -> Error {
-        match Error::within(&self.partition.handle, error) {
-            Error::Damaged(what) => {
-                Error::Damaged(format!("the log {:?} is damaged: {what}; {RECOVERY}", self.name))
-            }
-            other => other,
-        }
+        self.error_at(None, error)
+    }
+
+    /// For an operation that has failed at a known `offset`.
+    pub(super) fn error_at(&self, offset: Option<u64>, error: EngineError) -> Error {
+        log_error(&self.partition.handle, (&self.name, offset), error)
     }
 }
 
-/// A log that is too damaged to open has its error, and can still be deleted.
-type Listed = (PartitionId, Result<Arc<OpenLog>>);
+fn log_error(handle: &Handle, (name, offset): (&str, Option<u64>), error: EngineError) -> Error {
+    let what = match error {
+        // Its partition and index mean nothing to the caller.
+        EngineError::Corrupt { what, .. } => format!("corrupt {what}"),
+        error => match Error::within(handle, error) {
+            Error::Damaged(what) => what,
+            other => return other,
+        },
+    };
+    let place = offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default();
+    Error::Damaged(format!("the log {name:?} is damaged{place}: {what}; {RECOVERY}"))
+}
+
+/// A log, which is opened on its first use.
+#[derive(Debug, Clone)]
+struct Listed {
+    id: PartitionId,
+    /// Its stored options, until it is open.
+    options: LogOptions,
+    /// One that is too damaged to open has its error, and can still be deleted.
+    opened: Option<Result<Arc<OpenLog>>>,
+}
 
 #[derive(Debug)]
 pub(super) struct Catalog {
     engine: Engine,
     logs: Mutex<BTreeMap<String, Listed>>,
-    /// The id of the next log. Held while a log is created, changed or deleted.
+    /// The id of the next log. Held while a log is opened, created, changed or deleted.
     changing: Mutex<u32>,
 }
 
@@ -114,19 +139,17 @@ impl Catalog {
         let (ids, mut logs) = (engine.partitions(), BTreeMap::new());
         for id in ids.iter().copied() {
             let stored = stored(&*engine.handle.core.read().map_err(Error::of)?, id)?;
-            let is_named = stored.is_some();
+            let is_empty = |log: PartitionLog| log.state().end_offset == Offset(0);
+            if stored.is_none()
+                && live(engine.open_log(id)).map_err(Error::of)?.is_some_and(is_empty)
+            {
+                engine.delete(id).map_err(Error::of)?;
+                continue;
+            }
             let (options, name) = stored.unwrap_or((LogOptions::new(), recovered_name(id)));
-            match OpenLog::open(engine, id, &name, options) {
-                Ok(log) if !is_named && log.tail.end() == 0 => {
-                    engine.delete(id).map_err(Error::of)?
-                }
-                opened @ (Ok(_) | Err(EngineError::Corrupt { .. })) => {
-                    // A repair can bring back a deleted log. The newer one keeps the name.
-                    if let Some(older) = logs.insert(name, (id, opened.map_err(Error::of))) {
-                        logs.insert(recovered_name(older.0), older);
-                    }
-                }
-                Err(error) => return Err(Error::of(error)),
+            // A repair can bring back a deleted log. The newer one keeps the name.
+            if let Some(older) = logs.insert(name, Listed { id, options, opened: None }) {
+                logs.insert(recovered_name(older.id), older);
             }
         }
         // A broker's metadata has the id 0.
@@ -138,11 +161,28 @@ impl Catalog {
         Error::within(&self.engine.handle, error)
     }
 
-    fn find(&self, name: &str) -> Result<Option<Arc<OpenLog>>> {
+    fn listed(&self, name: &str) -> Result<Option<Listed>> {
         if self.engine.handle.core.is_closed() {
             return Err(self.error(EngineError::Closed));
         }
-        self.logs.lock().get(name).map(|(_, log)| log.clone()).transpose()
+        Ok(self.logs.lock().get(name).cloned())
+    }
+
+    /// Opens a log if it exists. The caller holds `changing`.
+    fn open(&self, name: &str) -> Result<Option<Arc<OpenLog>>> {
+        let Some(listed) = self.listed(name)? else { return Ok(None) };
+        if let Some(opened) = listed.opened {
+            return opened.map(Some);
+        }
+        let log = self.engine.open_log(listed.id);
+        let log = log.and_then(|log| OpenLog::open(log, name, listed.options));
+        let log = log.map_err(|error| log_error(&self.engine.handle, (name, None), error));
+        if matches!(log, Ok(_) | Err(Error::Damaged(_))) {
+            self.logs
+                .lock()
+                .insert(name.to_owned(), Listed { opened: Some(log.clone()), ..listed });
+        }
+        log.map(Some)
     }
 
     /// Opens or creates a log, and gives it the `options` if there are any.
@@ -158,14 +198,17 @@ impl Catalog {
         }
         options.as_ref().map_or(Ok(()), LogOptions::validate)?;
         let is_current = |log: &Arc<OpenLog>| options.is_none_or(|it| it == *log.options.lock());
-        if let Some(log) = self.find(name)?.filter(is_current) {
+        let opened = self.listed(name)?.and_then(|listed| listed.opened).transpose()?;
+        if let Some(log) = opened.filter(is_current) {
             return Ok(log);
         }
         let mut next = self.changing.lock();
-        if let Some(log) = self.find(name)? {
-            // Never refused: a shorter retention frees space.
-            budget.check();
-            options.map_or(Ok(()), |options| log.save(options)).map_err(|it| self.error(it))?;
+        if let Some(log) = self.open(name)? {
+            if let Some(options) = options.filter(|_| !is_current(&log)) {
+                // Never refused: a shorter retention frees space.
+                budget.check();
+                log.save(options).map_err(|it| self.error(it))?;
+            }
             return Ok(log);
         }
         let admitted = budget.admit(Priority::Coordinator, LOG_BYTES);
@@ -173,20 +216,25 @@ impl Catalog {
         let (id, options) = (PartitionId(*next), options.unwrap_or_default());
         let exhausted = || Error::Invalid("the store has used all log ids".to_owned());
         *next = next.checked_add(1).ok_or_else(exhausted)?;
-        let created = OpenLog::open(&self.engine, id, name, options);
+        let created = self.engine.log(id, options.retention.class(options.is_compacted));
+        let created = created.and_then(|log| OpenLog::open(log, name, options));
         let log =
             created.and_then(|log| log.save(options).map(|()| log)).map_err(|it| self.error(it))?;
-        self.logs.lock().insert(name.to_owned(), (id, Ok(Arc::clone(&log))));
+        self.logs
+            .lock()
+            .insert(name.to_owned(), Listed { id, options, opened: Some(Ok(Arc::clone(&log))) });
         Ok(log)
     }
 
     pub(super) fn delete(&self, name: &str) -> Result<bool> {
         let changing = self.changing.lock();
-        let Some((id, log)) = self.logs.lock().get(name).cloned() else { return Ok(false) };
+        let Some(Listed { id, opened, .. }) = self.logs.lock().get(name).cloned() else {
+            return Ok(false);
+        };
         self.engine.delete(id).map_err(|error| self.error(error))?;
         self.logs.lock().remove(name);
         drop(changing);
-        log.iter().for_each(|log| log.tail.close(Error::Deleted));
+        opened.iter().flatten().for_each(|log| log.tail.close(Error::Deleted));
         Ok(true)
     }
 
@@ -194,9 +242,28 @@ impl Catalog {
         self.logs.lock().keys().cloned().collect()
     }
 
-    /// All logs that could be opened.
+    /// Opens the logs that nobody has asked for, which need retention too, while `goes_on`. Returns whether none is left.
+    pub(super) fn open_all(&self, goes_on: impl Fn() -> bool) -> bool {
+        let is_closed =
+            |(name, log): (&String, &Listed)| log.opened.is_none().then(|| name.clone());
+        let names: Vec<_> = self.logs.lock().iter().filter_map(is_closed).collect();
+        let open = |name: &String| {
+            let _changing = self.changing.lock();
+            match self.open(name) {
+                // Damage is reported to whoever asks for the log.
+                Ok(_) | Err(Error::Damaged(_)) => true,
+                Err(error) => {
+                    tracing::debug!(log = name, %error, "cannot open a log; will retry");
+                    false
+                }
+            }
+        };
+        names.iter().take_while(|_| goes_on()).filter(|name| open(name)).count() == names.len()
+    }
+
+    /// The logs that are open.
     pub(super) fn open_logs(&self) -> Vec<Arc<OpenLog>> {
-        self.logs.lock().values().filter_map(|(_, log)| log.clone().ok()).collect()
+        self.logs.lock().values().filter_map(|log| log.opened.clone()?.ok()).collect()
     }
 
     /// Fails the waits on all logs. The engine must be closed.
@@ -206,5 +273,29 @@ impl Catalog {
         for log in self.open_logs() {
             log.tail.close(self.error(EngineError::Closed));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::embedded::Store;
+
+    #[test]
+    fn a_log_is_opened_only_when_it_is_needed() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir).unwrap();
+        for name in ["a", "b", "c"] {
+            store.log(name).unwrap().append(name).unwrap();
+        }
+        store.close().unwrap();
+        let engine = Engine::open(dir.path(), crate::Options::default(), Arc::new(|_| ())).unwrap();
+        let opened = || engine.handle.logs.lock().values().flat_map(|it| &it.partition).count();
+        let catalog = Catalog::load(&engine, false).unwrap();
+        assert_eq!((catalog.names().len(), opened()), (3, 0));
+        assert_eq!((catalog.open("b").unwrap().unwrap().tail.end(), opened()), (1, 1));
+        assert!(catalog.delete("a").unwrap());
+        assert!(catalog.open_all(|| true));
+        assert_eq!((catalog.open_logs().len(), opened()), (2, 2));
     }
 }

@@ -103,11 +103,10 @@ impl Log {
     }
 
     fn push(&self, batch: Batch) -> Append {
-        if batch.count == 0 {
-            let end = self.end();
-            return Append::ready(Ok(end..end));
+        if batch.count() == 0 {
+            return Append::ready(Ok(self.end()));
         }
-        if batch.keyed_count < batch.count && self.options().is_compacted {
+        if batch.keyed_count < batch.count() && self.options().is_compacted {
             let problem =
                 format!("the log {:?} is compacted, so every record needs a key", self.name());
             return Append::ready(Err(Error::Invalid(problem)));

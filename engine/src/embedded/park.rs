@@ -1,27 +1,20 @@
 //! Blocking without a runtime: on a future, and until the store closes.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
+use std::task::{Context, Poll};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use jangbu_panics::sync::{Condvar, Mutex};
 
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
+use crate::write::queue::unparker;
 
 /// The output of `future`, or `None` at the `deadline`.
 pub(super) fn block_on<F: Future + Unpin>(
     mut future: F,
     deadline: Option<Instant>,
 ) -> Option<F::Output> {
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let waker = unparker();
     loop {
         if let Poll::Ready(output) = Pin::new(&mut future).poll(&mut Context::from_waker(&waker)) {
             return Some(output);

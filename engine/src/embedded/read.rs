@@ -138,8 +138,8 @@ impl Records {
             let (start, end) = (self.log.start(), end.0.unsigned_abs());
             return Err(Error::OutOfRange { offset: self.position, start, end });
         };
-        let batches =
-            open.partition.read(from, end, self.read_bytes).map_err(|error| open.error(error))?;
+        let read = open.partition.read(from, end, self.read_bytes);
+        let batches = read.map_err(|error| open.error_at(Some(self.position), error))?;
         self.read_bytes = (self.read_bytes * GROWTH).min(READ_BYTES_MAX);
         if batches.is_empty() {
             // Compaction has removed whatever lay between.

@@ -29,8 +29,15 @@ const ERASE_DEADLINE: Duration = Duration::from_secs(7 * 24 * 3600);
 pub(super) fn run(shared: &Shared) {
     let Shared { engine, budget, .. } = shared;
     let (mut schedule, mut cleaner) = (Schedule::new(CHECK_PERIOD, ERASE_DEADLINE), Cleaner::new());
-    let (mut pause, mut has_more) = (PERIOD, true);
-    while shared.stop.sleep(pause) && !engine.handle.core.is_closed() {
+    let (mut pause, mut has_more, mut is_all_open) = (PERIOD, true, false);
+    let goes_on = |pause| shared.stop.sleep(pause) && !engine.handle.core.is_closed();
+    while goes_on(pause) {
+        if !is_all_open {
+            is_all_open = shared.catalog.open_all(|| goes_on(Duration::ZERO));
+            if !goes_on(Duration::ZERO) {
+                return;
+            }
+        }
         let (stats, usage, pressed) = (engine.stats(), engine.disk_usage(), budget.is_pressed());
         if schedule.is_expiry_due(&stats, &usage, pressed) {
             let begun = Instant::now();

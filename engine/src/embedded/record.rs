@@ -72,7 +72,7 @@ impl<'a, T: Into<Field<'a>>> From<T> for NewRecord<'a> {
     }
 }
 
-/// A stored record. It shares its memory with the other records of its append.
+/// A stored record. It shares its memory with the records that were appended together with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     pub(super) offset: u64,
@@ -120,51 +120,80 @@ pub(super) fn unix_ms(time: SystemTime) -> Option<i64> {
     Some(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The records of one append.
+/// Records of one log that are stored together.
 #[derive(Debug)]
 pub(super) struct Batch {
-    pub(super) bytes: Bytes,
-    pub(super) count: u32,
+    /// Begins with room for the header, unless it is empty.
+    bytes: Vec<u8>,
+    header: Header,
     pub(super) keyed_count: u32,
 }
 
 impl Batch {
     pub(super) fn encode<'a>(all: impl Iterator<Item = NewRecord<'a>>) -> Result<Self> {
         let (now_ms, expected) = (clock::now_ms(), all.size_hint().0);
-        let (mut bytes, mut header, mut keyed_count) = (Vec::new(), Header::new(0, now_ms), 0);
+        let mut batch = Self { bytes: Vec::new(), header: Header::new(0, now_ms), keyed_count: 0 };
         for record in all {
             let timestamp = record.timestamp.map_or(Some(now_ms), unix_ms).ok_or_else(|| {
                 Error::Invalid("a record's timestamp must not be before 1970".to_owned())
             })?;
-            let offset_delta = header.record_count;
-            if offset_delta == 0 {
-                (header.base_timestamp, header.max_timestamp) = (timestamp, timestamp);
+            if batch.count() == 0 {
+                (batch.header.base_timestamp, batch.header.max_timestamp) = (timestamp, timestamp);
             }
-            let head = Head {
-                timestamp_delta: timestamp - header.base_timestamp,
-                offset_delta: offset_delta.into(),
-            };
             let [key, value] =
                 [&record.key, &record.value].map(|field| field.as_ref().map(|it| &*it.0));
-            let encoded = records::NewRecord { head, key, value };
-            let size = encoded.encoded_bytes(NO_HEADERS);
-            if bytes.len().max(HEADER_BYTES) + size > BATCH_BYTES_MAX {
+            let next = records::NewRecord { head: batch.next_head(timestamp), key, value };
+            let size = next.encoded_bytes(NO_HEADERS);
+            if batch.bytes.len().max(HEADER_BYTES) + size > BATCH_BYTES_MAX {
                 let problem = "the records of one append exceed 64 MiB; split them";
                 return Err(Error::Invalid(problem.to_owned()));
             }
-            if offset_delta == 0 {
+            if batch.count() == 0 {
                 let likely = (size + 4).saturating_mul(expected).min(1 << 20).max(size);
-                bytes.reserve(HEADER_BYTES + likely);
-                bytes.resize(HEADER_BYTES, 0);
+                batch.bytes.reserve(HEADER_BYTES + likely);
+                batch.bytes.resize(HEADER_BYTES, 0);
             }
-            encoded.put_encoded(&mut bytes, NO_HEADERS);
-            header.max_timestamp = header.max_timestamp.max(timestamp);
-            (header.last_offset_delta, header.record_count) = (offset_delta, offset_delta + 1);
-            keyed_count += u32::from(key.is_some());
+            batch.put(&next);
         }
-        if let Some((start, body)) = bytes.split_first_chunk_mut() {
-            *start = header.seal(body);
+        Ok(batch)
+    }
+
+    pub(super) fn count(&self) -> u32 {
+        self.header.record_count.unsigned_abs()
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn next_head(&self, timestamp: i64) -> Head {
+        let timestamp_delta = timestamp - self.header.base_timestamp;
+        Head { timestamp_delta, offset_delta: self.header.record_count.into() }
+    }
+
+    fn put(&mut self, record: &records::NewRecord<'_>) {
+        record.put_encoded(&mut self.bytes, NO_HEADERS);
+        let header = &mut self.header;
+        let timestamp = header.base_timestamp + record.head.timestamp_delta;
+        header.max_timestamp = header.max_timestamp.max(timestamp);
+        header.last_offset_delta = header.record_count;
+        header.record_count += 1;
+        self.keyed_count += u32::from(record.key.is_some());
+    }
+
+    /// Adds the records of `other`. Neither may be empty.
+    pub(super) fn extend(&mut self, other: &Self) {
+        for record in records::each(&other.bytes[HEADER_BYTES..], other.header.record_count) {
+            let records::Record { head, key, value, .. } = record.expect("it was encoded here");
+            let head = self.next_head(other.header.base_timestamp + head.timestamp_delta);
+            self.put(&records::NewRecord { head, key, value });
         }
-        Ok(Self { bytes: bytes.into(), count: header.record_count.unsigned_abs(), keyed_count })
+    }
+
+    pub(super) fn seal(mut self) -> Bytes {
+        if let Some((start, body)) = self.bytes.split_first_chunk_mut() {
+            *start = self.header.seal(body);
+        }
+        self.bytes.into()
     }
 }

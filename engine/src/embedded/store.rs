@@ -77,6 +77,7 @@ impl Store {
         }
         std::fs::create_dir_all(&dir).map_err(failed)?;
         if !is_store(&dir) {
+            // Another process may have created the store since the first look.
             if format::exists(&dir) && !is_store(&dir) {
                 return Err(Error::BrokerDirectory(dir));
             }

@@ -115,6 +115,39 @@ fn appends_keep_their_order_even_if_their_futures_are_dropped_or_outlive_the_sto
 }
 
 #[test]
+fn appends_that_share_a_batch_keep_their_own_offsets_keys_and_timestamps() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir).unwrap();
+    let logs = ["a", "b"].map(|name| store.log(name).unwrap());
+    let at = |number: u64| SystemTime::UNIX_EPOCH + Duration::from_millis(number * 7919 % 1000);
+    let record = |number: u64| match number % 3 {
+        0 => NewRecord::new(number.to_string()).at(at(number)),
+        1 => NewRecord::keyed(number.to_string(), "v").at(at(number)),
+        _ => NewRecord::tombstone((number - 1).to_string()).at(at(number)),
+    };
+    let append = |pair: u64| {
+        logs.each_ref().map(|log| log.append_async([2 * pair, 2 * pair + 1].map(record)))
+    };
+    for (appends, pair) in Vec::from_iter((0..4000).map(append)).into_iter().zip(0..) {
+        assert!(appends.into_iter().all(|append| append.wait() == Ok(2 * pair..2 * pair + 2)));
+    }
+    for log in &logs {
+        let is_right = |(found, number): (Result<Record, Error>, u64)| {
+            let found = found.unwrap();
+            (found.offset(), found.timestamp(), found.key().is_none(), found.is_tombstone())
+                == (number, at(number), number % 3 == 0, number % 3 == 2)
+        };
+        assert_eq!(log.read(0).zip(0..).map(is_right).filter(|is_right| *is_right).count(), 8000);
+        assert_eq!(["4000", "7999"].map(|key| log.get(key).unwrap().is_some()), [false, true]);
+        assert_eq!(log.offset_at(at(321)), Ok(321), "the first with the highest timestamp");
+    }
+    store.close().unwrap();
+    let report =
+        jangbu_engine::inspect::Store::open(dir.path()).unwrap().verify(|_, _| ()).unwrap();
+    assert!(report.problems.is_empty() && report.entries < 8000, "{report:?}");
+}
+
+#[test]
 fn a_time_finds_the_first_record_at_or_after_it_within_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let log = Store::open(&dir).unwrap().log("timed").unwrap();
@@ -388,6 +421,7 @@ fn after_a_repair_lost_records_are_gaps_and_no_offset_is_used_twice() {
             matches!(&refused, Err(Error::Damaged(text)) if text.contains("inspect repair")),
             "{harm}"
         );
+        assert!(harm != "an SST file" || format!("{refused:?}").contains("damaged at offset"));
         jangbu_engine::inspect::repair(dir.path()).unwrap();
         Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap();
         let store = Store::open(&dir).unwrap();
