@@ -1,11 +1,12 @@
-//! Runs the same appends and scans on three engines, in turns, and prints a Markdown table.
+//! Runs the same appends and scans on several engines, in turns, and prints a Markdown table.
 //!
-//! Usage: `cargo run --release --example compare -- DIR [MIB] [ROUNDS] [FILTER]`
+//! Usage: `cargo run --release --example compare -- DIR [MIB] [ROUNDS] [LOAD] [ENGINE]`
 //!
 //! Every engine gets the same threads, the same writes and random data, syncs each write, and compresses nothing. An append pass ends
 //! after the engine's flush. A scan starts from a cold page cache, and verifies what it reads.
 
-mod jangbu;
+mod library;
+mod partitions;
 mod raft;
 mod rocks;
 
@@ -18,6 +19,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Entries repeat after about this much, but for their index.
 const POOL_BYTES: usize = 16 << 20;
+/// As many entries are read at once as make about this much.
+const READ_BYTES: usize = 1 << 20;
 /// A scan begins no further log after this long.
 const SCAN_TIME: Duration = Duration::from_secs(3);
 const WARM_UP_BYTES: usize = 32 << 20;
@@ -40,8 +43,12 @@ trait Subject: Sync {
 
 type Open = fn(&Path, u64) -> Result<Box<dyn Subject>>;
 
-const SUBJECTS: [(&str, Open); 3] =
-    [("jangbu", jangbu::open), ("raft-engine", raft::open), ("RocksDB", rocks::open)];
+const SUBJECTS: [(&str, Open); 4] = [
+    ("jangbu library", library::open),
+    ("jangbu partitions", partitions::open),
+    ("raft-engine", raft::open),
+    ("RocksDB", rocks::open),
+];
 
 struct Load {
     name: &'static str,
@@ -69,7 +76,7 @@ const LOADS: [Load; 4] = [
     },
     Load { name: "1 KiB, 2 logs", entry_bytes: 1 << 10, logs: 2, writers: 2, write_bytes: 2 << 20 },
     Load {
-        name: "1 KiB, 1,000 logs, small writes",
+        name: "1 KiB in small writes, 1,000 logs",
         entry_bytes: 1 << 10,
         logs: 1000,
         writers: 50,
@@ -77,28 +84,31 @@ const LOADS: [Load; 4] = [
     },
 ];
 
-/// MB/s, and CPU seconds per GB.
-type Figures = [f64; 2];
+/// MB/s, CPU seconds per GB, and bytes written to the disk per byte.
+type Figures = [f64; 3];
 
 fn main() -> Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let dir = Path::new(args.first().context("usage: compare DIR [MIB] [ROUNDS] [FILTER]")?);
+    let dir = Path::new(args.first().context("usage: compare DIR [MIB] [ROUNDS] [LOAD] [ENGINE]")?);
     let number =
         |at: usize, default| args.get(at).map_or(Ok(default), |text| text.parse::<usize>());
     let (bytes, rounds, pool) = (number(1, 512)? << 20, number(2, 3)?, random(POOL_BYTES));
     ensure!(rounds > 0, "ROUNDS must be at least 1");
+    let only = |at: usize, name: &str| args.get(at).is_none_or(|part| name.contains(part));
+    let subjects: Vec<_> = SUBJECTS.iter().filter(|(name, _)| only(4, name)).collect();
+    let names: Vec<_> = subjects.iter().map(|(name, _)| *name).collect();
     println!(
-        "| MB/s (CPU s/GB) | {} |\n|---|--:|--:|--:|",
-        SUBJECTS.map(|(name, _)| name).join(" | ")
+        "| MB/s (CPU s/GB, bytes written per byte) | {} |\n|---|{}",
+        names.join(" | "),
+        "--:|".repeat(names.len())
     );
-    for load in LOADS.iter().filter(|load| args.get(3).is_none_or(|part| load.name.contains(part)))
-    {
+    for load in LOADS.iter().filter(|load| only(3, load.name)) {
         // Each of its writes takes a share of a sync.
         let bytes = if load.write_bytes == load.entry_bytes { bytes / 4 } else { bytes };
-        let mut results = SUBJECTS.map(|_| Vec::new());
+        let mut results = vec![Vec::new(); subjects.len()];
         for round in 0..=rounds {
-            for at in (0..SUBJECTS.len()).map(|turn| (turn + round) % SUBJECTS.len()) {
-                let (name, open) = SUBJECTS[at];
+            for at in (0..subjects.len()).map(|turn| (turn + round) % subjects.len()) {
+                let (name, open) = *subjects[at];
                 eprintln!("{}, round {round} of {rounds}: {name}", load.name);
                 let passes =
                     load.run(dir, open, if round == 0 { WARM_UP_BYTES } else { bytes }, &pool)?;
@@ -106,12 +116,13 @@ fn main() -> Result<()> {
             }
         }
         for (at, pass) in ["Append", "Cold scan of"].into_iter().enumerate() {
-            let cells = results.each_ref().map(|rounds| {
-                let [rate, cpu] =
-                    [0, 1].map(|figure| median(rounds.iter().map(|passes| passes[at][figure])));
-                format!("{rate:.0} ({cpu:.1})")
+            let cells = results.iter().map(|rounds: &Vec<[Figures; 2]>| {
+                let [rate, cpu, written] =
+                    [0, 1, 2].map(|figure| median(rounds.iter().map(|passes| passes[at][figure])));
+                let written = if at == 0 { format!(", {written:.2}") } else { String::new() };
+                format!("{rate:.0} ({cpu:.1}{written})")
             });
-            println!("| {pass} {} | {} |", load.name, cells.join(" | "));
+            println!("| {pass} {} | {} |", load.name, Vec::from_iter(cells).join(" | "));
         }
     }
     Ok(())
@@ -181,9 +192,20 @@ impl Load {
 /// `work` returns how many bytes it has handled.
 fn measure(work: impl FnOnce() -> Result<u64>) -> Result<Figures> {
     let cpu = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
-    let (began, before) = (Instant::now(), cpu()?);
+    let (began, cpu_before, written_before) = (Instant::now(), cpu()?, written_bytes()?);
     let gb = work()? as f64 / 1e9;
-    Ok([gb * 1e3 / began.elapsed().as_secs_f64(), (cpu()? - before).as_secs_f64() / gb])
+    Ok([
+        gb * 1e3 / began.elapsed().as_secs_f64(),
+        (cpu()? - cpu_before).as_secs_f64() / gb,
+        (written_bytes()? - written_before) as f64 / 1e9 / gb,
+    ])
+}
+
+/// What this process has sent to the disk.
+fn written_bytes() -> Result<u64> {
+    let io = fs::read_to_string("/proc/self/io")?;
+    let bytes = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
+    Ok(bytes.context("/proc/self/io has no write_bytes")?.parse()?)
 }
 
 fn median(values: impl Iterator<Item = f64>) -> f64 {

@@ -6,10 +6,7 @@ use anyhow::Result;
 use protobuf::well_known_types::BytesValue;
 use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize};
 
-use super::{Entry, Subject};
-
-/// As many entries are fetched at once as make about this much.
-const READ_BYTES: usize = 1 << 20;
+use super::{Entry, READ_BYTES, Subject};
 
 struct Indexed;
 
