@@ -289,7 +289,8 @@ mod tests {
             store.log(name).unwrap().append(name).unwrap();
         }
         store.close().unwrap();
-        let engine = Engine::open(dir.path(), crate::Options::default(), Arc::new(|_| ())).unwrap();
+        let engine =
+            Engine::open(dir.path(), crate::options::Options::default(), Arc::new(|_| ())).unwrap();
         let opened = || engine.handle.logs.lock().values().flat_map(|it| &it.partition).count();
         let catalog = Catalog::load(&engine, false).unwrap();
         assert_eq!((catalog.names().len(), opened()), (3, 0));
