@@ -17,6 +17,7 @@ use super::losses;
 use super::options::LogOptions;
 use super::tail::Tail;
 use crate::encoding::keys::Tag;
+use crate::encoding::table::KeyIndex;
 use crate::error::Error as EngineError;
 use crate::ids::{Offset, PartitionId};
 use crate::log::handle::Handle;
@@ -64,6 +65,17 @@ impl OpenLog {
     fn save(&self, options: LogOptions) -> crate::error::Result<()> {
         log::wait(|done| self.partition.save_vote(options.encode(&self.name).into(), done))?;
         self.apply(options)
+    }
+
+    /// Turns the key index on, unless the log is empty, and returns whether it is on. A repair drops it, so a log without one may have keys.
+    pub(super) fn require_key_index(&self) -> crate::error::Result<bool> {
+        if self.partition.key_index() == KeyIndex::Off {
+            if self.partition.state().log_start_offset >= self.end() {
+                return Ok(false);
+            }
+            self.partition.set_keyed(true)?;
+        }
+        Ok(true)
     }
 
     /// The offset after the last synced record.

@@ -12,6 +12,7 @@ use super::catalog::OpenLog;
 use super::error::{Error, Result};
 use super::options::LogOptions;
 use super::store::Shared;
+use super::upkeep::report;
 use crate::clock::now_ms;
 use crate::encoding::table::{CleanRules, KeyIndex};
 use crate::ids::{Offset, PartitionId};
@@ -97,10 +98,12 @@ impl Cleaner {
     fn look(&mut self, shared: &Shared) {
         let earlier = std::mem::take(&mut self.tracked);
         for log in shared.catalog.open_logs() {
+            let is_compacted = log.options.lock().is_compacted;
+            if is_compacted {
+                report("starting a key index", log.require_key_index());
+            }
             let (id, index) = (log.partition.id(), log.partition.key_index());
-            if index == KeyIndex::Off
-                || (index == KeyIndex::Ready && !log.options.lock().is_compacted)
-            {
+            if index == KeyIndex::Off || (index == KeyIndex::Ready && !is_compacted) {
                 continue;
             }
             let tracked =

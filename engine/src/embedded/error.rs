@@ -69,7 +69,7 @@ impl Error {
             EngineError::Deleted(_) => Self::Deleted,
             EngineError::Closed => Self::Closed,
             EngineError::Lost { dir, reason } => Self::Damaged(format!(
-                "synced records are missing from {}: {reason}; {RECOVERY}",
+                "{} may lack synced records: {reason}; {RECOVERY}",
                 dir.display()
             )),
             EngineError::Corrupt { .. }

@@ -17,7 +17,7 @@ use super::record::{Batch, NewRecord, Record, unix_ms};
 use super::store::Running;
 use super::tail::Wait;
 use crate::encoding::records;
-use crate::encoding::table::{KeyIndex, KeyRecord};
+use crate::encoding::table::KeyRecord;
 use crate::ids::Offset;
 
 /// An ordered sequence of records, whose offsets count from 0. Clones share it, and any thread may use it.
@@ -156,9 +156,10 @@ impl Log {
 
     /// The newest record with this key, unless that is a tombstone or below [`Log::start`]. Works on any log, and may block on the disk.
     ///
+    /// In a log that began without keys, and after a repair, the first call reads the log to index it.
+    ///
     /// # Errors
-    /// [`Error::Damaged`], [`Error::Deleted`], [`Error::Closed`], [`Error::Io`]; [`Error::DiskFull`] while a log that began without
-    /// keys is being indexed.
+    /// [`Error::Damaged`], [`Error::Deleted`], [`Error::Closed`], [`Error::Io`]; [`Error::DiskFull`] while it is being indexed.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Record>> {
         let found = self.newest(key.as_ref())?.filter(|record| record.value.is_some());
         Ok(found.map(|KeyRecord { key, offset, timestamp, value, .. }| Record {
@@ -175,7 +176,7 @@ impl Log {
             .check_open()
             .and_then(|()| partition.partition.live().map(drop))
             .map_err(failed)?;
-        if partition.key_index() == KeyIndex::Off {
+        if !self.open.require_key_index().map_err(failed)? {
             return Ok(None);
         }
         while !cleaner::index_step(&self.open, &self.running.shared.budget)? {}

@@ -442,3 +442,21 @@ fn after_a_repair_lost_records_are_gaps_and_no_offset_is_used_twice() {
         assert_eq!(problems, [], "{harm}");
     }
 }
+
+#[test]
+fn keys_are_found_and_compacted_after_a_repair_has_dropped_their_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir).unwrap();
+    for name in ["plain", "compacted"] {
+        let records = ["old", "new"].map(|value| NewRecord::keyed("key", value));
+        store.log(name).unwrap().append_batch(records).unwrap();
+    }
+    store.flush().and_then(|()| store.close()).unwrap();
+    let current = std::fs::read_to_string(dir.path().join("store/CURRENT")).unwrap();
+    std::fs::remove_file(dir.path().join("store").join(current.trim())).unwrap();
+    jangbu_engine::inspect::repair(dir.path()).unwrap();
+    let store = Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap();
+    assert_eq!(store.log("plain").unwrap().get("key").unwrap().unwrap().value(), b"new");
+    let log = store.log_with("compacted", LogOptions::new().compacted(true)).unwrap();
+    eventually("it is compacted", || values(&log, 0) == [(1, "new".to_owned())]);
+}
