@@ -1,6 +1,7 @@
 //! A start after a crash writes only what was not flushed, and ignores what an earlier copy has left in its directory.
 
 use std::fs;
+use std::io::Read;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -123,10 +124,15 @@ fn released_segments_without_a_gap_make_up_for_a_manifest_that_lacks_the_end_of_
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     write(&engine, 0..100);
-    let mut copy = stable_files(&engine, dir.path());
+    // The checkpoint still writes to them, and then deletes them.
+    let held = segments(dir.path()).into_iter().map(|path| (fs::File::open(&path).unwrap(), path));
+    let held = Vec::from_iter(held);
     engine.flush().unwrap();
-    copy.extend(stable_files(&engine, dir.path()));
-    // That of `meta`, which follows that of the bucket.
+    let mut copy = stable_files(&engine, dir.path());
+    for (mut file, path) in held {
+        let bytes = copy.entry(path.strip_prefix(dir.path()).unwrap().to_owned()).or_default();
+        file.read_to_end(bytes).unwrap();
+    }
     cut_last_flush(&mut copy);
     assert_whole(directory(&copy).path(), 0..100);
 }
