@@ -15,8 +15,8 @@
 mod frames;
 mod placement;
 mod relocate;
+mod removal;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -29,15 +29,12 @@ use crate::encoding::entry::Epoch;
 use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::record;
-use crate::encoding::rows::{
-    self, AppendTimeRow, BucketState, PurgedRow, Segment, SparseRow, Truncated,
-};
-use crate::encoding::table::row::KeyRows;
+use crate::encoding::rows::{self, AppendTimeRow, BucketState, Segment, SparseRow};
 use crate::encoding::usage::UsageRow;
 use crate::error::{Error, Result};
-use crate::ids::{Index, Offset, PartitionId, Term};
+use crate::ids::{Index, PartitionId};
 use crate::options::RetentionClass;
-use crate::state::command::{Command, Home, Op, RowChange, SparseCut, StoredRecord};
+use crate::state::command::{Command, Home, Op, RowChange, StoredRecord};
 use crate::state::partition::Partition;
 use crate::store::db::{Db, Family};
 use crate::store::format;
@@ -55,8 +52,6 @@ const LATE_BYTES_MAX: usize = 64 << 10;
 const LATE_COMMANDS_MAX: usize = 32;
 /// What an append of one entry adds to a write batch beside the entry, about.
 const COMMAND_OVERHEAD: usize = 96;
-/// Up to this many keys are deleted one by one; a range deletion costs every later read a little.
-const POINT_DELETES_MAX: u64 = 256;
 
 /// Deletes `start..end`. An empty range is left out: RocksDB counts it when it is written and not when the log is
 /// recovered, so that a store would come back with fewer changes than its watermark states.
@@ -357,21 +352,20 @@ impl<'db> Writer<'db> {
         );
         let arranged = placement::arrange(commands);
         self.place(&arranged)?;
+        let has_relaxed = commands.iter().any(Command::is_relaxed);
         let route = match &*commands {
             [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] => {
                 self.relocate(partition, piece, self.placement.takes(command, partition))?
             }
             _ => {
                 let batch = self.build(&arranged)?;
-                let (begun, has_relaxed) =
-                    (Instant::now(), commands.iter().any(Command::is_relaxed));
+                let begun = Instant::now();
                 let route = self.commit(batch, has_relaxed, || before_sync(commands))?;
                 self.core.counters.group_write.observe_duration(begun.elapsed());
                 route
             }
         };
         // What no sync follows at once survives the process all the same.
-        let has_relaxed = commands.iter().any(Command::is_relaxed);
         if has_relaxed || route == Route::Frame || commands.iter().all(|it| it.done.is_none()) {
             self.db.write_journal(has_relaxed)?;
         }
@@ -545,22 +539,6 @@ impl<'db> Writer<'db> {
         }
     }
 
-    /// Deletes the key index rows of truncated entries, and records where they were.
-    fn truncate_keys(
-        &self,
-        id: PartitionId,
-        entered: &[KeyRows],
-        truncated: Option<&Truncated>,
-        batch: &mut WriteBatch,
-    ) {
-        if let Some(truncated) = truncated {
-            batch.put_cf(&self.meta, keys::one(Tag::Truncated, id), rows::truncated(truncated));
-        }
-        for (key, _) in entered.iter().flat_map(|rows| rows.iter()) {
-            batch.delete_cf(&self.keys, key);
-        }
-    }
-
     fn change_rows(&self, changes: &[RowChange], batch: &mut WriteBatch) {
         let family = |home: &Home| match home {
             Home::Meta => &self.meta,
@@ -655,153 +633,5 @@ impl<'db> Writer<'db> {
         let family = self.db.bucket(id).ok_or_else(missing)?;
         self.bucket = Some((id, Arc::clone(&family)));
         Ok(family)
-    }
-
-    fn truncate(
-        &mut self,
-        partition: &Partition,
-        from: Index,
-        to_last: Index,
-        batch: &mut WriteBatch,
-    ) -> Result<()> {
-        let end = Index(to_last.0.saturating_add(1));
-        for (segment, from, end) in partition.parts(from, end) {
-            let family = self.family(partition, segment.bucket, from)?;
-            if end.0 - from.0 > POINT_DELETES_MAX {
-                let range = (keys::data(partition.id, from), keys::data(partition.id, end));
-                delete_range(batch, &family, &range.0, &range.1);
-            } else {
-                for index in from.0..end.0 {
-                    batch.delete_cf(&family, keys::data(partition.id, Index(index)));
-                }
-            }
-        }
-        let mut segments = partition.segments.lock();
-        let count = segments.len();
-        while let Some(segment) = segments.pop_if(|segment| segment.first >= from) {
-            batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
-        }
-        // The bucket that is last now may have old copies of repaired entries, which a start would take for the end of the log.
-        if let Some(last) = segments.last().filter(|_| segments.len() < count) {
-            let family = self.family(partition, last.bucket, from)?;
-            delete_range(
-                batch,
-                &family,
-                &keys::data(partition.id, from),
-                &keys::data_end(partition.id),
-            );
-        }
-        Ok(())
-    }
-
-    /// Drops the segments and sparse rows behind a purge, but not those below `settled`. The last segment stays unless `all` entries
-    /// go: its bucket may get more of them.
-    fn purge(
-        &self,
-        partition: &Partition,
-        row: &PurgedRow,
-        all: bool,
-        settled: Offset,
-        batch: &mut WriteBatch,
-    ) {
-        self.put_purged(partition.id, row, batch);
-        let (start, end) =
-            (keys::sparse(partition.id, settled), keys::sparse(partition.id, row.next_offset));
-        delete_range(batch, &self.meta, &start, &end);
-        let mut segments = partition.segments.lock();
-        let begun = segments
-            .partition_point(|segment| segment.first.0 <= row.purged.index.0.saturating_add(1));
-        let dropped = if all { segments.len() } else { begun.saturating_sub(1) };
-        for segment in segments.drain(..dropped) {
-            batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
-        }
-    }
-
-    fn put_purged(&self, id: PartitionId, row: &PurgedRow, batch: &mut WriteBatch) {
-        batch.put_cf(&self.meta, keys::one(Tag::Purged, id), rows::purged(row));
-    }
-
-    fn delete_epochs(&self, id: PartitionId, epochs: &[Term], batch: &mut WriteBatch) {
-        for term in epochs {
-            batch.delete_cf(&self.meta, keys::epoch(id, *term));
-        }
-    }
-
-    /// Takes rows of the sparse index away, and puts the one behind the settled part back.
-    fn cut_sparse(
-        &self,
-        id: PartitionId,
-        cut: &SparseCut,
-        settled: Option<&SparseRow>,
-        batch: &mut WriteBatch,
-    ) {
-        match cut {
-            SparseCut::Points(offsets) => {
-                for offset in offsets {
-                    batch.delete_cf(&self.meta, keys::sparse(id, *offset));
-                }
-            }
-            SparseCut::From(offset) => {
-                let (start, end) = (keys::sparse(id, *offset), keys::sparse(id, Offset(i64::MAX)));
-                delete_range(batch, &self.meta, &start, &end);
-            }
-        }
-        if let Some(row) = settled {
-            batch.put_cf(&self.meta, keys::sparse(id, row.offset), rows::sparse(row));
-        }
-    }
-
-    /// Removes all entries, directory rows, sparse rows and append times. What was purged goes too where the next entries may be put:
-    /// their indexes may be lower, and an entry behind them would be taken for theirs.
-    fn clear(&mut self, partition: &Partition, batch: &mut WriteBatch) -> Result<()> {
-        let segments = std::mem::take(&mut *partition.segments.lock());
-        let mut buckets: BTreeSet<_> = self.core.buckets.lock().active().collect();
-        for segment in &segments {
-            buckets.insert(segment.bucket);
-            batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
-        }
-        let start = keys::data(partition.id, Index(0));
-        let end = keys::data_end(partition.id);
-        for bucket in buckets {
-            let family = self.family(partition, bucket, Index(0))?;
-            delete_range(batch, &family, &start, &end);
-        }
-        batch.delete_cf(&self.meta, keys::one(Tag::Savings, partition.id));
-        for tag in [Tag::Sparse, Tag::AppendTime] {
-            let (start, end) = keys::all(tag, partition.id);
-            delete_range(batch, &self.meta, &start, &end);
-        }
-        Ok(())
-    }
-
-    fn delete(&mut self, partition: &Partition, batch: &mut WriteBatch) -> Result<()> {
-        self.clear(partition, batch)?;
-        // The directory too: rows that did not decode are in no list.
-        for tag in [Tag::Epoch, Tag::Directory] {
-            let (start, end) = keys::all(tag, partition.id);
-            delete_range(batch, &self.meta, &start, &end);
-        }
-        let aborted = partition.state.lock().truncate_aborted(partition.id, Offset(0));
-        self.change_rows(aborted.as_slice(), batch);
-        if partition.state.lock().has_table() {
-            let (start, end) = keys::all_areas(partition.id);
-            delete_range(batch, &self.keys, &start, &end);
-            delete_range(batch, &self.compacted, &start, &end);
-        }
-        for tag in [
-            Tag::Partition,
-            Tag::Vote,
-            Tag::Committed,
-            Tag::Checkpoint,
-            Tag::Purged,
-            Tag::LogStart,
-            Tag::Table,
-            Tag::Truncated,
-            Tag::End,
-            Tag::Faults,
-        ] {
-            batch.delete_cf(&self.meta, keys::one(tag, partition.id));
-        }
-        Ok(())
     }
 }
