@@ -117,7 +117,7 @@ def compatibility() -> list[Step]:
 
 
 def delivery() -> list[Step]:
-    smoke = ["schemas", "transactions", "queues", "security", "http", "repair", "instructions"]
+    smoke = ["schemas", "transactions", "queues", "security", "http", "repair"]
     return [
         part("cluster demo", 'scripts/demo cluster_demo "$JANGBU"'),
         part("Debian package", 'scripts/test-deb "$JANGBU"'),
@@ -126,6 +126,7 @@ def delivery() -> list[Step]:
         part("older CPUs", 'scripts/test-cpu "$JANGBU"'),
         part("benchmark smoke test", 'benches/side-by-side/tests/smoke "$JANGBU"'),
         *(part(f"benchmark smoke test: {name}", BENCH.format(f"{name} --smoke")) for name in smoke),
+        part("instruction counts", BENCH.format("instructions --check")),
         part("a million aborted transactions", BENCH.format("aborts")),
         plan.RUSTDOC,
         plan.clippy("clippy without test hooks", "--package=jangbu-tools"),

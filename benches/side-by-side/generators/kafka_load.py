@@ -10,6 +10,7 @@ from generators.payloads.orders import zigzag
 from generators.sockets import TIMEOUT_SECONDS, connect, receive
 
 PRODUCE, FETCH, OFFSET_COMMIT, FIND_COORDINATOR, CREATE_TOPICS, DELETE_RECORDS, INIT_PRODUCER = 0, 1, 8, 10, 19, 21, 22
+FETCHED = struct.Struct(">ihqqii")  # what precedes the records of a partition in Fetch 4
 
 
 @functools.cache
@@ -56,10 +57,10 @@ def produce_request(topic: str, batches: Mapping[int, bytes]) -> bytes:
 
 def response(connection: socket.socket) -> bytes:
     def exactly(count: int) -> bytes:
-        data = b""
+        data = bytearray()
         while len(data) < count:
-            data += receive(connection, count - len(data))
-        return data
+            data += receive(connection, min(count - len(data), 1 << 20))
+        return bytes(data)
 
     return exactly(int.from_bytes(exactly(4)))
 
@@ -91,10 +92,10 @@ def fetch_request(topic: str, offsets: Sequence[int], bytes_max: int) -> bytes:
 
 def fetched(content: bytes, topic: str) -> Iterator[tuple[int, int]]:
     """The error code and the bytes of records of each partition in a Fetch 4 response."""
-    at, layout = 16 + len(text(topic)), struct.Struct(">ihqqii")
+    at = 16 + len(text(topic))
     while at < len(content):
-        _, code, _, _, _, size = layout.unpack_from(content, at)
-        at += layout.size + max(size, 0)
+        _, code, _, _, _, size = FETCHED.unpack_from(content, at)
+        at += FETCHED.size + max(size, 0)
         yield code, size
 
 
@@ -102,6 +103,22 @@ def fetch_all(connection: socket.socket, topic: str, prebuilt: bytes) -> None:
     connection.sendall(prebuilt)
     if any(code or size <= 0 for code, size in fetched(response(connection), topic)):
         raise RuntimeError(f"a fetch from {topic} failed or returned no records")
+
+
+def replay(connection: socket.socket, topic: str, ends: Sequence[int], bytes_max: int) -> None:
+    """Fetches the first partitions from their start to these end offsets."""
+    offsets = [0] * len(ends)
+    while offsets != list(ends):
+        connection.sendall(fetch_request(topic, offsets, bytes_max))
+        content, at = response(connection), 16 + len(text(topic))
+        for partition, (code, size) in enumerate(fetched(content, topic)):
+            if code:
+                raise RuntimeError(f"a fetch from {topic} failed with error code {code}")
+            at += FETCHED.size
+            end = at + max(size, 0)
+            while at < end:
+                base, length, last_delta = struct.unpack_from(">qi11xi", content, at)
+                offsets[partition], at = base + last_delta + 1, at + 12 + length
 
 
 def read_kafka(topic: str, connection: socket.socket) -> None:
@@ -125,7 +142,17 @@ def new_producer(port: int) -> int:
 
 
 def create_topics(port: int, topics: Sequence[str], partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
-    settings = struct.pack(">ihii", partitions, replicas, 0, len(configs))
+    create(port, topics, struct.pack(">ihi", partitions, replicas, 0), configs)
+
+
+def create_placed_topic(port: int, topic: str, partitions: int, on: Sequence[int], configs: Mapping[str, str]) -> None:
+    """Every partition has its replicas `on` these brokers, and prefers the first as its leader."""
+    placed = b"".join(struct.pack(f">ii{len(on)}i", each, len(on), *on) for each in range(partitions))
+    create(port, [topic], struct.pack(">ihi", -1, -1, partitions) + placed, configs)
+
+
+def create(port: int, topics: Sequence[str], placement: bytes, configs: Mapping[str, str]) -> None:
+    settings = placement + struct.pack(">i", len(configs))
     settings += b"".join(text(key) + text(value) for key, value in configs.items())
     body = struct.pack(">i", len(topics)) + b"".join(text(topic) + settings for topic in topics)
     response = call(port, CREATE_TOPICS, 4, body + struct.pack(">ib", 1000 * TIMEOUT_SECONDS, 0))

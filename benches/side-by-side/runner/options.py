@@ -92,8 +92,10 @@ QUEUES = [
     Option("--wait-ms", count, 10, "the longest wait of a fetch; Kafka is much slower with Java's default of 500"),
 ]
 INSTRUCTIONS = [
-    Option("--parts", some_of(list(instructions.SHAPES)), ",".join(instructions.SHAPES), "comma-separated", "1k"),
+    Option("--parts", some_of(instructions.PARTS), ",".join(instructions.PARTS), "comma-separated parts", "1k"),
     Option("--requests", count, 500, "requests of each kind", 20),
+    Option("--megabytes", count, 48, "replay: the size of each topic", 2),
+    Option("--check", None, False, "fail if a count is over a tenth above that in docs/benchmarks.md"),
     Option("--idle-seconds", positive, 5, "for how long the idle node is counted", 1),
     Option("--profiles", directory, None, "a directory that keeps the profiles, for callgrind_annotate"),
 ]
@@ -114,7 +116,7 @@ COMMANDS = {
     "space": Command(space, COMMON + SPACE, ["", "--parts written"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
     "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
-    "instructions": Command(instructions, COMMON + INSTRUCTIONS, ["", "--parts 1k --profiles /tmp --json"]),
+    "instructions": Command(instructions, COMMON + INSTRUCTIONS, ["--check", "--parts 1k --profiles /tmp --json"]),
     "page": Command(publish, [Option("raw", Path, None, "the run's JSON Lines file"), JSON], ["docs/charts/raw.jsonl"]),
 }
 

@@ -1,26 +1,26 @@
-"""Count the instructions that a node executes for a produce or fetch request, with callgrind.
+"""Count the instructions and system calls that a node executes for a request, with callgrind and strace.
 
-The counts include all threads and exclude the kernel. Unlike timings, they hardly depend on the machine's other load.
-One connection sends a request at a time, so each produce request has a sync of its own. Fetches read the tail.
+The counts include all threads, and instructions exclude the kernel. Unlike timings, they hardly depend on the machine.
+One connection sends a request at a time, so each produce request has a sync of its own.
 """
 
 import argparse
 import re
-import shutil
 import socket
-import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from brokers.cluster import ClusterSide
+from brokers.counted import Counted, Work, system_calls
 from brokers.jangbu import UNCOMPRESSED, Jangbu
 from brokers.launch import running
 from generators import kafka_load
 from generators.payloads import events
 from generators.sockets import connect
-from host.tools import progress, shell
+from host.tools import ROOT, progress, shell
 from reports.markdown import markdown
 from reports.stats import Row
 
@@ -38,89 +38,177 @@ SHAPES = {
     "zstd": Shape("a 16 kB batch, compressed before the sync", 1, 52, compresses=True),
     "keyed": Shape("18 batches of 1.2 kB", 18, 4),
 }
+PARTS = [*SHAPES, "follower", "replay", "calls"]
 WARM_UP = 20
 FETCH_BYTES = 1 << 20
-SETTLE_S = 3  # until the node has chosen how to compress a new bucket
+SETTLE_S = 3  # until the node has chosen how to compress a new bucket, and its groups have quiesced
 # At the default level, batches are compressed later, by work that follows the clock.
 BEFORE_SYNC = {"jangbu.storage.compression.level": "2"}
+PIPELINED = 5
+REPLAY_PARTITIONS = 12
+PUBLISHED = ROOT / "docs/benchmarks.md"
+GROWTH_MAX = 1.1
+
+Count = Callable[[Work, Path | None], tuple[int, float]]
 
 
-class Counted(Jangbu):
-    def command(self) -> list[str]:
-        options = ["--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes", f"--vgdb-prefix={self.directory}/vgdb"]
-        return ["valgrind", *options, f"--callgrind-out-file={self.directory}/profile", *super().command()]
+class Counter:
+    """Counts work, less what the node's timers would have executed anyway."""
 
-    def control(self, *words: str) -> None:
-        command = ["vgdb", f"--vgdb-prefix={self.directory}/vgdb", f"--pid={self.pid}", "--max-invoke-ms=0", *words]
-        subprocess.run(command, check=True, capture_output=True, timeout=120)
-
-    def count(self, work: Callable[[], object], kept: Path | None = None) -> tuple[int, float]:
-        """The instructions and seconds of `work`."""
-        self.control("zero")
-        began = time.monotonic()
-        work()
-        seconds = time.monotonic() - began
-        self.control("dump")
-        (profile,) = Path(self.directory).glob("profile.*")
-        total = re.search(r"^totals: (\d+)$", profile.read_text(errors="replace"), re.M)
-        if not total:
-            raise RuntimeError("callgrind wrote no total")
-        if kept:
-            shutil.copy(profile, kept)
-        profile.unlink()
-        return int(total[1]), seconds
-
-
-class Bench:
-    def __init__(self, options: argparse.Namespace, node: Counted, connection: socket.socket) -> None:
-        self.options, self.node, self.connection = options, node, connection
-        node.control("instrumentation", "on")
-        self.node.count(lambda: time.sleep(1))
-        idle, seconds = self.node.count(lambda: time.sleep(options.idle_seconds))
+    def __init__(self, options: argparse.Namespace, count: Count) -> None:
+        self.options, self.count = options, count
+        count(lambda: time.sleep(1), None)
+        idle, seconds = count(lambda: time.sleep(options.idle_seconds), None)
         self.idle_per_s = idle / seconds
 
-    def row(self, key: str, what: str, steps: Sequence[Callable[[], object]]) -> Row:
-        """Subtracts what the node's timers would have executed anyway."""
+    def total(self, key: str, work: Work) -> float:
+        total, seconds = self.count(work, self.options.profiles and Path(self.options.profiles, f"{key}.profile"))
+        return total - self.idle_per_s * seconds
+
+    def each(self, key: str, steps: Sequence[Work]) -> float:
         for step in steps[:WARM_UP]:
             step()
         time.sleep(SETTLE_S)
-        counted, kept = steps[WARM_UP:], self.options.profiles and Path(self.options.profiles, f"{key}.callgrind")
-        total, seconds = self.node.count(lambda: [step() for step in counted], kept)
-        instructions = round((total - self.idle_per_s * seconds) / len(counted))
-        progress(f"{what}: {instructions:,}")
-        return {"key": key, "what": what, "instructions": instructions, "requests": len(counted)}
+        return self.total(key, lambda: [step() for step in steps[WARM_UP:]]) / len(steps[WARM_UP:])
 
-    def shape(self, topic: str, shape: Shape) -> Iterator[Row]:
-        configs = BEFORE_SYNC if shape.compresses else UNCOMPRESSED
-        kafka_load.create_topics(self.node.port, [topic], shape.partitions, 1, configs)
-        producer, values = kafka_load.new_producer(self.node.port), events.stream()
-        partitions, numbers = range(shape.partitions), range(WARM_UP + self.options.requests)
 
-        def produce(number: int) -> Callable[[], object]:
-            records = [next(values) for _ in range(shape.records)]
-            batch = kafka_load.batch(records, producer, number * shape.records)
+def instrumented(options: argparse.Namespace, node: Counted) -> Counter:
+    node.control("instrumentation", "on")
+    return Counter(options, node.count)
+
+
+def row(key: str, what: str, count: float, unit: str = "instructions") -> Row:
+    rounded = round(count, 1) if count < 100 else round(count)
+    progress(f"{what}: {rounded:,}")
+    return {"key": key, "what": what, unit: rounded}
+
+
+def await_leaders(node: Jangbu, connection: socket.socket, topic: str, partitions: int) -> None:
+    def has_leaders() -> bool:
+        connection.sendall(kafka_load.fetch_request(topic, [0] * partitions, 1))
+        return not any(code for code, _ in kafka_load.fetched(kafka_load.response(connection), topic))
+
+    node.wait_until("it had leaders", has_leaders)
+
+
+def produce_requests(port: int, topic: str, shape: Shape, count: int) -> list[bytes]:
+    producer, values = kafka_load.new_producer(port), events.stream()
+
+    def request(number: int) -> bytes:
+        batch = kafka_load.batch([next(values) for _ in range(shape.records)], producer, number * shape.records)
+        return kafka_load.produce_request(topic, dict.fromkeys(range(shape.partitions), batch))
+
+    return [request(number) for number in range(count)]
+
+
+def produce_steps(node: Jangbu, connection: socket.socket, topic: str, shape: Shape, count: int) -> list[Work]:
+    await_leaders(node, connection, topic, shape.partitions)
+    requests = produce_requests(node.port, topic, shape, WARM_UP + count)
+    return [partial(kafka_load.produce_all, connection, topic, request) for request in requests]
+
+
+def leader(options: argparse.Namespace, work: str, topics: Sequence[str]) -> Iterator[Row]:
+    with running(Counted("jangbu", f"{work}/leader", options.jangbu)) as node, connect(node.port) as connection:
+        counter = instrumented(options, node)
+        for topic in topics:
+            shape = SHAPES[topic]
+            configs = BEFORE_SYNC if shape.compresses else UNCOMPRESSED
+            kafka_load.create_topics(node.port, [topic], shape.partitions, 1, configs)
+            steps = produce_steps(node, connection, topic, shape, options.requests)
+            yield row(f"produce-{topic}", f"Produce {shape.name}", counter.each(f"produce-{topic}", steps))
+            last = kafka_load.fetch_request(topic, [(len(steps) - 1) * shape.records] * shape.partitions, FETCH_BYTES)
+            fetches = [partial(kafka_load.fetch_all, connection, topic, last)] * len(steps)
+            yield row(f"tail-{topic}", f"Fetch {shape.name}", counter.each(f"tail-{topic}", fetches))
+
+
+def follower(options: argparse.Namespace, work: str) -> Iterator[Row]:
+    """With two replicas, every commit waits for the follower, so it cannot merge appends."""
+
+    def new_node(name: str, directory: str) -> Jangbu:
+        return (Counted if name.endswith("3") else Jangbu)(name, directory, options.jangbu)
+
+    with running(ClusterSide(new_node, "jangbu", f"{work}/follower")) as nodes:
+        first, counted = nodes.node(1), nodes.node(3)
+        assert isinstance(counted, Counted)
+        counter = instrumented(options, counted)
+        with connect(first.port) as connection:
+            for topic in ("1k", "keyed"):
+                shape = SHAPES[topic]
+                kafka_load.create_placed_topic(first.port, topic, shape.partitions, [1, 3], UNCOMPRESSED)
+                count = counter.each(f"follow-{topic}", produce_steps(first, connection, topic, shape, options.requests))
+                yield row(f"follow-{topic}", f"Follow {shape.name}", count)
+
+
+def fill(node: Jangbu, topic: str, megabytes: int) -> int:
+    """Writes as one idempotent producer does, a few batches for different partitions in each sync. Returns the end offset."""
+    shape, values = SHAPES[topic], events.stream()
+    batch = kafka_load.batch([next(values) for _ in range(shape.records)])
+    batches = megabytes * 10**6 // len(batch) // REPLAY_PARTITIONS
+    kafka_load.create_topics(node.port, [topic], REPLAY_PARTITIONS, 1, UNCOMPRESSED)
+    with connect(node.port) as connection:
+        await_leaders(node, connection, topic, REPLAY_PARTITIONS)
+        for number in range(0, batches * REPLAY_PARTITIONS, 4):
+            partitions = [(number + each) % REPLAY_PARTITIONS for each in range(4)]
             request = kafka_load.produce_request(topic, dict.fromkeys(partitions, batch))
-            return lambda: kafka_load.produce_all(self.connection, topic, request)
+            kafka_load.produce_all(connection, topic, request)
+    return batches * shape.records
 
-        self.node.wait_until("it had leaders", lambda: self.has_leaders(topic, shape))
-        yield self.row(f"produce-{topic}", f"Produce {shape.name}", [produce(number) for number in numbers])
-        last = kafka_load.fetch_request(topic, [numbers[-1] * shape.records for _ in partitions], FETCH_BYTES)
-        fetch = partial(kafka_load.fetch_all, self.connection, topic, last)
-        yield self.row(f"tail-{topic}", f"Fetch {shape.name}", [fetch] * len(numbers))
 
-    def has_leaders(self, topic: str, shape: Shape) -> bool:
-        request = kafka_load.fetch_request(topic, [0] * shape.partitions, 1)
-        self.connection.sendall(request)
-        return not any(code for code, _ in kafka_load.fetched(kafka_load.response(self.connection), topic))
+def replay(options: argparse.Namespace, work: str) -> Iterator[Row]:
+    """One consumer reads all partitions after a restart, which has emptied the node's caches."""
+    topics, directory = ("1k", "16k"), f"{work}/replay"
+    with running(Jangbu("jangbu", directory, options.jangbu)) as writer:
+        ends = [fill(writer, topic, options.megabytes) for topic in topics]
+        writer.stop()
+        with running(Counted("jangbu", directory, options.jangbu)) as node, connect(node.port) as connection:
+            counter = instrumented(options, node)
+            for topic, end in zip(topics, ends, strict=True):
+                read = partial(kafka_load.replay, connection, topic, [end] * REPLAY_PARTITIONS, FETCH_BYTES)
+                count = counter.total(f"replay-{topic}", read) / options.megabytes
+                yield row(f"replay-{topic}", f"Replay 1 MB from disk, each batch {topic.replace('k', ' kB')}", count)
+
+
+def calls(options: argparse.Namespace, work: str) -> Iterator[Row]:
+    topic = "16k"
+    with running(Jangbu("jangbu", f"{work}/calls", options.jangbu)) as node, connect(node.port) as connection:
+        kafka_load.create_topics(node.port, [topic], 1, 1, {})
+        await_leaders(node, connection, topic, 1)
+        requests = produce_requests(node.port, topic, SHAPES[topic], PIPELINED * (WARM_UP + options.requests // 2))
+
+        def commit(first: int) -> None:
+            connection.sendall(b"".join(requests[first : first + PIPELINED]))
+            for _ in range(PIPELINED):
+                kafka_load.read_kafka(topic, connection)
+
+        counter = Counter(options, partial(system_calls, node))
+        count = counter.each("calls", [partial(commit, first) for first in range(0, len(requests), PIPELINED)])
+        yield row("calls", "System calls for five pipelined requests of 16 kB", count, "system_calls")
+
+
+def count_of(result: Row) -> float:
+    return float(result.get("instructions") or result["system_calls"])
+
+
+def regressions(rows: Sequence[Row], page: str) -> list[str]:
+    """The counts that have grown too much beyond those in `page`."""
+    found = []
+    for result in rows:
+        cell = re.search(rf"^\| {re.escape(result['what'])} \| ([\d,.]+) \|", page, re.M)
+        if not cell:
+            found.append(f"{result['what']}: no count is published")
+        elif count_of(result) > GROWTH_MAX * float(cell[1].replace(",", "")):
+            found.append(f"{result['what']}: {count_of(result):,g}, up from {cell[1]}")
+    return found
 
 
 def measure(options: argparse.Namespace, work: str) -> Row:
-    shell("need valgrind valgrind")
-    with running(Counted("jangbu", f"{work}/jangbu", options.jangbu)) as node, connect(node.port) as connection:
-        bench = Bench(options, node, connection)
-        return {"rows": [row for topic in options.parts for row in bench.shape(topic, SHAPES[topic])]}
+    shell("need valgrind valgrind && need strace strace")
+    topics = [name for name in options.parts if name in SHAPES]
+    rows = list(leader(options, work, topics)) if topics else []
+    for part in (follower, replay, calls):
+        rows += part(options, work) if part.__name__ in options.parts else []
+    return {"rows": rows, "problems": "; ".join(regressions(rows, PUBLISHED.read_text()) if options.check else [])}
 
 
 def report(results: Row) -> Iterator[str]:
-    cells = [[row["what"], f"{row['instructions']:,}"] for row in results["rows"]]
-    yield markdown(["Request"], ["Instructions"], cells)
+    yield markdown(["Work"], ["Count"], [[each["what"], f"{count_of(each):,.10g}"] for each in results["rows"]])
