@@ -192,7 +192,7 @@ fn header(bytes: &[u8]) -> Result<(RecordHeader<'_>, &[u8]), Malformed> {
 }
 
 /// Bytes behind their length, which is -1 for none.
-#[inline]
+#[inline(always)]
 fn nullable(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     let (length, rest) = zigzag_varint(bytes, 5)?;
     if length == -1 {

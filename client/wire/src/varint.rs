@@ -16,12 +16,18 @@ pub enum Error {
 /// A varint of at most `bytes_max` bytes, 10 or less, and what follows it.
 #[inline]
 pub fn unsigned_varint(bytes: &[u8], bytes_max: usize) -> Option<(u64, &[u8])> {
-    // Most are one byte long.
-    if let Some((first, rest)) = bytes.split_first()
-        && *first < 0x80
-    {
-        return Some((u64::from(*first), rest));
+    match *bytes {
+        [low @ ..0x80, ref rest @ ..] => Some((low.into(), rest)),
+        [low, high @ ..0x80, ref rest @ ..] if bytes_max > 1 => {
+            Some((u64::from(low & 0x7f) | u64::from(high) << 7, rest))
+        }
+        _ => long_varint(bytes, bytes_max),
     }
+}
+
+/// Not inlined, so that the callers of [`unsigned_varint`] can inline its short cases.
+#[inline(never)]
+fn long_varint(bytes: &[u8], bytes_max: usize) -> Option<(u64, &[u8])> {
     let mut value = 0_u64;
     for (i, byte) in bytes.iter().take(bytes_max).enumerate() {
         value |= u64::from(byte & 0x7f).checked_shl(u32::try_from(7 * i).ok()?)?;

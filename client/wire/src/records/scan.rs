@@ -133,7 +133,7 @@ fn walk(
 /// ```text
 /// length | attributes (1) | timestamp delta | offset delta | key | value | header count | { name | value }
 /// ```
-#[inline]
+#[inline(always)]
 fn contiguous(chunk: &[u8]) -> Option<(Outline, &[u8])> {
     let (length, rest) = zigzag_varint(chunk, INT_BYTES)?;
     let (record, after) = rest.split_at_checked(usize::try_from(length).ok()?)?;
