@@ -290,10 +290,11 @@ impl Engine {
     /// Empties the caches of batches and of the key indexes, for a process that is short of memory. No I/O.
     pub fn clear_caches(&self) {
         let core = &self.handle.core;
+        core.read_cache.clear();
         if let Ok(db) = core.read() {
             db.clear_key_cache();
+            db.payloads.release_memory();
         }
-        core.read_cache.clear();
         core.evict_to(0);
     }
 
@@ -304,8 +305,8 @@ impl Engine {
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn release_memory(&self) -> Result<()> {
         let core = &self.handle.core;
-        core.read()?.payloads.release_memory();
         core.read_cache.clear();
+        core.read()?.payloads.release_memory();
         if core.read()?.is_worth_flushing(core.sizes.small_table_bytes() / 16) {
             return self.rest();
         }

@@ -39,7 +39,7 @@ pub use log::shared_read::Cached;
 pub use log::size::LogSize;
 pub use maintenance::active_segment::ActiveSegment;
 pub use maintenance::compacted::{CompactedRange, CompactedRepair};
-pub use maintenance::compression::BackgroundCompression;
+pub use maintenance::compression::{BackgroundCompression, start_flush_threads};
 pub use maintenance::scrub::Checksum;
 pub use maintenance::scrub::files::{FileDamage, FileStep, SstFile};
 pub use maintenance::space::{EngineSpace, ReclaimRules};

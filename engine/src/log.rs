@@ -17,6 +17,7 @@ pub(crate) mod handle;
 pub(crate) mod locate;
 pub(crate) mod logs;
 mod positions;
+mod prefetch;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod restore;
@@ -24,6 +25,7 @@ pub(crate) mod shared_read;
 pub(crate) mod size;
 pub(crate) mod table;
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -31,7 +33,7 @@ use bytes::Bytes;
 
 use self::aborted::transactional_data;
 use self::handle::Handle;
-use self::read::{Walk, Want};
+use self::read::{Deferred, Walk, Want};
 use crate::encoding::entry::{Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::record::Head;
@@ -104,11 +106,10 @@ impl PartitionLog {
     ) -> Result<()> {
         let invalid = |reason| Error::InvalidAppend { partition: self.id(), reason };
         let keyed = self.partition.live()?.table.keyed;
-        let prepared: Vec<Prepared> = entries
-            .into_iter()
-            .map(|entry| Prepared::new(entry, keyed))
-            .collect::<std::result::Result<_, _>>()
-            .map_err(invalid)?;
+        let mut prepared = Vec::with_capacity(entries.len());
+        for entry in entries {
+            prepared.push(Prepared::new(entry, keyed).map_err(invalid)?);
+        }
         retry(WRITE_RETRY_MAX, || self.totals())?;
         let bytes = prepared.iter().map(Prepared::bytes).sum();
         self.note_change();
@@ -350,7 +351,7 @@ impl PartitionLog {
             let mut budget = Budget::new(bytes_max);
             let (mut settled, next) = self.read_settled(from, until, &mut budget)?;
             let Some(next) = next else { return Ok(settled) };
-            let behind = self.read_behind(next, until, budget)?;
+            let behind = self.read_behind(next, until, budget, None)?;
             // What was settled meanwhile may have been purged, and would lie in neither.
             let is_whole = self.partition.live()?.table.settled <= next;
             match (settled.is_empty(), is_whole) {
@@ -376,13 +377,19 @@ impl PartitionLog {
         }
     }
 
-    /// Batches behind the settled part.
-    fn read_behind(&self, from: Offset, until: Offset, left: Budget) -> Result<Vec<Entry>> {
+    /// Batches behind the settled part; see [`Walk::deferred`].
+    fn read_behind(
+        &self,
+        from: Offset,
+        until: Offset,
+        left: Budget,
+        deferred: Option<&RefCell<Vec<Deferred>>>,
+    ) -> Result<Vec<Entry>> {
         loop {
             let bytes_max = left.left;
             let Some(start) = self.start(from, until, bytes_max)? else { return Ok(Vec::new()) };
             let mut budget = left.clone();
-            let walk = self.walk(start.generation, start.bytes).over_gaps();
+            let walk = Walk { deferred, ..self.walk(start.generation, start.bytes).over_gaps() };
             let taken = walk.run(start.index, start.end, |head| {
                 if head.kind != EntryKind::Batch || head.next_offset() <= from {
                     Want::Skip

@@ -4,7 +4,7 @@ pub(crate) mod bucket;
 pub(crate) mod carve;
 pub(crate) mod clock;
 pub(crate) mod compression;
-mod cores;
+pub(crate) mod cores;
 pub(crate) mod corrupt;
 pub(crate) mod db;
 pub(crate) mod descriptors;

@@ -39,7 +39,11 @@ pub(crate) struct EndRow {
 
 impl EndRow {
     pub(crate) fn encode(self) -> Vec<u8> {
-        join([self.next.0, self.offset.0.cast_unsigned()])
+        join(self.words())
+    }
+
+    pub(crate) fn words(self) -> [u64; 2] {
+        [self.next.0, self.offset.0.cast_unsigned()]
     }
 
     pub(crate) fn decode(value: &[u8]) -> Option<Self> {

@@ -144,9 +144,14 @@ pub(crate) fn data_index(id: PartitionId, key: &[u8]) -> Option<Index> {
 /// The key of a row of which a partition has one.
 pub(crate) fn one(tag: Tag, id: PartitionId) -> Vec<u8> {
     let mut key = Vec::with_capacity(13);
-    key.push(tag as u8);
-    key.extend_from_slice(&id.0.to_be_bytes());
+    key.extend_from_slice(&of_log(tag, id));
     key
+}
+
+/// The same without an allocation.
+pub(crate) fn of_log(tag: Tag, id: PartitionId) -> [u8; 5] {
+    let [a, b, c, d] = id.0.to_be_bytes();
+    [tag as u8, a, b, c, d]
 }
 
 /// The key of a row of which a partition has many.
@@ -201,9 +206,7 @@ pub(crate) fn partition(key: &[u8]) -> Option<PartitionId> {
 
 /// The key of a bucket row.
 pub(crate) fn bucket(id: BucketId) -> Vec<u8> {
-    let mut key = vec![Tag::Bucket as u8, id.class.0];
-    key.extend_from_slice(&id.seq.to_be_bytes());
-    key
+    [&[Tag::Bucket as u8, id.class.0][..], &id.seq.to_be_bytes()].concat()
 }
 
 /// The key of the row of a bucket's payload file.

@@ -256,7 +256,11 @@ fn batch_agrees(head: &Head, payload: &[u8]) -> bool {
 }
 
 fn checksum(id: PartitionId, index: Index, kind: EntryKind, header: &[u8], payload: &[u8]) -> u32 {
-    let crc = crc32c::crc32c_append(crc32c::crc32c(header), &keys::data(id, index));
+    // In one piece, because a call costs more than these few bytes.
+    let mut covered = [0; CRC_AT + keys::DATA_KEY_BYTES];
+    covered[..CRC_AT].copy_from_slice(header);
+    covered[CRC_AT..].copy_from_slice(&keys::data(id, index));
+    let crc = crc32c::crc32c(&covered);
     let has_own_crc = kind == EntryKind::Batch && header.first() != Some(&EXTERNAL);
     if has_own_crc { crc } else { crc32c::crc32c_append(crc, payload) }
 }

@@ -255,9 +255,14 @@ fn from_earlier(words: [u64; 14]) -> [u64; 17] {
 /// A row that is bytes of the caller's.
 pub(crate) fn opaque(bytes: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + bytes.len());
-    value.push(VERSION);
-    value.extend_from_slice(bytes);
+    put_opaque(&mut value, bytes);
     value
+}
+
+/// Appends [`opaque`] to `out`.
+pub(crate) fn put_opaque(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.push(VERSION);
+    out.extend_from_slice(bytes);
 }
 
 /// The caller's bytes in a row made by [`opaque`].
@@ -450,11 +455,13 @@ pub(crate) fn decode_savings(value: &[u8]) -> Option<Savings> {
 
 pub(crate) fn join<const N: usize>(words: [u64; N]) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + 8 * N);
-    value.push(VERSION);
-    for word in words {
-        value.extend_from_slice(&word.to_be_bytes());
-    }
+    put_words(&mut value, words);
     value
+}
+
+/// Appends [`join`] to `out`.
+pub(crate) fn put_words<const N: usize>(out: &mut Vec<u8>, words: [u64; N]) {
+    put_opaque(out, words.map(u64::to_be_bytes).as_flattened());
 }
 
 pub(crate) fn words<const N: usize>(value: &[u8]) -> Option<[u64; N]> {

@@ -7,9 +7,10 @@
 //!
 //! Not here: where a read best begins and ends (`sparse.rs`).
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
 use crate::encoding::keys::BucketId;
@@ -56,6 +57,16 @@ pub(crate) struct Walk<'a> {
     pub(crate) fills_cache: bool,
     /// Whether a run of lost rows is offered as one head (`locate.rs`). It then fails the read only if it is taken.
     pub(crate) offers_gaps: bool,
+    /// Set for a prefetch, which gets empty payloads for the batches in payload files, and their pointers here. Its inline batches
+    /// share allocations.
+    pub(crate) deferred: Option<&'a RefCell<Vec<Deferred>>>,
+}
+
+/// A batch that is yet to be read from a payload file.
+pub(crate) struct Deferred {
+    pub(crate) index: Index,
+    pub(crate) bucket: BucketId,
+    pub(crate) pointer: Pointer,
 }
 
 /// Whether a read goes on behind what it has seen.
@@ -73,6 +84,36 @@ struct Unread {
     pointers: Vec<Pointer>,
 }
 
+/// Copies batches into shared allocations, which grow with the read so that at most half is unused.
+struct Copies {
+    free: BytesMut,
+    copied_bytes: usize,
+    /// Beyond this, each batch gets its own.
+    expected_bytes: usize,
+}
+
+impl Copies {
+    const ALLOCATION_BYTES_MAX: usize = 256 << 10;
+
+    fn new(expected_bytes: usize) -> Self {
+        Self { free: BytesMut::new(), copied_bytes: 0, expected_bytes }
+    }
+
+    fn of(&mut self, batch: &[u8]) -> Bytes {
+        let left = self.expected_bytes.saturating_sub(self.copied_bytes);
+        let allocation = left.min(self.copied_bytes).min(Self::ALLOCATION_BYTES_MAX);
+        self.copied_bytes += batch.len();
+        if self.free.capacity() < batch.len() {
+            if allocation < 4 * batch.len() {
+                return Bytes::copy_from_slice(batch);
+            }
+            self.free = BytesMut::with_capacity(allocation);
+        }
+        self.free.extend_from_slice(batch);
+        self.free.split().freeze()
+    }
+}
+
 impl<'a> Walk<'a> {
     pub(crate) fn new(
         core: &'a Core,
@@ -88,6 +129,7 @@ impl<'a> Walk<'a> {
             uses_caches: true,
             fills_cache: true,
             offers_gaps: false,
+            deferred: None,
         }
     }
 
@@ -237,6 +279,13 @@ impl<'a> Walk<'a> {
         if unread.places.is_empty() {
             return Ok(());
         }
+        if let Some(deferred) = self.deferred {
+            let batches = unread.places.iter().zip(unread.pointers.iter().cloned());
+            let defer =
+                |(at, pointer): (&usize, _)| Deferred { index: taken[*at].index, bucket, pointer };
+            deferred.borrow_mut().extend(batches.map(defer));
+            return Ok(());
+        }
         let mut filled = 0;
         let read = self.payload_file(db, bucket).and_then(|file| {
             file.batches(&unread.pointers, |batch| {
@@ -262,6 +311,7 @@ impl<'a> Walk<'a> {
         (taken, unread): (&mut Vec<Entry>, &mut Unread),
     ) -> Result<Next> {
         let mut rows = Rows::new(self, db, segment.bucket, range.clone());
+        let mut copies = Copies::new(if self.deferred.is_some() { self.bytes } else { 0 });
         for index in (range.start.0..range.end.0).map(Index) {
             let Some(head) = rows.advance()?.filter(|head| head.index == index) else {
                 let what = format!("entry (missing from {})", segment.bucket.family());
@@ -273,7 +323,7 @@ impl<'a> Walk<'a> {
                     (Body::Inline(_), _) if rows.is_suspect() => {
                         Bytes::copy_from_slice(kept(&head, part, &rows.payload(&head)?))
                     }
-                    (Body::Inline(stored), _) => Bytes::copy_from_slice(kept(&head, part, stored)),
+                    (Body::Inline(stored), _) => copies.of(kept(&head, part, stored)),
                     (Body::External(pointer), PayloadPart::Header) => {
                         Bytes::copy_from_slice(&pointer.header)
                     }

@@ -4,7 +4,7 @@
 //! come from verified reads, and are used only in the version of the log that held before and after that read. Truncation, purge,
 //! reset, compaction, a change of faults, repair, giving up and deletion each end a version; the log start is checked on every read.
 //!
-//! Not here: eviction (`state/read_cache.rs`), coalescing concurrent misses and choosing what to prefetch (the server).
+//! Not here: eviction (`state/read_cache.rs`), prefetching (`prefetch.rs`), coalescing concurrent misses and choosing what to prefetch (the server).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -128,27 +128,13 @@ impl PartitionLog {
         Some(from)
     }
 
-    /// Reads batches into the read cache, where they stay until they are served, or for two seconds at least. The caller limits
-    /// [`PartitionLog::prefetched_bytes`].
-    ///
-    /// # Errors
-    /// As [`PartitionLog::read`].
-    pub fn prefetch(&self, from: Offset, until: Offset, bytes_max: usize) -> Result<()> {
-        let version = self.version(&*self.partition.live()?);
-        if self.handle.core.read_cache.get(version, from).is_none() {
-            let run = Arc::new(self.read(from, until, bytes_max)?);
-            self.keep(version, from, &run, true);
-        }
-        Ok(())
-    }
-
     /// The bytes that all logs of the engine have prefetched and not yet served.
     #[must_use]
     pub fn prefetched_bytes(&self) -> usize {
         self.handle.core.read_cache.bytes().0
     }
 
-    fn version(&self, state: &State) -> Version {
+    pub(super) fn version(&self, state: &State) -> Version {
         // Each of them only grows.
         let changes = state.generation + state.table_epoch + state.revision;
         Version { log: self.partition.serial, changes }
@@ -198,7 +184,13 @@ impl PartitionLog {
     }
 
     /// Caches `run` and returns true, if the log is still in the version in which the read began.
-    fn keep(&self, version: Version, from: Offset, run: &Run, is_prefetched: bool) -> bool {
+    pub(super) fn keep(
+        &self,
+        version: Version,
+        from: Offset,
+        run: &Run,
+        is_prefetched: bool,
+    ) -> bool {
         let is_current = self.version(&self.partition.state.lock()) == version;
         if is_current {
             self.handle.core.read_cache.insert(version, from, Arc::clone(run), is_prefetched);

@@ -10,6 +10,7 @@ use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::options::RetentionClass;
 use crate::store::compression::Trend;
+use crate::store::cores::flush_threads_max;
 
 /// What the engine compresses of the logs that [allow it](PartitionLog::set_compression).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,5 +85,13 @@ impl Engine {
             db.compress_blocks(*class, &open, trend.shrinks && !is_deferred);
         }
         Ok(())
+    }
+}
+
+/// Starts the threads that flush and compress for all engines of this process, unless an engine has done so. They inherit the
+/// priority of the calling thread.
+pub fn start_flush_threads() {
+    if let Ok(mut env) = rocksdb::Env::new() {
+        env.set_high_priority_background_threads(i32::try_from(flush_threads_max()).unwrap_or(2));
     }
 }

@@ -42,8 +42,10 @@ const LOG_TARGET: &str = "jangbu_server::resources::disk";
 pub const PERIOD: Duration = Duration::from_millis(250);
 /// ... and while a writer waits for room.
 pub const RETRY: Duration = Duration::from_millis(10);
-/// Writers check at most this often whether another program has filled the disk.
+/// Writers check at most this often whether another program has filled the disk, ...
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// ... and this often while their own writes need no free space.
+const OVERWRITE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a step of background work waits for room.
 pub const STEP_PATIENCE: Duration = Duration::from_millis(200);
 const STEP_BYTES_MIN: u64 = 4 << 10;
@@ -287,7 +289,9 @@ impl Budget {
 
     /// Releases ballast if another program has filled the disk since the last measurement. Cheap enough for every write.
     pub fn check(&self) {
-        if !self.checks.is_due(CHECK_INTERVAL) {
+        let overwrites = |engine: &Engine| engine.handle.core.overwrites.load(Ordering::Relaxed);
+        let overwrites = self.engine.as_ref().is_some_and(overwrites);
+        if !self.checks.is_due(if overwrites { OVERWRITE_CHECK_INTERVAL } else { CHECK_INTERVAL }) {
             return;
         }
         let Ok(found) = (self.volume)(&self.dir) else { return };

@@ -2,6 +2,7 @@
 //!
 //! Histograms only count what has finished, so they cannot show a disk that hangs. This also counts what is in progress.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use jangbu_panics::sync::Mutex;
@@ -16,11 +17,16 @@ pub(crate) struct Latency(Mutex<(Duration, Option<Instant>)>);
 impl Latency {
     /// Runs and times one operation.
     pub(crate) fn measure<T>(&self, operation: impl FnOnce() -> T) -> T {
+        self.time(operation).0
+    }
+
+    /// The same, and returns its start and end too.
+    pub(crate) fn time<T>(&self, operation: impl FnOnce() -> T) -> (T, Range<Instant>) {
         let begun = Instant::now();
         self.0.lock().1 = Some(begun);
-        let result = operation();
-        *self.0.lock() = (begun.elapsed(), None);
-        result
+        let (result, ended) = (operation(), Instant::now());
+        *self.0.lock() = (ended - begun, None);
+        (result, begun..ended)
     }
 
     /// The duration of the last operation, or the age of the current one if that is greater.

@@ -34,6 +34,8 @@ pub(crate) struct Partition {
     pub(crate) is_changed: AtomicBool,
     /// Whether a relocation is in the journal and not yet in `segments`.
     pub(crate) is_relocating: AtomicBool,
+    /// Whether the last prefetch found its batches among those of other logs in a payload file.
+    pub(crate) is_interleaved: AtomicBool,
     pub(crate) state: Mutex<State>,
     /// Which bucket holds which entries, oldest first.
     pub(crate) segments: Mutex<Vec<Segment>>,
@@ -98,6 +100,7 @@ impl Partition {
             replica: replica.into(),
             is_changed: AtomicBool::new(false),
             is_relocating: AtomicBool::new(false),
+            is_interleaved: AtomicBool::new(false),
             class,
             state,
             segments,

@@ -171,6 +171,10 @@ impl ReadCache {
         self.change(|runs| runs.bytes_max = bytes_max);
     }
 
+    pub(crate) fn limit(&self) -> usize {
+        self.0.lock().bytes_max
+    }
+
     /// The bytes of prefetched runs, and of served ones.
     pub(crate) fn bytes(&self) -> (usize, usize) {
         self.change(|runs| (runs.prefetched.bytes, runs.served.bytes))

@@ -11,3 +11,7 @@ static COUNT: LazyLock<usize> =
 pub(crate) fn scaled(base: usize) -> usize {
     base * (*COUNT).clamp(4, 16) / 4
 }
+
+pub(crate) fn flush_threads_max() -> usize {
+    scaled(2)
+}

@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use jangbu_panics::sync::Mutex;
 
@@ -54,6 +54,8 @@ pub(crate) struct Journal {
     state: Mutex<State>,
     /// The size of the files, for readers that must not wait for a write.
     known_bytes: AtomicU64,
+    /// See [`Journal::has_prefilled_room`].
+    has_prefilled_room: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -128,6 +130,7 @@ impl Journal {
             durable_needed: AtomicU64::new(0),
             state: Mutex::new(state),
             known_bytes: AtomicU64::new(0),
+            has_prefilled_room: AtomicBool::new(false),
         };
         journal.sync()?;
         journal.sync_directory()?;
@@ -176,6 +179,8 @@ impl Journal {
         let mut state = self.state.lock();
         state.tail.write()?;
         self.known_bytes.store(state.bytes(), Ordering::Relaxed);
+        let has_room = state.tail.end() < state.tail.segment.prefilled_bytes / 2;
+        self.has_prefilled_room.store(has_room || !state.spares.is_empty(), Ordering::Relaxed);
         state.syncs += 1;
         state.buffered_syncs_left = state.buffered_syncs_left.saturating_sub(1);
         state.tail.is_buffered = state.buffered_syncs_left > 0;
@@ -270,6 +275,11 @@ impl Journal {
     pub(crate) fn is_prefilled(&self) -> bool {
         let state = self.state.lock();
         !state.spares.is_empty() || state.tail.segment.prefilled_bytes > 0
+    }
+
+    /// Whether there was a spare, or half of the active one, at the last sync.
+    pub(crate) fn has_prefilled_room(&self) -> bool {
+        self.has_prefilled_room.load(Ordering::Relaxed)
     }
 
     /// Deletes the spares, which may hold old records. The next one is prefilled once the store is busy again.

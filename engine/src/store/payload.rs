@@ -13,6 +13,7 @@
 pub(crate) mod buffer;
 pub(crate) mod frame;
 pub(crate) mod holes;
+mod joint;
 pub(crate) mod recovery;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use jangbu_panics::sync::Mutex;
 use rustix::fs::OFlags;
 
 use self::buffer::{BLOCK_BYTES, Buffers};
+use self::joint::Lender;
 use crate::encoding::at_rest;
 use crate::encoding::keys::BucketId;
 use crate::encoding::record::{Pointer, stated_bytes};
@@ -43,6 +45,8 @@ const REQUEST_BYTES_MAX: usize = 512 << 10;
 const GAP_BYTES_MAX: u64 = 16 << 10;
 /// A shorter request costs less through the page cache, whose readahead also brings in the neighbors of other partitions.
 const DIRECT_BYTES_MIN: usize = 32 << 10;
+/// Shorter runs are worth reading together with those of other logs.
+const RUN_BYTES_MIN: usize = 256 << 10;
 /// With its alignment, this fits a buffer on the heap.
 const AHEAD_BYTES: usize = 60 << 10;
 
@@ -55,15 +59,22 @@ pub(crate) struct Payloads {
     holes_free_space: AtomicBool,
     sizes: Mutex<BTreeMap<BucketId, u64>>,
     buffers: Buffers,
+    lender: Lender,
 }
 
 impl Payloads {
     /// Lists the payload files of `data_dir`, and changes nothing.
     pub(crate) fn open(data_dir: &Path, is_direct: bool) -> Result<Self, Error> {
-        let (sizes, buffers) = Default::default();
+        let (sizes, buffers, lender) = Default::default();
         let holes_free_space = holes::free_space_in(data_dir).into();
-        let payloads =
-            Self { data_dir: data_dir.to_owned(), is_direct, holes_free_space, sizes, buffers };
+        let payloads = Self {
+            data_dir: data_dir.to_owned(),
+            is_direct,
+            holes_free_space,
+            sizes,
+            buffers,
+            lender,
+        };
         match payloads.list() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 let reason = format!("{DIRECTORY}: {error}");
@@ -175,21 +186,18 @@ impl Payloads {
     /// Opens a bucket's file for one read of the log.
     pub(crate) fn reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
         let file = self.options().read(true).open(self.path(bucket))?;
-        Ok(Reader { file, buffers: &self.buffers, may_switch: self.is_direct })
+        Ok(Reader { file, payloads: self, may_switch: self.is_direct })
     }
 
     /// As [`Payloads::reader`], past the page cache even if direct I/O is off.
     pub(crate) fn uncached_reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
-        Ok(Reader {
-            file: open_uncached(&self.path(bucket))?,
-            buffers: &self.buffers,
-            may_switch: false,
-        })
+        Ok(Reader { file: open_uncached(&self.path(bucket))?, payloads: self, may_switch: false })
     }
 
     /// Frees the read buffers that are not in use.
     pub(crate) fn release_memory(&self) {
         self.buffers.release();
+        self.lender.release();
     }
 }
 
@@ -197,7 +205,7 @@ impl Payloads {
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     file: File,
-    buffers: &'a Buffers,
+    payloads: &'a Payloads,
     /// Whether the file is open for direct I/O, which [`Reader::batches`] may turn off.
     may_switch: bool,
 }
@@ -283,7 +291,7 @@ impl Reader<'_> {
         let start = first.position - first.position % BLOCK_BYTES as u64;
         let offset = |position| usize::try_from(position - start).unwrap_or(0);
         let (needed, mut batches) = (offset(last.end()), Vec::with_capacity(run.len()));
-        self.buffers.with(needed.next_multiple_of(BLOCK_BYTES), |blocks| {
+        self.payloads.buffers.with(needed.next_multiple_of(BLOCK_BYTES), |blocks| {
             read_at_least(&self.file, blocks, start, needed)?;
             let stored = run.iter().map(|at| &blocks[offset(at.position)..offset(at.end())]);
             batches.extend(stored.map(Bytes::copy_from_slice));
@@ -298,7 +306,7 @@ impl Reader<'_> {
         let mut at = position - skipped as u64;
         let request_bytes = (skipped + bytes).next_multiple_of(BLOCK_BYTES).min(REQUEST_BYTES_MAX);
         let mut out = Vec::with_capacity(bytes);
-        self.buffers.with(request_bytes, |buffer| {
+        self.payloads.buffers.with(request_bytes, |buffer| {
             while out.len() < bytes {
                 let needed = (skipped + bytes - out.len()).min(buffer.len());
                 let blocks = &mut buffer[..needed.next_multiple_of(BLOCK_BYTES)];
@@ -338,11 +346,21 @@ fn adjacent(pointers: &[Pointer]) -> usize {
     1 + pointers.windows(2).take_while(joins).count()
 }
 
+/// Whether uncompressed batches of one log lie in short runs, so that other logs are likely to have those between them.
+pub(crate) fn are_interleaved(pointers: &[Pointer]) -> bool {
+    let is_gap = |pair: &&[Pointer]| pair[1].position > pair[0].end() + GAP_BYTES_MAX;
+    let gaps = pointers.windows(2).filter(is_gap).count();
+    gaps * RUN_BYTES_MIN > pointers.iter().map(|at| at.bytes).sum()
+        && !pointers.iter().any(is_compressed)
+}
+
+fn is_compressed(pointer: &Pointer) -> bool {
+    stated_bytes(&pointer.header).is_some_and(|bytes| bytes > pointer.bytes)
+}
+
 /// Filling the page cache costs several times the CPU of a large direct read. That pays for short requests, and for batches that
 /// are compressed at rest, whose decompression costs more still.
 fn suits_page_cache(run: &[Pointer]) -> bool {
-    let is_compressed =
-        |at: &Pointer| stated_bytes(&at.header).is_some_and(|bytes| bytes > at.bytes);
     run.iter().map(|at| at.bytes).sum::<usize>() < DIRECT_BYTES_MIN || run.iter().all(is_compressed)
 }
 

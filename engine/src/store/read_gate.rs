@@ -11,6 +11,7 @@
 //! Not here: how many bytes that is on this disk, and how long reads pause if they still slow syncs down (`read_pace.rs`).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -73,14 +74,14 @@ impl Default for ReadGate {
 impl ReadGate {
     /// Notes that the sync of a frame has ended. Its duration depends on its size, so it says nothing about reads.
     pub(crate) fn synced(&self) {
-        self.expect_sync();
+        self.expect_sync(Instant::now());
         self.line.lock().pace.relax();
     }
 
     /// Notes that a sync of the WAL has ended.
-    pub(crate) fn wal_synced(&self, begun: Instant) {
-        self.expect_sync();
-        let (now, mut line) = (Instant::now(), self.line.lock());
+    pub(crate) fn wal_synced(&self, Range { start: begun, end: now }: Range<Instant>) {
+        self.expect_sync(now);
+        let mut line = self.line.lock();
         // Never true on a single thread, so a simulated node does not sleep.
         let is_reading = line.bytes > 0 && line.paused_until < Some(now);
         let overlaps_read = is_reading || line.read_at > Some(begun);
@@ -103,8 +104,8 @@ impl ReadGate {
         }
     }
 
-    fn expect_sync(&self) {
-        self.synced_nanos.store(nanos(self.opened.elapsed()).max(1), Ordering::Relaxed);
+    fn expect_sync(&self, now: Instant) {
+        self.synced_nanos.store(nanos(now - self.opened).max(1), Ordering::Relaxed);
     }
 
     /// Waits until a read may begin that has the disk read `bytes` at a time; 0 is a look-up of one entry.

@@ -1,6 +1,8 @@
-//! Decodes a RocksDB write batch from a WAL file or a frame. RocksDB's own iterator stops at a range delete.
+//! The encoding of a RocksDB write batch. RocksDB's own iterator stops at a range delete, and its encoder costs ten times as much.
 //!
 //! Source: `db/write_batch.cc`.
+
+use jangbu_wire::varint::put_varint;
 
 use crate::encoding::entry::EntryKind;
 use crate::encoding::record::{self, Body, Head};
@@ -13,6 +15,7 @@ pub(crate) const HEADER_BYTES: usize = 12;
 const SMALL_BYTES: usize = record::RECORD_HEADER_BYTES + batch::HEADER_BYTES;
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
+const LOG_DATA: u8 = 3;
 const DELETE_IN_FAMILY: u8 = 4;
 const PUT_IN_FAMILY: u8 = 5;
 const DELETE_RANGE_IN_FAMILY: u8 = 14;
@@ -24,6 +27,54 @@ pub(crate) struct Put<'a> {
     pub(crate) family: u64,
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
+}
+
+/// Encoded operations, without the header of a batch.
+#[derive(Debug, Default)]
+pub(crate) struct Operations {
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+impl Operations {
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
+    /// `family` is the id of a column family other than `default`.
+    pub(crate) fn put(&mut self, family: u64, key: &[u8], value: &[u8]) {
+        self.bytes.push(PUT_IN_FAMILY);
+        self.put_number(family);
+        self.put_prefixed(key);
+        self.put_prefixed(value);
+        self.count += 1;
+    }
+
+    /// Adds bytes that take no sequence number, and that replay ignores.
+    pub(crate) fn put_log_data(&mut self, data: &[u8]) {
+        self.bytes.push(LOG_DATA);
+        self.put_prefixed(data);
+    }
+
+    fn put_number(&mut self, number: u64) {
+        match u8::try_from(number) {
+            Ok(byte @ ..0x80) => self.bytes.push(byte),
+            _ => put_varint(&mut self.bytes, number),
+        }
+    }
+
+    fn put_prefixed(&mut self, bytes: &[u8]) {
+        self.put_number(bytes.len() as u64);
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// The start of a batch of `count` operations.
@@ -131,4 +182,27 @@ pub(crate) fn entry(key: &[u8], value: &[u8]) -> Option<(PartitionId, Head)> {
 pub(crate) fn compacted(key: &[u8], value: &[u8]) -> Option<(keys::Area, Head)> {
     let (area, last) = (keys::Area::of(key)?, keys::settled_offset(key)?);
     Some((area, record::decode(area.id, crate::ids::Index(last.0.cast_unsigned()), value).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::{DB, WriteBatch};
+
+    use super::*;
+
+    #[test]
+    fn operations_are_encoded_as_rocksdb_does() {
+        let (dir, mut options) = (tempfile::tempdir().unwrap(), rocksdb::Options::default());
+        options.create_if_missing(true);
+        options.create_missing_column_families(true);
+        let db = DB::open_cf(&options, dir.path(), ["first"]).unwrap();
+        let (mut own, mut expected) = (Operations::default(), WriteBatch::default());
+        for value in [0, 127, 128, 20_000].map(|bytes| vec![7; bytes]) {
+            own.put(1, b"key", &value);
+            own.put_log_data(&value);
+            expected.put_cf(&db.cf_handle("first").unwrap(), b"key", &value);
+            expected.put_log_data(&value);
+        }
+        assert_eq!([&header(0, own.count()), own.bytes()].concat(), expected.data());
+    }
 }

@@ -76,6 +76,8 @@ pub(crate) struct Core {
     pub(crate) uses_payload_files: AtomicBool,
     /// Whether appends complete before RocksDB has them.
     pub(crate) completes_early: AtomicBool,
+    /// Whether the last group needed no free space, and another like it would not either.
+    pub(crate) overwrites: AtomicBool,
     /// See `log/positions.rs`.
     pub(crate) changed_logs: Mutex<std::collections::BTreeSet<crate::ids::PartitionId>>,
     /// Log threads that have not ended.
@@ -163,6 +165,7 @@ impl Core {
             unapplied: Unapplied::default(),
             checkpoints: Checkpoints::default(),
             completes_early: AtomicBool::new(false),
+            overwrites: AtomicBool::new(false),
             changed_logs: Mutex::default(),
             running: AtomicUsize::new(0),
             room: Room::new(options.queue_bytes_max),

@@ -64,7 +64,11 @@ impl Drop for Hold {
         }
         IS_HELD.set(false);
         // Fails only while the thread's locals are being destroyed.
-        let Ok(mut deferred) = DEFERRED.try_with(RefCell::take) else { return };
+        let take = |all: &RefCell<Vec<Waker>>| {
+            let is_empty = all.borrow().is_empty();
+            (!is_empty).then(|| all.take())
+        };
+        let Ok(Some(mut deferred)) = DEFERRED.try_with(take) else { return };
         deferred.drain(..).for_each(Waker::wake);
         DEFERRED.set(deferred);
     }

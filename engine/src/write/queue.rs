@@ -71,6 +71,7 @@ impl<T> Inner<T> {
     fn take(&mut self, count: usize) -> Vec<T> {
         if count == self.items.len() {
             (self.delayed_bytes, self.is_urgent) = (0, false);
+            return std::mem::replace(&mut self.items, VecDeque::with_capacity(count)).into();
         }
         self.items.drain(..count).collect()
     }

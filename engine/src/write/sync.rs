@@ -18,13 +18,10 @@ pub(crate) fn sync(core: &Core, db: &Db) -> Result<()> {
     if let Some(error) = core.failure() {
         return Err(error);
     }
-    let begun = Instant::now();
-    if let Err(error) = core.sync_latency.measure(|| db.sync()) {
-        core.fail(&error);
-        return Err(error);
-    }
-    core.counters.sync.observe_duration(begun.elapsed());
-    core.read_gate.wal_synced(begun);
+    let (result, time) = core.sync_latency.time(|| db.sync());
+    result.inspect_err(|error| core.fail(error))?;
+    core.counters.sync.observe_duration(time.end - time.start);
+    core.read_gate.wal_synced(time);
     core.checkpoints.observe(db);
     Ok(())
 }

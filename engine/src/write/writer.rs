@@ -17,6 +17,7 @@ mod placement;
 mod relocate;
 mod removal;
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -114,6 +115,8 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
         result.is_err() || db.is_durable_through(writer.last_logged),
         "a command completes only once it is durable"
     );
+    let overwrites = route == Route::Journal && db.overwrites_journal();
+    core.overwrites.store(overwrites, Ordering::Relaxed);
     drop(writer);
     drop(db);
     // While these are completed the next ones are synced.
@@ -163,7 +166,9 @@ fn latecomers(core: &Core, turn: &Turn<'_, Command>) -> Vec<Command> {
             && !waiting.iter().any(|it| matches!(it.op, Op::Relocate(_)) || awaits_relocation(it))
             && !(may_upgrade && waiting.iter().any(frames::may_need_format_5))
     });
-    observe_wait(core, &late);
+    if !late.is_empty() {
+        observe_wait(core, &late);
+    }
     late
 }
 
@@ -284,10 +289,8 @@ fn answer_relaxed(core: &Core, commands: &mut [Command]) {
 struct Writer<'db> {
     core: &'db Core,
     db: &'db Db,
-    meta: Family<'db>,
-    keys: Family<'db>,
-    compacted: Family<'db>,
-    node: Family<'db>,
+    /// As [`Db::others`]. Most groups need none of them.
+    others: OnceCell<[Family<'db>; 4]>,
     /// The bucket written last: looking up a family takes a lock and a string.
     bucket: Option<(BucketId, Family<'db>)>,
     /// Where the batches of the current group go.
@@ -302,22 +305,22 @@ struct Writer<'db> {
 
 impl<'db> Writer<'db> {
     fn new(core: &'db Core, db: &'db Db) -> Self {
-        let [meta, keys, compacted, node] = db.others();
-        let (bucket, placement, contents, bookkeeping, effects) = Default::default();
-        Self {
-            core,
-            db,
-            meta,
-            keys,
-            compacted,
-            node,
-            bucket,
-            placement,
-            contents,
-            bookkeeping,
-            effects,
-            last_logged: 0,
+        let (others, bucket, placement, contents, bookkeeping, effects) = Default::default();
+        Self { core, db, others, bucket, placement, contents, bookkeeping, effects, last_logged: 0 }
+    }
+
+    fn home(&self, home: Home) -> &Family<'db> {
+        let [meta, keys, compacted, node] = self.others.get_or_init(|| self.db.others());
+        match home {
+            Home::Meta => meta,
+            Home::Keys => keys,
+            Home::Compacted => compacted,
+            Home::Node => node,
         }
+    }
+
+    fn meta(&self) -> &Family<'db> {
+        self.home(Home::Meta)
     }
 
     /// Logs commands as one group, and answers those that need not wait for the sync.
@@ -388,6 +391,7 @@ impl<'db> Writer<'db> {
         let bytes = bytes_of(commands.iter().copied()) + commands.len() * COMMAND_OVERHEAD;
         let framed_bytes = self.placement.bytes;
         let mut batch = WriteBatch::with_capacity_bytes(bytes - framed_bytes + (1 << 10));
+        self.bookkeeping.reserve(commands.len());
         for commands in placement::by_log(commands) {
             commands.iter().try_for_each(|command| self.add(command, &mut batch))?;
             if let Some(Command { partition: Some(partition), op, .. }) = commands.last() {
@@ -405,7 +409,7 @@ impl<'db> Writer<'db> {
     fn add(&mut self, command: &Command, batch: &mut WriteBatch) -> Result<()> {
         let partition = command.partition.as_ref();
         match (&command.op, partition) {
-            (Op::Node { key, value }, _) => batch.put_cf(&self.node, key, value),
+            (Op::Node { key, value }, _) => batch.put_cf(self.home(Home::Node), key, value),
             (Op::Barrier | Op::Faults, _) => {}
             (Op::Relocate(_), _) => unreachable!("a relocation is a write group of its own"),
             (Op::Bucket { id, to }, _) => self.change_bucket(*id, *to, batch),
@@ -422,11 +426,11 @@ impl<'db> Writer<'db> {
                 self.append(partition, records, is_framed, batch)?;
                 if let Some(savings) = savings {
                     let key = keys::one(Tag::Savings, partition.id);
-                    batch.put_cf(&self.meta, key, rows::savings(*savings));
+                    batch.put_cf(self.meta(), key, rows::savings(*savings));
                 }
                 if let Some(committed) = committed {
-                    let key = keys::one(Tag::Committed, partition.id);
-                    self.bookkeeping.set(&key, rows::opaque(committed));
+                    let key = keys::of_log(Tag::Committed, partition.id);
+                    self.bookkeeping.set_with(&key, |out| rows::put_opaque(out, committed));
                 }
                 self.put_indexes(partition.id, epochs, sparse, append_time.as_ref(), batch);
             }
@@ -449,7 +453,7 @@ impl<'db> Writer<'db> {
                 self.change_rows(deletes, batch);
                 if let Some(start) = log_start {
                     let key = keys::one(Tag::LogStart, partition.id);
-                    batch.put_cf(&self.meta, key, rows::offset(*start));
+                    batch.put_cf(self.meta(), key, rows::offset(*start));
                 }
                 self.truncate(partition, *from, *to_last, batch)?;
                 self.delete_epochs(partition.id, epochs, batch);
@@ -464,7 +468,7 @@ impl<'db> Writer<'db> {
                 self.delete_epochs(partition.id, epochs, batch);
                 self.put_purged(partition.id, row, batch);
                 let start = rows::offset(*log_start);
-                batch.put_cf(&self.meta, keys::one(Tag::LogStart, partition.id), start);
+                batch.put_cf(self.meta(), keys::one(Tag::LogStart, partition.id), start);
                 self.change_rows(table, batch);
             }
             (Op::Delete, Some(partition)) => self.delete(partition, batch)?,
@@ -475,11 +479,15 @@ impl<'db> Writer<'db> {
 
     /// Keeps the rows of a log's end and faults in step with `op`.
     fn track(&mut self, partition: &Partition, op: &Op, batch: &mut WriteBatch) {
-        let key = |tag| keys::one(tag, partition.id);
+        let key = |tag| keys::of_log(tag, partition.id);
         match op {
-            Op::Append { end, .. } => return self.bookkeeping.set(&key(Tag::End), end.encode()),
+            Op::Append { end, .. } => {
+                let encode = |out: &mut Vec<u8>| rows::put_words(out, end.words());
+                return self.bookkeeping.set_with(&key(Tag::End), encode);
+            }
             Op::Truncate { from, end, .. } => {
-                self.bookkeeping.set(&key(Tag::End), EndRow { next: *from, offset: *end }.encode());
+                let end = EndRow { next: *from, offset: *end };
+                self.bookkeeping.set(&key(Tag::End), &end.encode());
             }
             Op::Delete => {
                 self.bookkeeping.supersede(&key(Tag::End));
@@ -495,7 +503,7 @@ impl<'db> Writer<'db> {
         self.effects.flushes.extend(buckets.change(id, to, self.db, batch));
         self.bookkeeping.supersede(&keys::usage(id));
         if let Some(row) = buckets.usage_row(id) {
-            batch.put_cf(&self.meta, keys::usage(id), row);
+            batch.put_cf(self.meta(), keys::usage(id), row);
         }
         if to.is_none() {
             self.bookkeeping.supersede(&keys::payload_file(id));
@@ -505,17 +513,17 @@ impl<'db> Writer<'db> {
     fn put_usage(&mut self, id: BucketId, usage: UsageRow, batch: &mut WriteBatch) {
         let set =
             |known: &mut UsageRow| *known = UsageRow { is_damaged: known.is_damaged, ..usage };
-        batch.put_cf(&self.meta, keys::usage(id), self.core.buckets.lock().change_usage(id, set));
+        batch.put_cf(self.meta(), keys::usage(id), self.core.buckets.lock().change_usage(id, set));
         self.bookkeeping.supersede(&keys::usage(id));
     }
 
     fn put_row(&mut self, key: &[u8], value: &[u8], batch: &mut WriteBatch) {
-        batch.put_cf(&self.meta, key, value);
+        batch.put_cf(self.meta(), key, value);
         if key.starts_with(&[Tag::End as u8]) || key.starts_with(&[Tag::Committed as u8]) {
             self.bookkeeping.supersede(key);
         }
         if key == [Tag::Checkpoint as u8, 0, 0, 0, 0] {
-            batch.put_cf(&self.node, keys::node(keys::CHECKPOINT_COPY), value);
+            batch.put_cf(self.home(Home::Node), keys::node(keys::CHECKPOINT_COPY), value);
         }
     }
 
@@ -529,23 +537,18 @@ impl<'db> Writer<'db> {
         batch: &mut WriteBatch,
     ) {
         for row in epochs {
-            batch.put_cf(&self.meta, keys::epoch(id, row.term), rows::epoch(row));
+            batch.put_cf(self.meta(), keys::epoch(id, row.term), rows::epoch(row));
         }
         for row in sparse {
-            batch.put_cf(&self.meta, keys::sparse(id, row.offset), rows::sparse(row));
+            batch.put_cf(self.meta(), keys::sparse(id, row.offset), rows::sparse(row));
         }
         if let Some(row) = append_time {
-            batch.put_cf(&self.meta, keys::append_time(id, row.first), rows::append_time(row));
+            batch.put_cf(self.meta(), keys::append_time(id, row.first), rows::append_time(row));
         }
     }
 
     fn change_rows(&self, changes: &[RowChange], batch: &mut WriteBatch) {
-        let family = |home: &Home| match home {
-            Home::Meta => &self.meta,
-            Home::Node => &self.node,
-            Home::Keys => &self.keys,
-            Home::Compacted => &self.compacted,
-        };
+        let family = |home: &Home| self.home(*home);
         for change in changes {
             match change {
                 RowChange::Put { home, key, value } => batch.put_cf(family(home), key, value),
@@ -555,7 +558,7 @@ impl<'db> Writer<'db> {
                 }
                 RowChange::Enter(rows) => {
                     for (key, value) in rows.iter() {
-                        batch.put_cf(&self.keys, key, value);
+                        batch.put_cf(self.home(Home::Keys), key, value);
                     }
                 }
             }
@@ -579,7 +582,7 @@ impl<'db> Writer<'db> {
         for record in records {
             self.put_entry((partition, record), (bucket, &family), is_framed, batch)?;
             for (key, value) in record.rows.iter() {
-                batch.put_cf(&self.keys, key, value);
+                batch.put_cf(self.home(Home::Keys), key, value);
             }
         }
         let saved: usize = records.iter().map(|record| record::saved_bytes(&record.value)).sum();
@@ -620,7 +623,7 @@ impl<'db> Writer<'db> {
         };
         segments.push(segment);
         let key = keys::directory(partition.id, first.index);
-        batch.put_cf(&self.meta, key, rows::segment(&segment));
+        batch.put_cf(self.meta(), key, rows::segment(&segment));
     }
 
     fn family(&mut self, partition: &Partition, id: BucketId, at: Index) -> Result<Family<'db>> {

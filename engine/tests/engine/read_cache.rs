@@ -70,6 +70,56 @@ fn the_cache_grows_only_with_reuse_and_shrinks_without_it() {
     assert_eq!(log.prefetched_bytes(), 0);
 }
 
+/// Six logs that append a batch in turn, so that no two of one log are neighbors in the payload file.
+fn interleaved(engine: &Engine) -> Vec<(PartitionLog, Offset, Offset, usize)> {
+    let reads: Vec<_> = (1..=6).map(|id| (log(engine, id), Offset(0), END, 2 * MIB)).collect();
+    for at in 0..20 {
+        for (log, ..) in &reads {
+            let bytes = LARGE + 100 * log.id().0 as usize + usize::try_from(at).unwrap();
+            append(log, vec![batch_entry(at, 1, 1, bytes)]);
+        }
+    }
+    engine.rest().unwrap();
+    reads
+}
+
+fn cached_run(log: &PartitionLog) -> Vec<Entry> {
+    (0..).map_while(|from| hit(log, from)?.pop()).collect()
+}
+
+#[test]
+fn logs_that_are_prefetched_together_get_their_own_batches() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
+    let reads = interleaved(&engine);
+    assert!(reads.iter().all(|(log, ..)| hit(log, 0).is_none() && !log.is_interleaved()));
+    PartitionLog::prefetch_together(&reads);
+    for (log, ..) in &reads {
+        assert!(log.is_interleaved());
+        let expected = log.read(Offset(0), END, 2 * MIB).unwrap();
+        assert!(expected.len() == 20 && cached_run(log) == expected, "log {}", log.id());
+    }
+}
+
+#[test]
+fn a_joint_prefetch_ends_a_run_before_a_damaged_batch_and_no_other_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
+    let reads = interleaved(&engine);
+    let batch = reads[2].0.read(Offset(7), END, 1).unwrap().remove(0);
+    for path in payload_files(dir.path()) {
+        let bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(100).position(|at| at == &batch.payload[..100]) {
+            let file = File::options().write(true).open(path).unwrap();
+            file.write_all_at(&[!bytes[at + 5000]], at as u64 + 5000).unwrap();
+        }
+    }
+    PartitionLog::prefetch_together(&reads);
+    let lengths: Vec<_> = reads.iter().map(|(log, ..)| cached_run(log).len()).collect();
+    assert_eq!(lengths, [20, 20, 7, 20, 20, 20]);
+    reads[2].0.prefetch(Offset(7), END, MIB).unwrap_err();
+}
+
 struct Case {
     engine: Engine,
     dir: TempDir,

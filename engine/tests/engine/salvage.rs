@@ -19,7 +19,7 @@ use crate::damage::{
     Files, directory, files, is_of, maintain, rng, seeds, served, stable_files, write,
 };
 use crate::fixture::{
-    PowerCut, append, batch_entry, durable, indexes, log, open, payload_files, small,
+    PowerCut, append, append_lazily, batch_entry, durable, indexes, log, open, payload_files, small,
 };
 use crate::keyed::Read;
 
@@ -382,4 +382,14 @@ fn an_engine_that_stops_for_damage_is_checked_at_its_next_start() {
     assert!(engine.close().is_err() && awaits_salvage(dir.path()));
     assert_eq!(start(dir.path(), true).unwrap().forgotten().unwrap(), None);
     assert!(!awaits_salvage(dir.path()));
+}
+
+#[test]
+fn a_start_with_enough_logs_for_several_threads_finds_each_as_it_was() {
+    let (dir, ids) = (tempfile::tempdir().unwrap(), 1..=600);
+    let engine = start(dir.path(), true).unwrap();
+    ids.clone().for_each(|id| append_lazily(&log(&engine, id), vec![batch_entry(0, 1, id, 100)]));
+    engine.close().unwrap();
+    let engine = start(dir.path(), true).unwrap();
+    ids.for_each(|id| assert_eq!(log(&engine, id).state().end_offset.0, i64::from(id)));
 }

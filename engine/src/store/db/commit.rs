@@ -4,6 +4,7 @@
 //! flush must not get ahead of what recovery replays.
 
 use std::collections::VecDeque;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
@@ -16,39 +17,38 @@ use crate::encoding::{keys, rows};
 use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::journal::{Boundary, Journal};
-use crate::store::write_batch::{HEADER_BYTES, NO_OPERATION, header};
+use crate::store::write_batch::{HEADER_BYTES, NO_OPERATION, Operations, header, puts};
 
 /// The node value that every opening writes: the number of the last change it found.
 const OPENED: &str = "opened";
 /// Up to this size, copying a batch costs less than a second write to RocksDB.
-const COPIED_BYTES_MAX: usize = 16 << 10;
+const COPIED_BYTES_MAX: usize = 8 << 10;
 
 /// One write batch of the journal, in two parts.
-#[derive(Default)]
 pub(crate) struct Batch {
     /// What RocksDB needs at once.
     pub(crate) rows: WriteBatch,
     /// What it gets only at checkpoints, and the stamp. Replay of frames starts from these rows, so those of a frame must not be
     /// flushed before the journal is synced.
-    pub(crate) bookkeeping: WriteBatch,
+    pub(crate) bookkeeping: Operations,
 }
 
 impl Batch {
     pub(crate) fn of(rows: WriteBatch) -> Self {
-        Self { rows, ..Self::default() }
+        Self { rows, bookkeeping: Operations::default() }
     }
 
     /// The number of its operations.
     pub(crate) fn count(&self) -> usize {
-        self.rows.len() + self.bookkeeping.len()
+        self.rows.len() + self.bookkeeping.count()
     }
 
     fn operations(&self) -> [&[u8]; 2] {
-        [&self.rows, &self.bookkeeping].map(|part| &part.data()[HEADER_BYTES..])
+        [&self.rows.data()[HEADER_BYTES..], self.bookkeeping.bytes()]
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.rows.size_in_bytes() + self.bookkeeping.size_in_bytes() - HEADER_BYTES
+        self.rows.size_in_bytes() + self.bookkeeping.bytes().len()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -58,7 +58,7 @@ impl Batch {
 
     /// Gives RocksDB the rows, and empty operations that take the sequence numbers of the rest.
     fn apply(self, db: &DB) -> std::result::Result<(), rocksdb::Error> {
-        let left_out = self.bookkeeping.len();
+        let left_out = self.bookkeeping.count();
         let write_padded = |count, operations: &[u8]| {
             let bytes = HEADER_BYTES + operations.len() + left_out * NO_OPERATION.len();
             let mut batch = Vec::with_capacity(bytes);
@@ -85,6 +85,8 @@ struct Logged {
 /// The journal of a node's store, and the batches in it that RocksDB lacks.
 pub(super) struct Commits {
     journal: Journal,
+    /// RocksDB's id of `meta`.
+    meta_id: u64,
     synced: AtomicU64,
     logged: Mutex<VecDeque<Logged>>,
     /// Held while a batch is applied. After an error, only reopening the store applies the rest.
@@ -92,10 +94,13 @@ pub(super) struct Commits {
 }
 
 fn write_without_wal(db: &DB, batch: WriteBatch) -> std::result::Result<(), rocksdb::Error> {
-    let mut options = WriteOptions::default();
-    options.disable_wal(true);
-    options.set_ignore_missing_column_families(true);
-    db.write_opt(batch, &options)
+    static OPTIONS: LazyLock<WriteOptions> = LazyLock::new(|| {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        options.set_ignore_missing_column_families(true);
+        options
+    });
+    db.write_opt(batch, &OPTIONS)
 }
 
 impl Db {
@@ -116,8 +121,16 @@ impl Db {
         };
         let journal = start().map_err(self.file_error("starting the journal"))?;
         let (synced, logged, failure) = ((found + 1).into(), Mutex::default(), Mutex::default());
-        self.commits = Some(Commits { journal, synced, logged, failure });
+        // The `rocksdb` crate shows the id only in an encoded batch.
+        let mut probe = WriteBatch::default();
+        probe.put_cf(&self.meta(), [], []);
+        let meta_id = puts(probe.data()).next().expect("`meta` is not the default family").family;
+        self.commits = Some(Commits { journal, meta_id, synced, logged, failure });
         Ok(())
+    }
+
+    pub(crate) fn meta_id(&self) -> u64 {
+        self.commits().meta_id
     }
 
     fn commits(&self) -> &Commits {
@@ -159,6 +172,11 @@ impl Db {
     /// Lets everything that is logged survive the process, without a sync. See [`Journal::write`].
     pub(crate) fn write_journal(&self, is_awaited: bool) -> Result<()> {
         self.journal().write(is_awaited).map_err(self.file_error("writing the journal"))
+    }
+
+    /// Whether the next group goes to blocks that the journal has already. A copy-on-write file system takes new ones.
+    pub(crate) fn overwrites_journal(&self) -> bool {
+        self.journal().has_prefilled_room() && self.payloads.holes_free_space()
     }
 
     /// Whether a power failure would lose a batch that is logged.

@@ -62,7 +62,7 @@ pub(super) fn database_options(
          writable_file_max_buffer_size=131072;compaction_readahead_size=524288;\
          enforce_write_buffer_manager_during_recovery=true",
         // Each holds a descriptor, so there are more than two only where those are plentiful.
-        cores::scaled(2).min(2 + budget.tables / 64),
+        cores::flush_threads_max().min(2 + budget.tables / 64),
     ))?;
     // RocksDB's repair writes SST files with these options.
     out.set_block_based_table_factory(&pinned_table());

@@ -4,10 +4,17 @@
 //! Bound: two rows for each log and bucket that was written since the last checkpoint.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use rocksdb::WriteBatch;
 
 use crate::store::db::Family;
+use crate::store::write_batch::Operations;
+
+/// About the size of a row, encoded.
+const ROW_BYTES: usize = 32;
+/// The rows and the stamp that a group has beside those of its logs.
+const GROUP_ROWS: usize = 6;
 
 /// A key of up to 15 bytes and its length, which compare faster as one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,28 +28,46 @@ impl Key {
         Self(u128::from_be_bytes(bytes))
     }
 
-    fn put(self, value: &[u8], meta: &Family<'_>, batch: &mut WriteBatch) {
+    fn with_bytes(self, work: impl FnOnce(&[u8])) {
         let bytes = self.0.to_be_bytes();
-        batch.put_cf(meta, &bytes[..bytes[15].into()], value);
+        work(&bytes[..bytes[15].into()]);
     }
 }
 
-/// What one write group does to these rows.
+/// What one write group does to these rows. The last change of a key counts.
 #[derive(Debug, Default)]
-pub(crate) struct Changes(BTreeMap<Key, Option<Vec<u8>>>);
+pub(crate) struct Changes {
+    /// With the place of the value in `values`.
+    rows: Vec<(Key, Option<Range<usize>>)>,
+    values: Vec<u8>,
+}
 
 impl Changes {
-    pub(crate) fn set(&mut self, key: &[u8], value: Vec<u8>) {
-        self.0.insert(Key::new(key), Some(value));
+    /// Makes room for a group of this many appends.
+    pub(crate) fn reserve(&mut self, appends: usize) {
+        let rows = 2 * appends + GROUP_ROWS;
+        self.rows.reserve(rows);
+        self.values.reserve(rows * ROW_BYTES);
+    }
+
+    pub(crate) fn set(&mut self, key: &[u8], value: &[u8]) {
+        self.set_with(key, |out| out.extend_from_slice(value));
+    }
+
+    /// `encode` appends the value.
+    pub(crate) fn set_with(&mut self, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.values.len();
+        encode(&mut self.values);
+        self.rows.push((Key::new(key), Some(start..self.values.len())));
     }
 
     /// Notes that the group puts or deletes the row directly, which supersedes all earlier versions.
     pub(crate) fn supersede(&mut self, key: &[u8]) {
-        self.0.insert(Key::new(key), None);
+        self.rows.push((Key::new(key), None));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rows.is_empty()
     }
 }
 
@@ -51,16 +76,17 @@ impl Changes {
 pub(crate) struct Bookkeeping(BTreeMap<Key, Vec<u8>>);
 
 impl Bookkeeping {
-    /// Adds `changes` to the end of their group's batch.
-    pub(crate) fn add(&mut self, changes: Changes, meta: &Family<'_>, batch: &mut WriteBatch) {
-        for (key, value) in changes.0 {
-            match value {
-                Some(value) => {
-                    key.put(&value, meta, batch);
-                    self.0.insert(key, value);
-                }
-                None => _ = self.0.remove(&key),
-            }
+    /// Adds `changes` to the end of their group's batch. `meta` is the id of that column family.
+    pub(crate) fn add(&mut self, mut changes: Changes, meta: u64, batch: &mut Operations) {
+        batch.reserve((changes.rows.len() + GROUP_ROWS) * ROW_BYTES);
+        changes.rows.sort_by_key(|(key, _)| *key);
+        for (key, value) in changes.rows.chunk_by(|a, b| a.0 == b.0).filter_map(<[_]>::last) {
+            let Some(value) = value.clone().map(|range| &changes.values[range]) else {
+                self.0.remove(key);
+                continue;
+            };
+            key.with_bytes(|key| batch.put(meta, key, value));
+            value.clone_into(self.0.entry(*key).or_default());
         }
     }
 
@@ -68,7 +94,7 @@ impl Bookkeeping {
     pub(crate) fn take(&mut self, meta: &Family<'_>) -> WriteBatch {
         let mut batch = WriteBatch::default();
         for (key, value) in std::mem::take(&mut self.0) {
-            key.put(&value, meta, &mut batch);
+            key.with_bytes(|key| batch.put_cf(meta, key, value));
         }
         batch
     }

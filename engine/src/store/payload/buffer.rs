@@ -13,7 +13,7 @@ use crate::store::cores;
 
 /// The alignment of direct I/O, in memory and in the file.
 pub(crate) const BLOCK_BYTES: usize = 4 << 10;
-const HUGE_PAGE_BYTES: usize = 2 << 20;
+pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Reads up to this size use the heap, and never wait for a buffer.
 const HEAP_BYTES_MAX: usize = 64 << 10;
 /// Large reads in progress at the same time, with few cores.
@@ -41,6 +41,13 @@ impl Buffer {
 
     pub(crate) fn bytes(&mut self) -> &mut [u8] {
         aligned(&mut self.0, HUGE_PAGE_BYTES, HUGE_PAGE_BYTES)
+    }
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        let address = self.0.as_ptr().addr();
+        &self.0[address.next_multiple_of(HUGE_PAGE_BYTES) - address..][..HUGE_PAGE_BYTES]
     }
 }
 

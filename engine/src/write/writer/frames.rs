@@ -175,15 +175,15 @@ impl Writer<'_> {
         for (id, mut added) in added {
             added.has_residue = is_mixed && frames.last().is_some_and(|frame| frame.bucket == id);
             let row = self.core.buckets.lock().change_usage(id, |usage| usage.add(&added));
-            changes.set(&keys::usage(id), row);
+            changes.set(&keys::usage(id), &row);
         }
         let (mut batch, mut groups) = (Batch::of(rows), self.core.groups.lock());
         let is_change = !batch.rows.is_empty() || !changes.is_empty();
         if let Some(group) = groups.last.as_mut().filter(|_| is_change) {
             group.number += 1;
-            changes.set(&keys::GROUP, rows::group(*group));
+            changes.set(&keys::GROUP, &rows::group(*group));
         }
-        groups.bookkeeping.add(changes, &self.meta, &mut batch.bookkeeping);
+        groups.bookkeeping.add(changes, self.db.meta_id(), &mut batch.bookkeeping);
         let Some(group) = groups.last.filter(|_| !frames.is_empty()) else {
             self.db.stamp(&mut batch, groups.framed);
             return self.db.log(batch, false).map(|()| Route::Journal);
@@ -193,8 +193,8 @@ impl Writer<'_> {
             let is_last = at + 1 == frames.len();
             let end = frame.end(if is_last { batch.bytes() + END_ROW_BYTES } else { 0 });
             let mut changes = Changes::default();
-            changes.set(&keys::payload_file(frame.bucket), rows::payload_file(end));
-            groups.bookkeeping.add(changes, &self.meta, &mut batch.bookkeeping);
+            changes.set(&keys::payload_file(frame.bucket), &rows::payload_file(end));
+            groups.bookkeeping.add(changes, self.db.meta_id(), &mut batch.bookkeeping);
             ends.push((frame, end));
         }
         self.db.stamp(&mut batch, std::mem::replace(&mut groups.framed, group.number));

@@ -18,9 +18,6 @@ const BATCH_BYTES_MIN: usize = 8 << 10;
 const RUN_BYTES_MIN: usize = 64 << 10;
 /// ... without those that save little over their pointer, which is written three times.
 const RUN_BATCH_BYTES_MIN: usize = 1 << 10;
-/// While the node is busy, a group from this size on puts its large batches into payload files although they would shrink. No flush
-/// compresses them then, so inline they would only be written twice.
-const BUSY_GROUP_BYTES_MIN: usize = 128 << 10;
 /// A frame needs this many bytes of batches. Its sync also commits file system metadata, which that of the journal does not.
 const FRAME_BYTES_MIN: usize = 32 << 10;
 
@@ -34,7 +31,7 @@ pub(super) struct Placement {
     /// The size of the batches in frames.
     pub(super) bytes: usize,
     includes_relaxed: bool,
-    /// Whether compression is deferred, and the group is large.
+    /// Whether compression is deferred. Batches that would shrink go to payload files too then: inline, they would only be written twice.
     is_busy: bool,
 }
 
@@ -103,7 +100,6 @@ impl Placement {
     /// For [arranged](arrange) commands.
     pub(super) fn of(commands: &[&Command], includes_relaxed: bool, is_busy: bool) -> Self {
         let group_bytes = super::bytes_of(commands.iter().copied());
-        let is_busy = is_busy && group_bytes >= BUSY_GROUP_BYTES_MIN;
         let mut placement = Self { includes_relaxed, is_busy, ..Self::default() };
         let mut framed: Vec<(RetentionClass, usize)> = Vec::new();
         for commands in by_log(commands) {

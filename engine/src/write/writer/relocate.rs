@@ -78,11 +78,11 @@ impl Writer<'_> {
         });
         let new = (!continues).then_some(moved).into_iter().chain(rest);
         for old in segments.splice(start..end, new.clone()) {
-            batch.delete_cf(&self.meta, keys::directory(partition.id, old.first));
+            batch.delete_cf(self.meta(), keys::directory(partition.id, old.first));
         }
         for segment in new {
             batch.put_cf(
-                &self.meta,
+                self.meta(),
                 keys::directory(partition.id, segment.first),
                 rows::segment(&segment),
             );
@@ -101,8 +101,8 @@ impl Writer<'_> {
     fn put_faults(&self, partition: &Partition, faults: &Faults, batch: &mut WriteBatch) {
         let key = keys::one(Tag::Faults, partition.id);
         match faults.is_empty() {
-            true => batch.delete_cf(&self.meta, key),
-            false => batch.put_cf(&self.meta, key, faults.encode()),
+            true => batch.delete_cf(self.meta(), key),
+            false => batch.put_cf(self.meta(), key, faults.encode()),
         }
     }
 }

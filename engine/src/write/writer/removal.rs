@@ -10,7 +10,7 @@ use crate::encoding::rows::{self, PurgedRow, SparseRow, Truncated};
 use crate::encoding::table::row::KeyRows;
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId, Term};
-use crate::state::command::SparseCut;
+use crate::state::command::{Home, SparseCut};
 use crate::state::partition::Partition;
 
 /// Up to this many keys are deleted one by one; a range deletion costs every later read a little.
@@ -26,10 +26,10 @@ impl Writer<'_> {
         batch: &mut WriteBatch,
     ) {
         if let Some(truncated) = truncated {
-            batch.put_cf(&self.meta, keys::one(Tag::Truncated, id), rows::truncated(truncated));
+            batch.put_cf(self.meta(), keys::one(Tag::Truncated, id), rows::truncated(truncated));
         }
         for (key, _) in entered.iter().flat_map(|rows| rows.iter()) {
-            batch.delete_cf(&self.keys, key);
+            batch.delete_cf(self.home(Home::Keys), key);
         }
     }
 
@@ -55,7 +55,7 @@ impl Writer<'_> {
         let mut segments = partition.segments.lock();
         let count = segments.len();
         while let Some(segment) = segments.pop_if(|segment| segment.first >= from) {
-            batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
+            batch.delete_cf(self.meta(), keys::directory(partition.id, segment.first));
         }
         // The bucket that is last now may have old copies of repaired entries, which a start would take for the end of the log.
         if let Some(last) = segments.last().filter(|_| segments.len() < count) {
@@ -83,23 +83,23 @@ impl Writer<'_> {
         self.put_purged(partition.id, row, batch);
         let (start, end) =
             (keys::sparse(partition.id, settled), keys::sparse(partition.id, row.next_offset));
-        delete_range(batch, &self.meta, &start, &end);
+        delete_range(batch, self.meta(), &start, &end);
         let mut segments = partition.segments.lock();
         let begun = segments
             .partition_point(|segment| segment.first.0 <= row.purged.index.0.saturating_add(1));
         let dropped = if all { segments.len() } else { begun.saturating_sub(1) };
         for segment in segments.drain(..dropped) {
-            batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
+            batch.delete_cf(self.meta(), keys::directory(partition.id, segment.first));
         }
     }
 
     pub(super) fn put_purged(&self, id: PartitionId, row: &PurgedRow, batch: &mut WriteBatch) {
-        batch.put_cf(&self.meta, keys::one(Tag::Purged, id), rows::purged(row));
+        batch.put_cf(self.meta(), keys::one(Tag::Purged, id), rows::purged(row));
     }
 
     pub(super) fn delete_epochs(&self, id: PartitionId, epochs: &[Term], batch: &mut WriteBatch) {
         for term in epochs {
-            batch.delete_cf(&self.meta, keys::epoch(id, *term));
+            batch.delete_cf(self.meta(), keys::epoch(id, *term));
         }
     }
 
@@ -114,16 +114,16 @@ impl Writer<'_> {
         match cut {
             SparseCut::Points(offsets) => {
                 for offset in offsets {
-                    batch.delete_cf(&self.meta, keys::sparse(id, *offset));
+                    batch.delete_cf(self.meta(), keys::sparse(id, *offset));
                 }
             }
             SparseCut::From(offset) => {
                 let (start, end) = (keys::sparse(id, *offset), keys::sparse(id, Offset(i64::MAX)));
-                delete_range(batch, &self.meta, &start, &end);
+                delete_range(batch, self.meta(), &start, &end);
             }
         }
         if let Some(row) = settled {
-            batch.put_cf(&self.meta, keys::sparse(id, row.offset), rows::sparse(row));
+            batch.put_cf(self.meta(), keys::sparse(id, row.offset), rows::sparse(row));
         }
     }
 
@@ -134,7 +134,7 @@ impl Writer<'_> {
         let mut buckets: BTreeSet<_> = self.core.buckets.lock().active().collect();
         for segment in &segments {
             buckets.insert(segment.bucket);
-            batch.delete_cf(&self.meta, keys::directory(partition.id, segment.first));
+            batch.delete_cf(self.meta(), keys::directory(partition.id, segment.first));
         }
         let start = keys::data(partition.id, Index(0));
         let end = keys::data_end(partition.id);
@@ -142,10 +142,10 @@ impl Writer<'_> {
             let family = self.family(partition, bucket, Index(0))?;
             delete_range(batch, &family, &start, &end);
         }
-        batch.delete_cf(&self.meta, keys::one(Tag::Savings, partition.id));
+        batch.delete_cf(self.meta(), keys::one(Tag::Savings, partition.id));
         for tag in [Tag::Sparse, Tag::AppendTime] {
             let (start, end) = keys::all(tag, partition.id);
-            delete_range(batch, &self.meta, &start, &end);
+            delete_range(batch, self.meta(), &start, &end);
         }
         Ok(())
     }
@@ -155,14 +155,14 @@ impl Writer<'_> {
         // The directory too: rows that did not decode are in no list.
         for tag in [Tag::Epoch, Tag::Directory] {
             let (start, end) = keys::all(tag, partition.id);
-            delete_range(batch, &self.meta, &start, &end);
+            delete_range(batch, self.meta(), &start, &end);
         }
         let aborted = partition.state.lock().truncate_aborted(partition.id, Offset(0));
         self.change_rows(aborted.as_slice(), batch);
         if partition.state.lock().has_table() {
             let (start, end) = keys::all_areas(partition.id);
-            delete_range(batch, &self.keys, &start, &end);
-            delete_range(batch, &self.compacted, &start, &end);
+            delete_range(batch, self.home(Home::Keys), &start, &end);
+            delete_range(batch, self.home(Home::Compacted), &start, &end);
         }
         for tag in [
             Tag::Partition,
@@ -176,7 +176,7 @@ impl Writer<'_> {
             Tag::End,
             Tag::Faults,
         ] {
-            batch.delete_cf(&self.meta, keys::one(tag, partition.id));
+            batch.delete_cf(self.meta(), keys::one(tag, partition.id));
         }
         Ok(())
     }
