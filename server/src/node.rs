@@ -79,6 +79,8 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// When the metadata group does not answer, what waits for it is tried again after this.
 const LEVEL_RETRY: Duration = Duration::from_secs(1);
+/// How often deferred replicas check whether they may start.
+const BACKLOG_POLL: Duration = Duration::from_millis(5);
 
 /// A running node.
 #[derive(Debug)]
@@ -315,7 +317,7 @@ impl Node {
         router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(broker));
         broker.supervisor.set_broker(broker);
         conflicts::fork::finish(broker).await.map_err(Error::Start)?;
-        broker.replicas.defer_sole();
+        broker.replicas.defer_starts();
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(broker));
         opened.cluster.set_broker(broker);
@@ -349,6 +351,10 @@ impl Node {
             opened.address(broker.id()),
         )));
         self.tasks.spawn(platform::task(topic_restore::run(Arc::clone(broker))));
+        let (doorbell, draining) = (broker.peers.doorbell().clone(), broker.draining.clone());
+        self.tasks.spawn(platform::task(async move {
+            draining.run_until_cancelled(doorbell.run()).await;
+        }));
         self.tasks.spawn(platform::task(idle::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(metadata_checkpoints::run(Arc::clone(broker))));
         self.tasks.spawn(platform::task(tiering::run(Arc::clone(broker))));
@@ -497,6 +503,9 @@ async fn keep_level(broker: Arc<Broker>, failed: CancellationToken) {
     let mut changes = broker.controller.changes();
     loop {
         changes.mark_unchanged();
+        // More idle replicas would only lengthen the queue of elections.
+        let is_backlogged = broker.supervisor.is_backlogged();
+        broker.replicas.hold_idle(is_backlogged);
         let done = match broker.replicas.reconcile().await {
             Ok(done) => done,
             Err(_) if broker.draining.is_cancelled() => return,
@@ -507,6 +516,9 @@ async fn keep_level(broker: Arc<Broker>, failed: CancellationToken) {
             }
         };
         if broker.replicas.has_deferred() && !broker.draining.is_cancelled() {
+            if is_backlogged {
+                tokio::time::sleep(BACKLOG_POLL).await;
+            }
             continue;
         }
         tokio::select! {

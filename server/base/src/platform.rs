@@ -5,6 +5,8 @@
 //!
 //! Not here: clocks and randomness, which the simulation binary replaces at the C library.
 
+pub mod doorbell;
+pub mod hash;
 #[cfg(feature = "simulation")]
 pub mod host;
 pub mod net;

@@ -4,11 +4,15 @@
 //! local replica + peers' status + metadata → decide → publish a claim; stand, transfer or send a heartbeat
 //! ```
 //!
-//! Groups that were written to lately elect their leaders first. A group is decided again when one of its inputs changes or a timer is due. Raft's safety does not depend on any of this.
+//! A group is decided again when one of its inputs changes or a timer is due. Raft's safety does not depend on any of this.
+//!
+//! *Active* groups go first: internal ones, those that were written to lately, and those whose start a client waited for. Each round
+//! decides a bounded number of idle groups, and lets a few stand. A busy runtime makes the rounds longer, so they cannot fill its queues.
 
 mod decide;
 mod history;
 mod legacy;
+mod line;
 mod transfers;
 mod view;
 
@@ -25,8 +29,11 @@ use tokio_util::sync::CancellationToken;
 
 use self::decide::{Action, Decision, NO_QUORUM, UNFIT};
 use self::history::History;
+use self::line::Line;
 pub use self::transfers::{Preference, hand_over, prefer};
 use crate::Broker;
+use crate::topics::is_internal;
+use jangbu_base::platform;
 use jangbu_controller::{Controller, METADATA};
 use jangbu_replication::consensus::{Network, Observation, Phase, Router, TICK};
 use jangbu_replication::partition::Partition;
@@ -35,10 +42,10 @@ use jangbu_replication::repair::Repairs;
 
 /// How often all groups are decided, for the inputs that mark none: assignments, damage and elapsed time.
 const SWEEP: Duration = Duration::from_secs(5);
-/// The groups that are decided before other tasks get a turn, and the pause that follows.
-const BATCH: (usize, Duration) = (512, Duration::from_millis(5));
-/// How long the elections of idle groups wait for those of active ones at most, and how often they check.
-const DEFERRAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(50));
+/// The active and the idle groups that one round decides, and the pause that follows it.
+const ROUND: (usize, usize, Duration) = (512, 256, Duration::from_millis(5));
+/// The idle groups that begin an election in one round, for each core.
+const IDLE_ELECTIONS: usize = 4;
 
 #[derive(Debug, Default)]
 struct State {
@@ -48,11 +55,17 @@ struct State {
     electing: BTreeSet<u32>,
     /// The active ones among them.
     urgent: BTreeSet<u32>,
+    /// The idle ones whose turn to stand has come.
+    waiting: Line,
+    /// The groups that become active when their replica starts.
+    expedited: BTreeSet<u32>,
 }
 
 impl State {
     fn is_active(&self, group: u32) -> bool {
-        group == METADATA.0 || self.groups.get(&group).is_some_and(History::is_active)
+        group == METADATA.0
+            || self.expedited.contains(&group)
+            || self.groups.get(&group).is_some_and(History::is_active)
     }
 
     /// The metadata group does not wait for the partitions, nor an active partition for the idle ones.
@@ -122,7 +135,8 @@ impl Supervisor {
     async fn supervise(self: &Arc<Self>) {
         let (mut states, claims) = (self.peers.states(), self.peers.changed_claims());
         let (mut timers, mut swept) = (BTreeMap::<u32, Instant>::new(), Instant::now());
-        let mut ticked = swept;
+        let (mut ticked, mut active, mut idle) = (swept, Line::default(), Line::default());
+        let idle_elections = IDLE_ELECTIONS * platform::cores();
         loop {
             states.mark_unchanged();
             self.refresh_view();
@@ -140,11 +154,23 @@ impl Supervisor {
                 swept = now;
                 groups.extend(self.state.lock().groups.keys());
             }
-            let mut groups = Vec::from_iter(groups);
-            groups.sort_by_cached_key(|group| !self.state.lock().is_active(*group));
-            for batch in groups.chunks(BATCH.0) {
-                timers.extend(batch.iter().filter_map(|group| Some((*group, self.visit(*group)?))));
-                sleep(BATCH.1).await;
+            let round = {
+                let mut state = self.state.lock();
+                for group in groups {
+                    (if state.is_active(group) { &mut active } else { &mut idle }).push(group);
+                }
+                let standing = state.waiting.take(idle_elections);
+                [(active.take(ROUND.0), false), (standing, true), (idle.take(ROUND.1), false)]
+            };
+            for (groups, is_admitted) in &round {
+                let visit = |group: &u32| Some((*group, self.visit(*group, *is_admitted)?));
+                timers.extend(groups.iter().filter_map(visit));
+            }
+            if round.iter().any(|(groups, _)| !groups.is_empty()) {
+                sleep(ROUND.2).await;
+            }
+            if !active.is_empty() || !idle.is_empty() || self.is_backlogged() {
+                continue;
             }
             tokio::select! {
                 biased;
@@ -154,6 +180,21 @@ impl Supervisor {
                 () = sleep_until(timers.values().copied().fold(now + TICK, Instant::min)) => {}
             }
         }
+    }
+
+    /// Whether idle groups are waiting to stand.
+    pub fn is_backlogged(&self) -> bool {
+        !self.state.lock().waiting.is_empty()
+    }
+
+    /// Makes a group active whose replica is about to start.
+    pub(crate) fn expedite(&self, group: PartitionId) {
+        self.state.lock().expedited.insert(group.0);
+    }
+
+    fn is_internal(&self, group: u32) -> bool {
+        let image = self.controller.image();
+        image.partition(PartitionId(group)).is_some_and(|(topic, _)| is_internal(&topic.name))
     }
 
     fn refresh_view(&self) {
@@ -179,9 +220,17 @@ impl Supervisor {
         };
         let (mut situation, audience) = self.situation(&state.view, group, raft);
         situation.backlog = state.backlog(group);
-        let history = state.groups.entry(group).or_default();
+        let history =
+            state.groups.entry(group).or_insert_with(|| History::new(self.is_internal(group)));
+        if state.expedited.remove(&group) {
+            history.activate(Instant::now());
+        }
         let before = history.summary();
-        let (decision, from) = history.decide(&mut situation, Instant::now());
+        let (mut decision, from) = history.decide(&mut situation, Instant::now());
+        // A replica that waits for its start has no claim, and starts sooner once it gets a request.
+        decision.heartbeat |= history.is_active()
+            && decision.claim.handicap & NO_QUORUM != 0
+            && situation.reachable.iter().any(|it| it.node != situation.node && it.claim.is_none());
         if history.summary() != before {
             jangbu_log::debug!(group, phase = ?history.phase, ?decision, "leadership decision");
         }
@@ -205,19 +254,21 @@ impl Supervisor {
         self.evaluate(&mut self.state.lock(), group).map(|(decision, ..)| decision)
     }
 
-    /// Decides and acts. Returns when to do so again, unless the group is at rest.
-    fn visit(self: &Arc<Self>, group: u32) -> Option<Instant> {
-        let mut state = self.state.lock();
-        let (decision, from, raft) = self.evaluate(&mut state, group)?;
+    /// Decides and acts. Returns when to do so again, unless the group is at rest or waits in line. An idle group begins an
+    /// election only if it `is_admitted`.
+    fn visit(self: &Arc<Self>, group: u32, is_admitted: bool) -> Option<Instant> {
+        let state = &mut *self.state.lock();
+        let (decision, from, raft) = self.evaluate(state, group)?;
         let latency = raft.latency + state.backlog(group);
-        let yields = !state.urgent.is_empty() && !state.is_active(group);
+        let is_admitted = is_admitted || state.is_active(group);
         let (history, replica) = (state.groups.get_mut(&group)?, self.router.control(group)?);
         let (now, is_metadata) = (Instant::now(), group == METADATA.0 && raft.members.len() > 1);
         let mut due = now + TICK;
-        if decision.turn.is_some() && yields && now < from + DEFERRAL.0 {
-            (history.deferred, due) = (Some(now), now + DEFERRAL.1);
-        } else if let Some(turn) = decision.turn {
-            let from = history.deferred.map_or(from, |deferred| deferred.max(from));
+        if let Some(turn) = decision.turn {
+            if !is_admitted && !history.has_tried() && now >= from + turn {
+                state.waiting.push(group);
+                return None;
+            }
             due = due.min(history.retry(from + turn, latency, || {
                 self.broker().filter(|_| !is_metadata).inspect(|it| it.metrics.elections.add(1));
                 replica.stand();

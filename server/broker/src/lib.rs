@@ -354,7 +354,9 @@ impl Broker {
                 None if self.replicas.is_fenced(partition.group) => Lookup::Fenced,
                 None if self.repairs().is_held_by_loss(partition.group) => Lookup::Fenced,
                 None => {
-                    self.replicas.ask_for(partition.group);
+                    if self.replicas.ask_for(partition.group, replicas::Waiter::Client) {
+                        self.supervisor.expedite(partition.group);
+                    }
                     Lookup::Elsewhere
                 }
             },

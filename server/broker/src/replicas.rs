@@ -15,7 +15,7 @@ mod queue;
 mod renewal;
 mod seeding;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use self::delta::{Delta, Tracker, Wanted};
+pub(crate) use self::queue::Waiter;
 use jangbu_base::config::kafka::PAYLOAD_FILES;
+use jangbu_base::platform::hash::FastMap;
 use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::protocol::version;
 use jangbu_base::resources::journal::Cursor;
@@ -50,9 +52,9 @@ pub struct Replicas {
     broker: i32,
     engine: Engine,
     controller: Arc<Controller>,
-    running: RwLock<HashMap<PartitionId, Arc<Partition>>>,
+    running: RwLock<FastMap<PartitionId, Arc<Partition>>>,
     /// What belongs here and cannot run, because what is stored of it is damaged.
-    fenced: RwLock<HashMap<PartitionId, ReplicaId>>,
+    fenced: RwLock<FastMap<PartitionId, ReplicaId>>,
     /// The partitions whose topic has a key index.
     keyed: RwLock<BTreeSet<PartitionId>>,
     tracker: tokio::sync::Mutex<Tracker>,
@@ -177,9 +179,10 @@ impl Replicas {
     pub async fn reconcile(self: &Arc<Self>) -> Result<bool, String> {
         self.configure_engine();
         let mut tracker = self.tracker.lock().await;
+        let is_hurried = self.has_deferred();
         tracker.unsettle(self.queue.lock().release());
         let Delta { mut wanted, leftovers, mut deferred } =
-            tracker.delta(&self.controller, &self.engine).await;
+            tracker.delta(&self.controller, &self.engine, is_hurried).await;
         if self.controller.is_replaced() {
             return Err(format!(
                 "another data directory has replaced that of node {}",

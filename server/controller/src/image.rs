@@ -7,7 +7,7 @@
 mod index;
 mod visits;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jangbu_engine::{PartitionId, Term};
@@ -21,6 +21,7 @@ use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::config::kafka::{
     BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
 };
+use jangbu_base::platform::hash::FastMap;
 use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_base::protocol::version;
 use jangbu_base::resources::journal::Journal;
@@ -210,15 +211,15 @@ pub struct Data {
     /// The configs of the node that holds the image.
     own_configs: BrokerConfigs,
     topics: BTreeMap<String, Arc<Topic>>,
-    names: HashMap<Uuid, String>,
+    names: FastMap<Uuid, String>,
     /// The place of each partition: its topic, and its number there.
-    groups: HashMap<PartitionId, (Uuid, usize)>,
+    groups: FastMap<PartitionId, (Uuid, usize)>,
     /// Who leads in which term, as reported last.
-    leaders: HashMap<PartitionId, (i32, Term)>,
+    leaders: FastMap<PartitionId, (i32, Term)>,
     /// Replicas that lack entries, as the leaders have reported, in order; nothing for a partition that has none.
-    behind: HashMap<PartitionId, Vec<ReplicaId>>,
+    behind: FastMap<PartitionId, Vec<ReplicaId>>,
     /// Replicas of which something that is stored is damaged, and whether that has stopped them.
-    damaged: HashMap<PartitionId, BTreeMap<ReplicaId, bool>>,
+    damaged: FastMap<PartitionId, BTreeMap<ReplicaId, bool>>,
 }
 
 impl Data {

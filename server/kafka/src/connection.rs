@@ -251,7 +251,8 @@ impl Connection {
             self.order.set_pipelined();
             self.responses.quick_ack.pipelined();
         }
-        let is_acknowledged = self.responses.quick_ack.take();
+        // A client whose next request is here already does not hold it back.
+        let is_acknowledged = self.frames.here() <= bytes && self.responses.quick_ack.take();
         if is_acknowledged {
             self.frames.acknowledge();
         }

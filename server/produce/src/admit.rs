@@ -3,7 +3,7 @@
 //!
 //! A well-formed batch in the topic's codec is not copied. Small compressed batches are validated inline.
 //! Larger ones, and batches that must be rebuilt, go to a blocking thread, a bounded number at a time.
-//! Keys, values, headers and record timestamps never change.
+//! Keys, values, headers and record timestamps never change. The rare paths are boxed, because a future is copied whole.
 //!
 //! Not here: the checks themselves (`check.rs`, `validate.rs`), the codecs (the engine's `records/`).
 
@@ -50,14 +50,14 @@ pub(super) async fn admit(
     let header = check::check(&records, &rules)?;
     let (source, body) = (header.codec(), &records[HEADER_BYTES..]);
     if is_recompressed(&header, &rules) {
-        return blocking(rebuild, records, header, rules, recoding).await;
+        return Box::pin(blocking(rebuild, records, header, rules, recoding)).await;
     }
     if rules.trusts(&header) {
         compression::check(source, body).map_err(invalid)?;
         return Ok(stamp(records, header, header.max_timestamp, &rules));
     }
     if source != 0 && records.len() > INLINE_BATCH_BYTES_MAX {
-        return blocking(stream, records, header, rules, recoding).await;
+        return Box::pin(blocking(stream, records, header, rules, recoding)).await;
     }
     let findings = validate::read(source, body, &header, &rules, INLINE_DECOMPRESSED_BYTES_MAX);
     if source != 0 {
@@ -66,7 +66,7 @@ pub(super) async fn admit(
     }
     let valid = match findings {
         Err(ScanError::TooLarge(_)) => {
-            return blocking(stream, records, header, rules, recoding).await;
+            return Box::pin(blocking(stream, records, header, rules, recoding)).await;
         }
         findings => findings?.verdict(&rules)?,
     };
@@ -85,7 +85,7 @@ pub(super) async fn finish(
     recoding: &Semaphore,
 ) -> Result<Admitted, Rejection> {
     if !valid.is_sequential || is_recompressed(&header, &rules) {
-        return blocking(rebuild, records, header, rules, recoding).await;
+        return Box::pin(blocking(rebuild, records, header, rules, recoding)).await;
     }
     Ok(stamp(records, header, valid.max_timestamp, &rules))
 }

@@ -7,6 +7,8 @@
 //! - A batch is not appended while an earlier one of its connection and partition may still be retried.
 //! - A batch is proposed again only if its last proposal is known not to be in the log.
 //!
+//! Futures are copied whole for each batch, so the waits that most batches do not need are boxed.
+//!
 //! Not here: what a connection remembers (`order.rs`).
 
 use std::pin::{Pin, pin};
@@ -88,7 +90,7 @@ impl Context<'_> {
                 self.check_in_sync(batch, topic, index)?;
                 break;
             }
-            sleep(RETRY_PAUSE).await;
+            Box::pin(sleep(RETRY_PAUSE)).await;
         }
         let (previous, is_fenced) = self.order.before(batch.target);
         if is_fenced && !batch.partition.checks_sequence_of(&batch.header) {
@@ -118,10 +120,11 @@ impl Context<'_> {
             match (appending, previous.zip(after)) {
                 (Ok(appending), _) => return Ok(appending),
                 (Err(Error::Interrupted), Some((previous, round))) => {
-                    self.wait(batch, Instant::now(), pin!(previous.left(round))).await?;
+                    let mut left = Box::pin(previous.left(round));
+                    self.wait(batch, Instant::now(), left.as_mut()).await?;
                 }
                 (Err(Error::NoQuorum | Error::Timeout), _) if self.may_wait(batch) => {
-                    sleep(RETRY_PAUSE).await;
+                    Box::pin(sleep(RETRY_PAUSE)).await;
                 }
                 (Err(Error::FencedEpoch { .. }), _) => return Err(rejection(&Error::NotLeader)),
                 (Err(Error::Refused(Refused::Unverified { .. })), _) => {
@@ -181,12 +184,21 @@ impl Context<'_> {
     async fn wait<T>(
         self,
         batch: &Batch,
+        since: Instant,
+        mut result: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, Rejection> {
+        match poll_immediate(&mut result).await {
+            Some(result) => Ok(result),
+            None => Box::pin(self.watch(batch, since, result)).await,
+        }
+    }
+
+    async fn watch<T>(
+        self,
+        batch: &Batch,
         mut since: Instant,
         mut result: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, Rejection> {
-        if let Some(result) = poll_immediate(&mut result).await {
-            return Ok(result);
-        }
         loop {
             let check_at = self.deadline_of(batch).min(since + CHECK_INTERVAL);
             if let Ok(result) = timeout_at(check_at, &mut result).await {

@@ -1,5 +1,5 @@
-//! Compresses a validated batch on the leader, if the disk is short or the topic has its own level. The log and the followers then get
-//! it compressed.
+//! Compresses a validated batch on the leader, if the disk is short, the topic has its own level, or a replica is in another rack.
+//! The log and the followers then get it compressed.
 //!
 //! Otherwise nothing is compressed before the response: the engine does that when it flushes or rewrites the batch.
 //!
@@ -14,7 +14,7 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::version;
 use jangbu_base::resources::effort::Effort;
 use jangbu_broker::Broker;
-use jangbu_controller::Topic;
+use jangbu_controller::{Topic, TopicPartition};
 use jangbu_replication::partition::Partition;
 
 /// Up to this size and level, a batch is compressed on the connection's thread, in about 0.1 ms.
@@ -31,21 +31,31 @@ pub async fn stored_form(
     batch: Bytes,
 ) -> Bytes {
     let Some(level) = topic.extra.at_rest_level else { return batch };
-    let is_wanted = match *broker.effort.lock() {
-        Effort::Deferred => false,
-        Effort::Normal => {
-            level != FLUSH_LEVEL
-                && batch.len() >= LARGE_BATCH_BYTES
-                && !partition.compressor.skips_next()
-        }
-        Effort::Full => true,
-    };
+    let effort = *broker.effort.lock();
+    let has_own_level = effort == Effort::Normal && level != FLUSH_LEVEL;
+    let is_wanted = effort == Effort::Full
+        || (batch.len() >= LARGE_BATCH_BYTES
+            && (has_own_level || crosses_racks(broker, partition))
+            && !partition.compressor.skips_next());
     if !is_wanted
         || !partition.compressor.is_promising(&batch)
         || broker.controller.image().metadata_version < version::STORAGE
     {
         return batch;
     }
+    // Boxed, so that other batches do not pay for the size of this future.
+    Box::pin(compress(broker, partition, batch, level)).await
+}
+
+/// Smaller batches are compressed on the connection instead, where they share a context, but once for each follower.
+fn crosses_racks(broker: &Broker, partition: &Partition) -> bool {
+    let is_distant =
+        |placed: &TopicPartition| placed.brokers.iter().any(|id| broker.peers.is_distant(*id));
+    !broker.config.rack.is_empty()
+        && broker.controller.image().placement(partition.id()).is_some_and(is_distant)
+}
+
+async fn compress(broker: &Broker, partition: &Arc<Partition>, batch: Bytes, level: i32) -> Bytes {
     let compressed = if batch.len() <= INLINE_BYTES_MAX && level <= INLINE_LEVEL_MAX {
         // A request with many partitions must not keep other connections off this thread.
         tokio::task::consume_budget().await;

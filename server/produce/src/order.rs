@@ -9,8 +9,7 @@
 //!
 //! Not here: appending (`append.rs`), when fences are lifted (`server/kafka/src/connection.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,20 +17,21 @@ use jangbu_panics::sync::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+use jangbu_base::platform::hash::{FastMap, fingerprint};
 use jangbu_replication::partition::Round;
 
 /// With more fenced partitions the connection is closed.
 const FENCES_MAX: usize = 4096;
+/// A connection without batches in flight keeps room for this many.
+const CAPACITY_KEPT: usize = 100;
 
 /// A partition as a request names it; it need not exist. A collision costs the connection a reconnect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Target(u64);
 
 impl Target {
     pub fn new(name: &str, id: Uuid, index: i32) -> Self {
-        let mut hasher = DefaultHasher::new();
-        (name, id, index).hash(&mut hasher);
-        Self(hasher.finish())
+        Self(fingerprint((name, id.as_u128(), index)))
     }
 }
 
@@ -84,7 +84,7 @@ pub struct ProduceOrder {
 
 #[derive(Debug, Default)]
 struct State {
-    last: BTreeMap<Target, Arc<InFlight>>,
+    last: FastMap<Target, Arc<InFlight>>,
     fenced: BTreeSet<Target>,
 }
 
@@ -108,6 +108,9 @@ impl ProduceOrder {
         let mut state = self.state.lock();
         if state.last.get(&target).is_some_and(|last| Arc::ptr_eq(last, batch)) {
             state.last.remove(&target);
+        }
+        if state.last.is_empty() {
+            state.last.shrink_to(CAPACITY_KEPT);
         }
         drop(state);
         batch.set_stage(if stored { Stage::Stored } else { Stage::Failed });

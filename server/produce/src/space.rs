@@ -46,6 +46,6 @@ pub(super) async fn admit(
             let text = broker.disk.refuse(format_args!("produce to {}-{index}", topic.name), cause);
             return Err(Rejection::new(ResponseError::KafkaStorageError, text));
         }
-        tokio::time::sleep(RETRY).await;
+        Box::pin(tokio::time::sleep(RETRY)).await;
     }
 }

@@ -18,6 +18,7 @@ mod loads;
 mod machine;
 mod members;
 mod mirror;
+mod prefetch;
 mod quick;
 mod readers;
 mod reading;
@@ -53,6 +54,7 @@ pub use keys::Wanted;
 pub(crate) use loads::Loads;
 use machine::{PartitionMachine, Progress};
 pub use mirror::{MirrorCommit, MirrorTail};
+pub use prefetch::Prefetch;
 pub use quick::Quick;
 pub use readers::Readers;
 pub use seed::{Seed, SeedPlan};
@@ -178,7 +180,7 @@ enum Step {
     Proposed(Proposal),
     Known(Seen),
     /// The same batch was proposed by an earlier request and is not committed yet.
-    InFlight(Header),
+    InFlight(Box<Header>),
 }
 
 impl<L: Log> Appending<L> {
@@ -198,7 +200,7 @@ impl<L: Log> Appending<L> {
                     Ok(applied) => applied,
                     Err(error) => {
                         self.partition.progress.doubt();
-                        self.partition.group.handed_over().await;
+                        Box::pin(self.partition.group.handed_over()).await;
                         return Err(error.into());
                     }
                 };
@@ -432,7 +434,7 @@ impl<L: Log> Partition<L> {
         tokio::select! {
             biased;
             appending = appending => appending,
-            error = self.abdicated() => Err(error),
+            error = async { Box::pin(self.abdicated()).await } => Err(error),
         }
     }
 
@@ -507,7 +509,7 @@ impl<L: Log> Partition<L> {
                 Step::Proposed(proposed.inspect_err(|_| self.progress.doubt())?)
             }
             Judgement::Duplicate(seen) => Step::Known(seen),
-            Judgement::InFlight => Step::InFlight(*header),
+            Judgement::InFlight => Step::InFlight(Box::new(*header)),
             Judgement::Retry => return Err(Error::NotLeader),
         };
         Ok(Appending { partition: Arc::clone(self), step, round })

@@ -17,6 +17,7 @@ mod answers;
 mod book;
 mod caller;
 mod causes;
+mod compression;
 mod connect;
 mod detour;
 mod dial;
@@ -44,6 +45,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -60,6 +62,7 @@ pub use self::routes::is_address;
 pub(crate) use self::status::Dirty;
 pub use self::status::{Claim, Role};
 
+use jangbu_base::platform::doorbell::Doorbell;
 use jangbu_base::platform::net::TcpStream;
 pub use jangbu_base::protocol::proto::peer::{
     request::Body as Request, response::Body as Response,
@@ -304,6 +307,23 @@ impl Peers {
             let mut room = peer.room.lock();
             room.bytes = room.bytes.saturating_sub(bytes);
         }
+    }
+
+    /// What the connections of this node, to peers and to clients, are woken through after a sync.
+    pub fn doorbell(&self) -> &Doorbell {
+        &self.core().doorbell
+    }
+
+    /// Sets the nodes that are in another rack. Appends to them are compressed.
+    pub fn set_distant(&self, is_distant: impl Fn(i32) -> bool) {
+        for peer in self.book.peers() {
+            peer.is_distant.store(is_distant(peer.node), Ordering::Relaxed);
+        }
+    }
+
+    /// Whether `node` is in another rack.
+    pub fn is_distant(&self, node: i32) -> bool {
+        self.book.peer(node).is_some_and(|peer| peer.is_distant.load(Ordering::Relaxed))
     }
 
     /// Who this node is to others.

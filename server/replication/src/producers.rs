@@ -11,11 +11,12 @@
 mod marker_time;
 mod open;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use jangbu_engine::Offset;
 use jangbu_engine::batch::{Header, Marker};
 
+use jangbu_base::platform::hash::FastMap;
 use jangbu_base::protocol::proto::partition as proto;
 pub(crate) use marker_time::MarkerTime;
 pub(crate) use open::OpenTransaction;
@@ -282,7 +283,7 @@ impl Producer {
 /// The producers of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Producers {
-    by_id: HashMap<i64, Producer>,
+    by_id: FastMap<i64, Producer>,
 }
 
 impl Producers {
@@ -433,7 +434,7 @@ impl Producers {
     }
 
     pub fn decode(stored: Vec<proto::Producer>) -> Result<Self, String> {
-        let mut by_id = HashMap::with_capacity(stored.len());
+        let mut by_id = FastMap::with_capacity_and_hasher(stored.len(), Default::default());
         for producer in stored {
             let older = producer.batches.len().saturating_sub(BATCHES_MAX);
             let batches = producer.batches.iter().skip(older).map(|b| Batch {

@@ -93,6 +93,7 @@ pub(super) async fn open_engine(
         failed.cancel();
     });
     let opening = spawn_blocking(move || {
+        jangbu_base::resources::background::start_flush_threads();
         let needed = options.unwritten_bytes_max();
         Ballast::lend(&dir, needed, || Engine::open_salvaging(&dir, options, on_failure, has_peers))
     });

@@ -1,4 +1,4 @@
-//! Consumers that name their rack read from a replica that is in it (KIP-392).
+//! Consumers that name their rack read from a replica that is in it (KIP-392), and traffic between racks is compressed.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::protocol::StrBytes;
 
 use super::forming::{PATIENCE, Plan, start, started, stop_all, tells};
-use super::harness::{Client, FETCH_VERSION, fetch_request, records};
+use super::harness::{Client, FETCH_VERSION, fetch_request, noise, records};
 use super::keys::key_client;
 use super::metrics::samples;
-use super::replication::{create, leader, produce, topic};
+use super::replication::{create, leader, produce, topic, until, values};
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
@@ -126,5 +126,27 @@ async fn the_rust_client_goes_where_the_leader_sends_it() {
     }
     let given = samples(node).await["jangbu_fetched_batches_total"];
     assert_eq!(given, 2.0, "both came from the replica in the client's rack");
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_of_any_size_cross_racks_compressed_and_unchanged() {
+    let (_plan, mut nodes, led) = near().await;
+    let leading = nodes.iter().position(|node| node.id() == led).unwrap();
+    let metric = async |name: &str| samples(&nodes[leading]).await[name];
+    until("the metadata version", async || {
+        (metric("jangbu_metadata_version").await >= 3.0).then_some(())
+    })
+    .await;
+    let mut sent = vec!["one".to_owned(), "two".to_owned()];
+    for (seed, bytes) in [200, 3_000, 60_000, 200, 3_000].into_iter().enumerate() {
+        sent.extend([r#"{"origin":"EWR"}"#.repeat(bytes / 16), noise(seed, bytes)]);
+    }
+    for value in &sent[2..] {
+        produce(&nodes, "near", value).await;
+    }
+    assert!(metric("jangbu_compression_input_bytes_total").await >= 60_000.0);
+    nodes.remove(leading).shutdown().await;
+    assert!(values(&nodes, "near").await == sent, "a follower has other records");
     stop_all(nodes).await;
 }

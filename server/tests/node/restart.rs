@@ -6,7 +6,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, MetadataRequest};
 use tempfile::tempdir;
 
+use super::forming::{Plan, start_together, stop_all, tells};
 use super::harness::{Client, NO_SEQUENCE, Sequence, batch, config, http_get, records, start};
+use super::replication::{create, leader, produce, topic, values};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_offsets_and_topic_ids_survive() {
@@ -139,6 +141,28 @@ async fn a_data_directory_is_refused_to_another_node_and_to_a_second_process() {
     let other = jangbu_server::Config { node: Some(2), ..config(dir.path()) };
     let refused = jangbu_server::Node::start(other).await.unwrap_err();
     assert!(refused.to_string().contains("belongs to node 1"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_majority_that_defers_the_start_of_its_replicas_serves_and_becomes_ready() {
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
+    tells(&nodes[0], &[1, 2, 3]).await;
+    assert_eq!(create(&nodes[0], topic("idle", 130, 3)).await.0, 0);
+    assert_eq!(create(&nodes[0], topic("last", 1, 3)).await.0, 0);
+    produce(&nodes, "last", "before").await;
+    stop_all(nodes).await;
+
+    let nodes = start_together([plan.config(1), plan.config(2)]).await;
+    assert_eq!(produce(&nodes, "last", "after").await, 1);
+    assert_eq!(values(&nodes, "last").await, ["before", "after"]);
+    for node in &nodes {
+        ready(node).await;
+    }
+    for partition in 0..130 {
+        leader(&nodes[0], "idle", partition, &[1, 2]).await;
+    }
+    stop_all(nodes).await;
 }
 
 /// Waits until the node says that it is ready.

@@ -4,9 +4,11 @@
 //! - Nothing is allocated for a frame whose length is refused.
 //! - [`FrameReader::next_length`] and [`FrameReader::fill`] can be dropped at any await and called again; no byte is lost.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
+use std::ops::Range;
 use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,6 +18,15 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Bytes read ahead at most when a frame is small.
 const READ_AHEAD_BYTES: usize = 16 << 10;
+/// The same after a frame of this size, so that one call reads several.
+const BULK_FRAME_BYTES: Range<usize> = 8 << 10..96 << 10;
+const BULK_BYTES: usize = 128 << 10;
+
+thread_local! {
+    /// The buffer of each size that this thread has read into last. It is used again once its requests have ended.
+    static SPARES: RefCell<[BytesMut; 2]> = RefCell::default();
+}
+
 /// API key, version and correlation id.
 pub const FRAME_BYTES_MIN: usize = 8;
 
@@ -56,6 +67,8 @@ pub struct FrameReader<R> {
     expected: Option<usize>,
     bytes_min: usize,
     bytes_max: usize,
+    /// Whether the last frame had [`BULK_FRAME_BYTES`].
+    is_bulk: bool,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -66,6 +79,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             expected: None,
             bytes_min: FRAME_BYTES_MIN,
             bytes_max,
+            is_bulk: false,
         }
     }
 
@@ -115,12 +129,25 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads what is there. A connection that waits keeps no buffer: the next one that is read gets it, from the processor's cache.
     fn read_ahead(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.buffer.reserve(READ_AHEAD_BYTES);
-        let read = pin!(self.stream.read_buf(&mut self.buffer)).poll(context);
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
+        if !self.buffer.is_empty() {
+            self.buffer.reserve(READ_AHEAD_BYTES);
+            return pin!(self.stream.read_buf(&mut self.buffer)).poll(context);
         }
-        read
+        let (size, wanted) = match self.is_bulk {
+            true => (BULK_BYTES, BULK_FRAME_BYTES.end),
+            false => (READ_AHEAD_BYTES, READ_AHEAD_BYTES / 2),
+        };
+        SPARES.with_borrow_mut(|spares| {
+            let spare = &mut spares[usize::from(self.is_bulk)];
+            if !spare.try_reclaim(wanted) {
+                *spare = BytesMut::with_capacity(size);
+            }
+            let read = pin!(self.stream.read_buf(spare)).poll(context);
+            if !spare.is_empty() {
+                self.buffer = spare.split();
+            }
+            read
+        })
     }
 
     /// Reads until the first `upto` bytes of the body are here.
@@ -150,7 +177,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// The body of the frame whose length [`FrameReader::next_length`] gave, if all of it is here.
     pub fn body(&mut self) -> Option<Bytes> {
         let length = self.expected.filter(|length| self.is_here(*length))?;
-        self.expected = None;
+        (self.expected, self.is_bulk) = (None, BULK_FRAME_BYTES.contains(&length));
         let body = self.buffer.split_to(length).freeze();
         if self.buffer.is_empty() {
             // The memory goes with the request.
@@ -192,12 +219,12 @@ impl<R: Input> FrameReader<R> {
         self.stream.acknowledge();
     }
 
-    /// Refills an empty buffer without waiting; see [`Input::read_arrived`].
+    /// Refills an empty buffer without waiting, if the frames are small; see [`Input::read_arrived`].
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn read_arrived(&mut self) -> Result<(), Error> {
-        if self.buffer.is_empty() {
+        if self.buffer.is_empty() && !self.is_bulk {
             let mut arrived = [0; READ_AHEAD_BYTES];
             let bytes = self.stream.read_arrived(&mut arrived)?;
             self.buffer.extend_from_slice(&arrived[..bytes]);

@@ -6,3 +6,20 @@ pub fn make_way(nice: i32) {
         jangbu_log::warn!(%error, "failed to lower the priority of a background thread");
     }
 }
+
+/// The priority of flushes and reclamation. A lower one could not be raised again, and would starve them beside a busy program.
+pub const STORAGE_NICE: i32 = 10;
+
+/// Starts the engine's flush threads at low priority, so that compression takes the time that producers leave. Blocks.
+pub fn start_flush_threads() {
+    let start = || {
+        make_way(STORAGE_NICE);
+        jangbu_engine::start_flush_threads();
+    };
+    // If this fails, the engine starts them at normal priority.
+    if !crate::platform::is_simulated()
+        && let Ok(starter) = std::thread::Builder::new().spawn(start)
+    {
+        let _ = starter.join();
+    }
+}

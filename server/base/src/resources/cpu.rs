@@ -1,8 +1,9 @@
-//! How busy the cores are that this process may use, from `/proc`.
+//! How busy the cores are that this process may use, and how its flush threads fare, from `/proc`.
 //!
 //! Not for simulated nodes: these are the real machine's figures.
 
 use std::fs;
+use std::path::PathBuf;
 
 /// CPU time since the boot, in clock ticks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,6 +55,31 @@ impl CpuTimes {
         let any = total.saturating_sub(self.idle.saturating_sub(before.idle));
         let own = self.own.saturating_sub(before.own) * self.cores / quota_cores.max(1);
         (100 * any.max(own) / total.max(1)).min(100)
+    }
+}
+
+/// RocksDB's flush threads, which live as long as the process.
+#[derive(Debug)]
+pub struct FlushThreads(Vec<PathBuf>);
+
+impl FlushThreads {
+    /// None without `/proc`.
+    pub fn find() -> Self {
+        let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+        let flushes = |thread: &PathBuf| {
+            fs::read(thread.join("comm")).is_ok_and(|name| name.starts_with(b"rocksdb:high"))
+        };
+        Self(threads.map(|it| it.path()).filter(flushes).map(|it| it.join("schedstat")).collect())
+    }
+
+    /// The nanoseconds that they have run, and waited for a core.
+    pub fn times(&self) -> [u64; 2] {
+        let mut sums = [0; 2];
+        for text in self.0.iter().flat_map(fs::read_to_string) {
+            let times = text.split_whitespace().flat_map(str::parse::<u64>);
+            sums.iter_mut().zip(times).for_each(|(sum, time)| *sum += time);
+        }
+        sums
     }
 }
 

@@ -21,8 +21,7 @@ pub(super) struct History {
     /// The end of the log at the last decision.
     last: Option<Index>,
     written: Option<Instant>,
-    /// Until when its election has waited for those of active groups.
-    pub(super) deferred: Option<Instant>,
+    is_internal: bool,
     term: u64,
     pub(super) phase: Phase,
     phase_since: Option<Instant>,
@@ -42,6 +41,10 @@ pub(super) struct History {
 }
 
 impl History {
+    pub(super) fn new(is_internal: bool) -> Self {
+        Self { is_internal, ..Self::default() }
+    }
+
     /// Completes the situation and decides. Also returns from when the action applies.
     pub(super) fn decide(
         &mut self,
@@ -99,7 +102,17 @@ impl History {
 
     /// Whether clients have written to it lately, and so are likely to wait for its leader.
     pub(super) fn is_active(&self) -> bool {
-        self.written.is_some_and(|at| at.elapsed() < ACTIVE)
+        self.is_internal || self.written.is_some_and(|at| at.elapsed() < ACTIVE)
+    }
+
+    /// Treats it as if it had been written to.
+    pub(super) fn activate(&mut self, now: Instant) {
+        self.written = Some(now);
+    }
+
+    /// Whether it has acted since its action was decided.
+    pub(super) fn has_tried(&self) -> bool {
+        self.tried.is_some()
     }
 
     pub(super) fn summary(&self) -> Option<(Claim, Action)> {

@@ -115,7 +115,7 @@ pub async fn hand_over(broker: &Broker, limit: Duration) {
     let transferring = async {
         let groups = Vec::from_iter(supervisor.state.lock().groups.keys().copied());
         for group in groups {
-            supervisor.visit(group);
+            supervisor.visit(group, false);
         }
         while supervisor.state.lock().groups.values().any(|history| history.transferring) {
             sleep(PROPAGATE / 10).await;

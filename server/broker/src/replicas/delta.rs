@@ -69,17 +69,29 @@ pub struct Delta {
 pub struct Tracker {
     cursor: Cursor,
     unsettled: BTreeSet<PartitionId>,
+    /// Whether the controller did not confirm the metadata when it was last asked.
+    is_unconfirmed: bool,
 }
 
 impl Tracker {
     /// What is to be done now. Asks the controller before it reports a log as unplaced.
-    pub async fn delta(&mut self, controller: &Controller, stored: &impl Stored) -> Delta {
+    /// If it `is_hurried`, it does not wait again for one that did not respond.
+    pub async fn delta(
+        &mut self,
+        controller: &Controller,
+        stored: &impl Stored,
+        is_hurried: bool,
+    ) -> Delta {
         let mut delta = self.read(controller, stored);
         if delta.leftovers.unplaced.is_empty() {
             return delta;
         }
-        if let Err(error) = controller.linearize().await {
-            jangbu_log::debug!(%error, "cannot confirm the metadata with the controller; deferring deletion of unassigned replicas");
+        if !(is_hurried && self.is_unconfirmed) {
+            self.is_unconfirmed = controller.linearize().await.inspect_err(|error| {
+                jangbu_log::debug!(%error, "cannot confirm the metadata with the controller; deferring deletion of unassigned replicas");
+            }).is_err();
+        }
+        if self.is_unconfirmed {
             delta.deferred = std::mem::take(&mut delta.leftovers.unplaced);
             return delta;
         }

@@ -54,6 +54,8 @@ pub async fn report(broker: Option<&Broker>) -> Report {
         ..Report::default()
     };
     let Some(broker) = broker else { return report };
+    // The leader of an idle partition counts a replica as in sync that has not started.
+    let was_starting = broker.replicas.has_deferred();
     let (mut lagging, mut pending) = (Vec::new(), Vec::new());
     for partition in broker.replicas.all() {
         if partition.is_broken() {
@@ -88,7 +90,11 @@ pub async fn report(broker: Option<&Broker>) -> Report {
         };
         list.push(replica_key(one.partition.id(), one.follower.broker()));
     }
-    report.set_state(if broker.is_stopping() { State::Stopping } else { State::Running });
+    if broker.is_stopping() {
+        report.set_state(State::Stopping);
+    } else if !was_starting {
+        report.set_state(State::Running);
+    }
     report.vitals = Some(vitals(broker, sizes.ok().flatten(), unreachable));
     report.sent_ms = now_ms();
     report

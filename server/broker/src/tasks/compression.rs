@@ -11,7 +11,7 @@ use jangbu_engine::{BackgroundCompression, EngineStats};
 use crate::Broker;
 use jangbu_base::platform::{cores, is_simulated, spawn_blocking};
 use jangbu_base::protocol::version;
-use jangbu_base::resources::cpu::CpuTimes;
+use jangbu_base::resources::cpu::{CpuTimes, FlushThreads};
 use jangbu_base::resources::effort::{Controller, Effort, Load, WINDOW};
 
 /// Space is short with less than this above the reserve, or less than this part of the disk.
@@ -25,17 +25,17 @@ struct Counts {
     at: Instant,
     engine: EngineStats,
     fetched_bytes: u64,
-    /// Not read while there is no traffic.
-    cpu: Option<CpuTimes>,
+    /// With the times of the flush threads. Not read while there is no traffic.
+    cpu: Option<(CpuTimes, [u64; 2])>,
 }
 
 impl Counts {
-    fn of(broker: &Broker, before: Option<&Self>) -> Self {
+    fn of(broker: &Broker, flushes: &FlushThreads, before: Option<&Self>) -> Self {
         let (engine, fetched_bytes) = (broker.engine.stats(), broker.metrics.fetched_bytes.get());
         let is_idle = before.is_some_and(|old| {
             (old.engine.appended_bytes, old.fetched_bytes) == (engine.appended_bytes, fetched_bytes)
         });
-        let cpu = if is_idle { None } else { CpuTimes::read() };
+        let cpu = if is_idle { None } else { CpuTimes::read().map(|cpu| (cpu, flushes.times())) };
         Self { at: Instant::now(), engine, fetched_bytes, cpu }
     }
 
@@ -44,13 +44,16 @@ impl Counts {
         let ms = u64::try_from((self.at - before.at).as_millis()).unwrap_or(u64::MAX).max(1);
         let (rate, percent) = (|bytes: u64| bytes * 1000 / ms, |nanos: u64| nanos / 10_000 / ms);
         let synced = new.group_bytes.sum - old.group_bytes.sum;
+        let cpu = self.cpu.zip(before.cpu);
+        let flush_percent =
+            |at: usize| cpu.map_or(0, |(new, old)| percent(new.1[at].saturating_sub(old.1[at])));
         Load {
             append_rate: rate(new.appended_bytes - old.appended_bytes),
             fetch_rate: rate(self.fetched_bytes - before.fetched_bytes),
-            cpu_percent: self
-                .cpu
-                .zip(before.cpu)
-                .map_or(0, |(new, old)| new.busy_percent(old, cores)),
+            cpu_percent: cpu.map_or(0, |(new, old)| new.0.busy_percent(old.0, cores)),
+            flush_percent: flush_percent(0),
+            flush_wait_percent: flush_percent(1),
+            is_stalled: new.flush_wait_nanos > old.flush_wait_nanos,
             syncing_percent: percent(new.sync.sum - old.sync.sum),
             sync_rate: rate(synced),
             sync_bytes: synced / (new.syncs - old.syncs).max(1),
@@ -70,10 +73,10 @@ pub async fn run(broker: Arc<Broker>) {
 }
 
 async fn control(broker: &Broker) {
-    let (cores, disk) = (cores() as u64, &broker.disk);
-    let (mut controller, mut before) = (Controller::new(cores), Counts::of(broker, None));
+    let (cores, disk, flushes) = (cores() as u64, &broker.disk, FlushThreads::find());
+    let (mut controller, mut before) = (Controller::new(cores), Counts::of(broker, &flushes, None));
     for window in 0_u64.. {
-        let counts = Counts::of(broker, Some(&before));
+        let counts = Counts::of(broker, &flushes, Some(&before));
         let (room, total) =
             (disk.free_bytes().saturating_sub(disk.reserve_bytes()), disk.total_bytes());
         let is_space_short = total > 0 && room < ROOM_BYTES_MIN.max(total / ROOM_PART);

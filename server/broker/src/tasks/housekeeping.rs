@@ -14,6 +14,8 @@ use tokio::task::JoinSet;
 
 use crate::{Broker, now_ms};
 use jangbu_base::platform::{self, spawn_blocking};
+use jangbu_base::resources::background;
+use jangbu_base::resources::pool::Pool;
 use jangbu_replication::partition::Partition;
 use jangbu_replication::retention::{self, Limits};
 
@@ -50,6 +52,8 @@ async fn run_passes(broker: &Arc<Broker>) {
     let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
     let mut schedule = Schedule::new(period, erase_deadline);
     let (mut has_more, mut remote_expiry) = (true, JoinSet::new());
+    let nice = || background::make_way(background::STORAGE_NICE);
+    let reclaimer = Pool::new("reclaimer", 1, |pool| pool.on_thread_start(nice)).ok();
     tokio::time::sleep(period.min(TICK)).await;
     loop {
         let (stats, usage) = (broker.engine.stats(), broker.engine.disk_usage());
@@ -73,7 +77,8 @@ async fn run_passes(broker: &Arc<Broker>) {
         }
         if has_more || schedule.is_reclamation_due(&stats, &usage, pressed) {
             let begun = Instant::now();
-            has_more = reclaim(broker, pressed, erase_deadline).await.unwrap_or_else(|error| {
+            let reclaimer = reclaimer.as_ref().filter(|_| !pressed);
+            has_more = reclaim(broker, reclaimer, pressed, erase_deadline).await.unwrap_or_else(|error| {
                 jangbu_log::warn!(%error, "failed to reclaim disk space; retrying at the next pass");
                 false
             });
@@ -129,8 +134,11 @@ async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64, 
 }
 
 /// One step of freeing what lies below log starts or belongs to deleted topics. Returns whether more can be done at once.
+///
+/// It copies and compresses on `reclaimer`, if there is one.
 async fn reclaim(
     broker: &Arc<Broker>,
+    reclaimer: Option<&Pool>,
     pressed: bool,
     erase_deadline: Duration,
 ) -> jangbu_engine::Result<bool> {
@@ -138,16 +146,20 @@ async fn reclaim(
     let (forgettable, erasable) = blocking(broker, named).await?;
     purge(broker, forgettable, pressed).await;
     purge(broker, erasable, true).await;
-    let owner = Arc::downgrade(broker);
-    blocking(broker, move |engine| {
+    let (owner, engine) = (Arc::downgrade(broker), broker.engine.clone());
+    let step = move || {
         let room = &|| owner.upgrade().map_or(0, |broker| broker.disk.reclaim_room());
         let replica = |id| owner.upgrade()?.replicas.get(id);
         let last_stable = &|id| replica(id).map_or(Offset(0), |partition| partition.last_stable());
         let has_more =
             engine.reclaim(&ReclaimRules { pressed, erase_deadline, room, last_stable })?;
         engine.merge_small_files().map(|()| has_more)
-    })
-    .await
+    };
+    let working = match reclaimer {
+        Some(pool) => pool.spawn(step),
+        None => spawn_blocking(step),
+    };
+    working.await.unwrap_or(Err(jangbu_engine::Error::Closed))
 }
 
 /// Purges logs. Unless that `is_urgent`, entries are kept for replicas that lag.

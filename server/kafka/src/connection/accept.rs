@@ -66,7 +66,8 @@ pub(crate) async fn serve(
         }
     }
     authenticated();
-    let ended = plug::around(pin!(connection.run(&close))).await;
+    let doorbell = connection.broker.peers.doorbell().clone();
+    let ended = doorbell.around(pin!(plug::around(pin!(connection.run(&close))))).await;
     if let Err(error) = ended {
         connection.report(&error);
     }

@@ -55,7 +55,15 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// One partition's batch, proposed or refused.
 struct Begun {
     index: i32,
-    outcome: Result<Proposed, Rejection>,
+    /// Boxed, because it is moved many times.
+    outcome: Result<Box<Proposed>, Rejection>,
+}
+
+/// What the response says about a committed batch.
+struct Stored {
+    offset: i64,
+    append_time: i64,
+    log_start: i64,
 }
 
 /// One topic of the request with its partitions begun.
@@ -123,7 +131,7 @@ async fn together<T, F: Future>(items: Vec<T>, work: impl Fn(T) -> F) -> Vec<F::
             continue;
         }
         let rest = stream::iter(items).map(work).buffered(TOGETHER_MAX - 1).collect::<Vec<_>>();
-        let (result, rest) = join(current, rest).await;
+        let (result, rest) = Box::pin(join(current, rest)).await;
         results.push(result);
         results.extend(rest);
         break;
@@ -192,12 +200,12 @@ async fn begin_partition(
     (topic, index, target): (&Arc<Topic>, i32, Target),
     records: Bytes,
     verdicts: &Verdicts,
-) -> Result<Proposed, Rejection> {
+) -> Result<Box<Proposed>, Rejection> {
     jangbu_produce::check_topic(topic)?;
     let partition = jangbu_produce::find_partition(context.broker, topic, index)?;
     let guard = verdicts.of(&partition)?;
     let to = Destination { topic, index, partition, target, guard };
-    jangbu_produce::propose(context, call.schemas(), to, call.version, records).await
+    jangbu_produce::propose(context, call.schemas(), to, call.version, records).await.map(Box::new)
 }
 
 async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> ProduceResponse {
@@ -206,8 +214,9 @@ async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> P
     let mut leaders = Leaders::default();
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for begun in topic.partitions {
-            let mut response = finish_partition(context, topic.topic.as_deref(), begun).await;
+        for Begun { index, outcome } in topic.partitions {
+            let result = finish_partition(context, topic.topic.as_deref(), outcome).await;
+            let mut response = partition_response(index, result);
             let code = response.error_code;
             if let Some(leader) = leaders.find(broker, topic.topic.as_deref(), response.index, code)
             {
@@ -234,28 +243,27 @@ async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> P
 async fn finish_partition(
     context: Context<'_>,
     topic: Option<&Topic>,
-    begun: Begun,
-) -> PartitionProduceResponse {
-    let response = PartitionProduceResponse::default()
-        .with_index(begun.index)
-        .with_base_offset(-1)
-        .with_log_append_time_ms(-1)
-        .with_log_start_offset(-1);
-    let Proposed { batch, proposal, append_time } = match begun.outcome {
-        Ok(proposed) => proposed,
-        Err(rejection) => return refuse(response, rejection),
-    };
-    match context.commit(&batch, proposal).await {
-        Ok(appended) => {
-            context.broker.metrics.produced(&batch.header, topic.map(|topic| &*topic.traffic));
-            response
-                .with_base_offset(appended.offset.0)
-                // A batch sent again has the time it was first stamped with.
-                .with_log_append_time_ms(
-                    append_time.map_or(-1, |now| appended.known_timestamp.unwrap_or(now)),
-                )
-                .with_log_start_offset(batch.partition.bounds().log_start.0)
-        }
+    outcome: Result<Box<Proposed>, Rejection>,
+) -> Result<Stored, Rejection> {
+    let proposed = outcome?;
+    let appended = context.commit(&proposed.batch, proposed.proposal).await?;
+    context.broker.metrics.produced(&proposed.batch.header, topic.map(|topic| &*topic.traffic));
+    Ok(Stored {
+        offset: appended.offset.0,
+        // A batch sent again has the time it was first stamped with.
+        append_time: proposed.append_time.map_or(-1, |now| appended.known_timestamp.unwrap_or(now)),
+        log_start: proposed.batch.partition.bounds().log_start.0,
+    })
+}
+
+fn partition_response(index: i32, result: Result<Stored, Rejection>) -> PartitionProduceResponse {
+    let stored = result.as_ref().unwrap_or(&Stored { offset: -1, append_time: -1, log_start: -1 });
+    let mut response = PartitionProduceResponse::default();
+    (response.index, response.base_offset) = (index, stored.offset);
+    (response.log_append_time_ms, response.log_start_offset) =
+        (stored.append_time, stored.log_start);
+    match result {
+        Ok(_) => response,
         Err(rejection) => refuse(response, rejection),
     }
 }

@@ -312,16 +312,19 @@ impl<L: Log> Group<L> {
 
     async fn write(&self, write: Payload) -> Result<Proposal, Error> {
         self.switch.network.router().check_disk();
-        let raft = loop {
-            match self.replica.runner().await? {
-                Runner::Instance(raft) => break raft,
-                Runner::Steady(steady) => {
-                    if let Some(applied) = steady.propose(&self.switch.turns, &write).await? {
-                        return Ok(Proposal(Answer::Steady(applied)));
-                    }
-                }
+        loop {
+            let steady = match self.replica.runner().await? {
+                Runner::Instance(raft) => return self.write_to(raft, write).await,
+                Runner::Steady(steady) => steady,
+            };
+            if let Some(applied) = steady.propose(&self.switch.turns, &write).await? {
+                return Ok(Proposal(Answer::Steady(applied)));
             }
-        };
+        }
+    }
+
+    #[boxed]
+    async fn write_to(&self, raft: Instance<L>, write: Payload) -> Result<Proposal, Error> {
         // The instance may be newer than the caller's check.
         self.renew_lease_of(&raft).await?;
         let (responder, answer) = ProgressResponder::complete_only();

@@ -116,7 +116,7 @@ impl<L: Log> Replica<L> {
                 Seat::Asleep(_) => {}
                 Seat::Stopped => return Err(Error::Stopped),
             }
-            drop(self.switch()?.changing.lock().await);
+            drop(Box::pin(self.switch()?.changing.lock()).await);
         }
     }
 

@@ -8,7 +8,6 @@
 //!
 //! Not here: what the messages are (`wire.rs`), who sends them (`network.rs`).
 
-use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::ptr;
@@ -19,6 +18,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use jangbu_base::platform;
+use jangbu_base::platform::hash::FastMap;
 use jangbu_engine::{PartitionId, plug};
 use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::base::{BoxFuture, BoxStream};
@@ -129,13 +129,22 @@ struct Running {
 /// The replicas that run on this node, by group.
 #[derive(Debug, Default)]
 pub struct Router {
-    running: RwLock<HashMap<u32, Arc<Running>>>,
+    running: RwLock<FastMap<u32, Arc<Running>>>,
     /// The groups whose local replica has changed.
     pub dirty: Arc<Dirty>,
     /// The quiesced groups whose log has grown. They need no prompt decision.
     pub written: Dirty,
     snapshots: Mutex<Assembly>,
     space: OnceLock<(Arc<Disk>, Weak<dyn ReplicaBudget>)>,
+    missing: OnceLock<Missing>,
+}
+
+struct Missing(Box<dyn Fn(PartitionId) + Send + Sync>);
+
+impl fmt::Debug for Missing {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Missing")
+    }
 }
 
 impl Router {
@@ -143,6 +152,17 @@ impl Router {
     pub fn set_budget(&self, disk: Arc<Disk>, budget: Weak<impl ReplicaBudget + 'static>) {
         // A node starts once.
         let _ = self.space.set((disk, budget));
+    }
+
+    /// Has `note` called for each request to a group that does not run. It must not wait.
+    pub fn on_missing(&self, note: impl Fn(PartitionId) + Send + Sync + 'static) {
+        // A node starts once.
+        let _ = self.missing.set(Missing(Box::new(note)));
+    }
+
+    /// Notes that a peer has asked for a group that does not run.
+    pub fn note_missing(&self, group: PartitionId) {
+        self.missing.get().inspect(|note| note.0(group));
     }
 
     pub(super) fn disk(&self) -> Option<&Disk> {
@@ -224,15 +244,19 @@ impl Router {
     }
 
     fn find(&self, group: u32, replica: u64) -> Result<Arc<Running>, String> {
-        match self.running.read().get(&group) {
-            Some(running) if running.replica == ReplicaId(replica) => Ok(Arc::clone(running)),
+        let running = self.running.read().get(&group).cloned();
+        match running {
+            Some(running) if running.replica == ReplicaId(replica) => Ok(running),
             Some(running) => {
                 let own = running.replica.0;
                 Err(format!(
                     "this node's replica of Raft group {group} is {own:#x}, not {replica:#x}"
                 ))
             }
-            None => Err(format!("Raft group {group} is not running on this node")),
+            None => {
+                self.note_missing(PartitionId(group));
+                Err(format!("Raft group {group} is not running on this node"))
+            }
         }
     }
 

@@ -238,7 +238,7 @@ impl<L: Log> Steady<L> {
         let mut state = self.state.lock();
         assert_eq!(state.stage, Stage::Open, "only an open replica writes to the log");
         assert_eq!(last, state.last + entries.len() as u64, "the log has one writer at a time");
-        state.unapplied.extend(entries.iter().map(|entry| head(entry, &mut offset)));
+        entries.iter().for_each(|entry| state.unapplied.push_back(head(entry, &mut offset)));
         state.last = last;
         Ok(state)
     }

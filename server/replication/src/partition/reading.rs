@@ -139,29 +139,6 @@ impl Partition {
         Ok(reading.await.map_err(|_| Error::Stopped)??)
     }
 
-    /// Prefetches up to `bytes_max` unless `enough` bytes from `from` on are cached.
-    /// False when the prefetch budget is used up.
-    pub fn read_ahead(&self, from: Offset, enough: usize, bytes_max: usize) -> bool {
-        let Some(from) = self.log.first_uncached(from, enough) else { return true };
-        let (local_start, until) = (self.local_start(), self.bounds().high_watermark);
-        if from >= until || from < local_start || self.log.is_cached(from) {
-            return true;
-        }
-        let Ok(load) = self.disk.loads.begin((self.id, from), bytes_max) else { return true };
-        if self.disk.loads.prefetch_bytes() + self.log.prefetched_bytes()
-            > self.disk.prefetch_bytes_max
-        {
-            return false;
-        }
-        let log = self.log.clone();
-        self.disk.readers.spawn(move || {
-            // The fetch that needs these batches meets the error again.
-            let _ = log.prefetch(from, until, bytes_max);
-            drop(load);
-        });
-        true
-    }
-
     /// The first committed batch with a record at `timestamp` or later, among the one that holds `from` and those behind
     /// it.
     ///

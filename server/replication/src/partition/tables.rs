@@ -7,8 +7,7 @@
 //!
 //! Not here: sequence and epoch rules (`producers.rs`), guards (`guards.rs`), positions and checkpoints (`machine.rs`).
 
-use std::collections::HashMap;
-
+use jangbu_base::platform::hash::FastMap;
 use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Offset, Term};
 
@@ -46,7 +45,7 @@ pub(super) struct Tables {
     pub(super) committed: Producers,
     pub(super) open: OpenTransactions,
     /// Producers with something in flight, in the term of `guards`.
-    tentative: HashMap<i64, Tentative>,
+    tentative: FastMap<i64, Tentative>,
     guards: Guards,
 }
 

@@ -14,6 +14,7 @@ use super::handshake::Other;
 use super::routes::Routes;
 use super::status::{Dirty, Table};
 use super::{Identity, PeerState, Service, Settings};
+use jangbu_base::platform::doorbell::Doorbell;
 
 /// What each node is known to be.
 pub(super) type States = Arc<BTreeMap<i32, PeerState>>;
@@ -37,6 +38,7 @@ pub(super) struct Core {
     /// The claims of this node, by receiver.
     pub(super) published: Mutex<BTreeMap<i32, Table>>,
     pub(super) changed_claims: Dirty,
+    pub(super) doorbell: Doorbell,
     /// When nodes were lost that had been there.
     lost: Mutex<BTreeMap<i32, Instant>>,
     /// Who knows the directories, once requests are served.
@@ -149,6 +151,7 @@ impl Book {
             states: watch::Sender::default(),
             published: Mutex::default(),
             changed_claims: Dirty::default(),
+            doorbell: Doorbell::default(),
             lost: Mutex::default(),
             service: Mutex::default(),
         });
@@ -157,6 +160,10 @@ impl Book {
 
     pub(super) fn peer(&self, node: i32) -> Option<Arc<Peer>> {
         self.peers.read().get(&node).cloned()
+    }
+
+    pub(super) fn peers(&self) -> Vec<Arc<Peer>> {
+        self.peers.read().values().cloned().collect()
     }
 
     pub(super) fn states(&self) -> watch::Receiver<States> {

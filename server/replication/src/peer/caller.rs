@@ -11,6 +11,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_base::platform;
@@ -54,6 +55,8 @@ pub(super) struct Peer {
     pub(super) metadata_wanted: CancellationToken,
     /// Its process that has said that it runs its partitions.
     pub(super) started: Mutex<Option<u64>>,
+    /// Whether it is in another rack.
+    pub(super) is_distant: AtomicBool,
     /// Until when responses may be queued behind a slow transfer.
     congested_until: Mutex<Instant>,
     /// Bounds the key lookups in flight. Those that wait are bounded by the HTTP connections.
@@ -83,6 +86,7 @@ impl Peer {
             relay_wanted: CancellationToken::new(),
             metadata_wanted: CancellationToken::new(),
             started: Mutex::default(),
+            is_distant: AtomicBool::new(false),
             congested_until: Mutex::new(Instant::now()),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
@@ -279,9 +283,11 @@ impl Keeper {
             *self.peer.round_trip.lock() = round_trip;
             self.found(&other);
         }
+        let may_compress = self.lane == Lane::Append && other.accepts_compression;
+        let compresses = || may_compress && self.peer.is_distant.load(Ordering::Relaxed);
         let reason = tokio::select! {
             reason = self.read(&mut input) => reason,
-            error = writer::run(&mut output, self.link()) => format!("write failed: {error}"),
+            error = writer::run(&mut output, self.link(), compresses) => format!("write failed: {error}"),
             () = self.listen(&other) => "the connection is silent".to_owned(),
             () = abort => "the peer is not responding".to_owned(),
         };

@@ -11,6 +11,8 @@
 //! From version 3 on, the top bit of `m` may be set in an append whose entries are all batches. `crc32c` then ends with the
 //! message: the follower verifies each batch against its own CRC in any case (`consensus/wire.rs`).
 //!
+//! If the top bit of `length` is set, the frame is compressed (`compression.rs`).
+//!
 //! Invariants:
 //! - A length is checked before anything is allocated, and a buffer grows only with the bytes that have arrived.
 //! - Payloads are neither copied when they are sent nor when they are received.
@@ -25,6 +27,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::Instant;
 
+use super::compression::{self, COMPRESSED, Decompressor};
 use super::elements::{self, ELEMENTS_MAX};
 use super::transfer::Meter;
 use jangbu_base::protocol::proto::peer::{
@@ -202,12 +205,16 @@ pub(super) struct Reader<R> {
     buffer: BytesMut,
     bytes_max: usize,
     meter: Option<Meter>,
+    /// The bytes on the wire of the frame whose length was read, if it is compressed.
+    compressed: Option<usize>,
+    decompressor: Decompressor,
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
     /// `bytes_max` is that of a whole frame.
     pub(super) fn new(stream: R, bytes_max: usize) -> Self {
-        Self { stream, buffer: BytesMut::new(), bytes_max, meter: None }
+        let (buffer, meter, compressed, decompressor) = Default::default();
+        Self { stream, buffer, bytes_max, meter, compressed, decompressor }
     }
 
     /// Measures how the frames that follow arrive.
@@ -226,14 +233,17 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     /// # Errors
     /// [`Error`]
     pub(super) async fn next_length(&mut self) -> Result<Option<usize>, Error> {
-        while self.buffer.len() < LENGTH_BYTES {
-            self.buffer.reserve(READ_AHEAD_BYTES);
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return if self.buffer.is_empty() { Ok(None) } else { Err(ended()) };
-            }
+        let Some(mut word) = self.word().await? else { return Ok(None) };
+        let (mut bytes_max, compressed) = (self.bytes_max - LENGTH_BYTES, word ^ COMPRESSED);
+        if compressed as usize <= compression::COMPRESSED_BYTES_MAX.min(bytes_max)
+            && self.bytes_max > HANDSHAKE_BYTES_MAX
+        {
+            self.compressed = Some(compressed as usize);
+            (word, bytes_max) =
+                (self.word().await?.ok_or_else(ended)?, bytes_max.min(compression::BYTES_MAX));
         }
-        let length = self.buffer.get_u32() as usize;
-        if (HEAD_BYTES..=self.bytes_max - LENGTH_BYTES).contains(&length) {
+        let length = word as usize;
+        if (HEAD_BYTES..=bytes_max).contains(&length) {
             return Ok(Some(length));
         }
         let reason = format!(
@@ -243,11 +253,27 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Err(Error::Malformed(reason))
     }
 
+    async fn word(&mut self) -> Result<Option<u32>, Error> {
+        while self.buffer.len() < LENGTH_BYTES {
+            self.buffer.reserve(READ_AHEAD_BYTES);
+            if self.stream.read_buf(&mut self.buffer).await? == 0 {
+                return if self.buffer.is_empty() { Ok(None) } else { Err(ended()) };
+            }
+        }
+        Ok(Some(self.buffer.get_u32()))
+    }
+
     /// The body of the frame whose length [`Reader::next_length`] has just given.
     ///
     /// # Errors
     /// [`Error`]
     pub(super) async fn body(&mut self, length: usize) -> Result<Bytes, Error> {
+        let Some(compressed) = self.compressed.take() else { return self.bytes(length).await };
+        let compressed = self.bytes(compressed).await?;
+        self.decompressor.expand(&compressed, length).map_err(Error::malformed)
+    }
+
+    async fn bytes(&mut self, length: usize) -> Result<Bytes, Error> {
         let missing = length.saturating_sub(self.buffer.len());
         self.buffer.reserve(missing.min(GROW_BYTES));
         while self.buffer.len() < length {
@@ -368,7 +394,8 @@ fn decode<M: Message + Default>(body: Bytes, repeated: &[&[u32]]) -> Result<M, E
 }
 
 fn decode_message<M: Message + Default>(message: Bytes, repeated: &[&[u32]]) -> Result<M, Error> {
-    if !elements::bounded(&message, repeated) {
+    // Each element takes two bytes at least.
+    if message.len() > ELEMENTS_MAX && !elements::bounded(&message, repeated) {
         return Err(Error::malformed("the message is invalid or has too many elements"));
     }
     M::decode(message).map_err(Error::malformed)

@@ -46,6 +46,8 @@ pub(super) struct Other {
     pub(super) holds_version: bool,
     /// See `transfer.rs`.
     pub(super) reports_transfers: bool,
+    /// Whether it may be sent compressed frames, by its welcome.
+    pub(super) accepts_compression: bool,
 }
 
 /// What two nodes may say to each other.
@@ -118,6 +120,7 @@ pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
         incarnation: identity.incarnation,
         holds_version: identity.holds_version,
         reports_transfers: true,
+        accepts_compression: !identity.holds_version,
         ..Welcome::default()
     }
 }
@@ -184,7 +187,8 @@ pub(super) fn judge_welcome(
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
     let Welcome { holds_version, reports_transfers, .. } = *welcome;
-    Ok(Other { holds_version, reports_transfers, ..other })
+    let accepts_compression = welcome.accepts_compression && !identity.holds_version;
+    Ok(Other { holds_version, reports_transfers, accepts_compression, ..other })
 }
 
 /// The highest version in both the range of `node` and this node's.
@@ -238,6 +242,7 @@ fn other(
         version,
         holds_version: false,
         reports_transfers: false,
+        accepts_compression: false,
     })
 }
 

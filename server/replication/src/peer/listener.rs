@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -304,15 +305,18 @@ impl Host {
                 None => sleep(settings.once_max).await,
             }
         };
+        let responding = async {
+            self.core.doorbell.around(pin!(writer::run(output, &*answers, || false))).await
+        };
         let ended = tokio::select! {
             ended = self.read(input, &answers, other) => ended,
-            error = writer::run(output, &*answers) => Err(Closed::Frame(error.into())),
+            error = responding => Err(Closed::Frame(error.into())),
             () = over => Ok(()),
             () = self.draining.cancelled() => {
                 // What was taken in is still answered.
                 let answered = async {
                     tokio::select! {
-                        _ = writer::run(output, &*answers) => {}
+                        _ = writer::run(output, &*answers, || false) => {}
                         () = answers.idle() => {}
                     }
                 };

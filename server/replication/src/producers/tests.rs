@@ -1,5 +1,7 @@
 //! Sequence and epoch rules of producer state, and its replay.
 
+use std::collections::HashMap;
+
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::*;

@@ -14,6 +14,7 @@ use super::Cluster;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_controller::{Controller, Data};
+use jangbu_replication::peer::Peers;
 
 /// Runs until the node drains. A node that was removed from its cluster fails.
 pub(crate) async fn keep(
@@ -50,11 +51,18 @@ pub(crate) async fn keep(
             }
             known = nodes;
         }
+        mark_distant(&cluster.peers, &controller.image(), own);
         tokio::select! {
             () = draining.cancelled() => return,
             changed = changes.changed() => if changed.is_err() { return },
         }
     }
+}
+
+/// Two brokers are distant if both have a rack, and not the same.
+fn mark_distant(peers: &Peers, image: &Data, own: i32) {
+    let rack = |id| image.brokers.get(&id).map(|it| &it.rack).filter(|rack| !rack.is_empty());
+    peers.set_distant(|node| rack(own).zip(rack(node)).is_some_and(|(own, other)| own != other));
 }
 
 /// A cluster of one stores nothing: it may still be started without a listener.

@@ -26,8 +26,11 @@ impl Model {
         let (waited, synced) = if effort == Effort::Full { (extra, 1) } else { (0, ratio) };
         let limit = (1000 * self.cores / (8 + extra)).min(1000 * self.connections / (8 + waited));
         let rate = self.offered.min(limit).min(self.disk * ratio / synced);
-        let ratio = ratio / synced;
+        let (ratio, flush_percent) = (ratio / synced, rate * (extra - waited) / 10);
+        let is_saturated = rate == 1000 * self.cores / (8 + extra);
         Load {
+            flush_percent,
+            flush_wait_percent: if is_saturated { flush_percent } else { flush_percent / 10 },
             append_rate: noise(rate * MB),
             cpu_percent: noise(rate * (8 + extra) / 10 / self.cores),
             syncing_percent: noise(100 * rate / ratio / self.disk),
@@ -89,4 +92,22 @@ fn catching_up_waits_for_producers_and_consumers_but_not_for_other_programs() {
     assert_eq!(after(busy, CALM_MIN), (Effort::Normal, true));
     assert_eq!(after(burst, 1), (Effort::Deferred, false));
     assert_eq!(after(Load { is_space_short: true, ..burst }, 1), (Effort::Full, true));
+}
+
+#[test]
+fn a_flush_that_waits_for_a_core_defers_compression_and_one_that_waits_for_the_disk_does_not() {
+    let steady =
+        Load { append_rate: 50 * MB, cpu_percent: 40, flush_percent: 30, ..Load::default() };
+    let deferred_windows = |disturbed: Load| {
+        let mut controller = Controller::new(2);
+        let loads = [steady; 20].into_iter().chain([disturbed]).chain([steady; 100]);
+        loads.filter(|load| controller.observe(*load) == Effort::Deferred).count()
+    };
+    assert_eq!(deferred_windows(Load { is_stalled: true, ..steady }), 0);
+    for behind in [
+        Load { flush_wait_percent: 30, ..steady },
+        Load { is_stalled: true, flush_percent: 200, ..steady },
+    ] {
+        assert_eq!(deferred_windows(behind), HOLD_MIN as usize);
+    }
 }

@@ -56,7 +56,10 @@ fn voters(network: &Network, id: PartitionId) -> Vec<i32> {
     match network.router().control(id.0).and_then(|replica| replica.observe()) {
         Some(raft) if raft.may_stand => raft.configs.concat(),
         Some(_) => Vec::new(),
-        None => network.repairs.hold(id).map(|hold| hold.voters).unwrap_or_default(),
+        None => {
+            network.router().note_missing(id);
+            network.repairs.hold(id).map(|hold| hold.voters).unwrap_or_default()
+        }
     }
 }
 

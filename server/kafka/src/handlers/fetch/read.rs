@@ -23,6 +23,8 @@ const FULL_PART: usize = 16;
 /// It is also full when a batch as large as the largest so far would not fit, but not as long as more than this part
 /// of it is left: other partitions may have smaller ones.
 const LARGE_PART: usize = 4;
+/// A smaller share of a response costs more for each partition than its reads save.
+const SHARE_BYTES_MIN: usize = 64 << 10;
 
 /// What one partition adds to the response.
 #[derive(Debug, Default)]
@@ -82,6 +84,7 @@ pub(super) async fn read_all(
 ) -> Read {
     let bytes_max = response_bytes_max(broker, request.max_bytes);
     let mut read = Read { bytes_max, ..Read::default() };
+    keep_in_step(sources, bytes_max - bytes_max / FULL_PART);
     let mut ready: Vec<_> =
         sources.iter_mut().enumerate().filter(|(_, source)| source.is_ready()).collect();
     let mut rest = &mut ready[..];
@@ -111,6 +114,18 @@ pub(super) async fn read_all(
     }
     broker.answers.note_batch(read.largest_batch);
     read.with_notices(sources)
+}
+
+/// Gives equal shares of `bytes` to the partitions whose batches lie among each other on disk. If some filled the response, they would
+/// run ahead, and no read could serve them all.
+fn keep_in_step(sources: &mut [Source<'_>], bytes: usize) {
+    let is_interleaved = |source: &Source<'_>| {
+        source.is_ready() && source.partition().is_some_and(|it| it.is_interleaved())
+    };
+    let count @ 2.. = sources.iter().filter(|it| is_interleaved(it)).count() else { return };
+    for source in sources.iter_mut().filter(|it| is_interleaved(it)) {
+        source.share = (bytes / count).max(SHARE_BYTES_MIN);
+    }
 }
 
 impl Read {

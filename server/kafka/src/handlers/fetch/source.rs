@@ -29,6 +29,8 @@ pub(super) struct Source<'a> {
     isolation: Isolation,
     /// As of the last [`Source::inspect`] or read.
     pub(super) status: Status,
+    /// Lowers the client's limit.
+    pub(super) share: usize,
 }
 
 /// What the response says about a partition, apart from its records.
@@ -101,7 +103,7 @@ impl<'a> Source<'a> {
             Lookup::Elsewhere => Err(ResponseError::NotLeaderOrFollower),
             Lookup::Unknown => Err(ResponseError::UnknownTopicOrPartition),
         });
-        Self { fetch, replica, isolation, status: Status::UNKNOWN }
+        Self { fetch, replica, isolation, status: Status::UNKNOWN, share: usize::MAX }
     }
 
     pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
@@ -109,7 +111,7 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn bytes_max(&self) -> usize {
-        usize::try_from(self.fetch.partition_max_bytes).unwrap_or(0)
+        usize::try_from(self.fetch.partition_max_bytes).unwrap_or(0).min(self.share)
     }
 
     /// The offset up to which the client may read, by the status.

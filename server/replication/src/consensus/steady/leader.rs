@@ -77,7 +77,11 @@ impl<L: Log> Steady<L> {
         if !self.leads() {
             return Err(Error::NotLeader);
         }
-        let _order = self.order.lock().await;
+        // The proposer has a lock of its own, so this one is seldom contended.
+        let _order = match self.order.try_lock() {
+            Ok(order) => order,
+            Err(_) => Box::pin(self.order.lock()).await,
+        };
         let log_id = match &*self.state.lock() {
             State { stage: Stage::Open, last, .. } => self.log_id(last + 1),
             _ => return Ok(None),

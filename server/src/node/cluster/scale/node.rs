@@ -139,7 +139,7 @@ impl Node {
 
     /// Stands for `Replicas::reconcile`.
     pub(super) async fn reconcile(&mut self) -> Result<()> {
-        let delta = self.tracker.delta(&self.controller, &OnDisk(&self.logs)).await;
+        let delta = self.tracker.delta(&self.controller, &OnDisk(&self.logs), false).await;
         for id in delta.leftovers.unplaced.iter().chain(&delta.leftovers.replaced) {
             self.logs.remove(id);
         }
