@@ -107,7 +107,7 @@ bench-streams: build ## Measure the handovers and heartbeats of streams groups a
 bench-backup: build ## Measure backup, restore and tiered storage against SeaweedFS; OPTIONS=--help
 	@$(BENCH) backup $(OPTIONS)
 
-bench-instructions: build ## Count the instructions of produce and fetch requests with callgrind, in two minutes; OPTIONS=--help
+bench-instructions: build ## Count the instructions and system calls of produce, fetch, replication and replay, in four minutes; OPTIONS=--help
 	@$(BENCH) instructions $(OPTIONS)
 
 bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
