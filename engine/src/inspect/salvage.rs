@@ -5,10 +5,8 @@
 //!
 //! Not here: the repair itself (`repair.rs`), and what it sets aside (`quarantine.rs`).
 
-use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
 
 use rocksdb::{ErrorKind, IteratorMode};
 
@@ -16,13 +14,12 @@ use super::quarantine;
 use super::repair::{self, Mode, Repair};
 use crate::encoding::{keys, rows};
 use crate::error::{Error, Result};
-use crate::ids::PartitionId;
 use crate::log::logs::Engine;
 use crate::options::Options;
 use crate::store::db::failed;
 use crate::store::read_error::is_damage;
 use crate::store::watermark::{self, Stated};
-use crate::store::{format, identity, shared};
+use crate::store::{cores, format, identity, shared};
 
 const LOGS_PER_THREAD_MIN: usize = 256;
 /// Exists from the moment an engine stops because of damage until a repair has checked every file.
@@ -126,28 +123,14 @@ impl Engine {
     /// Reads what a node needs to start its replicas. The logs stay open.
     fn read_startup_state(&self) -> Result<()> {
         let ids = self.partitions();
-        self.open_in_parallel(&ids)?;
+        // No log is opened twice: the threads have different ones.
+        let opening = self.handle.opening.lock();
+        cores::prepare(&ids, LOGS_PER_THREAD_MIN, |id| self.handle.existing(*id).map(drop))?;
+        drop(opening);
         ids.into_iter().try_for_each(|id| self.open_log(id)?.checkpoint().map(drop))?;
         let db = self.handle.core.read()?;
         let mut values = db.raw().iterator_cf(&db.node(), IteratorMode::Start);
         values.try_for_each(|row| row.map(drop)).map_err(failed("reading node metadata"))
-    }
-
-    /// Does nothing unless there are enough logs for several threads.
-    fn open_in_parallel(&self, ids: &[PartitionId]) -> Result<()> {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        let threads @ 2.. = cores.min(ids.len() / LOGS_PER_THREAD_MIN) else { return Ok(()) };
-        // No log is opened twice: the threads have different ones.
-        let _opening = self.handle.opening.lock();
-        thread::scope(|scope| {
-            let parts = ids.chunks(ids.len().div_ceil(threads)).map(|ids| {
-                let open = || ids.iter().try_for_each(|id| self.handle.existing(*id).map(drop));
-                thread::Builder::new().name("engine-open".into()).spawn_scoped(scope, open)
-            });
-            // The caller opens the logs of a thread that cannot start.
-            let started: Vec<_> = parts.flatten().collect();
-            started.into_iter().try_for_each(|it| it.join().unwrap_or_else(|it| resume_unwind(it)))
-        })
     }
 }
 

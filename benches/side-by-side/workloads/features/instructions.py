@@ -135,7 +135,9 @@ def follower(options: argparse.Namespace, work: str) -> Iterator[Row]:
             for topic in ("1k", "keyed"):
                 shape = SHAPES[topic]
                 kafka_load.create_placed_topic(first.port, topic, shape.partitions, [1, 3], UNCOMPRESSED)
-                count = counter.each(f"follow-{topic}", produce_steps(first, connection, topic, shape, options.requests))
+                count = counter.each(
+                    f"follow-{topic}", produce_steps(first, connection, topic, shape, options.requests)
+                )
                 yield row(f"follow-{topic}", f"Follow {shape.name}", count)
 
 
