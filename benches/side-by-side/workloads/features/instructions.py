@@ -7,6 +7,7 @@ One connection sends a request at a time, so each produce request has a sync of 
 import argparse
 import re
 import socket
+import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -161,6 +162,9 @@ def replay(options: argparse.Namespace, work: str) -> Iterator[Row]:
     topics, directory = ("1k", "16k"), f"{work}/replay"
     with running(Jangbu("jangbu", directory, options.jangbu)) as writer:
         ends = [fill(writer, topic, options.megabytes) for topic in topics]
+        # A scrub would begin during the replay, and be counted with it.
+        setting = ["config", "set", "broker", "every", "jangbu.scrub.interval.ms=0", "--brokers", writer.address]
+        subprocess.run([options.jangbu, *setting], check=True, capture_output=True)
         writer.stop()
         with running(Counted("jangbu", directory, options.jangbu)) as node, connect(node.port) as connection:
             counter = instrumented(options, node)
