@@ -40,7 +40,8 @@ pub(super) fn offline(view: &View) -> Vec<HealthFinding> {
     let lost = lost.finding(
         Critical,
         (what, "unavailable on"),
-        "start these brokers; if their data is lost for good, see `jangbu cluster recover --help`",
+        "start these brokers, or wait if they have just started; if their data is lost for good, see \
+         `jangbu cluster recover --help`",
     );
     let leaderless = leaderless.finding(
         Critical,
