@@ -71,7 +71,7 @@ docs: ## Build the API documentation and check links and module headers
 reference: ## Regenerate docs/reference/generated from the code
 	@scripts/test reference
 
-bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in about 25 minutes
+bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in about 45 minutes
 	@$(BENCH) suites $(OPTIONS)
 
 bench-common: build ## Measure default clients, a backlog and the retention limit against Kafka with and without fsync; takes over an hour

@@ -1,5 +1,7 @@
 """Three brokers that start, end and are measured as one."""
 
+import re
+import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Generic, TypeVar
@@ -39,6 +41,20 @@ class ClusterSide(Side, Generic[Node]):
 
     def cpu(self) -> float:
         return sum(node.cpu() for node in self.nodes)
+
+    def compiler_cpu(self) -> float:
+        return sum(node.compiler_cpu() for node in self.nodes)
+
+    def peer_traffic(self) -> dict[str, int]:
+        """The bytes received at each end of each peer connection, as the kernel counts them."""
+        ends = " or ".join(f"src {peer} or dst {peer}" for peer in self.peers)
+        listing = subprocess.check_output(["ss", "-tinHO", "state", "established", ends], text=True)
+        return {
+            pair: int(size)
+            for pair, size in re.findall(
+                r"^\d+ +\d+ +(\S+ +\S+).*bytes_received:(\d+)", re.sub(" +", " ", listing), re.M
+            )
+        }
 
     def rss_mb(self, field: str = "VmRSS") -> float:
         return max(node.rss_mb(field) for node in self.nodes)

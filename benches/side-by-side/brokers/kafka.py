@@ -38,6 +38,14 @@ class Kafka(Side):
     def ended(self) -> bool:
         return not Path(f"/proc/{self.pid}").exists()
 
+    def compiler_cpu(self) -> float:
+        nanoseconds = 0
+        for thread in Path(f"/proc/{self.pid}/task").iterdir():
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if "Compiler" in (thread / "comm").read_text():
+                    nanoseconds += int((thread / "schedstat").read_text().split()[0])
+        return nanoseconds / 1e9
+
     def is_deleting(self) -> bool:
         return any(Path(self.directory).glob("data/*-delete"))
 

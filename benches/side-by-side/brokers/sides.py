@@ -63,6 +63,10 @@ class Side:
         """Reads the clock of clock_getcpuclockid(3), because an idle node uses only a few ticks."""
         return time.clock_gettime(~self.pid << 3 | 2)
 
+    def compiler_cpu(self) -> float:
+        """The part of `cpu` that went into JIT compilation."""
+        return 0
+
     def written_bytes(self) -> int:
         """Bytes that the process has written to storage, directly or by dirtying pages."""
         with open(f"/proc/{self.pid}/io") as f:

@@ -155,7 +155,7 @@ class Bench:
         """Runs unmeasured passes on each broker until its rates are steady, and records how that went."""
         steps = self.plan(sides)
         for side in sides:
-            shapes = list(dict.fromkeys(shape for _, load, s in steps if s is side for shape in load.shapes))
+            shapes = list(dict.fromkeys(shape for _, load, s in steps if s is side for shape in self.shapes(load, s)))
             if not shapes:
                 continue
             limit = self.warm_up_limit(side, len(shapes))
@@ -168,12 +168,16 @@ class Bench:
                 self.fail({"part": self.part, "step": "warm-up", "side": side.name}, error)
             self.clean_up(side)
 
+    def shapes(self, load: Load, side: Side) -> list[object]:
+        """What warms this broker up for this load."""
+        return list(load.shapes)
+
     def warm_up_limit(self, side: Side, count: int) -> float:
         """Seconds for the warm-up of that many shapes."""
         raise NotImplementedError
 
     def warm_up_passes(self, side, shapes):
-        """{name: a function that runs one pass and returns its rates}"""
+        """{name: a function that runs one pass and returns a warmup.Pass}"""
         raise NotImplementedError
 
     def end_clients(self):

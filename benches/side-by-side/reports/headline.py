@@ -1,13 +1,14 @@
-"""The tables of the traffic and replicated suites, for the results page and the README. Pure: figures in, text out."""
+"""The tables of the suites, with a row for each metric. Pure: figures in, text out."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from reports.charts import bars
 from reports.markdown import markdown
-from reports.stats import Figures, digits, ratio, told
+from reports.stats import Figures, digits, ratio, spread, told
 
 NOT_MEASURED = "Not measured in this run."
+# At a fixed rate, a broker with a higher p99 is overloaded: its latency measures the length of the run.
+OVERLOADED_MS = 250
 NAMES = {"kafka": "Kafka", "kafka-fsync": "Kafka with fsync", "baseline": "Baseline", "jangbu": "jangbu"}
 
 
@@ -15,7 +16,6 @@ class Metric(NamedTuple):
     key: str
     title: str
     more_is_better: bool | None = False  # None: describes the run, and is not compared
-    over_one_node: bool = False
 
 
 class Line(NamedTuple):
@@ -32,7 +32,6 @@ P50, P99 = Metric("p50_ms", "Produce p50, ms"), Metric("p99_ms", "Produce p99, m
 RSS = Metric("rss_mb", "RSS, MB")
 STORED = Metric("stored_per_byte", "Bytes stored per byte")
 DEFERRED = Metric("compression_wait_s", "Wait for deferred compression, s", None)
-CPU_FACTOR = Metric("broker_cpu_us", "CPU / CPU of one node", over_one_node=True)
 END_TO_END = (
     Metric("rate", "Records/s offered", None),
     Metric("end_to_end_p50_ms", "p50, ms"),
@@ -42,15 +41,19 @@ COLD = (
     Metric("cold_mb_per_s", "Cold reads, MB/s", True),
     Metric("read_per_byte", "Bytes read from disk per byte", None),
 )
-MEMORY = (
+IDLE = (
     Metric("rss_created_mb", "RSS after creation, MB"),
     Metric("rss_written_mb", "RSS after writes to all, MB"),
-    Metric("batches_each", "Batches per partition", None),
+    Metric("longest_gap_s", "Pause after a kill, s"),
+    Metric("responds_s", "Start until it responds, s"),
+    Metric("ready_s", "Start until it is ready, s"),
 )
+EXCHANGED = Metric("exchanged_per_byte", "Bytes between brokers per byte")
 BATCHES = {"json-1k": "1 kB batches", "json-16k": "16 kB batches", "json-1m": "1 MB batches"}
 
-PRODUCE = [Line(f"Produce, {title}", load, (RATE, CPU, TOTAL_CPU)) for load, title in BATCHES.items()]
-REPLAY = [Line(f"Three consumers replay {title}", f"replay-{load}", (RATE, CPU)) for load, title in BATCHES.items()]
+PRODUCE = Line("Produce, 1 kB batches", "json-1k", (RATE, CPU, TOTAL_CPU))
+REPLAY = Line("Three consumers replay 1 kB batches", "replay-json-1k", (RATE, CPU))
+FAILOVER = Line("Leader killed", "leader gone by kill, 200/s", (Metric("longest_gap_s", "Pause, s"),), "replicated")
 TAIL = Line("2,000 records/s, three consumers at the tail", "tail", (CPU, P50))
 RANDOM = Line("Produce, 1 MB batches of random bytes", "random", (RATE, CPU))
 JAVA = Line("Produce, Java client with default settings", "java", (RATE, CPU, TOTAL_CPU))
@@ -68,7 +71,6 @@ FULL_SPEED = {
     "eight-default": "Eight librdkafka producers",
     "java-keyed": "Eight Java producers with keys",
     "eight-1k": "Eight idempotent producers, 1 kB batches",
-    "eight-16k": "Eight idempotent producers, up to 16 kB",
 }
 RETENTION = (Metric("first_p99_ms", "p99 of the first quarter, ms"), Metric("p99_ms", "Of the last, ms"), CPU)
 
@@ -79,7 +81,7 @@ TABLES = {
         Line("A cold backlog beside 20 MB/s", "drain", (Metric("drain_s", "Time to drain, s"), P99), "common"),
         Line("20 MB/s at the retention limit", "retention", RETENTION, "retention"),
     ],
-    "throughput": [*PRODUCE, *REPLAY, TAIL, RANDOM],
+    "throughput": [PRODUCE, REPLAY, TAIL, RANDOM],
     "other-clients": [JAVA, Line("One Java consumer replays it", "replay-java", (RATE, CPU)), CONNECTIONS],
     "slow-disk": [*SLOW, Line("Tail workload, 2 ms syncs", "slow-tail", (CPU, P50, P99))],
     "latencies": [
@@ -92,31 +94,23 @@ TABLES = {
         for load, title in {"json-single": "Single-record batches", **BATCHES}.items()
     ],
     "replication": [
-        Line("Produce, 1 kB batches", "json-1k", (RATE, CPU, CPU_FACTOR), "replicated"),
-        Line("Tail workload", "tail", (CPU, CPU_FACTOR, P50), "replicated"),
-        Line(TAILED["tail-4"], "tail-4", (CPU, P50, P99), "replicated"),
-        Line("10,000 partitions", "memory", MEMORY, "replicated"),
-        Line("Leader killed", "leader gone by kill, 200/s", (Metric("longest_gap_s", "Pause, s"),), "replicated"),
+        Line("One producer, 16 kB batches", "json-16k", (RATE, CPU, TOTAL_CPU), "replicated"),
+        Line("Eight producers, 16 kB batches", "eight-16k", (RATE, CPU, TOTAL_CPU), "replicated"),
+        Line("End to end, 250 records/s", "sustained", (*END_TO_END[1:], CPU, RSS), "replicated"),
+        FAILOVER,
     ],
+    "racks": [
+        Line(f"{BATCHES[load]}, {racks.replace('-', ' ')}", f"{racks}-{load}", (RATE, EXCHANGED), "replicated")
+        for load in ("json-1k", "json-16k")
+        for racks in ("one-rack", "three-racks")
+    ],
+    "idle": [Line(f"{count:,} partitions", f"idle-{count}", IDLE, "replicated") for count in (100, 10_000)],
 }
-README_COMMON = [
-    *(Line(title, load, (RATE, TOTAL_CPU._replace(title=CPU.title)), "common") for load, title in FULL_SPEED.items()),
-    *(Line(TAILED[load], load, (CPU, P99), "common") for load in ("tail-4", "tail-50")),
-]
-README = [*PRODUCE, *REPLAY, TAIL, CONNECTIONS, JAVA, SLOW[1], RANDOM]
 
 
 def values(found: Figures, line: Line, metric: Metric) -> dict[str, list[float]]:
     """The results of all rounds, by side."""
-    by_side = found.get((line.suite, line.load), {}).get(metric.key, {})
-    if not metric.over_one_node:
-        return by_side
-    single = found.get(("traffic", line.load), {}).get(metric.key, {})
-    return {
-        side: [three / one for three, one in zip(rounds, single[side], strict=False)]
-        for side, rounds in by_side.items()
-        if side in single
-    }
+    return found.get((line.suite, line.load), {}).get(metric.key, {})
 
 
 def cell(results: Sequence[float] | None, rounds: int) -> str:
@@ -137,6 +131,15 @@ def comparison(by_side: dict[str, list[float]], other: str, metric: Metric) -> s
     return f"**{shown}**" if loses else shown
 
 
+def compared(found: Figures, line: Line, metric: Metric, other: str) -> str:
+    """`comparison`, unless it would be one of latencies with an overloaded side."""
+    tails = values(found, line, P99)
+    for side in (other, "jangbu"):
+        if metric.key.endswith("_ms") and side in tails and spread(tails[side])[0] > OVERLOADED_MS:
+            return f"{NAMES[side].split()[0]} overloaded"
+    return comparison(values(found, line, metric), other, metric)
+
+
 def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
     results = [(line, metric, values(found, line, metric)) for line in lines for metric in line.metrics]
     sides = [side for side in NAMES if any(side in by_side for _, _, by_side in results)]
@@ -148,38 +151,9 @@ def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
             line.title if metric == line.metrics[0] else "",
             metric.title,
             *(cell(by_side.get(side), 1 if line.suite == "retention" else rounds) for side in sides),
-            *(comparison(by_side, other, metric) for other in others),
+            *(compared(found, line, metric, other) for other in others),
         ]
         for line, metric, by_side in results
     ]
     columns = [*(NAMES[side] for side in sides), *(f"jangbu / {NAMES[other]}" for other in others)]
     return markdown(["Workload", "Metric"], columns, rows)
-
-
-def readme(found: Figures, rounds: int) -> str:
-    """One row per workload, with its rate and CPU time side by side. The CPU time includes deferred work."""
-
-    def cells(line: Line, metric: Metric) -> list[str]:
-        if metric not in line.metrics:
-            return [""] * 3
-        by_side = values(found, line, metric)
-        return [
-            *(cell(by_side.get(side), rounds) for side in ("kafka", "jangbu")),
-            comparison(by_side, "kafka", metric),
-        ]
-
-    columns = ["Kafka, MB/s", "jangbu, MB/s", "Ratio", "Kafka, CPU µs/record", "jangbu, CPU µs/record", "Ratio"]
-    rows = [
-        [line.title, *cells(line, RATE), *cells(line, TOTAL_CPU if TOTAL_CPU in line.metrics else CPU)]
-        for line in README
-    ]
-    return markdown(["One broker"], columns, rows)
-
-
-def chart(found: Figures) -> str | None:
-    groups = [
-        (line.title.replace("Three consumers replay", "Replay,"), values(found, line, RATE))
-        for line in [*PRODUCE, *REPLAY]
-    ]
-    sides = [side for side in NAMES if any(side in by_side for _, by_side in groups)]
-    return bars("Throughput with 300-byte JSON records, one node", RATE.title, groups, sides, logarithmic=True)

@@ -7,9 +7,9 @@ import json
 import re
 from pathlib import Path
 
-from reports import headline
+from reports import headline, summary
 from reports.stats import Row, figures
-from reports.tables import content, header
+from reports.tables import content, header, images
 
 ROUNDS_MIN = 3
 LEGEND = """Cells show the median and range. A ratio is jangbu's median over the other's, and is bold where jangbu loses.
@@ -36,7 +36,7 @@ def write_report(rows, out):
     """Writes everything that a run measured to a page of its own, and returns the text."""
     texts, charts = content(rows)
     sections = [f"## {name.replace('-', ' ').capitalize()}\n\n{text}" for name, text in texts.items() if text != headline.NOT_MEASURED]
-    report = "\n\n".join(["# Benchmark report", LEGEND, *sections]) + "\n"
+    report = "\n\n".join(["# Benchmark report", LEGEND, *sections, images(charts)]) + "\n"
     write_charts(out.parent / "charts", charts)
     out.write_text(report)
     return report
@@ -48,8 +48,7 @@ def publish(rows: list[Row], root: Path) -> None:
         raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
     rows = [row for row in rows if "header" in row or row["side"] != "baseline"]
     texts, charts = content(rows)
-    found = figures(rows)
-    readme = {"common": headline.table(headline.README_COMMON, found, rounds), "headline": headline.readme(found, rounds)}
+    readme = {"headline": summary.readme(figures(rows))}
     for name, marked in (("docs/benchmarks.md", texts), ("README.md", readme)):
         (root / name).write_text(fill((root / name).read_text(), marked))
     write_charts(root / "docs/charts", charts)

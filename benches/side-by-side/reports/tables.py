@@ -2,12 +2,12 @@
 
 import re
 
-from reports import headline
+from reports import headline, summary
 from reports.headline import NOT_MEASURED
 from reports.markdown import markdown
 from reports.stats import digits, failures, figures
 
-PARTS = {"common": "Common workloads", "traffic": "One node", "replicated": "Three replicas", "retention": "Retention"}
+PARTS = {"pairings": "Equal work", "common": "Common workloads", "traffic": "One node", "replicated": "Three replicas", "retention": "Retention"}
 
 
 def images(charts):
@@ -52,14 +52,15 @@ def warm_ups(rows):
     lines = [[PARTS.get(row["part"], row["part"]), row["side"], str(row["passes"]), f"{row['warm_up_s']:.0f}",
               "**no**: " + "; ".join(row["unsteady"]) if row["unsteady"] else "yes"]
              for row in rows if "warm_up_s" in row and row["side"].startswith("kafka")]
-    return markdown(["Suite", "Broker"], ["Warm-up passes", "Seconds"], lines, ["Steady within 10%"]) if lines else ""
+    return markdown(["Suite", "Broker"], ["Warm-up passes", "Seconds"], lines, ["Steady"]) if lines else ""
 
 
 def content(rows):
     """({marker: Markdown}, {file name: SVG}) of the results page."""
     found, head = figures(rows), header(rows)
-    texts = {name: headline.table(lines, found, head.get("rounds", 1)) for name, lines in headline.TABLES.items()}
-    charts = {"throughput.svg": svg} if (svg := headline.chart(found)) else {}
-    texts["throughput"] = "\n\n".join(filter(None, [texts["throughput"], images(charts)]))
+    rounds = head.get("rounds", 1)
+    charts = {"throughput.svg": svg} if (svg := summary.chart(found)) else {}
+    texts = {"pairings": summary.pairings(found, rounds)}
+    texts |= {name: headline.table(lines, found, rounds) for name, lines in headline.TABLES.items()}
     texts["about"] = "\n\n".join(filter(None, [about(head), warm_ups(rows), failed(rows)]))
     return texts, charts

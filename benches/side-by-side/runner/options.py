@@ -53,12 +53,14 @@ COMMON = [
 ]
 SUITES = [
     Option("--list", None, False, "list the selected workloads without running them"),
-    Option("--parts", some_of(suites.PARTS), "traffic,replicated", f"some of {', '.join(suites.PARTS)}", "traffic"),
-    Option("--loads", pattern, ".", "regular expression that selects workloads by name", "^(slow-)?json-16k$"),
+    Option(
+        "--parts", some_of(suites.PARTS), "pairings,replicated,traffic", ", ".join(suites.PARTS), "pairings,traffic"
+    ),
+    Option("--loads", pattern, ".", "regular expression that selects workloads by name", "^(slow|plain)-json-16k$"),
     Option("--sides", some_of(suites.SIDES), "kafka,jangbu", f"comma-separated: {', '.join(suites.SIDES)}", "jangbu"),
     Option("--rounds", count, 3, "repetitions of each workload", 1),
     Option("--seconds", positive, 4, "duration of a throughput workload", 0.5),
-    Option("--minutes", limit, 30, "start no step after this time, unless it is 0; a rerun measures the rest"),
+    Option("--minutes", limit, 60, "start no step after this time, unless it is 0; a rerun measures the rest"),
     Option("--retention-minutes", positive, 20, "duration of the `retention` suite on each broker", 0.05),
     Option("--baseline", executable, None, "a second jangbu binary to compare with, in the `random` workload"),
     Option("--raw", output_file, None, "JSON Lines file for raw results (default: in target/bench)"),
@@ -102,7 +104,7 @@ INSTRUCTIONS = [
 SUITES_EXAMPLES = [
     "",
     "--list",
-    "--parts replicated --loads tail --rounds 1 --json",
+    "--parts replicated --loads racks --rounds 1 --json",
     "--loads random --sides jangbu --baseline old/jangbu",
 ]
 COMMANDS = {

@@ -19,10 +19,11 @@ from method.harness import FAILURES, Journal
 from reports import page
 from reports.stats import duration, failures
 from runner.values import UsageError
-from workloads.suites import common, replicated, traffic
+from workloads.suites import common, pairings, replicated, traffic
 
 # In this order.
-PARTS = {kind.part: kind for kind in (common.Common, traffic.Traffic, replicated.Replicated, common.Retention)}
+KINDS = (pairings.Pairings, replicated.Replicated, traffic.Traffic, common.Common, common.Retention)
+PARTS = {kind.part: kind for kind in KINDS}
 SIDES = traffic.Traffic.brokers
 
 

@@ -136,7 +136,7 @@ class Page(unittest.TestCase):
             page.fill(self.PAGE, {"a": ""})
 
     def test_publishing_fills_the_page_and_the_readme_and_can_be_repeated_from_the_kept_results(self):
-        rows = [*ROWS, *(row("random", side, "traffic", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
+        rows = [*ROWS, *(row("slow-json-1k", side, "traffic", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
         with tempfile.TemporaryDirectory() as folder:
             root, names = Path(folder), ("README.md", "docs/benchmarks.md")
             (root / "docs").mkdir()
@@ -144,8 +144,8 @@ class Page(unittest.TestCase):
                 shutil.copy(ROOT / name, root / name)
             page.publish(rows, root)
             first = [(root / name).read_text() for name in names]
-            for text in first:
-                self.assertIn("| 8 (7-9) |", text)
+            for text, figure in zip(first, ("| 8 MB/s |", "| 8 (7-9) |")):
+                self.assertIn(figure, text)
                 self.assertNotIn("Baseline", text)
             self.assertIn("<!-- bench:replication -->\nNot measured in this run.", first[1])
             page.publish(stats.parse((root / "docs/charts/raw.jsonl").read_text()), root)
@@ -162,7 +162,7 @@ class Page(unittest.TestCase):
 
     def test_a_report_has_only_the_sections_that_were_measured(self):
         with tempfile.TemporaryDirectory() as folder:
-            report = page.write_report(ROWS, Path(folder, "report.md"))
+            report = page.write_report([*ROWS, row("plain-json-16k", "jangbu", "pairings", mb_per_s=1)], Path(folder, "report.md"))
             self.assertIn("## Throughput", report)
             self.assertNotIn("## Replication", report)
             self.assertTrue(Path(folder, "charts/throughput.svg").exists())

@@ -39,7 +39,7 @@ class Runner(unittest.TestCase):
         options = parse(["suites", *BINARY])
         published = header(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
         self.assertEqual((options.rounds, options.seconds), (published["rounds"], published["seconds"]))
-        self.assertEqual((options.parts, options.sides), (["traffic", "replicated"], ["kafka", "jangbu"]))
+        self.assertEqual((options.parts, options.sides), (["pairings", "replicated", "traffic"], ["kafka", "jangbu"]))
 
     def test_explicit_options_win_over_presets(self):
         smoke = parse(["space", "--mib", "128", "--smoke", *BINARY])

@@ -63,8 +63,8 @@ class Bench:
         )
 
     def warm_up(self, side: Side) -> Row:
-        def one_pass(workers: int) -> warmup.Rates:
-            return [self.drain(side, workers)["per_s"]]
+        def one_pass(workers: int) -> warmup.Pass:
+            return warmup.Pass([self.drain(side, workers)["per_s"]])
 
         deadline = time.monotonic() + JVM_WARM_UP_S
         while isinstance(side, Kafka) and not self.options.smoke and time.monotonic() < deadline:

@@ -10,7 +10,6 @@ refill: the partition's size over the time from the start of a node with an empt
 import argparse
 import json
 import os
-import re
 import shutil
 import subprocess
 import time
@@ -66,17 +65,6 @@ class Cluster(ClusterSide[Jangbu]):
             if time.monotonic() > end:
                 raise RuntimeError(f"the preferred replica does not lead: {partition}")
             time.sleep(0.2)
-
-    def peer_traffic(self) -> dict[str, int]:
-        """The bytes received at each end of each peer connection, as the kernel counts them."""
-        ends = " or ".join(f"src {peer} or dst {peer}" for peer in self.peers)
-        listing = subprocess.check_output(["ss", "-tinHO", "state", "established", ends], text=True)
-        return {
-            pair: int(size)
-            for pair, size in re.findall(
-                r"^\d+ +\d+ +(\S+ +\S+).*bytes_received:(\d+)", re.sub(" +", " ", listing), re.M
-            )
-        }
 
     def repair(self) -> dict[str, float]:
         leader = self.leader()

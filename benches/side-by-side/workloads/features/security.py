@@ -78,8 +78,8 @@ class Load:
         """The ratios are those of the first target to each other one."""
         loads = {name: partial(self.once, partitions, batch_bytes, target) for name, target in targets.items()}
 
-        def rates(name: str) -> warmup.Rates:
-            return list(loads[name]().values())[:2]
+        def rates(name: str) -> warmup.Pass:
+            return warmup.Pass(list(loads[name]().values())[:2])
 
         for name in loads:
             outcome = warmup.until_steady({name: partial(rates, name)}, self.settings.warm_up_s)

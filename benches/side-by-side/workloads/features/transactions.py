@@ -56,8 +56,8 @@ def measure_stream(run: Program, node: Side, settings: Settings) -> dict[str, di
 
 
 def warm_up(run: Program, side: Side, settings: Settings) -> warmup.Outcome:
-    def one_pass(producers: int) -> warmup.Rates:
-        return [run("commit", side, "small", producers, settings.duration_ms)["per_s"]]
+    def one_pass(producers: int) -> warmup.Pass:
+        return warmup.Pass([run("commit", side, "small", producers, settings.duration_ms)["per_s"]])
 
     run("create", side, "small", 2)
     passes = {f"{count} producers": partial(one_pass, count) for count in reversed(PRODUCERS)}

@@ -19,7 +19,6 @@ MANY = Workload("tail-50", PARTITIONS, f"{TAILED} producers=50 rate=20000", is_j
 KEYED = Workload("tail-keyed", PARTITIONS, f"{TAILED} producers=4 rate=5000 keys=100000", is_json=False)
 LZ4 = Workload("tail-lz4", PARTITIONS, f"{TAILED} producers=4 rate=20000 client=compression.type=lz4")
 EIGHT_SMALL = Workload("eight-1k", 48, "producers=8 batch=1024")
-EIGHT_MEDIUM = Workload("eight-16k", 12, "producers=8 batch=16384")
 EIGHT_DEFAULT = Workload("eight-default", PARTITIONS, "producers=8 defaults=1")
 BESIDE_DRAIN = Workload("drain", PARTITIONS, "defaults=1 producers=4 rate=20000", is_json=False)
 # Times the duration of a workload: 2 GB by default.
@@ -50,7 +49,7 @@ class Common(Traffic):
         for workload in (FEW, MANY, KEYED, LZ4):
             yield step(workload.name, partial(self.plain, workload, 1), FEW, KEYED)
         yield step(f"slow-{FEW.name}", partial(self.slow_disk, FEW), FEW)
-        for workload in (EIGHT_DEFAULT, JAVA_KEYED, EIGHT_SMALL, EIGHT_MEDIUM):
+        for workload in (EIGHT_DEFAULT, JAVA_KEYED, EIGHT_SMALL):
             yield step(workload.name, partial(self.full_speed, workload), workload)
         yield step("drain", self.drain, FEW)
 

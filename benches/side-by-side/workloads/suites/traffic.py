@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
 
+from brokers.cluster import ClusterSide
 from brokers.jangbu import Jangbu
 from brokers.launch import S, running
 from brokers.sides import Side
@@ -19,14 +20,15 @@ from generators.payloads import events
 from host import disk
 from host.slow_sync import SlowSync, check_interceptable
 from method.harness import Bench, Load
-from method.warmup import Rates
+from method.warmup import Pass
 from reports.stats import Row, figures
 
 BYTES_PER_S_MAX = 600e6  # times its duration, the most that a workload produces
 BRIEF = 0.75  # of the duration, for the secondary workloads
 SYNC_DELAY_MS = 2
 GAUGE_DELAY_S = 2  # until the compression backlog includes the last write
-COMPRESSION_TIMEOUT_S = 30
+COMPRESSION_TIMEOUT_S = 60
+WARM_UP_PASSES_MAX = 40  # of each workload
 
 
 class Workload(NamedTuple):
@@ -34,20 +36,21 @@ class Workload(NamedTuple):
     partitions: int
     options: str = ""  # of traffic.c
     is_json: bool = True
+    is_replayed: bool = False
+    configs: tuple[str, ...] = ()  # options of `load create`
 
 
 SINGLE = Workload("json-single", 48, "batch=1 linger=0")
-SMALL = Workload("json-1k", 48, "batch=1024")
+SMALL = Workload("json-1k", 48, "batch=1024", is_replayed=True)
 MEDIUM = Workload("json-16k", 12, "batch=16384")
 LARGE = Workload("json-1m", 12)
-REPLAYED = (SMALL, MEDIUM, LARGE)
 TAIL = Workload("tail", 48, "producers=4 consumers=3 rate=2000")
 CONNECTIONS = Workload("connections", 48, "producers=1000 rate=1000 linger=0")
 END_TO_END = Workload("end-to-end", 12, "batch=16384 consumers=1")
 LATENCY = Workload("latency", 100, "rate=2000 linger=0")
 RANDOM = Workload("random", 12, is_json=False)
 COLD = Workload("cold", 100, is_json=False)
-JAVA = Workload("java", 12)
+JAVA = Workload("java", 12, is_replayed=True)
 JAVA_KEYED = Workload("java-keyed", 100)
 JAVA_VERBS = {JAVA: "produce", JAVA_KEYED: "keyed"}
 
@@ -61,11 +64,13 @@ def step(name: str, action: Callable[[Side], None], *warmed: Workload) -> Load:
     return Load(name, action, fits=is_compared, shapes=warmed)
 
 
-def await_compression(node: Jangbu) -> float:
+def await_compression(*nodes: Jangbu) -> float:
     """Returns the seconds until deferred compression ended, or 0 if there was none."""
     start, waited = time.monotonic(), 0.0
-    time.sleep(GAUGE_DELAY_S)
-    while node.metric("jangbu_compression_backlog_bytes", default=0) and waited < COMPRESSION_TIMEOUT_S:
+    time.sleep(GAUGE_DELAY_S if nodes else 0)
+    while any(node.metric("jangbu_compression_backlog_bytes", default=0) for node in nodes):
+        if waited > COMPRESSION_TIMEOUT_S:
+            raise RuntimeError(f"deferred compression did not end within {COMPRESSION_TIMEOUT_S} s")
         time.sleep(0.2)
         waited = time.monotonic() - start
     return waited
@@ -107,7 +112,7 @@ class Traffic(Bench):
 
     def produce(self, side: Side, workload: Workload, share: float, rate: int = 0) -> tuple[str, Row]:
         """Runs the workload on a new topic, and returns the topic and the result."""
-        topic = self.new_topic(side, workload.partitions)
+        topic = self.new_topic(side, workload.partitions, *workload.configs)
         arguments = self.arguments(side, workload, share)
         self.settle()
         if workload in JAVA_VERBS:
@@ -140,8 +145,8 @@ class Traffic(Bench):
 
     def report_with_deferred(self, name: str, side: Side, result: Row, cpu_counted_s: float) -> None:
         """Also reports the CPU time with all that the broker uses beyond `cpu_counted_s` until it has caught up."""
-        if isinstance(side, Jangbu):
-            await_compression(side)
+        nodes = side.nodes if isinstance(side, ClusterSide) else [side]
+        await_compression(*(node for node in nodes if isinstance(node, Jangbu)))
         total = result["broker_cpu_s"] + side.cpu() - cpu_counted_s
         self.report(name, side, {**result, "total_cpu_us": total / result["records"] * 1e6})
 
@@ -212,21 +217,22 @@ class Traffic(Bench):
 
     def warm_up_limit(self, side: Side, count: int) -> float:
         """jangbu has no JIT compiler to wait for, and gets one pass of each workload."""
-        return self.duration * max(count, 4) * 3.5 if side.name.startswith("kafka") else 0
+        return self.duration * count * WARM_UP_PASSES_MAX if side.name.startswith("kafka") else 0
 
-    def warm_up_passes(self, side: Side, shapes: Sequence[Workload]) -> dict[str, Callable[[], Rates]]:
-        def one_pass(workload: Workload) -> Rates:
-            # Compilation depends on the number of requests, so large batches add little to it.
-            topic, result = self.produce(side, workload, 0.15 if workload in (LARGE, RANDOM) else BRIEF)
-            if workload in (*REPLAYED, JAVA):
+    def warm_up_passes(self, side: Side, shapes: Sequence[Workload]) -> dict[str, Callable[[], Pass]]:
+        def one_pass(workload: Workload) -> Pass:
+            before, compiled = side.cpu(), side.compiler_cpu()
+            topic, result = self.produce(side, workload, BRIEF / 2)
+            if workload.is_replayed:
                 self.read_back(side, topic, workload, result)
+            compiling = (side.compiler_cpu() - compiled) / (side.cpu() - before)
             self.call("delete", side, topic)
-            return result["records_per_s"], result["broker_cpu_s"] / result["records"]
+            return Pass((result["records_per_s"], result["records"] / result["broker_cpu_s"]), compiling)
 
         return {workload.name: partial(one_pass, workload) for workload in shapes}
 
     def loads(self) -> Iterator[Load]:
-        for workload in (*REPLAYED, JAVA):
+        for workload in (SMALL, JAVA):
             yield step(workload.name, partial(self.produce_and_replay, workload), workload)
         yield step("tail", partial(self.plain, TAIL, 1), TAIL)
         yield step("connections", partial(self.plain, CONNECTIONS, BRIEF), TAIL)
@@ -237,5 +243,5 @@ class Traffic(Bench):
         yield step("cold-reads", self.cold_reads, TAIL, LARGE)
         yield Load("random", partial(self.plain, RANDOM, 1), shapes=(RANDOM,))
         # Last, because sizes do not suffer while the gigabytes of the previous steps are reclaimed.
-        for workload in (SINGLE, *REPLAYED):
+        for workload in (SINGLE, SMALL, MEDIUM, LARGE):
             yield step(f"stored-{workload.name}", partial(self.stored, workload))
