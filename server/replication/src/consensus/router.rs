@@ -169,7 +169,7 @@ impl Router {
         self.space.get().map(|(disk, _)| &**disk)
     }
 
-    /// See [`Disk::check`]; for writes that are never refused.
+    /// Releases ballast if another program has filled the disk; for writes that are never refused.
     pub(super) fn check_disk(&self) {
         if let Some(disk) = self.disk() {
             disk.check();
