@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build rocksdb console fmt lint docs reference bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-links bench-streams bench-instructions bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-links bench-streams bench-instructions bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -46,6 +46,10 @@ soak: ## Tier 3: everything else, for hours; needs root; STEP=text runs single p
 build: ## Build target/release/jangbu, to deploy or measure; with JANGBU_ROCKSDB=prebuilt, without compiling RocksDB
 	@scripts/install-deps build
 	@scripts/build release
+
+build-profiled: ## As `make build`, with the profile-guided optimisation of releases; needs `rustup component add llvm-tools`
+	@scripts/install-deps build
+	@scripts/build profiled
 
 rocksdb: ## Make cargo link a prebuilt RocksDB, and restore it if the cache was deleted; JANGBU_ROCKSDB=bundled undoes that
 	@scripts/install-deps build

@@ -32,14 +32,14 @@ jobs:
       - name: Install Rust
         run: |
           version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
-          rustup toolchain install "$version" --profile minimal
+          rustup toolchain install "$version" --profile minimal --component llvm-tools
           rustup default "$version"
       # Ubuntu 22.04 has glibc 2.35, so the binary also runs on Debian 12, the base of the image.
       - name: Build in a container
         run: |
           docker run --rm --volume "$PWD:/jangbu" --volume "$(rustc --print sysroot):/rust:ro" --workdir /jangbu \
             --env PATH=/rust/bin:/usr/sbin:/usr/bin --env AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE \
-            ubuntu:22.04 sh -c 'scripts/install-deps build && make build'
+            ubuntu:22.04 sh -c 'scripts/install-deps build && make build-profiled'
           sudo chown -R "$USER" target
       - run: scripts/release target/release/jangbu dist
       - name: Test the package and the CPU baseline
