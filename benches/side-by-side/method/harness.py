@@ -155,7 +155,7 @@ class Bench:
         """Runs unmeasured passes on each broker until its rates are steady, and records how that went."""
         steps = self.plan(sides)
         for side in sides:
-            shapes = list(dict.fromkeys(shape for _, load, s in steps if s is side for shape in self.shapes(load, s)))
+            shapes = list(dict.fromkeys(shape for _, load, s in steps if s is side for shape in load.shapes))
             if not shapes:
                 continue
             limit = self.warm_up_limit(side, len(shapes))
@@ -167,10 +167,6 @@ class Bench:
             except FAILURES as error:
                 self.fail({"part": self.part, "step": "warm-up", "side": side.name}, error)
             self.clean_up(side)
-
-    def shapes(self, load: Load, side: Side) -> list[object]:
-        """What warms this broker up for this load."""
-        return list(load.shapes)
 
     def warm_up_limit(self, side: Side, count: int) -> float:
         """Seconds for the warm-up of that many shapes."""

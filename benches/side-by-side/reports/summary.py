@@ -18,9 +18,8 @@ class Pairing(NamedTuple):
     side: str = "kafka"
 
 
-NEITHER = Pairing("Neither compresses", "plain", "plain")
 PAIRINGS = (
-    NEITHER,
+    Pairing("Neither compresses", "plain", "plain"),
     Pairing("The producer uses LZ4", "lz4", "lz4"),
     Pairing("Both brokers use zstd 1", "zstd", "zstd"),
     Pairing("Defaults: only jangbu compresses", "zstd", "plain"),

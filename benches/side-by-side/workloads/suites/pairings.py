@@ -15,13 +15,14 @@ EIGHT = Workload("eight-16k", 12, "producers=8 batch=16384")
 KAFKA_ZSTD = {"compression.type": "zstd", "compression.zstd.level": "1"}
 
 
-def configured(workload: Workload, compression: str, side: Side) -> Workload:
-    """The workload with the options and topic configs that select this compression on this broker."""
-    if compression == "lz4":
-        return workload._replace(options=f"{workload.options} client=compression.type=lz4")
-    plain, zstd = (UNCOMPRESSED, {}) if isinstance(side, Jangbu) else ({}, KAFKA_ZSTD)
-    configs = plain if compression == "plain" else zstd
-    return workload._replace(configs=tuple(f"config={name}={value}" for name, value in configs.items()))
+def with_compression(workload: Workload, compression: str) -> Workload:
+    client = " client=compression.type=lz4" if compression == "lz4" else ""
+    return workload._replace(
+        name=f"{compression}-{workload.name}",
+        options=workload.options + client,
+        is_replayed=workload == MEDIUM,
+        compression=compression,
+    )
 
 
 def is_paired(compression: str, side: Side) -> bool:
@@ -32,22 +33,20 @@ class Pairings(Traffic):
     part = "pairings"
     brokers = Bench.brokers
 
-    def measure(self, name: str, workload: Workload, compression: str, side: Side) -> None:
-        """The replay follows any deferred compression, so that both brokers read what they keep."""
-        topic, result = self.produce(side, configured(workload, compression, side), 1)
-        self.report_with_deferred(name, side, result, side.cpu())
-        if workload == MEDIUM:
-            self.settle()
-            self.report(f"replay-{name}", side, self.replay(side, topic, workload))
+    def topic_configs(self, side: Side, workload: Workload) -> list[str]:
+        by_compression = {"plain": UNCOMPRESSED} if isinstance(side, Jangbu) else {"zstd": KAFKA_ZSTD}
+        return [f"config={name}={value}" for name, value in by_compression.get(workload.compression, {}).items()]
 
-    def shapes(self, load: Load, side: Side) -> list[object]:
-        compression, name = load.name.split("-", 1)
-        workload = next(each for each in (MEDIUM, EIGHT, LARGE) if each.name == name)
-        return [configured(workload, compression, side)._replace(name=load.name, is_replayed=workload == MEDIUM)]
+    def measure(self, workload: Workload, side: Side) -> None:
+        """The replay follows any deferred compression, so that both brokers read what they keep."""
+        topic, result = self.produce(side, workload, 1)
+        self.report_with_deferred(workload.name, side, result, side.cpu())
+        if workload.is_replayed:
+            self.settle()
+            self.report(f"replay-{workload.name}", side, self.replay(side, topic, workload))
 
     def loads(self) -> Iterator[Load]:
         for compression in ("plain", "lz4", "zstd"):
-            for workload in (MEDIUM, EIGHT, LARGE):
-                name = f"{compression}-{workload.name}"
-                action = partial(self.measure, name, workload, compression)
-                yield Load(name, action, fits=partial(is_paired, compression))
+            for workload in (with_compression(each, compression) for each in (MEDIUM, EIGHT, LARGE)):
+                action = partial(self.measure, workload)
+                yield Load(workload.name, action, fits=partial(is_paired, compression), shapes=(workload,))

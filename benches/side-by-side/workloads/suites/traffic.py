@@ -37,7 +37,7 @@ class Workload(NamedTuple):
     options: str = ""  # of traffic.c
     is_json: bool = True
     is_replayed: bool = False
-    configs: tuple[str, ...] = ()  # options of `load create`
+    compression: str = ""  # as pairings.py names it
 
 
 SINGLE = Workload("json-single", 48, "batch=1 linger=0")
@@ -110,9 +110,13 @@ class Traffic(Bench):
         payload = [f"payload={self.payload}"] if workload.is_json else []
         return [workload.partitions, *workload.options.split(), *options, *payload]
 
+    def topic_configs(self, side: Side, workload: Workload) -> list[str]:
+        """Options of `load create`."""
+        return []
+
     def produce(self, side: Side, workload: Workload, share: float, rate: int = 0) -> tuple[str, Row]:
         """Runs the workload on a new topic, and returns the topic and the result."""
-        topic = self.new_topic(side, workload.partitions, *workload.configs)
+        topic = self.new_topic(side, workload.partitions, *self.topic_configs(side, workload))
         arguments = self.arguments(side, workload, share)
         self.settle()
         if workload in JAVA_VERBS:
