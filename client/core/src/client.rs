@@ -16,14 +16,16 @@ use crate::cluster::{Cluster, Scope, Topic};
 use crate::config::Config;
 use crate::error::About;
 use crate::{
-    Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Producer, ProducerConfig, Result,
+    Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Options, Producer, ProducerConfig, Result,
     Security, TopicPartition, logging,
 };
 
-/// A client of one cluster. Clones share its connections.
+/// A client of one cluster. Clones share its metadata and the connections of admin calls. Each producer and consumer has
+/// connections of its own, so that none waits for another.
 #[derive(Debug, Clone)]
 pub struct Client {
     cluster: Arc<Cluster>,
+    pub(crate) options: Arc<Options>,
 }
 
 /// A topic to be created.
@@ -82,15 +84,21 @@ impl Client {
     }
 
     pub(crate) fn unconnected(config: Config, security: Security) -> Self {
-        Self { cluster: Arc::new(Cluster::new(config).with_security(security)) }
+        let cluster = Arc::new(Cluster::new(config).with_security(security));
+        Self { cluster, options: Arc::default() }
     }
 
     /// A client that knows no broker, and waits for none.
     #[cfg(test)]
     pub(crate) fn alone() -> Self {
         let config = Config::default().with_request_timeout(Duration::ZERO);
-        let config = Config { bootstrap: Vec::new(), ..config };
-        Self { cluster: Arc::new(Cluster::new(config)) }
+        Self::unconnected(Config { bootstrap: Vec::new(), ..config }, Security::default())
+    }
+
+    /// A clone whose producers and consumers use `options`. This client is unchanged.
+    #[must_use]
+    pub fn with_options(&self, options: Options) -> Self {
+        Self { cluster: Arc::clone(&self.cluster), options: Arc::new(options) }
     }
 
     /// A producer on this client's connections.

@@ -59,6 +59,7 @@ mod logging;
 mod metrics;
 #[cfg(test)]
 mod mock;
+mod options;
 mod partitioner;
 mod producer;
 mod race;
@@ -99,6 +100,8 @@ pub use admin::transactions::{TransactionDescription, TransactionListing};
 pub use admin::users::{ScramCredential, ScramMechanism, UserDescription};
 #[cfg(feature = "admin")]
 pub use admin::{Broker, ClusterDescription, Move, Moving};
+#[doc(no_inline)]
+pub use bytes::Bytes;
 pub use client::{Client, NewTopic, Position};
 pub use cluster::{BrokerId, Partition, Topic};
 pub use compression::Compression;
@@ -120,6 +123,7 @@ pub use jangbu_wire::partitioner::{murmur2, partition_for_key};
 #[cfg(feature = "key-lookup")]
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
+pub use options::{CommitMode, Options};
 pub use partitioner::Partitioner;
 pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,

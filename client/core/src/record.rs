@@ -24,7 +24,39 @@ pub struct Record {
 }
 
 impl Record {
-    /// A record without headers, stamped when it is sent.
+    /// A record without a key, which may go to any partition.
+    ///
+    /// ```
+    /// use jangbu_client::Record;
+    ///
+    /// assert_eq!(Record::from_value("hello").key, None);
+    /// let order = Record::from_value("paid").with_key("order-7").with_header("source", "web");
+    /// assert_eq!(order.key.unwrap(), "order-7");
+    /// ```
+    pub fn from_value(value: impl Into<Bytes>) -> Self {
+        Self { value: Some(value.into()), ..Self::default() }
+    }
+
+    /// A record without a value, which deletes `key` from a compacted topic.
+    pub fn tombstone(key: impl Into<Bytes>) -> Self {
+        Self::default().with_key(key)
+    }
+
+    /// Sets the key.
+    #[must_use]
+    pub fn with_key(mut self, key: impl Into<Bytes>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+
+    /// Appends a header.
+    #[must_use]
+    pub fn with_header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        self.headers.push(Header { name: name.into(), value: Some(value.into()) });
+        self
+    }
+
+    /// A record with an optional key. For a literal `None`, use [`Record::from_value`].
     pub fn new(key: Option<impl Into<Bytes>>, value: impl Into<Bytes>) -> Self {
         Self { key: key.map(Into::into), value: Some(value.into()), ..Self::default() }
     }
