@@ -39,7 +39,7 @@ REMOVED = {
     "ListOffsetsPartition": (3, "MaxNumOffsets", "int32", "0"),
     "OffsetCommitRequestPartition": (2, "CommitTimestamp", "int64", "1"),
 }
-# Versions that the client asks for beyond those in its table: links fetch by topic id.
+# Versions that the client asks for beyond those in its table: consumers and links fetch by topic id.
 NEWEST = {"Fetch": 13}
 # The layout and the Rust type of each primitive.
 PRIMITIVES = {

@@ -8,7 +8,7 @@
 mod decode;
 mod encode;
 
-pub(crate) use decode::{Batch, next_batch};
+pub(crate) use decode::{Batch, Reader, next_batch};
 pub(crate) use encode::{Builder, Identity, Sealed, Stamped, encoded_bytes_max};
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ use crate::cluster::{Cluster, Scope, Topic};
 use crate::config::Config;
 use crate::error::About;
 use crate::{
-    Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Options, Producer, ProducerConfig, Result,
-    Security, TopicPartition, logging,
+    Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Options, Producer, ProducerConfig,
+    Result, Security, TopicPartition, logging,
 };
 
 /// A client of one cluster. Clones share its metadata and the connections of admin calls. Each producer and consumer has
@@ -101,12 +101,12 @@ impl Client {
         Self { cluster: Arc::clone(&self.cluster), options: Arc::new(options) }
     }
 
-    /// A producer on this client's connections.
+    /// A producer. It must be created inside a Tokio runtime.
     pub fn producer(&self, config: ProducerConfig) -> Producer {
-        Producer::start(Arc::clone(&self.cluster), config)
+        Producer::start(self, config)
     }
 
-    /// A consumer on this client's connections, with nothing assigned to it yet.
+    /// A consumer without an assignment or a subscription.
     pub fn consumer(&self, config: ConsumerConfig) -> Consumer {
         Consumer::new(self.clone(), config)
     }
@@ -132,7 +132,7 @@ impl Client {
     pub async fn list_topics_at_controller(&self) -> Result<Vec<Arc<Topic>>> {
         let cluster = &self.cluster;
         let refresh =
-            async || cluster.refresh_from(&*cluster.controller().await?, Scope::All, 0).await;
+            async || cluster.refresh_from(&*cluster.controller().await?, Scope::All).await;
         self.retry(|| "list topics", refresh).await?;
         Ok(cluster.topics())
     }
@@ -274,8 +274,14 @@ impl Client {
             .cluster
             .leader(topic, partition)
             .ok_or_else(|| Error::refused(offsets_of(place), ErrorCode::LeaderNotAvailable))?;
-        let connection = self.cluster.connection(leader).await?;
-        let answer = connection.call(&offsets_request(topic, partition, at, isolation)).await?;
+        let request = offsets_request(topic, partition, at, isolation);
+        let asking = async { self.cluster.connection(leader).await?.call(&request).await };
+        let watched = std::iter::once((place, false));
+        let answer = tokio::select! {
+            biased;
+            answer = asking => answer?,
+            error = self.cluster.until_moved(leader, watched, Duration::ZERO) => return Err(error),
+        };
         let found = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
         let found = found
             .ok_or_else(|| Error::malformed("a response", format!("no offsets for {place}")))?;

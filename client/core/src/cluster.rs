@@ -1,33 +1,43 @@
-//! What the client knows of the cluster, and its connections: one per broker, made when needed.
+//! The client's metadata cache and its shared connections.
 //!
 //! Invariants:
-//! - What is cached may be old. Whoever is told so by a broker calls [`Cluster::refresh`].
+//! - The cache may be stale. A caller that learns so from a broker calls [`Cluster::refresh`].
 //! - No lock is held while waiting for the network.
 //!
-//! Not here: choosing a connection (`connections.rs`), lagging brokers (`lag.rs`), and retries (`retry` in `client.rs`, and the
-//! producer's and consumer's loops).
+//! Not here: choosing a connection (`connections.rs`), coordinators (`route.rs`), brokers that lag (`lag.rs`) or are silent
+//! (`silence.rs`), and retries (`retry` in `client.rs`, and the producer's and consumer's loops).
 
 mod connections;
 mod lag;
+mod route;
+mod silence;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use tokio::time::Instant;
 use uuid::Uuid;
 
+pub(crate) use self::connections::Dedicated;
 use self::lag::Wanted;
+pub(crate) use self::route::{Coordinating, Route};
+pub(crate) use self::silence::{OVERDUE, PROBE_INTERVAL, REPLACED};
 use crate::config::{Config, LONGEST};
 use crate::connection::Connection;
 use crate::error::About;
+use crate::task::SingleFlight;
 use crate::{Error, ErrorCode, Result, Security};
 
 /// Deleted topics whose ids are remembered.
 const DELETED_MAX: usize = 256;
+/// The age up to which metadata counts as current, where a stale topic would misplace records or offsets.
+pub(crate) const CURRENT: Duration = Duration::from_secs(1);
 
 /// The number of a broker in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -115,15 +125,8 @@ pub(crate) enum Scope<'a> {
     Existing(&'a str),
     /// Those of these ids that exist.
     Ids(&'a [Uuid]),
-}
-
-/// What a connection is for. A broker answers in order, so nothing else waits behind a Fetch that it holds back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Lane {
-    /// Requests that are answered at once.
-    Quick,
-    /// Fetch.
-    Fetch,
+    /// Those of these names that exist.
+    Names(&'a [Arc<str>]),
 }
 
 /// The cluster as this client sees it.
@@ -131,18 +134,29 @@ pub(crate) enum Lane {
 pub(crate) struct Cluster {
     pub(crate) config: Config,
     pub(crate) security: Security,
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
+    /// Shared connections that are being opened.
+    openings: SingleFlight<(BrokerId, String), Arc<Connection>>,
+    /// Topics that are being looked up, and whether they may be created.
+    lookups: SingleFlight<(String, bool), ()>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     addresses: HashMap<BrokerId, String>,
-    connections: HashMap<(BrokerId, Lane), Arc<Connection>>,
+    connections: HashMap<BrokerId, Arc<Connection>>,
+    /// Dedicated connections that were returned, and when.
+    spares: HashMap<BrokerId, Vec<(Arc<Connection>, Instant)>>,
+    /// When a response from each address was last overdue.
+    suspects: HashMap<String, Instant>,
+    probes: usize,
     bootstrap: Option<Arc<Connection>>,
     controller: Option<BrokerId>,
     /// Counts what any broker was asked.
     turn: usize,
     topics: HashMap<String, Arc<Topic>>,
+    /// When each of `topics` was last described.
+    learned: HashMap<String, Instant>,
     /// The names of `topics` by id.
     names: HashMap<Uuid, Arc<str>>,
     /// The ids of the topics that this client deleted last, which a lagging broker may still list.
@@ -152,11 +166,17 @@ struct State {
 impl State {
     /// Takes new addresses, and closes connections whose address now belongs to another broker.
     fn learn_addresses(&mut self, addresses: HashMap<BrokerId, String>) {
-        self.connections.retain(|(broker, _), connection| {
-            let is_at = |address: &String| address == connection.address();
-            addresses.get(broker).is_some_and(is_at) || !addresses.values().any(is_at)
-        });
         self.addresses = addresses;
+        let mut connections = std::mem::take(&mut self.connections);
+        connections.retain(|broker, connection| self.may_be_at(*broker, connection));
+        self.connections = connections;
+        self.spares.retain(|broker, _| self.addresses.contains_key(broker));
+    }
+
+    /// False if the connection's address belongs to another broker.
+    fn may_be_at(&self, broker: BrokerId, connection: &Connection) -> bool {
+        let is_at = |address: &String| address == connection.address();
+        self.addresses.get(&broker).is_some_and(is_at) || !self.addresses.values().any(is_at)
     }
 
     fn learn(&mut self, mut topic: Topic) {
@@ -167,21 +187,28 @@ impl State {
         if !topic.id.is_nil() {
             self.names.insert(topic.id, Arc::from(topic.name.as_str()));
         }
+        self.learned.insert(topic.name.clone(), Instant::now());
         self.topics.insert(topic.name.clone(), Arc::new(topic));
     }
 
     fn forget(&mut self, name: &str) {
         if let Some(known) = self.topics.remove(name) {
             self.names.remove(&known.id);
+            self.learned.remove(name);
         }
     }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().expect("no code panics while it holds this lock")
 }
 
 impl Cluster {
     pub(crate) fn new(mut config: Config) -> Self {
         config.request_timeout = config.request_timeout.min(LONGEST);
         config.backoff_max = config.backoff_max.min(LONGEST);
-        Self { config, security: Security::default(), state: Mutex::default() }
+        let (security, state, openings, lookups) = Default::default();
+        Self { config, security, state, openings, lookups }
     }
 
     pub(crate) fn with_security(self, security: Security) -> Self {
@@ -189,7 +216,7 @@ impl Cluster {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
+        lock(&self.state)
     }
 
     /// Remembers a topic without a broker that tells of it.
@@ -214,50 +241,85 @@ impl Cluster {
         self.state().topics.get(topic)?.partitions.get(index)?.leader
     }
 
-    /// The topic, from the cache or from a broker.
-    pub(crate) async fn topic(&self, scope: Scope<'_>) -> Result<Arc<Topic>> {
-        let (Scope::OrCreate(name) | Scope::Existing(name)) = scope else {
-            return Err(Error::Invalid("a topic name is required".into()));
-        };
-        if let Some(topic) = self.cached(name) {
-            return Ok(topic);
-        }
-        self.refresh(scope).await?;
-        self.cached(name).ok_or_else(|| Error::UnknownTopic { topic: name.to_owned() })
+    /// Whether a broker has described the topic within `age_max`.
+    fn is_fresh(&self, topic: &str, age_max: Duration) -> bool {
+        self.state().learned.get(topic).is_some_and(|at| at.elapsed() <= age_max)
     }
 
-    /// Asks any broker about brokers and topics and remembers the answer.
+    /// The topic, from the cache unless that is older than `metadata_age_max`.
+    pub(crate) async fn topic(self: &Arc<Self>, scope: Scope<'_>) -> Result<Arc<Topic>> {
+        self.topic_within(scope, self.config.metadata_age_max).await
+    }
+
+    /// The same with another age. An older entry is returned if no broker responds. Cancelling this does not stop the lookup.
+    pub(crate) fn topic_within<'a>(
+        self: &'a Arc<Self>,
+        scope: Scope<'a>,
+        age_max: Duration,
+    ) -> BoxFuture<'a, Result<Arc<Topic>>> {
+        Box::pin(async move {
+            let (Scope::OrCreate(name) | Scope::Existing(name)) = scope else {
+                return Err(Error::Invalid("a topic name is required".into()));
+            };
+            let age_max = age_max.min(self.config.metadata_age_max).max(self.config.backoff_min);
+            let mut refreshed = Ok(());
+            if !self.is_fresh(name, age_max) {
+                let (cluster, owned) = (Arc::clone(self), name.to_owned());
+                let creates = matches!(scope, Scope::OrCreate(_));
+                let lookup = async move {
+                    let scope = if creates { Scope::OrCreate } else { Scope::Existing };
+                    cluster.refresh(scope(&owned)).await
+                };
+                refreshed = self.lookups.run((name.to_owned(), creates), lookup).await;
+            }
+            match (refreshed, self.cached(name)) {
+                (Err(error), known) if known.is_none() || !error.is_retriable() => Err(error),
+                (_, known) => known.ok_or_else(|| Error::UnknownTopic { topic: name.to_owned() }),
+            }
+        })
+    }
+
+    /// Asks any broker about brokers and topics and caches the response.
     ///
     /// # Errors
     /// Those of the connection, and the error code of the one topic asked for.
     pub(crate) fn refresh<'a>(&'a self, scope: Scope<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { self.refresh_from(&*self.any().await?, scope, 0).await })
+        self.refresh_wanting(scope, 0)
     }
 
-    /// The same, from a particular broker. Others are asked too if the one topic is unknown or has fewer than
-    /// `partitions`.
-    pub(crate) fn refresh_from<'a>(
+    /// The same. Other brokers are asked too if the one topic is unknown or has fewer than `partitions`.
+    fn refresh_wanting<'a>(
         &'a self,
-        connection: &'a Connection,
         scope: Scope<'a>,
         partitions: usize,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let is_first = self.state().addresses.is_empty();
-            match connection.call(&metadata_request(scope)).await {
-                Ok(mut answer) => {
-                    if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
-                        answer =
-                            self.verify(answer, connection, Wanted { topic, partitions }).await;
-                    }
-                    self.remember(answer, scope)
-                }
-                Err(error) if is_first => {
-                    Err(connection.diagnose(error, &self.config, &self.security).await)
-                }
-                Err(error) => Err(error),
+            let asking = self.ask_any(|any| {
+                Box::pin(async move { Ok((self.metadata(&any, scope).await?, any)) })
+            });
+            let (mut response, asked) = asking.await?;
+            if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
+                response = self.verify(response, &asked, Wanted { topic, partitions }).await;
             }
+            self.remember(response, scope)
         })
+    }
+
+    /// Caches the response of a particular broker about several topics.
+    pub(crate) fn refresh_from<'a>(
+        &'a self,
+        connection: &'a Connection,
+        scope: Scope<'a>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.remember(self.metadata(connection, scope).await?, scope) })
+    }
+
+    async fn metadata(&self, from: &Connection, scope: Scope<'_>) -> Result<MetadataResponse> {
+        let is_first = self.state().addresses.is_empty();
+        match from.call(&metadata_request(scope)).await {
+            Err(error) if is_first => Err(from.diagnose(error, &self.config, &self.security).await),
+            response => response,
+        }
     }
 
     fn remember(&self, answer: MetadataResponse, scope: Scope<'_>) -> Result<()> {
@@ -287,7 +349,7 @@ impl Cluster {
                 state.forget(&name);
             }
         }
-        if matches!(scope, Scope::All | Scope::Ids(_)) { Ok(()) } else { outcome }
+        if matches!(scope, Scope::OrCreate(_) | Scope::Existing(_)) { outcome } else { Ok(()) }
     }
 
     /// A broker's response as it is. Only its addresses are remembered.
@@ -326,10 +388,11 @@ impl Cluster {
 }
 
 fn metadata_request(scope: Scope<'_>) -> MetadataRequest {
-    let one = |name: &str| {
+    let named = |name: &str| {
         let name = TopicName(StrBytes::from_string(name.to_owned()));
-        Some(vec![MetadataRequestTopic::default().with_name(Some(name))])
+        MetadataRequestTopic::default().with_name(Some(name))
     };
+    let one = |name: &str| Some(vec![named(name)]);
     let by_id = |ids: &[Uuid]| {
         let each = ids.iter().map(|id| MetadataRequestTopic::default().with_topic_id(*id));
         Some(each.map(|topic| topic.with_name(None)).collect())
@@ -339,6 +402,7 @@ fn metadata_request(scope: Scope<'_>) -> MetadataRequest {
         Scope::OrCreate(name) => (one(name), true),
         Scope::Existing(name) => (one(name), false),
         Scope::Ids(ids) => (by_id(ids), false),
+        Scope::Names(names) => (Some(names.iter().map(|name| named(name)).collect()), false),
     };
     MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(create)
 }

@@ -6,28 +6,29 @@ use std::time::Duration;
 use crate::metrics::{Metrics, Silent};
 use crate::setters::setters;
 
-/// Settings that producer, consumer and admin calls of one [`crate::Client`] share.
+/// The settings that the producers, consumers and admin calls of one [`crate::Client`] share.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Addresses (`host:port`) of which at least one must answer. Default: `127.0.0.1:9092`.
+    /// `bootstrap.servers`: addresses (`host:port`), of which one must respond. Default: `127.0.0.1:9092`.
     pub bootstrap: Vec<String>,
-    /// The name brokers log for this client. Default: `jangbu-client`.
+    /// `client.id`: the name in brokers' logs and quotas. Default: `jangbu-client`.
     pub client_id: String,
-    /// Time for a connection to one address, with its TLS handshake, version negotiation and login. Resolving the name may take
-    /// `request_timeout` before that. Default: 5 s.
+    /// `socket.connection.setup.timeout.ms`: the time for a connection to one address, with its TLS handshake, version
+    /// negotiation and login. Resolving the name may take `request_timeout` before that. Default: 5 s.
     pub connect_timeout: Duration,
-    /// Time for one request, counted from the end of any quota throttle; a connection that exceeds it is given up. Default: 30 s.
+    /// `request.timeout.ms`: the time for one request, counted from the end of any quota throttle. A connection that exceeds it
+    /// is closed. Default: 30 s.
     pub request_timeout: Duration,
-    /// Largest response that is read. A frame that claims more ends its connection. Default: 128 MiB.
+    /// librdkafka's `receive.message.max.bytes`: the largest response. A larger one closes its connection. Default: 128 MiB.
     pub frame_bytes_max: usize,
-    /// How long a producer, and the leader of a group, rely on what they know of their topics, before they look whether
-    /// those have got more partitions. Default: 5 min.
+    /// `metadata.max.age.ms`: how long cached metadata is used. Running producers and groups notice added partitions within
+    /// this time. Default: 5 min.
     pub metadata_age_max: Duration,
-    /// First pause before something is tried again; it doubles up to `backoff_max`. Default: 50 ms.
+    /// `retry.backoff.ms`: the first backoff before a retry; it doubles up to `backoff_max`. Default: 50 ms.
     pub backoff_min: Duration,
-    /// Longest pause before something is tried again. Default: 1 s.
+    /// `retry.backoff.max.ms`: the longest backoff. Default: 1 s.
     pub backoff_max: Duration,
-    /// Who is told what the client does. Default: nobody.
+    /// The receiver of the client's counters and timings. Default: none.
     pub metrics: Arc<dyn Metrics>,
 }
 
@@ -54,6 +55,7 @@ setters! { Config:
     field with_client_id client_id: String,
     field with_connect_timeout connect_timeout: Duration,
     field with_request_timeout request_timeout: Duration,
+    size with_max_response_size frame_bytes_max: usize,
     field with_frame_bytes_max frame_bytes_max: usize,
     field with_metadata_age_max metadata_age_max: Duration,
     field with_backoff_min backoff_min: Duration,
@@ -79,15 +81,14 @@ impl Config {
     pub(crate) fn backoff(&self, failures: u32) -> Duration {
         let factor = 1_u32 << failures.saturating_sub(1).min(16);
         let pause = self.backoff_min.saturating_mul(factor).min(self.backoff_max);
-        pause.mul_f64(1.0 - 0.25 * jitter())
+        pause.mul_f64(1.0 - 0.25 * f64::from(random()) / f64::from(u32::MAX))
     }
 }
 
-/// A number in [0, 1) that differs from call to call; `RandomState` is seeded by the system.
-fn jitter() -> f64 {
+/// A number that differs from call to call; `RandomState` is seeded by the system.
+pub(crate) fn random() -> u32 {
     use std::hash::BuildHasher;
-    let random = std::hash::RandomState::new().hash_one(0_u8) >> 40;
-    f64::from(u32::try_from(random).expect("24 bits fit")) / f64::from(1_u32 << 24)
+    u32::try_from(std::hash::RandomState::new().hash_one(0_u8) >> 32).expect("32 bits fit")
 }
 
 #[cfg(test)]

@@ -92,6 +92,8 @@ struct State {
     is_tls_failure: bool,
     /// When the last throttle ends or has ended.
     throttle_end: Option<tokio::time::Instant>,
+    /// Since when requests have waited without any response.
+    silent_since: Option<tokio::time::Instant>,
 }
 
 /// A request as it is written, in pieces, so that large ones are not copied together.
@@ -237,6 +239,7 @@ impl Connection {
             death: None,
             is_tls_failure: false,
             throttle_end: None,
+            silent_since: None,
         };
         let shared = Arc::new(Shared {
             broker: address.to_owned(),
@@ -365,9 +368,30 @@ impl Connection {
         &self.shared.broker
     }
 
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.request_timeout
+    }
+
     /// Whether requests can still be sent.
     pub(crate) fn is_alive(&self) -> bool {
         self.shared.lock().death.is_none()
+    }
+
+    /// Whether it is alive, and has neither a pending request nor a throttle.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_alive() && self.silent_since().is_none() && self.throttled_until().is_none()
+    }
+
+    /// Since when requests have waited without any response. A throttle does not count, so this may be in the future.
+    pub(crate) fn silent_since(&self) -> Option<tokio::time::Instant> {
+        let state = self.shared.lock();
+        state.silent_since.and(state.silent_since.max(state.throttle_end))
+    }
+
+    /// Closes the connection, and fails its pending requests with `reason`.
+    pub(crate) fn abandon(&self, reason: &str) {
+        self.shared.lose(reason);
+        self.tasks.iter().for_each(tokio::task::AbortHandle::abort);
     }
 
     /// Sends a request that kafka-protocol lacks, in version 0 with flexible headers, and waits for the body of its answer.
@@ -426,6 +450,7 @@ impl Connection {
         let (sender, answer) = oneshot::channel();
         let (mut state, id) = self.put(encode, None)?;
         state.waiting.insert(id, sender);
+        state.silent_since.get_or_insert_with(tokio::time::Instant::now);
         Ok(answer)
     }
 
@@ -492,6 +517,10 @@ impl Shared {
         Error::Disconnected { about: None, broker: self.broker.clone(), reason }
     }
 
+    fn malformed(&self, api: &str, reason: String) -> Error {
+        Error::malformed("a response", format!("{api}: {reason}")).at(&self.broker)
+    }
+
     fn tls_failure(&self) -> Option<Error> {
         let state = self.lock();
         let reason = state.death.as_ref().filter(|_| state.is_tls_failure)?;
@@ -514,7 +543,10 @@ impl Shared {
     /// Hands an answer to the request it belongs to.
     fn complete(&self, body: Bytes) -> std::result::Result<(), &'static str> {
         let mut id = &body[..4];
-        let waiter = self.lock().waiting.remove(&id.get_i32());
+        let mut state = self.lock();
+        let waiter = state.waiting.remove(&id.get_i32());
+        state.silent_since = (!state.waiting.is_empty()).then(tokio::time::Instant::now);
+        drop(state);
         let waiter = waiter.ok_or("response has an unknown correlation id")?;
         let _ = waiter.send(Ok(body));
         Ok(())
@@ -542,9 +574,9 @@ impl<R: Api> Pending<R> {
     /// # Errors
     /// [`Error::Disconnected`], [`Error::Timeout`] (and the connection is given up), [`Error::Malformed`].
     pub(crate) async fn answer(self) -> Result<R::Response> {
-        let (version, what) = (self.version, self.what);
+        let (version, what, shared) = (self.version, self.what, Arc::clone(&self.shared));
         let answer = R::Response::decode(&mut self.body().await?, version);
-        answer.map_err(|error| Error::malformed("a response", format!("{what}: {error:#}")))
+        answer.map_err(|error| shared.malformed(what, format!("{error:#}")))
     }
 
     /// The same without decoding: the bytes after the header, checked against the layout.
@@ -554,7 +586,7 @@ impl<R: Api> Pending<R> {
             logging::debug_span!("request", api = what, version, broker = %self.shared.broker);
         let mut bytes = self.bytes().instrument(span).await?;
         let throttle_time_ms = claims::check(R::RESPONSE, version, &bytes)
-            .map_err(|error| Error::malformed("a response", format!("{what}: {error}")))?;
+            .map_err(|error| self.shared.malformed(what, error.to_string()))?;
         self.shared.throttle(throttle_time_ms);
         decode_header(&mut bytes, R::Response::header_version(version))?;
         Ok(bytes)
@@ -583,7 +615,7 @@ impl<R> Pending<R> {
             None => {
                 let after = self.timeout;
                 self.shared.lose(&format!("no response within {} ms", after.as_millis()));
-                Err(Error::Timeout { about: None, what: self.what, after })
+                Err(Error::Timeout { about: None, what: self.what, after }.at(&self.shared.broker))
             }
         }
     }
@@ -608,6 +640,7 @@ async fn read_answers(reader: ReadHalf, shared: Arc<Shared>, frame_bytes_max: us
                 shared.lock().is_tls_failure = true;
                 break reason;
             }
+            Err(Error::Disconnected { reason, .. }) => break reason.to_string(),
             Err(error) => break error.to_string(),
         }
     };

@@ -2,201 +2,65 @@
 //!
 //! ```text
 //! assign ──────────────► assigned ──► Fetch, one per broker ──► buffer ──► poll, records, batches
-//! subscribe ─► group ────┘  (drive)       (fetch.rs)          (bounded)        positions move
+//! subscribe ─► group ────┘  (drive)       (fetch.rs)          (buffer.rs)    or streams.rs
 //! ```
 //!
-//! Everything moves while a method is awaited; only heartbeats go on by themselves. Dropping the future of any
-//! method loses nothing.
-//!
 //! Invariants:
-//! - Records of a partition come in the order of their offsets, each once. Brokers answer with whole
-//!   batches, so those below the position are skipped.
-//! - An error of a partition comes before records of others, and behind those of its own that were fetched before it.
-//! - A position moves only past records that have been handed out (or are none, such as markers), and only
-//!   such records are committed.
+//! - Requests, commits and listeners run in tasks. A method only starts them and applies their results, each in one
+//!   synchronous step, so dropping its future undoes nothing.
+//! - Records of a partition are returned in offset order, each once.
+//! - An error of a partition comes before records of others, and after those of its own that were fetched before it.
+//! - A position moves only past records that have been returned, and no commit passes it.
 
 mod batch;
+mod buffer;
+mod config;
 mod fetch;
 mod group;
 mod isolation;
 mod position;
+mod progress;
+mod streams;
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use tokio::task::JoinSet;
 
-use crate::cluster::BrokerId;
 use crate::config::LONGEST;
-use crate::setters::setters;
-use crate::{Client, Error, Position, Received, Result};
+use crate::{Client, CommitMode, Error, Position, Received, Result};
 
 pub use batch::{RecordBatch, TopicPartition};
-use fetch::Fetched;
+use buffer::Buffer;
+pub use config::{ConsumerConfig, OffsetReset};
+use fetch::{Fetched, Fetcher};
 #[cfg(feature = "share")]
 pub(crate) use group::coordinator::Coordinator;
 pub use group::{
-    Assignor, Committer, GroupConfig, GroupMetadata, GroupProtocol, ListenerFuture,
-    RebalanceListener,
+    Assignor, Committer, GroupConfig, GroupMetadata, GroupProtocol, ListenerError, ListenerFuture,
+    ListenerResult, NewAssignment, RebalanceListener, Revocation,
 };
 use group::{Joined, Membership};
 #[cfg(feature = "admin")]
 pub(crate) use group::{decode_assignment, flat};
 pub use isolation::Isolation;
+use position::{Assigned, Start};
+pub use progress::OffsetStore;
+pub use streams::{PartitionStream, PartitionStreams};
 
-/// Bytes of batches that one [`Consumer::poll`] hands out, except that one batch is always whole.
+/// Bytes of batches after which [`Consumer::poll`] decompresses no further one.
 const POLL_BYTES: usize = 1 << 20;
 
 /// A leader epoch that is not known.
 const NO_EPOCH: i32 = -1;
 
-/// How a consumer asks.
-#[derive(Debug, Clone)]
-pub struct ConsumerConfig {
-    /// How long a broker may wait for new records before it answers. Default: 500 ms.
-    pub wait_max: Duration,
-    /// Bytes for which a broker waits. Default: 1.
-    pub bytes_min: i32,
-    /// Most bytes in one answer, except that one batch is always whole. Default: 16 MiB.
-    pub bytes_max: i32,
-    /// Most bytes of one partition in one answer. Default: 1 MiB; more at a time leave the processor's caches before they are
-    /// looked at.
-    pub partition_bytes_max: i32,
-    /// Bytes fetched ahead of the application at which no more is asked for; an answer of each broker may come on
-    /// top. Default: 32 MiB.
-    pub prefetch_bytes_max: usize,
-    /// Where to go on when the group has committed nothing, or the offset asked for is not there. Default:
-    /// [`OffsetReset::Error`]; a group without commits then begins with the latest. Partitions that are created after
-    /// [`Consumer::subscribe`] always begin with the earliest.
-    pub offset_reset: OffsetReset,
-    /// What is read of transactions. Default: [`Isolation::Uncommitted`].
-    pub isolation: Isolation,
-    /// The rack of this client: leaders then name a replica in it to be read instead. Default: none.
-    pub rack: Option<String>,
-    /// The group for [`Consumer::subscribe`] and for commits. Default: none.
-    pub group: Option<GroupConfig>,
-}
+/// One wait of those that have no end.
+const LONG: Duration = Duration::from_secs(3600);
 
-/// Where a partition is read from when there is no offset to go on from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum OffsetReset {
-    /// Nowhere: [`Error::OffsetOutOfRange`] is returned.
-    #[default]
-    Error,
-    /// The first record there still is.
-    Earliest,
-    /// Behind the last record.
-    Latest,
-}
-
-setters! { ConsumerConfig:
-    field with_wait_max wait_max: Duration,
-    field with_bytes_min bytes_min: i32,
-    field with_bytes_max bytes_max: i32,
-    field with_partition_bytes_max partition_bytes_max: i32,
-    field with_prefetch_bytes_max prefetch_bytes_max: usize,
-    field with_offset_reset offset_reset: OffsetReset,
-    field with_isolation isolation: Isolation,
-    some with_rack rack: String,
-    some with_group group: GroupConfig,
-}
-
-impl Default for ConsumerConfig {
-    fn default() -> Self {
-        Self {
-            wait_max: Duration::from_millis(500),
-            bytes_min: 1,
-            bytes_max: 16 << 20,
-            partition_bytes_max: 1 << 20,
-            prefetch_bytes_max: 32 << 20,
-            offset_reset: OffsetReset::Error,
-            isolation: Isolation::Uncommitted,
-            rack: None,
-            group: None,
-        }
-    }
-}
-
-/// How it is known where to read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Start {
-    /// At the offset that is next.
-    At,
-    /// A broker has to be asked.
-    LookUp(Position),
-    /// It is being asked.
-    LookingUp(Position),
-}
-
-/// Where one partition stands.
-#[derive(Debug)]
-struct Assigned {
-    /// The next offset to hand out, but for what [`Consumer::position_of`] says.
-    position: i64,
-    /// The first position that was known.
-    first: Option<i64>,
-    /// The next offset to fetch.
-    next: i64,
-    /// The leader epoch of the last record fetched, by which a broker sees that the log has been cut behind it (KIP-320); -1 after a
-    /// seek.
-    last_epoch: i32,
-    start: Start,
-    /// Whether a time in `start` is that of the subscription, and stands for the records that are new since then.
-    wants_new: bool,
-    paused: bool,
-    /// The position that was last given to a commit, or that the group began with; none if that is not known.
-    committed: Option<i64>,
-    /// The end of what may be read, as of the last answer.
-    readable_end: Option<i64>,
-    /// The offset of the Fetch that is under way.
-    in_flight: Option<i64>,
-    /// A replica that the leader named, and until when it is read.
-    follower: Option<(BrokerId, Instant)>,
-    failures: u32,
-    not_before: Option<Instant>,
-}
-
-impl Assigned {
-    fn new(offset: i64, start: Start) -> Self {
-        Self {
-            position: offset,
-            first: (start == Start::At).then_some(offset),
-            next: offset,
-            last_epoch: NO_EPOCH,
-            start,
-            wants_new: false,
-            paused: false,
-            committed: None,
-            readable_end: None,
-            in_flight: None,
-            follower: None,
-            failures: 0,
-            not_before: None,
-        }
-    }
-
-    fn seek(&mut self, offset: i64) {
-        self.start = Start::At;
-        self.first.get_or_insert(offset);
-        (self.position, self.next, self.last_epoch) = (offset, offset, NO_EPOCH);
-        self.not_before = None;
-    }
-}
-
-/// A batch of which some records have been handed out.
-#[derive(Debug)]
-struct Current {
-    place: TopicPartition,
-    /// What is left.
-    records: std::vec::IntoIter<Received>,
-    /// The next offset to hand out, which the partition's own position follows when the batch is done.
-    position: i64,
-    end: i64,
-}
-
-/// Something that was started and is done.
+/// The result of a task.
 #[derive(Debug)]
 enum Event {
     Fetched(Fetched),
@@ -207,22 +71,18 @@ enum Event {
 
 /// Reads partitions, alone or in a group.
 ///
+/// Every method is cancellation-safe: under `select!` or `timeout`, no record is lost, and commits, rebalances and listeners
+/// that have started still finish.
+///
 /// ```no_run
 /// # async fn example(client: jangbu_client::Client) -> jangbu_client::Result<()> {
-/// use futures_util::StreamExt;
 /// use jangbu_client::{ConsumerConfig, GroupConfig, OffsetReset};
 ///
-/// let mut consumer = client.consumer(ConsumerConfig {
-///     group: Some(GroupConfig::new("billing")),
-///     offset_reset: OffsetReset::Earliest,
-///     ..ConsumerConfig::default()
-/// });
+/// let config = ConsumerConfig::default().with_offset_reset(OffsetReset::Earliest);
+/// let mut consumer = client.consumer(config.with_group(GroupConfig::new("billing")));
 /// consumer.subscribe(&["orders"])?;
-/// {
-///     let mut records = std::pin::pin!(consumer.records());
-///     while let Some(received) = records.next().await {
-///         println!("{:?}", received?.record.value);
-///     }
+/// for _ in 0..100 {
+///     println!("{:?}", consumer.next_record().await?.record.value);
 /// }
 /// consumer.close().await
 /// # }
@@ -234,137 +94,124 @@ pub struct Consumer {
     assigned: BTreeMap<TopicPartition, Assigned>,
     group: Option<Membership>,
     tasks: JoinSet<Event>,
-    busy: HashSet<BrokerId>,
-    stale: HashSet<Arc<str>>,
-    refreshing: HashSet<Arc<str>>,
-    refresh_failures: u32,
-    turn: usize,
-    buffer: VecDeque<RecordBatch>,
-    buffered_bytes: usize,
-    /// The batch that is being handed out one by one.
-    current: Option<Current>,
+    fetcher: Fetcher,
+    buffer: Buffer,
     /// The newest of each partition, until it is reported.
     errors: BTreeMap<TopicPartition, Error>,
+    store: OffsetStore,
+    /// Whether records stay unprocessed until they are marked.
+    is_tracking: bool,
+    /// Whether records go to partition streams.
+    is_split: bool,
 }
 
 impl Consumer {
     pub(crate) fn new(client: Client, config: ConsumerConfig) -> Self {
+        let store = OffsetStore::new();
         let group = config.group.clone();
-        let group = group.map(|group| Membership::new(&client, group, config.rack.clone()));
+        let group = group.map(|group| Membership::new(&client, group, config.rack.clone(), &store));
         Self {
+            is_tracking: client.options.commit_mode == CommitMode::Processed,
+            is_split: false,
             client,
             config,
             assigned: BTreeMap::new(),
             group,
             tasks: JoinSet::new(),
-            busy: HashSet::new(),
-            stale: HashSet::new(),
-            refreshing: HashSet::new(),
-            refresh_failures: 0,
-            turn: 0,
-            buffer: VecDeque::new(),
-            buffered_bytes: 0,
-            current: None,
+            fetcher: Fetcher::default(),
+            buffer: Buffer::default(),
             errors: BTreeMap::new(),
+            store,
         }
     }
 
-    /// The next records, or none if there are none within `timeout`. Lost connections, moved leaders,
-    /// restarting brokers and rebalances are waited out. Dropping the future loses nothing.
+    /// The next records, at most [`max.poll.records`](crate::Options::with_max_poll_records), or none after `timeout`. Lost
+    /// connections, new leaders and rebalances are handled inside. A running listener is awaited beyond the timeout.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`], [`Error::Corrupt`], [`Error::UnknownTopic`], and refusals that
-    /// asking again does not change. Positions stay where they are.
+    /// [`Error::OffsetOutOfRange`], [`Error::Corrupt`], [`Error::UnknownTopic`], [`Error::UnknownPartition`], and refusals that
+    /// a retry does not change. Positions stay where they are.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<Received>> {
         let deadline = Instant::now() + timeout.min(LONGEST);
-        loop {
-            let mut all = self.finish_current();
-            if !all.is_empty() {
-                return Ok(all);
+        while self.wait(deadline).await? {
+            let records = self.take_records()?;
+            self.drive(Instant::now());
+            if !records.is_empty() {
+                return Ok(records);
             }
-            if !self.wait(deadline).await? {
-                return Ok(all);
+        }
+        Ok(Vec::new())
+    }
+
+    fn take_records(&mut self) -> Result<Vec<Received>> {
+        let records_max = self.client.options.max_poll_records;
+        let (mut all, mut bytes) = (Vec::new(), 0);
+        while all.len() < records_max
+            && bytes < POLL_BYTES
+            && let Some(batch) = self.buffer.ready.front_mut()
+        {
+            match batch.take(&mut all, records_max) {
+                // The records before it are returned first; the next poll meets the error again.
+                Err(_) if !all.is_empty() => break,
+                decoded => decoded?,
             }
-            let mut bytes = 0;
-            while let Some(batch) = self.buffer.front().filter(|_| bytes < POLL_BYTES) {
-                match batch.append_to(&mut all) {
-                    // What came before is handed out first; the error comes again with the next poll.
-                    Err(_) if !all.is_empty() => break,
-                    decoded => decoded?,
-                }
+            if batch.is_exhausted() {
                 bytes += batch.bytes().len();
                 self.take_front();
             }
-            self.drive(Instant::now());
-            if !all.is_empty() {
-                return Ok(all);
-            }
         }
+        Ok(all)
     }
 
-    /// The next batch, or none if there is none within `timeout`, otherwise as [`Consumer::poll`].
+    /// The next batch, or none after `timeout`; otherwise as [`Consumer::poll`].
     ///
     /// # Errors
-    /// Those of [`Consumer::poll`], except that records are not looked at.
+    /// Those of [`Consumer::poll`], except that records are not decoded.
     pub async fn poll_batch(&mut self, timeout: Duration) -> Result<Option<RecordBatch>> {
-        // What is left of a batch that was handed out record by record comes again as a whole.
-        let left = self.current.take_if(|current| current.records.len() > 0);
-        self.finish_current();
-        if let Some(Current { place, position, .. }) = left {
-            self.forget(&place);
-            if let Some(assigned) = self.assigned.get_mut(&place) {
-                (assigned.position, assigned.next) = (position, position);
-                assigned.last_epoch = NO_EPOCH;
-            }
-        }
         let deadline = Instant::now() + timeout.min(LONGEST);
-        loop {
-            let found = self.wait(deadline).await?;
-            let batch = if found { self.take_front() } else { None };
+        while self.wait(deadline).await? {
+            let batch = self.take_front();
             self.drive(Instant::now());
-            if batch.as_ref().is_none_or(|batch| !batch.batch.aborted) {
-                return Ok(batch);
+            if let Some(batch) = batch.filter(|batch| !batch.batch.aborted) {
+                return Ok(Some(batch.into_public()));
             }
         }
+        Ok(None)
     }
 
-    /// The next record, however long that takes, otherwise as [`Consumer::poll`].
+    /// The next record, however long that takes; otherwise as [`Consumer::poll`].
     ///
     /// # Errors
     /// Those of [`Consumer::poll`].
     pub async fn next_record(&mut self) -> Result<Received> {
         loop {
-            self.note_poll();
-            if self.is_wanted() {
-                self.catch_up().await?;
-            }
-            if let Some(current) = &mut self.current
-                && let Some(received) = current.records.next()
-            {
-                current.position = received.offset + 1;
-                return Ok(received);
-            }
-            self.finish_current();
-            if !self.wait(Instant::now() + LONG).await? {
+            let is_open = self.buffer.ready.front().is_some_and(RecordBatch::is_open);
+            if (!is_open || self.is_wanted()) && !self.wait(Instant::now() + LONG).await? {
                 continue;
             }
-            let Some(batch) = self.buffer.front() else { continue };
-            let records = batch.records()?.into_iter();
-            if let Some(batch) = self.pop_front() {
-                let (position, end) = (batch.from, batch.end_offset());
-                self.current = Some(Current { place: batch.place, records, position, end });
+            if let Some(received) = self.take_record()? {
+                return Ok(received);
             }
-            self.drive(Instant::now());
         }
     }
 
-    /// The records, one by one, without an end. Between two of them the stream can be dropped, the consumer used, and
-    /// another one be made.
+    fn take_record(&mut self) -> Result<Option<Received>> {
+        let Some(batch) = self.buffer.ready.front_mut() else { return Ok(None) };
+        let received = batch.next_record()?;
+        if batch.is_exhausted() {
+            self.take_front();
+            self.drive(Instant::now());
+        }
+        Ok(received)
+    }
+
+    /// An endless stream of [`Consumer::next_record`]. It borrows the consumer, and can be dropped between two records.
+    /// [`Consumer::into_partition_streams`] gives owned streams.
     pub fn records(&mut self) -> impl Stream<Item = Result<Received>> + '_ {
         stream::unfold(self, async |consumer| Some((consumer.next_record().await, consumer)))
     }
 
-    /// The batches, one by one, without an end; otherwise as [`Consumer::records`].
+    /// An endless stream of batches; otherwise as [`Consumer::records`].
     pub fn batches(&mut self) -> impl Stream<Item = Result<RecordBatch>> + '_ {
         stream::unfold(self, async |consumer| {
             loop {
@@ -377,58 +224,71 @@ impl Consumer {
         })
     }
 
-    /// Waits until a batch is buffered. False if there is none by `deadline`.
-    async fn wait(&mut self, deadline: Instant) -> Result<bool> {
-        loop {
-            self.note_poll();
-            self.catch_up().await?;
-            let wake = self.drive(Instant::now());
-            if let Some(error) = self.take_error() {
-                return Err(error);
-            }
-            if !self.buffer.is_empty() {
-                // Others of the same task have their turn also while there is always something to read.
-                tokio::task::coop::consume_budget().await;
-                return Ok(true);
-            }
-            let wakes = [wake, self.next_turn(Instant::now()), Some(deadline)];
-            let until = wakes.into_iter().flatten().min().unwrap_or(deadline);
-            tokio::select! {
-                Some(done) = self.tasks.join_next() => self.handle(done)?,
-                () = group::signalled(&mut self.group) => {}
-                () = tokio::time::sleep_until(until.into()) => {
-                    if Instant::now() >= deadline {
-                        return Ok(false);
-                    }
-                }
-            }
-        }
+    /// The handle that marks records as processed. Marks count only with [`CommitMode::Processed`].
+    pub fn offset_store(&self) -> OffsetStore {
+        self.store.clone()
     }
 
-    /// Commits if it is time, files what has come meanwhile, and takes the next steps of a rebalance.
+    /// Waits until a batch is buffered. False if there is none by `deadline`.
+    fn wait(&mut self, deadline: Instant) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let mut is_over = false;
+            loop {
+                self.note_poll(Instant::now());
+                self.catch_up().await?;
+                let wake = self.drive(Instant::now());
+                if let Some(error) = self.take_error() {
+                    return Err(error);
+                }
+                if !self.buffer.ready.is_empty() {
+                    // Other futures of the task get their turn even if there is always something to read.
+                    tokio::task::coop::consume_budget().await;
+                    return Ok(true);
+                }
+                if is_over {
+                    return Ok(false);
+                }
+                self.idle(wake.map_or(deadline, |wake| wake.min(deadline))).await?;
+                is_over = Instant::now() >= deadline;
+            }
+        })
+    }
+
+    /// Waits until a task ends, the group needs attention, or `until`.
+    async fn idle(&mut self, until: Instant) -> Result<()> {
+        let until = self.next_turn(Instant::now()).map_or(until, |turn| turn.min(until));
+        tokio::select! {
+            Some(done) = self.tasks.join_next() => self.handle(done)?,
+            () = group::signalled(&mut self.group) => {}
+            () = tokio::time::sleep_until(until.into()) => {}
+        }
+        Ok(())
+    }
+
+    /// Starts an automatic commit if it is due, applies the results of tasks, and takes the next steps of a rebalance.
     async fn catch_up(&mut self) -> Result<()> {
-        self.commit_by_itself().await;
+        self.auto_commit();
         while let Some(done) = self.tasks.try_join_next() {
             self.handle(done)?;
         }
         self.rebalance().await
     }
 
-    /// The error of a partition of which nothing is buffered that lies before it.
+    /// The error of a partition that has no buffered record before it.
     fn take_error(&mut self) -> Option<Error> {
-        let is_next = |place: &&TopicPartition| self.buffer.iter().all(|one| one.place != **place);
-        let place = self.errors.keys().find(is_next)?.clone();
+        let place = self.errors.keys().find(|place| self.is_drained(place))?.clone();
         self.errors.remove(&place)
     }
 
     fn handle(&mut self, done: std::result::Result<Event, tokio::task::JoinError>) -> Result<()> {
         let done = match done {
-            // What an assignment that counts no more was looked up for.
+            // The lookup for an assignment that has been superseded.
             Err(error) if error.is_cancelled() => return Ok(()),
             done => {
                 done.map_err(|error| Error::Invalid(format!("consumer task failed: {error}")))?
             }
         };
+        self.fetcher.wake();
         match done {
             Event::Fetched(answer) => self.fetched(answer),
             Event::Found { place, at, result } => self.found(&place, at, result),
@@ -437,50 +297,4 @@ impl Consumer {
         }
         Ok(())
     }
-
-    /// Takes the first batch off the buffer.
-    fn pop_front(&mut self) -> Option<RecordBatch> {
-        let batch = self.buffer.pop_front()?;
-        self.buffered_bytes -= batch.bytes().len();
-        Some(batch)
-    }
-
-    /// The same, and moves the position behind it.
-    fn take_front(&mut self) -> Option<RecordBatch> {
-        let batch = self.pop_front()?;
-        if let Some(assigned) = self.assigned.get_mut(&batch.place) {
-            assigned.position = batch.end_offset();
-        }
-        Some(batch)
-    }
-
-    /// Moves the position behind the batch that was handed out one by one, and returns what is left of it.
-    fn finish_current(&mut self) -> Vec<Received> {
-        let Some(current) = self.current.take() else { return Vec::new() };
-        if let Some(assigned) = self.assigned.get_mut(&current.place) {
-            assigned.position = current.end;
-        }
-        current.records.collect()
-    }
-
-    /// The next offset of a partition to hand out.
-    fn position_of(&self, place: &TopicPartition, assigned: &Assigned) -> i64 {
-        let current = self.current.as_ref().filter(|current| current.place == *place);
-        current.map_or(assigned.position, |current| current.position)
-    }
-
-    /// Drops what is buffered of a partition, and what was wrong with it.
-    fn forget(&mut self, place: &TopicPartition) {
-        self.errors.remove(place);
-        self.buffer.retain(|batch| batch.place != *place);
-        self.buffered_bytes = self.buffer.iter().map(|batch| batch.bytes().len()).sum();
-        if let Some(current) = self.current.take_if(|current| current.place == *place)
-            && let Some(assigned) = self.assigned.get_mut(place)
-        {
-            assigned.position = current.position;
-        }
-    }
 }
-
-/// One wait of those that have no end.
-const LONG: Duration = Duration::from_secs(3600);

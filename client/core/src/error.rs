@@ -53,7 +53,7 @@ pub enum Error {
         reason: Arc<str>,
     },
     /// The broker did not answer in time. Ask again, or allow more time.
-    #[error("{}timed out after {} ms waiting for {what}", prefix(about), after.as_millis())]
+    #[error("{}timed out after {} ms waiting for {what}{}", prefix(about), after.as_millis(), origin(about.as_deref()))]
     Timeout {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -63,7 +63,7 @@ pub enum Error {
         after: Duration,
     },
     /// The broker answered with an error code. [`Error::is_retriable`] tells whether asking again can help.
-    #[error("{about}: {}{}", message.as_deref().unwrap_or("broker returned "), code_suffix(message, code))]
+    #[error("{about}: {}{}{}", message.as_deref().unwrap_or("broker returned "), code_suffix(message, code), origin(Some(about)))]
     Broker {
         /// What was asked of it.
         about: Box<About>,
@@ -111,7 +111,7 @@ pub enum Error {
         api: &'static str,
     },
     /// Bytes from the broker do not decode. Whatever answered is no Kafka broker, or is broken.
-    #[error("{}cannot decode {what}: {reason}", prefix(about))]
+    #[error("{}cannot decode {what}: {reason}{}", prefix(about), origin(about.as_deref()))]
     Malformed {
         /// What was asked, where that is known.
         about: Option<Box<About>>,
@@ -173,7 +173,14 @@ pub enum Error {
 
 /// What was asked for, before what became of it.
 fn prefix(about: &Option<Box<About>>) -> String {
-    about.as_ref().map(|about| format!("{about}: ")).unwrap_or_default()
+    let known = about.as_ref().filter(|about| !about.what.is_empty());
+    known.map(|about| format!("{about}: ")).unwrap_or_default()
+}
+
+/// The broker's address, for variants that have no field for it.
+fn origin(about: Option<&About>) -> String {
+    let broker = about.and_then(|about| about.broker.as_ref());
+    broker.map(|broker| format!(" [broker {broker}]")).unwrap_or_default()
 }
 
 /// The code in brackets after the broker's own words, or alone where it had none.
@@ -245,6 +252,31 @@ impl Error {
         self.about()?.group.as_deref()
     }
 
+    /// The `host:port` of the broker that failed or refused, where known. For an undelivered record it is that of the last
+    /// attempt, and for [`Error::Unreachable`] it may be a list.
+    pub fn broker(&self) -> Option<&str> {
+        match self {
+            Self::Unreachable { brokers: broker, .. }
+            | Self::Disconnected { broker, .. }
+            | Self::Unsupported { broker, .. } => Some(broker),
+            Self::Undelivered { last, .. } => last.broker(),
+            _ => self.about()?.broker.as_deref(),
+        }
+    }
+
+    /// Names the broker, if the variant does not.
+    pub(crate) fn at(mut self, address: &str) -> Self {
+        let about = match &mut self {
+            Self::Broker { about, .. } => about,
+            Self::Timeout { about, .. } | Self::Malformed { about, .. } => {
+                about.get_or_insert_default()
+            }
+            _ => return self,
+        };
+        about.broker.get_or_insert_with(|| address.to_owned());
+        self
+    }
+
     /// The broker's code, if it is one that the broker sent. For an undelivered record it is that of the last attempt.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
@@ -291,8 +323,10 @@ impl Error {
         | Self::Timeout { about, .. }
         | Self::Unsupported { about, .. }
         | Self::Malformed { about, .. } = &mut self
+            && about.as_ref().is_none_or(|about| about.what.is_empty())
         {
-            about.get_or_insert_with(|| Box::new(asked().into()));
+            let broker = about.take().and_then(|about| about.broker);
+            *about = Some(Box::new(About { broker, ..asked().into() }));
         }
         self
     }

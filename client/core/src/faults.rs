@@ -86,10 +86,10 @@ async fn a_throttled_producer_keeps_its_batches_while_metadata_uses_another_conn
     let [mock] = Mock::cluster().await;
     mock.state().throttle_time_ms = 600_000;
     let client = connect(&mock).await;
-    let producer = client.producer(ProducerConfig::default());
+    let brief = ProducerConfig::default().with_delivery_timeout(Duration::from_secs(1));
+    let producer = client.producer(brief);
     send(&producer).await.await.unwrap();
-    let brief = ProducerConfig::default().with_delivery_timeout(Duration::from_millis(50));
-    let error = send(&client.producer(brief.with_idempotent(false))).await.await.unwrap_err();
+    let error = send(&producer).await.await.unwrap_err();
     assert!(matches!(error, Error::Undelivered { in_doubt: false, .. }), "{error}");
     assert_eq!(mock.count::<ProduceRequest>(), 1);
     for _ in 0..2 {

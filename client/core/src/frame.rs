@@ -107,7 +107,8 @@ fn lost(error: std::io::Error) -> Error {
     if let Some(reason) = crate::security::tls::rejection(&error) {
         return Error::tls("the broker", reason);
     }
-    Error::malformed("a response frame", error)
+    let (broker, reason) = ("the broker".to_owned(), error.to_string().into());
+    Error::Disconnected { about: None, broker, reason }
 }
 
 #[cfg(test)]

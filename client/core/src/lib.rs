@@ -72,6 +72,7 @@ mod setters;
 mod share;
 #[cfg(feature = "admin")]
 mod sizes;
+mod task;
 mod transaction;
 
 #[cfg(feature = "admin")]
@@ -108,7 +109,9 @@ pub use compression::Compression;
 pub use config::Config;
 pub use consumer::{
     Assignor, Committer, Consumer, ConsumerConfig, GroupConfig, GroupMetadata, GroupProtocol,
-    Isolation, ListenerFuture, OffsetReset, RebalanceListener, RecordBatch, TopicPartition,
+    Isolation, ListenerError, ListenerFuture, ListenerResult, NewAssignment, OffsetReset,
+    OffsetStore, PartitionStream, PartitionStreams, RebalanceListener, RecordBatch, Revocation,
+    TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 #[cfg(feature = "health")]
@@ -126,7 +129,8 @@ pub use metrics::{Count, Metrics};
 pub use options::{CommitMode, Options};
 pub use partitioner::Partitioner;
 pub use producer::{
-    Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, Stats, Written,
+    Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, ReturningDelivery,
+    SendError, Stats, Written,
 };
 pub use record::{Header, Received, Record};
 #[cfg(feature = "sasl")]

@@ -35,7 +35,8 @@ pub enum CommitMode {
     /// Every record that was returned to the application: librdkafka's `enable.auto.offset.store=true`.
     #[default]
     Returned,
-    /// The records before the first one that is not marked as processed: `enable.auto.offset.store=false`.
+    /// The records before the first one that is not marked in the [`OffsetStore`](crate::OffsetStore):
+    /// `enable.auto.offset.store=false`.
     Processed,
 }
 
@@ -98,7 +99,7 @@ impl Options {
         self
     }
 
-    /// How long a revocation waits for the tasks of partition streams to finish their current records. Default: 10 s.
+    /// How long a revocation waits for the tasks of [`PartitionStream`](crate::PartitionStream)s to finish their current records. Default: 10 s.
     #[must_use]
     pub fn with_revocation_timeout(mut self, timeout: Duration) -> Self {
         self.revocation_timeout = timeout.min(LONGEST);

@@ -13,12 +13,14 @@
 //! - Every record that `send` took gets exactly one answer: its offset or an error.
 
 mod acks;
+mod config;
 mod delivery;
 mod gate;
 mod outgoing;
 mod queue;
 mod queues;
 mod request;
+mod returning;
 mod sender;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,17 +30,19 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, TryAcquireError};
 
 use crate::batch::encoded_bytes_max;
-use crate::cluster::{Cluster, Scope, Topic};
+use crate::cluster::{CURRENT, Cluster, Scope, Topic};
 use crate::config::LONGEST;
 use crate::error::About;
-use crate::setters::setters;
-use crate::{Compression, Error, Record, Result};
+use crate::options::CustomPartitioner;
+use crate::{Client, Error, Record, Result};
 
 pub use acks::Acks;
+pub use config::ProducerConfig;
 use delivery::Promise;
 pub use delivery::{BatchDelivery, Delivered, Delivery, Written};
 use gate::Gate;
 use queues::Queues;
+pub use returning::{ReturningDelivery, SendError};
 use sender::Sender;
 
 /// A broker that creates a topic because it was asked about it still calls it unknown for a while.
@@ -46,69 +50,6 @@ const CREATION_WAIT: Duration = Duration::from_secs(5);
 
 /// Bytes of records that are taken under one lock.
 const CHUNK_BYTES: usize = 64 << 10;
-
-/// How a producer batches and how long it tries.
-#[derive(Debug, Clone)]
-pub struct ProducerConfig {
-    /// How long a batch waits for more records. Default: 5 ms.
-    pub linger: Duration,
-    /// A batch is closed at this size before compression. Default: 512 KiB. Brokers refuse batches
-    /// larger than their `max.message.bytes`, by default 1 MiB.
-    pub batch_bytes_max: usize,
-    /// Largest record that is taken. Default: 1 MiB.
-    pub record_bytes_max: usize,
-    /// Most bytes in one request. Default: 8 MiB.
-    pub request_bytes_max: usize,
-    /// Bytes of unacknowledged records at which `send` begins to wait. Default: 32 MiB.
-    pub buffer_bytes: usize,
-    /// Most requests to one broker that are not answered yet. Default and largest: 5.
-    pub in_flight_max: usize,
-    /// How batches are compressed. Default: not at all.
-    pub compression: Compression,
-    /// How hard the codec tries, on its own scale: gzip 1 to 9 (6 by default), lz4 0 to 12 (0), zstd -7 to 22 (3);
-    /// a number outside is brought inside. Default: the codec's.
-    pub compression_level: Option<i32>,
-    /// Who has a record before it counts as written. Default: all replicas in sync.
-    pub acks: Acks,
-    /// Whether brokers are to recognise repeated batches. Default: true. Without effect unless all acknowledge: nothing is
-    /// idempotent then.
-    pub idempotent: bool,
-    /// Time from `send` until whoever waits for a record that is still not acknowledged is told that it is given up. One that
-    /// was on its way to a broker then may be in the log all the same, and the error says so. Default: 120 s.
-    pub delivery_timeout: Duration,
-}
-
-setters! { ProducerConfig:
-    field with_linger linger: Duration,
-    field with_batch_bytes_max batch_bytes_max: usize,
-    field with_record_bytes_max record_bytes_max: usize,
-    field with_request_bytes_max request_bytes_max: usize,
-    field with_buffer_bytes buffer_bytes: usize,
-    field with_in_flight_max in_flight_max: usize,
-    field with_compression compression: Compression,
-    some with_compression_level compression_level: i32,
-    field with_acks acks: Acks,
-    field with_idempotent idempotent: bool,
-    field with_delivery_timeout delivery_timeout: Duration,
-}
-
-impl Default for ProducerConfig {
-    fn default() -> Self {
-        Self {
-            linger: Duration::from_millis(5),
-            batch_bytes_max: 512 << 10,
-            record_bytes_max: 1 << 20,
-            request_bytes_max: 8 << 20,
-            buffer_bytes: 32 << 20,
-            in_flight_max: 5,
-            compression: Compression::None,
-            compression_level: None,
-            acks: Acks::All,
-            idempotent: true,
-            delivery_timeout: Duration::from_secs(120),
-        }
-    }
-}
 
 /// What a producer has done so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -150,6 +91,7 @@ impl Drop for Last {
 struct Shared {
     cluster: Arc<Cluster>,
     config: ProducerConfig,
+    partitioner: Option<CustomPartitioner>,
     queues: Mutex<Queues>,
     /// Wakes the sender.
     wake: Notify,
@@ -169,6 +111,10 @@ struct Counters {
     failed: AtomicU64,
 }
 
+fn permits(bytes: usize) -> u32 {
+    u32::try_from(bytes).expect("the buffer is at most u32::MAX")
+}
+
 fn add(counter: &AtomicU64, more: usize) {
     counter.fetch_add(more as u64, Ordering::Relaxed);
 }
@@ -180,11 +126,11 @@ impl Shared {
 }
 
 impl Producer {
-    pub(crate) fn start(cluster: Arc<Cluster>, config: ProducerConfig) -> Self {
-        Self::start_with(cluster, config, None)
+    pub(crate) fn start(client: &Client, config: ProducerConfig) -> Self {
+        Self::start_with(client, config, None)
     }
 
-    fn start_with(cluster: Arc<Cluster>, mut config: ProducerConfig, gate: Option<Gate>) -> Self {
+    fn start_with(client: &Client, mut config: ProducerConfig, gate: Option<Gate>) -> Self {
         config.idempotent &= config.acks == Acks::All;
         config.in_flight_max = config.in_flight_max.clamp(1, 5);
         config.buffer_bytes = config.buffer_bytes.min(u32::MAX as usize);
@@ -192,9 +138,10 @@ impl Producer {
         config.delivery_timeout = config.delivery_timeout.min(LONGEST);
         let budget = Semaphore::new(config.buffer_bytes);
         let mut queues = Queues::new(config.clone());
-        queues.gate = gate;
+        (queues.gate, queues.partitioner) = (gate, client.options.partitioner);
         let shared = Arc::new(Shared {
-            cluster,
+            cluster: Arc::clone(client.cluster()),
+            partitioner: client.options.custom_partitioner.clone(),
             queues: Mutex::new(queues),
             wake: Notify::new(),
             settled: Notify::new(),
@@ -206,9 +153,10 @@ impl Producer {
         Self { _last: Arc::new(Last(Arc::clone(&shared))), shared }
     }
 
-    /// Takes a record for the partition of its key, or for any partition if it has none. Waits while
-    /// the buffer is full. The record is on its way when this returns; await the [`Delivery`] to know
-    /// that it is written.
+    /// Queues a record for the partition of its key, or for any partition if it has none. Waits while the buffer is full.
+    /// Await the [`Delivery`] for the broker's acknowledgement; dropping it does not stop the record.
+    ///
+    /// If this future is dropped before it returns, the record is not sent.
     ///
     /// # Errors
     /// [`Error::RecordTooLarge`]; [`Error::UnknownTopic`] if the brokers neither have nor create it.
@@ -226,29 +174,93 @@ impl Producer {
         partition: Option<i32>,
         record: Record,
     ) -> Result<Delivery> {
-        let bytes = self.judge(topic, partition, &record)?;
-        self.learn(topic, partition).await?;
-        let permit = self.reserve(bytes).await?;
-        let mut delivery = None;
-        let one = std::slice::from_ref(&record);
-        let wake = self.shared.queues().push(topic, partition, one, bytes, |promise, at| {
-            delivery = Some(promise.delivery(at));
-        })?;
+        self.enqueue(topic, partition, &record).await
+    }
+
+    async fn enqueue(
+        &self,
+        topic: &str,
+        partition: Option<i32>,
+        record: &Record,
+    ) -> Result<Delivery> {
+        let bytes = self.judge(topic, partition, record)?;
+        // The usual case takes the lock once: the topic is known, and the buffer has room.
+        if self.shared.partitioner.is_none()
+            && let Ok(permit) = self.shared.budget.try_acquire_many(permits(bytes))
+        {
+            match self.push_one(topic, partition, record, permit) {
+                Err(Error::UnknownTopic { .. } | Error::UnknownPartition { .. }) => {}
+                pushed => return pushed,
+            }
+        }
+        Box::pin(async {
+            let count = self.learn(topic, partition).await?;
+            let partition = self.choose(topic, partition, record, count)?;
+            self.push_one(topic, partition, record, self.reserve(bytes).await?)
+        })
+        .await
+    }
+
+    fn push_one(
+        &self,
+        topic: &str,
+        partition: Option<i32>,
+        record: &Record,
+        permit: SemaphorePermit<'_>,
+    ) -> Result<Delivery> {
+        let (mut delivery, one) = (None, std::slice::from_ref(record));
+        let take = |promise: &Promise, at| delivery = Some(promise.delivery(at));
+        self.push(topic, partition, one, permit, take)?;
+        delivery.ok_or(Error::Closed)
+    }
+
+    /// Queues records, which keep `permit` until they are acknowledged or fail.
+    fn push(
+        &self,
+        topic: &str,
+        partition: Option<i32>,
+        records: &[Record],
+        permit: SemaphorePermit<'_>,
+        take: impl FnMut(&Promise, i32),
+    ) -> Result<()> {
+        let wake =
+            self.shared.queues().push(topic, partition, records, permit.num_permits(), take)?;
         permit.forget();
         if wake {
             self.shared.wake.notify_one();
         }
-        delivery.ok_or(Error::Closed)
+        Ok(())
     }
 
-    /// Takes many records at a fraction of the cost of sending each: those without a partition or key
-    /// travel together. Waits while the buffer is full.
+    /// The caller's partition, or else that of the custom partitioner. No lock is held while it runs.
+    fn choose(
+        &self,
+        topic: &str,
+        partition: Option<i32>,
+        record: &Record,
+        count: usize,
+    ) -> Result<Option<i32>> {
+        let (None, Some(custom)) = (partition, &self.shared.partitioner) else {
+            return Ok(partition);
+        };
+        let end = i32::try_from(count).expect("partition counts are i32");
+        match (custom.0)(topic, record, end) {
+            Some(partition) if !(0..end).contains(&partition) => {
+                Err(Error::UnknownPartition { topic: topic.to_owned(), partition, count })
+            }
+            chosen => Ok(chosen),
+        }
+    }
+
+    /// Queues many records at a fraction of the cost of sending each. Waits while the buffer is full.
+    ///
+    /// If this future is dropped before it returns, none of them is sent, unless together they exceed the whole buffer.
     ///
     /// ```no_run
     /// # async fn example(producer: jangbu_client::Producer) -> jangbu_client::Result<()> {
     /// use jangbu_client::Record;
     ///
-    /// let lines = ["one", "two", "three"].map(|line| Record::new(None::<&str>, line));
+    /// let lines = ["one", "two", "three"].map(Record::from_value);
     /// for part in producer.send_batch("lines", None, &lines).await?.await? {
     ///     println!("{} in partition {} from {:?}", part.count, part.partition, part.first_offset);
     /// }
@@ -265,21 +277,31 @@ impl Producer {
         partition: Option<i32>,
         records: &[Record],
     ) -> Result<BatchDelivery> {
+        let mut total = 0_usize;
         for record in records {
-            self.judge(topic, partition, record)?;
+            total = total.saturating_add(self.judge(topic, partition, record)?);
         }
-        self.learn(topic, partition).await?;
-        let mut all = BatchDelivery::default();
-        let mut rest = records;
-        while !rest.is_empty() {
-            let (chunk, bytes) = self.chunk(rest);
-            rest = &rest[chunk.len()..];
-            let permit = self.reserve(bytes).await?;
-            let push = |promise: &Promise, at| all.add(promise, at);
-            let wake = self.shared.queues().push(topic, partition, chunk, bytes, push)?;
-            permit.forget();
-            if wake {
-                self.shared.wake.notify_one();
+        let count = self.learn(topic, partition).await?;
+        // Runs of records with the same choice of partition.
+        let mut runs = vec![(partition, records.len())];
+        if partition.is_none() && self.shared.partitioner.is_some() {
+            let chosen = records.iter().map(|record| self.choose(topic, None, record, count));
+            let chosen = chosen.collect::<Result<Vec<_>>>()?;
+            runs = chosen.chunk_by(|a, b| a == b).map(|run| (run[0], run.len())).collect();
+        }
+        let fits = total <= self.shared.config.buffer_bytes;
+        let mut reserved = self.reserve(if fits { total } else { 0 }).await?;
+        let (mut all, mut later) = (BatchDelivery::default(), records);
+        for (partition, length) in runs {
+            let mut rest = later.split_off(..length).unwrap_or_default();
+            while !rest.is_empty() {
+                let (chunk, bytes) = self.chunk(rest);
+                rest = &rest[chunk.len()..];
+                let permit = match reserved.split(bytes) {
+                    Some(permit) => permit,
+                    None => self.reserve(bytes).await?,
+                };
+                self.push(topic, partition, chunk, permit, |promise, at| all.add(promise, at))?;
             }
         }
         Ok(all)
@@ -292,7 +314,7 @@ impl Producer {
         for (count, record) in records.iter().enumerate() {
             let more = encoded_bytes_max(record);
             if count > 0 && bytes + more > limit {
-                return (&records[..count], bytes);
+                return (&records[..count], bytes.min(self.shared.config.buffer_bytes));
             }
             bytes += more;
         }
@@ -312,8 +334,7 @@ impl Producer {
 
     /// Waits for room in the buffer.
     async fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>> {
-        let permits = u32::try_from(bytes).expect("the buffer is at most u32::MAX");
-        let budget = &self.shared.budget;
+        let (permits, budget) = (permits(bytes), &self.shared.budget);
         match budget.try_acquire_many(permits) {
             Err(TryAcquireError::NoPermits) => {
                 budget.acquire_many(permits).await.map_err(|_| Error::Closed)
@@ -322,14 +343,13 @@ impl Producer {
         }
     }
 
-    /// Makes sure that the topic's queues exist. A partition that is not known may have been added a moment ago.
-    async fn learn(&self, topic: &str, partition: Option<i32>) -> Result<()> {
-        let (is_known, lacks) = {
-            let queues = self.shared.queues();
-            (queues.knows(topic), partition.is_some_and(|number| !queues.has(topic, number)))
-        };
-        if is_known && !lacks {
-            return Ok(());
+    /// Makes sure that the topic's queues exist, and returns its partition count. A partition that is not known may have been
+    /// added a moment ago.
+    async fn learn(&self, topic: &str, partition: Option<i32>) -> Result<usize> {
+        let count = self.shared.queues().partitions(topic);
+        let is_known = count > 0;
+        if is_known && partition.is_none_or(|at| usize::try_from(at).is_ok_and(|at| at < count)) {
+            return Ok(count);
         }
         let cluster = &self.shared.cluster;
         let asked = tokio::time::Instant::now();
@@ -351,7 +371,7 @@ impl Producer {
             tokio::time::sleep(cluster.config.backoff(failures)).await;
         };
         self.shared.queues().learn(&known);
-        Ok(())
+        Ok(known.partitions.len())
     }
 
     /// The topic's metadata, with `partition` if one is named. Only a topic that is new to the producer may be created.
@@ -363,7 +383,8 @@ impl Producer {
     ) -> Result<Arc<Topic>> {
         let cluster = &self.shared.cluster;
         let scope = if is_known { Scope::Existing(topic) } else { Scope::OrCreate(topic) };
-        let known = cluster.topic(scope).await?;
+        // With an outdated partition count, keys would go to other partitions than every other producer's.
+        let known = cluster.topic_within(scope, CURRENT).await?;
         match partition {
             Some(partition) => cluster.topic_with(topic, partition).await,
             None => Ok(known),

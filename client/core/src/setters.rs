@@ -1,7 +1,7 @@
-//! Methods by which a configuration is put together in one expression.
+//! Builder methods for the config structs.
 
-/// For each field of a configuration a method that gives it another value. `field` takes what becomes its type, `some` what
-/// becomes the type within its `Option`.
+/// A method for each field. `field` takes anything that converts to its type, and `some` to the type within its `Option`.
+/// `size` takes the type itself, so that an integer literal compiles.
 macro_rules! setters {
     ($config:ident: $($kind:ident $with:ident $field:ident: $type:ty,)*) => {
         impl $config {
@@ -9,15 +9,23 @@ macro_rules! setters {
         }
     };
     (@field $config:ident $with:ident $field:ident $type:ty) => {
-        #[doc = concat!("The same with another [`", stringify!($config), "::", stringify!($field), "`].")]
+        #[doc = concat!("Sets [`", stringify!($config), "::", stringify!($field), "`].")]
         #[must_use]
         pub fn $with(mut self, $field: impl Into<$type>) -> Self {
             self.$field = $field.into();
             self
         }
     };
+    (@size $config:ident $with:ident $field:ident $type:ty) => {
+        #[doc = concat!("Sets [`", stringify!($config), "::", stringify!($field), "`]; takes an integer literal.")]
+        #[must_use]
+        pub fn $with(mut self, $field: $type) -> Self {
+            self.$field = $field;
+            self
+        }
+    };
     (@some $config:ident $with:ident $field:ident $type:ty) => {
-        #[doc = concat!("The same with a [`", stringify!($config), "::", stringify!($field), "`].")]
+        #[doc = concat!("Sets [`", stringify!($config), "::", stringify!($field), "`].")]
         #[must_use]
         pub fn $with(mut self, $field: impl Into<$type>) -> Self {
             self.$field = Some($field.into());

@@ -224,8 +224,17 @@ impl ShareConsumer {
         all
     }
 
-    /// Commits, releases the records that are not acknowledged, and leaves the group.
-    pub async fn close(mut self) -> CommitReport {
+    /// Commits, releases the records that are not acknowledged, and leaves the group. Once polled, it finishes even if its
+    /// future is dropped.
+    pub async fn close(self) -> CommitReport {
+        match crate::task::detached(self.finish()).await {
+            Ok(report) => report,
+            // The runtime is shutting down, and an empty report would claim success.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    async fn finish(mut self) -> CommitReport {
         self.shared.update(|state| state.is_closing = true);
         let report = self.commit().await;
         let ended = self

@@ -20,6 +20,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::batch::Identity;
+use crate::task::Task;
 use crate::{
     BatchDelivery, Client, Delivery, Error, ErrorCode, GroupMetadata, Producer, Record, Result,
     Stats, TopicPartition,
@@ -30,6 +31,9 @@ use coordinator::Retries;
 pub(crate) use coordinator::{Coordinator, backoff};
 pub(crate) use error::is_transient;
 pub use error::{TransactionError, TransactionResult};
+
+/// The arguments of [`TransactionalProducer::send_offsets`].
+type Offsets = (BTreeMap<TopicPartition, i64>, GroupMetadata);
 
 #[derive(Debug)]
 enum State {
@@ -45,7 +49,8 @@ enum State {
 
 /// Writes records and consumed offsets in transactions, one at a time.
 ///
-/// A call whose future is dropped can be repeated. Dropping the producer leaves an open transaction to its timeout, or to the
+/// If the future of `begin`, `send_offsets`, `commit` or `abort` is dropped, its request continues, and the same call resumes
+/// it. Dropping the producer leaves an open transaction to its timeout, or to the
 /// next producer with the same id; until then it holds back `read_committed` consumers, so prefer to abort it.
 ///
 /// ```no_run
@@ -64,21 +69,25 @@ pub struct TransactionalProducer {
     producer: Producer,
     coordinator: Arc<Coordinator>,
     /// The coordinator of the group that offsets were last sent for.
-    group: Option<Coordinator>,
+    group: Option<Arc<Coordinator>>,
     protocol: TransactionProtocol,
     timeout: Duration,
     identity: Identity,
     state: State,
     /// The transaction includes offsets.
     has_offsets: bool,
-    /// A call that sends offsets has not completed.
-    is_sending_offsets: bool,
+    /// The offsets of a call that has not returned.
+    sending_offsets: Option<(Offsets, Task<()>)>,
+    /// The EndTxn in flight, and whether the commit was in doubt before it.
+    ending: Option<(bool, Task<Option<Identity>>)>,
+    /// The InitProducerId in flight.
+    bumping: Option<Task<Identity>>,
     /// The epoch must change before the next transaction.
     needs_bump: bool,
 }
 
 impl Client {
-    /// A transactional producer on this client's connections. It fences the previous producer with the same transactional id,
+    /// A transactional producer. It fences the previous producer with the same transactional id,
     /// and waits until that producer's transaction has ended. Requires jangbu, or Kafka 2.5 or newer.
     ///
     /// # Errors
@@ -95,7 +104,13 @@ impl Client {
         let identity = coordinator.init(Identity::NONE, config.timeout).await;
         let identity = identity.map_err(TransactionError::of_request)?;
         Ok(TransactionalProducer {
-            producer: Producer::transactional(&coordinator, config.producer, protocol, identity),
+            producer: Producer::transactional(
+                self,
+                &coordinator,
+                config.producer,
+                protocol,
+                identity,
+            ),
             coordinator,
             group: None,
             protocol,
@@ -103,7 +118,9 @@ impl Client {
             identity,
             state: State::Ready,
             has_offsets: false,
-            is_sending_offsets: false,
+            sending_offsets: None,
+            ending: None,
+            bumping: None,
             needs_bump: false,
         })
     }
@@ -185,42 +202,57 @@ impl TransactionalProducer {
         group: &GroupMetadata,
     ) -> TransactionResult<()> {
         self.check_open()?;
+        if let Some(((earlier, metadata), _)) = &self.sending_offsets {
+            let is_repeated = earlier == offsets && metadata.group == group.group;
+            self.await_offsets().await?;
+            if is_repeated {
+                return Ok(());
+            }
+        }
         if offsets.is_empty() && !group.is_lost {
             return Ok(());
         }
-        self.is_sending_offsets = true;
-        let sent = self.write_offsets(offsets, group).await;
-        self.is_sending_offsets = false;
+        let task = self.write_offsets(offsets, group);
+        self.sending_offsets = Some(((offsets.clone(), group.clone()), task));
+        self.await_offsets().await
+    }
+
+    /// Waits for the offsets in flight, if there are any.
+    async fn await_offsets(&mut self) -> TransactionResult<()> {
+        let Some((_, task)) = &mut self.sending_offsets else { return Ok(()) };
+        let sent = task.await;
+        self.sending_offsets = None;
         sent.map_err(|error| {
             self.producer.fail_transaction(&error);
             TransactionError::of_write(error)
         })
     }
 
-    fn write_offsets<'a>(
-        &'a mut self,
-        offsets: &'a BTreeMap<TopicPartition, i64>,
-        metadata: &'a GroupMetadata,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            if let Some(other) = self.group.take_if(|known| known.key.as_str() != metadata.group) {
-                self.needs_bump |= other.take_unanswered();
-            }
-            let cluster = &self.coordinator.cluster;
-            let group =
-                self.group.get_or_insert_with(|| Coordinator::of_group(cluster, &metadata.group));
-            if metadata.is_lost {
+    fn write_offsets(
+        &mut self,
+        offsets: &BTreeMap<TopicPartition, i64>,
+        metadata: &GroupMetadata,
+    ) -> Task<()> {
+        if let Some(other) = self.group.take_if(|known| known.key.as_str() != metadata.group) {
+            self.needs_bump |= other.take_unanswered();
+        }
+        let coordinator = Arc::clone(&self.coordinator);
+        let new = || Arc::new(Coordinator::of_group(&coordinator.cluster, &metadata.group));
+        let group = Arc::clone(self.group.get_or_insert_with(new));
+        let (identity, protocol, is_lost) = (self.identity, self.protocol, metadata.is_lost);
+        self.has_offsets |= !is_lost;
+        let id = coordinator.transactional_id();
+        let request = requests::offsets_request(id, identity, offsets, metadata);
+        Task::spawn(async move {
+            if is_lost {
                 // Without a generation, the coordinator would accept the offsets unchecked.
                 let about = group.about("commit offsets for");
                 return Err(Error::refused(about, ErrorCode::UnknownMemberId));
             }
-            self.has_offsets = true;
-            if self.protocol == TransactionProtocol::V1 {
-                self.coordinator.add_offsets(self.identity, group).await?;
+            if protocol == TransactionProtocol::V1 {
+                coordinator.add_offsets(identity, &group).await?;
             }
-            let id = self.coordinator.transactional_id();
-            let request = requests::offsets_request(id, self.identity, offsets, metadata);
-            group.commit_offsets(&request, self.protocol).await
+            group.commit_offsets(&request, protocol).await
         })
     }
 
@@ -241,10 +273,8 @@ impl TransactionalProducer {
     /// Any [`TransactionError`]. After `Retriable`, the only valid call is another commit.
     pub async fn commit(&mut self) -> TransactionResult<()> {
         if !matches!(self.state, State::Committing { .. }) {
-            if matches!(self.state, State::Open) && self.is_sending_offsets {
-                let reason = "a call to send offsets was cancelled";
-                self.producer.fail_transaction(&Error::Invalid(reason.into()));
-            }
+            self.check_open()?;
+            self.await_offsets().await?;
             self.flush().await?;
             self.state = State::Committing { in_doubt: false };
         }
@@ -275,6 +305,7 @@ impl TransactionalProducer {
         self.state = State::Aborting;
         self.producer.fail_transaction(&aborted());
         self.producer.flush().await;
+        let _ = self.await_offsets().await;
         self.needs_bump |= self.is_started();
         let is_v1 = self.protocol == TransactionProtocol::V1;
         let next = match self.end(false).await {
@@ -301,9 +332,18 @@ impl TransactionalProducer {
             let coordinator = Arc::clone(&self.coordinator);
             let mut retries = Retries::new(&coordinator.cluster.config);
             loop {
-                let was_in_doubt = matches!(self.state, State::Committing { in_doubt: true });
+                let in_doubt = matches!(self.state, State::Committing { in_doubt: true });
                 self.set_doubt(true);
-                let error = match coordinator.end(self.identity, is_commit, self.protocol).await {
+                let (identity, protocol) = (self.identity, self.protocol);
+                let (was_in_doubt, task) = self.ending.get_or_insert_with(|| {
+                    let coordinator = Arc::clone(&coordinator);
+                    let ending =
+                        async move { coordinator.end(identity, is_commit, protocol).await };
+                    (in_doubt, Task::spawn(ending))
+                });
+                let (was_in_doubt, ended) = (*was_in_doubt, task.await);
+                self.ending = None;
+                let error = match ended {
                     Ok(next) => {
                         self.needs_bump |= self.protocol == TransactionProtocol::V2;
                         return Ok(next);
@@ -325,12 +365,12 @@ impl TransactionalProducer {
     /// Prepares for the next transaction, under `next` if EndTxn has bumped the epoch.
     async fn finish(&mut self, next: Option<Identity>) {
         self.needs_bump |= self.coordinator.take_unanswered();
-        self.needs_bump |= self.group.as_ref().is_some_and(Coordinator::take_unanswered);
+        self.needs_bump |= self.group.as_ref().is_some_and(|group| group.take_unanswered());
         if let Some(next) = next {
             (self.identity, self.needs_bump) = (next, false);
         }
         self.producer.reset_transaction(next);
-        (self.has_offsets, self.is_sending_offsets) = (false, false);
+        self.has_offsets = false;
         // Not left to `begin`: a late InitProducerId would abort the transaction of a producer that has taken over.
         let bumped = self.bump().await;
         self.state = State::Ready;
@@ -341,7 +381,12 @@ impl TransactionalProducer {
 
     async fn bump(&mut self) -> Result<()> {
         if self.needs_bump {
-            self.identity = self.coordinator.init(self.identity, self.timeout).await?;
+            let (coordinator, identity) = (Arc::clone(&self.coordinator), self.identity);
+            let timeout = self.timeout;
+            let init = async move { coordinator.init(identity, timeout).await };
+            let bumped = self.bumping.get_or_insert_with(|| Task::spawn(init)).await;
+            self.bumping = None;
+            self.identity = bumped?;
             self.producer.reset_transaction(Some(self.identity));
             self.needs_bump = false;
         }

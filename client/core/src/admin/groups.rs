@@ -171,7 +171,7 @@ impl Client {
         let request = FindCoordinatorRequest::default()
             .with_key(StrBytes::from_string(group.to_owned()))
             .with_key_type(KEY_GROUP);
-        let answer = self.cluster().any().await?.call(&request).await?;
+        let answer = self.cluster().find_coordinator(&request).await?;
         let message = answer.error_message.as_deref();
         Error::check(answer.error_code, message, || {
             About::from(format!("coordinator of group {group}")).group(group)

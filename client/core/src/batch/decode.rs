@@ -57,12 +57,31 @@ fn reason(invalid: Invalid) -> Reason {
     }
 }
 
+/// A place among the records of a batch.
+#[derive(Debug, Default)]
+pub(crate) struct Reader {
+    /// All records, decompressed.
+    plain: Bytes,
+    at: usize,
+    /// The records from `at` on.
+    pub(crate) left: usize,
+}
+
 impl Batch {
-    /// Hands its records with their offsets to `take`; none if it holds transaction markers or was aborted. After an error some may have
-    /// been taken.
+    /// Hands its records with their offsets to `take`. After an error some may have been taken.
     pub(crate) fn each(&self, mut take: impl FnMut(i64, Record)) -> Result<(), Reason> {
+        let mut reader = self.reader()?;
+        while reader.left > 0 {
+            let (offset, record) = self.read(&mut reader)?;
+            take(offset, record);
+        }
+        Ok(())
+    }
+
+    /// Decompresses its records; it has none if it holds transaction markers or was aborted.
+    pub(crate) fn reader(&self) -> Result<Reader, Reason> {
         if self.is_control() || self.aborted {
-            return Ok(());
+            return Ok(Reader::default());
         }
         let codec = Compression::from_attributes(self.header.attributes).ok_or_else(|| {
             format!("unknown compression codec in attributes {:#x}", self.header.attributes)
@@ -78,13 +97,24 @@ impl Batch {
                     plain.len()
                 )
             })?;
-        let mut rest = &plain[..];
-        for _ in 0..count {
-            let (offset, record) = self.record(&plain, &mut rest)?;
-            take(offset, record);
-        }
-        if !rest.is_empty() {
-            return Err(format!("{} trailing bytes after {count} records", rest.len()));
+        self.check_end(count, &plain)?;
+        Ok(Reader { plain, at: 0, left: count })
+    }
+
+    /// The next record and its offset; one must be left. After an error the reader has not moved.
+    #[inline]
+    pub(crate) fn read(&self, reader: &mut Reader) -> Result<(i64, Record), Reason> {
+        let mut rest = &reader.plain[reader.at..];
+        let record = self.record(&reader.plain, &mut rest)?;
+        self.check_end(reader.left - 1, rest)?;
+        (reader.at, reader.left) = (reader.plain.len() - rest.len(), reader.left - 1);
+        Ok(record)
+    }
+
+    #[inline]
+    fn check_end(&self, left: usize, rest: &[u8]) -> Result<(), Reason> {
+        if left == 0 && !rest.is_empty() {
+            return Err(format!("{} trailing bytes after {} records", rest.len(), self.count()));
         }
         Ok(())
     }
@@ -115,6 +145,7 @@ impl Batch {
     }
 
     /// Takes the next record off `from`, which is a part of `plain`. Its key and values are slices of that.
+    #[inline]
     fn record(&self, plain: &Bytes, from: &mut &[u8]) -> Result<(i64, Record), Reason> {
         let (record, rest) = records::Record::first(from).map_err(|error| error.to_string())?;
         *from = rest;

@@ -44,11 +44,15 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], and those of the connection.
-    pub(crate) async fn topic_with(&self, topic: &str, partition: i32) -> Result<Arc<Topic>> {
+    pub(crate) async fn topic_with(
+        self: &Arc<Self>,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Arc<Topic>> {
         let mut known = self.topic(Scope::Existing(topic)).await?;
         let index = usize::try_from(partition).ok();
         if let Some(index) = index.filter(|index| *index >= known.partitions.len()) {
-            self.refresh_from(&*self.any().await?, Scope::Existing(topic), index + 1).await?;
+            self.refresh_wanting(Scope::Existing(topic), index + 1).await?;
             known = self.topic(Scope::Existing(topic)).await?;
         }
         let count = known.partitions.len();
@@ -83,7 +87,7 @@ impl Cluster {
         retries: u32,
     ) -> Option<MetadataResponse> {
         let mut others = FuturesUnordered::new();
-        for broker in self.others(asked) {
+        for broker in self.others(asked.address()) {
             others.push(self.ask_broker(broker, wanted));
         }
         while let Some(response) = others.next().await {
@@ -101,13 +105,13 @@ impl Cluster {
     }
 
     /// The brokers to ask: the controller first, whose metadata is the newest.
-    fn others(&self, asked: &Connection) -> Vec<BrokerId> {
+    pub(super) fn others(&self, asked: &str) -> Vec<BrokerId> {
         let state = self.state();
         // The bootstrap address of a single broker may differ from its advertised one.
         if state.addresses.len() < 2 {
             return Vec::new();
         }
-        let others = state.addresses.iter().filter(|(_, address)| *address != asked.address());
+        let others = state.addresses.iter().filter(|(_, address)| *address != asked);
         let mut brokers: Vec<BrokerId> = others.map(|(broker, _)| *broker).collect();
         brokers.sort_by_key(|broker| (Some(*broker) != state.controller, *broker));
         brokers.truncate(BROKERS_MAX);

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::batch::Batch;
-use crate::{Compression, Error, Received, Result};
+use super::progress::Tracker;
+use crate::batch::{Batch, Reader};
+use crate::{Compression, Error, Received, Record, Result};
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,9 +38,22 @@ pub struct RecordBatch {
     /// Records below are not wanted: brokers answer with whole batches.
     pub(super) from: i64,
     pub(super) batch: Batch,
+    /// Set once records are taken one by one, which moves `from`.
+    reader: Option<Reader>,
+    /// Set while its offsets count as unprocessed, so that those without a record can be cleared.
+    tracker: Option<Tracker>,
 }
 
 impl RecordBatch {
+    pub(super) fn new(
+        place: TopicPartition,
+        from: i64,
+        batch: Batch,
+        tracker: Option<Tracker>,
+    ) -> Self {
+        Self { place, from, batch, reader: None, tracker }
+    }
+
     /// Where it was read.
     pub fn place(&self) -> &TopicPartition {
         &self.place
@@ -80,27 +94,96 @@ impl RecordBatch {
     /// # Errors
     /// [`Error::Corrupt`] if they do not decompress or decode.
     pub fn records(&self) -> Result<Vec<Received>> {
-        let mut all = Vec::new();
-        self.append_to(&mut all)?;
-        Ok(all)
-    }
-
-    /// The same behind what is in `all`, which is as before after an error.
-    pub(super) fn append_to(&self, all: &mut Vec<Received>) -> Result<()> {
-        let before = all.len();
         // What the header claims is not checked yet; no record takes less than a few bytes.
-        all.reserve(self.count().min(self.bytes().len() / 8));
-        let TopicPartition { topic, partition } = &self.place;
+        let mut all = Vec::with_capacity(self.count().min(self.bytes().len() / 8));
         let done = self.batch.each(|offset, record| {
             if offset >= self.from {
-                let (topic, partition) = (Arc::clone(topic), *partition);
-                all.push(Received { topic, partition, offset, record });
+                all.push(self.received(offset, record));
             }
         });
-        done.map_err(|reason| {
-            all.truncate(before);
-            self.corrupt(reason)
-        })
+        done.map(|()| all).map_err(|reason| self.corrupt(reason))
+    }
+
+    #[inline]
+    fn received(&self, offset: i64, record: Record) -> Received {
+        let TopicPartition { topic, partition } = &self.place;
+        Received { topic: Arc::clone(topic), partition: *partition, offset, record }
+    }
+
+    /// Whether some of its records have been taken.
+    pub(super) fn is_open(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.from >= self.end_offset()
+    }
+
+    /// Takes records until `all` has `records_max`, or none is left.
+    pub(super) fn take(&mut self, all: &mut Vec<Received>, records_max: usize) -> Result<()> {
+        let left = self.open()?.left;
+        all.reserve(left.min(records_max - all.len()));
+        while all.len() < records_max
+            && let Some(received) = self.next_record()?
+        {
+            all.push(received);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn open(&mut self) -> Result<&mut Reader> {
+        if self.reader.is_none() {
+            self.reader = Some(self.batch.reader().map_err(|reason| self.corrupt(reason))?);
+        }
+        Ok(self.reader.get_or_insert_default())
+    }
+
+    /// Takes the next record. An error is returned again by the next call.
+    #[inline]
+    pub(super) fn next_record(&mut self) -> Result<Option<Received>> {
+        self.open()?;
+        while let Some(reader) = self.reader.as_mut().filter(|reader| reader.left > 0) {
+            let (offset, record) = match self.batch.read(reader) {
+                Ok(read) => read,
+                Err(reason) => return Err(self.corrupt(reason)),
+            };
+            let is_last = reader.left == 0;
+            if offset >= self.from {
+                self.skip_to(offset);
+                self.from = offset + 1;
+                if is_last {
+                    self.skip_to(self.end_offset());
+                }
+                return Ok(Some(self.received(offset, record)));
+            }
+        }
+        self.skip_to(self.end_offset());
+        Ok(None)
+    }
+
+    /// Passes offsets that have no record.
+    #[inline]
+    fn skip_to(&mut self, offset: i64) {
+        if self.from < offset
+            && let Some(tracker) = &self.tracker
+        {
+            tracker.lock().clear(self.from..offset);
+        }
+        self.from = offset;
+    }
+
+    /// The batch for the application. If it is tracked, only the offsets of its records stay unprocessed.
+    pub(super) fn into_public(mut self) -> Self {
+        if self.tracker.is_some() {
+            let from = self.from;
+            self.skip_to(from.max(self.base_offset()));
+            if i64::from(self.batch.count()) != self.end_offset() - self.base_offset() {
+                while let Ok(Some(_)) = self.next_record() {}
+            }
+            self.from = from;
+        }
+        Self { reader: None, tracker: None, ..self }
     }
 
     fn corrupt(&self, reason: String) -> Error {
@@ -128,7 +211,7 @@ mod tests {
         let mut bytes = BytesMut::from(&sealed.into_bytes()[..]);
         bytes[..8].copy_from_slice(&base.to_be_bytes());
         let batch = next_batch(&mut bytes.freeze()).unwrap().unwrap();
-        RecordBatch { place: TopicPartition::new("t", 0), from, batch }
+        RecordBatch::new(TopicPartition::new("t", 0), from, batch, None)
     }
 
     #[test]

@@ -11,40 +11,51 @@
 //!                         └── signal: lost, from either
 //! ```
 //!
-//! Not here: the steps (`rebalance.rs`), commits (`commits.rs`), what is said to the coordinator (`member.rs`,
-//! `heartbeat.rs`, `offsets.rs`), who gets what (`assignors.rs`).
+//! Not here: the transitions (`rebalance.rs`), the listener's calls (`steps.rs`), commits (`commits.rs`), the requests to the
+//! coordinator (`member.rs`, `heartbeat.rs`, `offsets.rs`), and assignors (`assignors.rs`).
 
 mod assignors;
 mod commits;
+mod committer;
 mod config;
 pub(super) mod coordinator;
 mod heartbeat;
+mod listener;
 mod member;
 mod metadata;
 mod offsets;
+mod pattern;
 mod protocol;
 mod rebalance;
 mod resolve;
+mod steps;
 mod topics;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
-use super::Consumer;
-use crate::{Client, Error, Result};
+use super::{Consumer, OffsetStore};
+use crate::{Client, Error, Result, TopicPartition, task};
 pub use assignors::Assignor;
-use config::Silent;
-pub use config::{GroupConfig, GroupProtocol, ListenerFuture, RebalanceListener};
+pub use committer::Committer;
+use committer::Identity;
+pub(super) use committer::Ticket;
+pub use config::{GroupConfig, GroupProtocol};
 use coordinator::Coordinator;
 use heartbeat::{Assignment, Says};
+use listener::Silent;
+pub use listener::{
+    ListenerError, ListenerFuture, ListenerResult, NewAssignment, RebalanceListener, Revocation,
+};
 pub(super) use member::Joined;
 use member::{Heartbeat, Last, Link, Signal};
 pub use metadata::GroupMetadata;
-pub use offsets::Committer;
-use offsets::Identity;
+use pattern::Pattern;
 #[cfg(feature = "admin")]
 pub(crate) use protocol::{decode_assignment, flat};
 
@@ -80,8 +91,14 @@ pub(super) struct Membership {
     /// When the last of them began.
     began: Instant,
     next_commit: Instant,
-    /// The commit that was started by itself. There is one at a time, so that none overtakes another.
-    committing: Option<tokio::task::JoinHandle<Result<()>>>,
+    /// The consumer's last commit, until its outcome has been noted.
+    committing: Option<Ticket>,
+    /// The listener's call that is running.
+    step: Option<JoinHandle<steps::Outcome>>,
+    /// Partitions were revoked since the last join or completed rebalance.
+    has_revoked: bool,
+    /// Calls of the listener's `on_assign` since one last succeeded.
+    adoptions: u32,
 }
 
 impl std::fmt::Debug for Membership {
@@ -91,14 +108,20 @@ impl std::fmt::Debug for Membership {
 }
 
 impl Membership {
-    pub(super) fn new(client: &Client, config: GroupConfig, rack: Option<String>) -> Self {
+    pub(super) fn new(
+        client: &Client,
+        config: GroupConfig,
+        rack: Option<String>,
+        store: &OffsetStore,
+    ) -> Self {
         let coordinator = Coordinator::new(Arc::clone(client.cluster()), config.id.clone());
-        let committer = Committer::new(Arc::new(coordinator), config.instance_id.clone());
+        let committer = Committer::new(coordinator, config.instance_id.clone(), store.clone());
         let link = Link {
             committer,
             config: Arc::new(config),
             topics: Arc::new(BTreeSet::new()),
             pattern: None,
+            matcher: None,
             baseline: topics::Baseline::default(),
             rack,
             polled: Arc::new(Mutex::new(Instant::now())),
@@ -116,6 +139,9 @@ impl Membership {
             began: Instant::now(),
             next_commit: Instant::now(),
             committing: None,
+            step: None,
+            has_revoked: false,
+            adoptions: 0,
         }
     }
 
@@ -145,13 +171,18 @@ impl Membership {
 }
 
 impl Drop for Membership {
-    /// Leaves the group in the background, if there still is a runtime.
+    /// Leaves the group in the background, after the listener's call and the commits that have started.
     fn drop(&mut self) {
-        self.stop_heartbeat();
-        let link = self.link.clone();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move { link.leave().await });
-        }
+        let (link, step, heartbeat) = (self.link.clone(), self.step.take(), self.heartbeat.take());
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        runtime.spawn(async move {
+            if let Some(step) = step {
+                let _ = step.await;
+            }
+            link.committer.flush().await;
+            drop(heartbeat);
+            link.leave().await;
+        });
     }
 }
 
@@ -178,35 +209,28 @@ impl Consumer {
         self.want(topics, None)
     }
 
-    /// The same for all topics whose whole name a regular expression matches, also those that come later. The broker decides
-    /// what matches; it takes RE2's syntax.
+    /// The same for all topics whose whole name a regular expression matches, also those that are created later.
+    ///
+    /// With [`GroupProtocol::Consumer`] the broker matches the names, in RE2's syntax. A classic group needs the `regex`
+    /// feature, and finds further topics within [`Config::metadata_age_max`](crate::Config::metadata_age_max).
     ///
     /// ```no_run
-    /// # async fn example(client: jangbu_client::Client) -> jangbu_client::Result<()> {
-    /// use jangbu_client::{ConsumerConfig, GroupConfig, GroupProtocol};
-    ///
-    /// let group = GroupConfig { protocol: GroupProtocol::Consumer, ..GroupConfig::new("audit") };
-    /// let mut consumer =
-    ///     client.consumer(ConsumerConfig { group: Some(group), ..ConsumerConfig::default() });
-    /// consumer.subscribe_pattern("orders-.*")?;
-    /// # Ok(())
+    /// # fn example(mut consumer: jangbu_client::Consumer) -> jangbu_client::Result<()> {
+    /// consumer.subscribe_pattern("orders-.*")
     /// # }
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] without a group of [`GroupProtocol::Consumer`]. An expression that the broker refuses is an
-    /// error of the next poll.
+    /// [`Error::Invalid`] without a group, and in a classic group for an invalid expression or without the feature. An
+    /// expression that the broker refuses is an error of the next poll.
     pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
-        if !self.group.as_ref().ok_or_else(no_group)?.is_modern() {
-            let what =
-                "pattern subscriptions require a group with `protocol: GroupProtocol::Consumer`";
-            return Err(Error::Invalid(what.into()));
-        }
         self.want(BTreeSet::new(), Some(Arc::from(pattern)))
     }
 
     fn want(&mut self, topics: BTreeSet<String>, pattern: Option<Arc<str>>) -> Result<()> {
         let group = self.group.as_mut().ok_or_else(no_group)?;
+        let classic = pattern.as_deref().filter(|_| !group.is_modern());
+        group.link.matcher = classic.map(Pattern::new).transpose()?;
         group.link.baseline.subscribe(&self.client, &topics, pattern.is_some());
         // The coordinator keeps a pattern until a heartbeat with an empty one succeeds.
         let pattern = pattern.or_else(|| group.link.pattern.as_ref().map(|_| Arc::from("")));
@@ -222,7 +246,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Has `listener` told of partitions that come and go.
+    /// Sets the listener that is told which partitions are assigned and revoked.
     ///
     /// # Errors
     /// As [`Consumer::subscribe`].
@@ -231,7 +255,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Commits and reads offsets of the group, also while records are being read.
+    /// A handle that commits and reads the group's offsets from any task.
     ///
     /// # Errors
     /// [`Error::Invalid`] without a group.
@@ -239,44 +263,76 @@ impl Consumer {
         Ok(self.group.as_ref().ok_or_else(no_group)?.link.committer.clone())
     }
 
-    /// Commits, if that is done by itself, gives up all partitions and leaves the group.
+    /// Revokes all partitions, with a commit if that is automatic, and leaves the group.
+    ///
+    /// Once polled, it finishes even if its future is dropped, as long as the runtime lives.
     ///
     /// # Errors
     /// Those of the commit; the group is left all the same.
-    pub async fn close(mut self) -> Result<()> {
-        let Some(group) = &self.group else { return Ok(()) };
-        let (by_itself, link) = (group.link.config.auto_commit.is_some(), group.link.clone());
-        let listener = Arc::clone(&group.listener);
-        let committed = if by_itself { self.commit_at_last().await } else { Ok(()) };
-        let all = self.assignment();
-        if !all.is_empty() && link.committer.identity().generation >= 0 {
-            listener.revoked(&all, &link.committer).await;
+    pub async fn close(self) -> Result<()> {
+        if self.group.is_none() {
+            return Ok(());
         }
-        // Until here, since a commit needs an epoch that is the newest.
-        self.group.as_mut().into_iter().for_each(Membership::stop_heartbeat);
-        link.leave().await;
-        committed
+        task::detached(self.finish()).await?
     }
 
-    /// Whether the group waits for something, a rebalance or a commit. As cheap as it must be to be asked for each record.
+    pub(super) fn finish(mut self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            self.note_poll(Instant::now());
+            let earlier = self.finish_step().await.unwrap_or(Ok(()));
+            let Some(group) = &mut self.group else { return Ok(()) };
+            let link = group.link.clone();
+            group.hear();
+            if matches!(group.pending, Some(Signal::Lost(_) | Signal::Refused(_))) {
+                link.committer.evict(&[]);
+            }
+            self.revoke(self.assignment(), self.is_subscribed());
+            let committed = self.finish_step().await.flatten();
+            // Only now, since a commit needs the newest epoch.
+            self.group.iter_mut().for_each(Membership::stop_heartbeat);
+            link.leave().await;
+            committed.and(earlier)
+        })
+    }
+
+    /// Whether the group assigns the partitions.
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| !matches!(group.phase, Phase::Out))
+    }
+
+    /// Forgets what was known of an earlier assignment of the partition.
+    pub(super) fn note_assigned(&mut self, place: &TopicPartition) {
+        let Some(group) = &mut self.group else { return };
+        group.link.committer.regain(place);
+        if let Some(ticket) = &mut group.committing {
+            ticket.offsets.remove(place);
+        }
+    }
+
+    /// Notes a poll, and tells whether a rebalance or a commit is due. It is called for each record.
     pub(super) fn is_wanted(&self) -> bool {
-        self.group.as_ref().is_some_and(|group| match group.phase {
-            _ if group.link.committer.coordinator.fenced().is_some() => true,
+        let Some(group) = &self.group else { return false };
+        let now = Instant::now();
+        self.note_poll(now);
+        match group.phase {
+            _ if group.step.is_some() || group.link.committer.coordinator.fenced().is_some() => {
+                true
+            }
             Phase::Out => false,
             Phase::Stable => {
                 let commits = group.link.config.auto_commit.is_some();
                 group.pending.is_some()
                     || group.heartbeat.as_ref().is_none_or(|it| it.has_changed().unwrap_or(true))
-                    || (commits && group.next_commit <= Instant::now())
+                    || (commits && group.next_commit <= now)
             }
             _ => true,
-        })
+        }
     }
 
-    /// The application is there: heartbeats may go on.
-    pub(super) fn note_poll(&mut self) {
+    /// Tells the heartbeat when the application last polled.
+    pub(super) fn note_poll(&self, at: Instant) {
         if let Some(group) = &self.group {
-            *group.link.polled.lock().expect("nobody panics with this lock") = Instant::now();
+            *group.link.polled.lock().expect("nobody panics with this lock") = at;
         }
     }
 }

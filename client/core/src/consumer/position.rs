@@ -1,16 +1,129 @@
 //! Which partitions a consumer reads, from where, and how far it is.
 
+use std::time::Instant;
+
+use uuid::Uuid;
+
+use super::progress::Tracker;
+use super::streams::Inlet;
+use super::{NO_EPOCH, RecordBatch, TopicPartition};
+use crate::cluster::BrokerId;
 use crate::{Consumer, Position, Result};
 
-use super::{Assigned, NO_EPOCH, Start, TopicPartition};
+/// Whether the offset to fetch is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    At,
+    /// A broker has to be asked.
+    LookUp(Position),
+    /// It is being asked.
+    LookingUp(Position),
+}
 
-impl Consumer {
-    /// Adds a partition, to be read from `offset`; one that is assigned already is moved there.
-    pub fn assign(&mut self, topic: &str, partition: i32, offset: i64) {
-        self.add(TopicPartition::new(topic, partition), Assigned::new(offset, Start::At));
+/// The target of a seek.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Target {
+    Offset(i64),
+    Position(Position),
+}
+
+/// The state of one partition.
+#[derive(Debug)]
+pub(super) struct Assigned {
+    /// The next offset to return, but see [`Consumer::position_of`].
+    pub(super) position: i64,
+    /// The first position that was known.
+    pub(super) first: Option<i64>,
+    /// The next offset to fetch.
+    pub(super) next: i64,
+    /// The leader epoch of the record before `next`, by which a broker detects a truncation (KIP-320); -1 after a seek.
+    pub(super) last_epoch: i32,
+    /// The topic id with which a fetch first succeeded; nil until then.
+    pub(super) topic_id: Uuid,
+    /// The leader does not know that id.
+    pub(super) is_id_refused: bool,
+    pub(super) start: Start,
+    /// Whether a time in `start` is that of the subscription, and stands for the records that are new since then.
+    pub(super) wants_new: bool,
+    pub(super) paused: bool,
+    /// Its buffered batches while it is paused.
+    pub(super) held: Vec<RecordBatch>,
+    /// The offset that this consumer last committed, or that the group began with; none if that is not known.
+    pub(super) committed: Option<i64>,
+    /// The end of what may be read, as of the last response.
+    pub(super) readable_end: Option<i64>,
+    /// The offset of the Fetch in flight.
+    pub(super) in_flight: Option<i64>,
+    /// A replica that the leader named, and until when it is read.
+    pub(super) follower: Option<(BrokerId, Instant)>,
+    pub(super) failures: u32,
+    pub(super) not_before: Option<Instant>,
+    pub(super) tracker: Tracker,
+    /// The way into its partition stream.
+    pub(super) inlet: Option<Inlet>,
+}
+
+impl Assigned {
+    pub(super) fn new(target: Target) -> Self {
+        let (offset, start) = match target {
+            Target::Offset(offset) => (offset, Start::At),
+            Target::Position(at) => (-1, Start::LookUp(at)),
+        };
+        Self {
+            position: offset,
+            first: (start == Start::At).then_some(offset),
+            next: offset,
+            last_epoch: NO_EPOCH,
+            topic_id: Uuid::nil(),
+            is_id_refused: false,
+            start,
+            wants_new: false,
+            paused: false,
+            held: Vec::new(),
+            committed: None,
+            readable_end: None,
+            in_flight: None,
+            follower: None,
+            failures: 0,
+            not_before: None,
+            tracker: Tracker::default(),
+            inlet: None,
+        }
     }
 
-    /// Adds a partition, to be read from a position the broker looks up. Returns the offset.
+    /// A partition that continues from a group's commit.
+    pub(super) fn committed(offset: i64, last_epoch: i32) -> Self {
+        let assigned = Self::new(Target::Offset(offset));
+        assigned.tracker.lock().fetched(offset - 1..offset, last_epoch);
+        Self { committed: Some(offset), last_epoch, ..assigned }
+    }
+
+    /// Moves the position. Nothing may be buffered.
+    pub(super) fn seek(&mut self, offset: i64) {
+        self.start = Start::At;
+        self.first.get_or_insert(offset);
+        self.tracker.lock().clear(offset..i64::MAX);
+        (self.position, self.next, self.last_epoch) = (offset, offset, NO_EPOCH);
+        self.not_before = None;
+    }
+
+    /// Moves the next fetch back to `offset`, after the batches from there on were dropped.
+    pub(super) fn fetch_again(&mut self, offset: i64) {
+        if offset < self.next {
+            let mut progress = self.tracker.lock();
+            progress.clear(offset..i64::MAX);
+            (self.next, self.last_epoch) = (offset, progress.epoch_before(offset));
+        }
+    }
+}
+
+impl Consumer {
+    /// Adds a partition, to be read from `offset`; one that is assigned already starts again there.
+    pub fn assign(&mut self, topic: &str, partition: i32, offset: i64) {
+        self.add(TopicPartition::new(topic, partition), Assigned::new(Target::Offset(offset)));
+    }
+
+    /// Adds a partition, to be read from a position that the broker looks up. Returns the offset.
     ///
     /// # Errors
     /// Those of [`crate::Client::offset`].
@@ -28,12 +141,16 @@ impl Consumer {
 
     pub(super) fn add(&mut self, place: TopicPartition, assigned: Assigned) {
         self.forget(&place);
+        self.note_assigned(&place);
+        self.store.insert(place.clone(), assigned.tracker.clone());
         self.assigned.insert(place, assigned);
     }
 
     pub(super) fn remove(&mut self, place: &TopicPartition) {
         self.forget(place);
-        self.assigned.remove(place);
+        if let Some(assigned) = self.assigned.remove(place) {
+            self.store.remove(place, &assigned.tracker);
+        }
     }
 
     /// The partitions that are read.
@@ -41,55 +158,56 @@ impl Consumer {
         self.assigned.keys().cloned().collect()
     }
 
-    /// The next offset of a partition that would be handed out. `None` if it is not assigned, or is yet to be looked up.
+    /// The offset of the next record to be returned. `None` if the partition is not assigned, or is yet to be looked up.
     pub fn position(&self, topic: &str, partition: i32) -> Option<i64> {
         let place = TopicPartition::new(topic, partition);
         let assigned = self.assigned.get(&place)?;
         (assigned.start == Start::At).then(|| self.position_of(&place, assigned))
     }
 
-    /// How many records of a partition were known to be ahead when it was last read.
+    /// How far the position is behind the end of the partition, as of the last fetch.
     pub fn lag(&self, topic: &str, partition: i32) -> Option<i64> {
         let place = TopicPartition::new(topic, partition);
         let assigned = self.assigned.get(&place)?;
         Some((assigned.readable_end? - self.position_of(&place, assigned)).max(0))
     }
 
-    /// Goes on at `offset`. Without effect on a partition that is not assigned.
+    /// Continues at `offset`. Does nothing if the partition is not assigned; to seek when a group assigns it, use
+    /// [`RebalanceListener::on_assign`](crate::RebalanceListener::on_assign).
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
-        let place = TopicPartition::new(topic, partition);
-        self.forget(&place);
-        if let Some(assigned) = self.assigned.get_mut(&place) {
-            assigned.seek(offset);
-        }
+        self.move_to(&TopicPartition::new(topic, partition), Target::Offset(offset));
     }
 
-    /// Goes on at the beginning, the end, or the first record of a time, which is looked up before more is handed out.
-    /// Without effect on a partition that is not assigned.
+    /// Continues at the beginning, the end, or the first record of a time, which the next poll looks up. Does nothing if the
+    /// partition is not assigned.
     pub fn seek_to(&mut self, topic: &str, partition: i32, at: Position) {
-        let place = TopicPartition::new(topic, partition);
-        self.forget(&place);
-        if let Some(assigned) = self.assigned.get_mut(&place) {
-            (assigned.start, assigned.wants_new) = (Start::LookUp(at), false);
+        self.move_to(&TopicPartition::new(topic, partition), Target::Position(at));
+    }
+
+    pub(super) fn move_to(&mut self, place: &TopicPartition, target: Target) {
+        self.forget(place);
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        if std::mem::take(&mut assigned.is_id_refused) {
+            // The offset is meant for the topic that has the name now.
+            assigned.topic_id = Uuid::nil();
+            *assigned.tracker.lock() = Default::default();
+        }
+        match target {
+            Target::Offset(offset) => assigned.seek(offset),
+            Target::Position(at) => {
+                (assigned.start, assigned.wants_new) = (Start::LookUp(at), false);
+            }
         }
     }
 
-    /// Hands out no more of a partition. It stays assigned, and the group need not know.
+    /// Stops returning and fetching a partition's records. Those that are buffered are kept for [`Consumer::resume`]. The
+    /// partition stays assigned; a rebalance that revokes it ends the pause.
     pub fn pause(&mut self, topic: &str, partition: i32) {
-        let place = TopicPartition::new(topic, partition);
-        self.forget(&place);
-        if let Some(assigned) = self.assigned.get_mut(&place) {
-            assigned.paused = true;
-            // What was buffered is fetched again.
-            assigned.next = assigned.position;
-            assigned.last_epoch = NO_EPOCH;
-        }
+        self.set_paused(&TopicPartition::new(topic, partition), true);
     }
 
-    /// Goes on with a partition that was paused.
+    /// Continues with a partition that was paused.
     pub fn resume(&mut self, topic: &str, partition: i32) {
-        if let Some(assigned) = self.assigned.get_mut(&TopicPartition::new(topic, partition)) {
-            assigned.paused = false;
-        }
+        self.set_paused(&TopicPartition::new(topic, partition), false);
     }
 }

@@ -10,6 +10,7 @@ pub struct About {
     pub(super) partition: Option<i32>,
     pub(super) offset: Option<i64>,
     pub(super) group: Option<String>,
+    pub(super) broker: Option<String>,
     /// Marks a TLS failure, for which the exhaustive [`super::Error`] has no variant.
     pub(super) is_tls: bool,
 }

@@ -17,7 +17,7 @@ use super::queues::Queues;
 use super::{Producer, ProducerConfig};
 use crate::batch::Identity;
 use crate::transaction::{Coordinator, backoff, is_transient};
-use crate::{Error, Result, TopicPartition, TransactionProtocol, logging};
+use crate::{Client, Error, Result, TopicPartition, TransactionProtocol, logging};
 
 /// What stays the same over all transactions of a producer.
 #[derive(Debug, Clone)]
@@ -149,6 +149,7 @@ impl Queues {
 impl Producer {
     /// A producer whose batches belong to the transactions of `coordinator`'s transactional id.
     pub(crate) fn transactional(
+        client: &Client,
         coordinator: &Arc<Coordinator>,
         config: ProducerConfig,
         protocol: TransactionProtocol,
@@ -156,7 +157,7 @@ impl Producer {
     ) -> Self {
         let session = Session { coordinator: Arc::clone(coordinator), protocol };
         let gate = Gate::new(session, Lease { identity, generation: 1 });
-        Self::start_with(Arc::clone(&coordinator.cluster), config, Some(gate))
+        Self::start_with(client, config, Some(gate))
     }
 
     /// Why the current transaction cannot commit.

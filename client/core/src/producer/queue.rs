@@ -47,6 +47,8 @@ pub(super) struct Queue {
     gap: Option<Gap>,
     pub(super) retry_at: Option<Instant>,
     failures: u32,
+    /// What has held the queue up since the last response.
+    pub(super) obstacle: Option<Error>,
     /// Batches are closed at this size, since larger ones were refused.
     pub(super) bytes_max: usize,
     /// Ids of batches that have been answered for good.
@@ -82,6 +84,21 @@ pub(super) enum Answer {
     TooLarge(Error),
     /// It is not and never will be.
     Refused(Error),
+}
+
+impl Answer {
+    /// Names the broker in the error.
+    pub(super) fn at(self, address: &str) -> Self {
+        match self {
+            Self::Acknowledged(_) => self,
+            Self::TryAgain { error, in_doubt } => {
+                Self::TryAgain { error: error.at(address), in_doubt }
+            }
+            Self::OutOfOrder(error) => Self::OutOfOrder(error.at(address)),
+            Self::TooLarge(error) => Self::TooLarge(error.at(address)),
+            Self::Refused(error) => Self::Refused(error.at(address)),
+        }
+    }
 }
 
 /// What bounds another attempt.
@@ -121,6 +138,7 @@ impl Queue {
             gap: None,
             retry_at: None,
             failures: 0,
+            obstacle: None,
             bytes_max: usize::MAX,
             ended: Vec::new(),
         }
@@ -259,6 +277,11 @@ impl Queue {
         limits: &Limits,
         outcome: &mut Outcome,
     ) {
+        // Batches that have not been sent yet wait for the same reason.
+        self.obstacle = match &answer {
+            Answer::TryAgain { error, .. } => Some(error.clone()),
+            _ => None,
+        };
         match answer {
             Answer::TooLarge(error) if !batch.is_abandoned && !batch.is_alone() => {
                 match batch.split(self.partition) {
@@ -380,27 +403,33 @@ impl Queue {
         if self.open.as_ref().is_some_and(late) {
             self.seal();
         }
-        let why = Error::Timeout {
-            about: None,
-            what: "a slot in a produce request",
-            after: limits.delivery_timeout,
-        };
         let mut expired: Vec<Batch> = self.failed.extract_if(.., |batch| late(batch)).collect();
         while let Some(batch) = self.ready.pop_front_if(|batch| late(batch)) {
             expired.push(batch);
         }
-        for batch in expired {
+        for mut batch in expired {
+            let why = self.cause(&mut batch, "a slot in a produce request", limits);
             let error = self.undelivered(&batch, batch.in_doubt, limits.delivery_timeout, &why);
             self.give_up(batch, &error, outcome);
         }
-        let why = Error::Timeout { about: None, what: "Produce", after: limits.delivery_timeout };
         let mut in_flight = std::mem::take(&mut self.in_flight);
         for batch in in_flight.iter_mut().filter(|batch| !batch.is_abandoned && late(batch)) {
+            let why = self.cause(batch, "Produce", limits);
             let error = self.undelivered(batch, true, limits.delivery_timeout, &why);
             self.ended.push(batch.id);
             batch.abandon(&error, outcome);
         }
         self.in_flight = in_flight;
+    }
+
+    /// Why `batch` has expired while it waited for `what`. An obstacle is newer than the batch's last error, and replaces it
+    /// unless it is only a late response.
+    fn cause(&self, batch: &mut Batch, what: &'static str, limits: &Limits) -> Error {
+        if !matches!(self.obstacle, None | Some(Error::Timeout { .. })) {
+            batch.refused = None;
+        }
+        let timeout = || Error::Timeout { about: None, what, after: limits.delivery_timeout };
+        self.obstacle.clone().unwrap_or_else(timeout)
     }
 
     fn undelivered(&self, batch: &Batch, in_doubt: bool, after: Duration, last: &Error) -> Error {

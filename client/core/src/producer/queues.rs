@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::BytesMut;
-use jangbu_wire::partitioner::partition_for_key;
 
 use super::ProducerConfig;
 use super::delivery::Promise;
@@ -16,8 +15,9 @@ use super::outgoing::{Batch, Outcome, Taken};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
 use crate::cluster::{BrokerId, Topic};
+use crate::config::random;
 use crate::record::now_ms;
-use crate::{Compression, Error, Record, Result};
+use crate::{Compression, Error, Partitioner, Record, Result};
 
 /// Memory for a topic's first batch.
 const FIRST_BYTES: usize = 4096;
@@ -30,6 +30,7 @@ const SPARE_MAX: usize = 16;
 #[derive(Debug)]
 pub(super) struct Queues {
     config: ProducerConfig,
+    pub(super) partitioner: Partitioner,
     pub(super) all: Vec<Queue>,
     /// The current transaction, if the producer is transactional.
     pub(super) gate: Option<Gate>,
@@ -87,6 +88,7 @@ impl Queues {
     pub(super) fn new(config: ProducerConfig) -> Self {
         Self {
             config,
+            partitioner: Partitioner::Murmur2,
             all: Vec::new(),
             gate: None,
             topics: HashMap::new(),
@@ -100,14 +102,9 @@ impl Queues {
         }
     }
 
-    pub(super) fn knows(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic)
-    }
-
-    /// Whether a topic had this partition when last heard of.
-    pub(super) fn has(&self, topic: &str, partition: i32) -> bool {
-        let count = self.topics.get(topic).map_or(0, |queues| queues.led.len());
-        usize::try_from(partition).is_ok_and(|partition| partition < count)
+    /// How many partitions a topic had when last heard of; 0 if it is unknown.
+    pub(super) fn partitions(&self, topic: &str) -> usize {
+        self.topics.get(topic).map_or(0, |queues| queues.led.len())
     }
 
     /// Makes queues for all partitions of a topic, and notes which have a leader. Queues are never taken away: a topic that is made again
@@ -116,8 +113,9 @@ impl Queues {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         let queues = self.topics.entry(Arc::clone(&name)).or_default();
         queues.led = topic.partitions.iter().map(|partition| partition.leader.is_some()).collect();
-        if queues.sticky >= queues.led.len() {
-            queues.sticky = 0;
+        if queues.index.is_empty() || queues.sticky >= queues.led.len() {
+            // Short-lived producers would otherwise all write to the same partition.
+            queues.sticky = (random() as usize).checked_rem(queues.led.len()).unwrap_or(0);
         }
         while queues.index.len() < topic.partitions.len() {
             let partition = i32::try_from(queues.index.len()).expect("partition counts are i32");
@@ -238,7 +236,7 @@ impl Queues {
             (Some(partition), _) => usize::try_from(partition).unwrap_or(usize::MAX),
             (None, Some(key)) => {
                 let count = u32::try_from(count).expect("partition counts are i32");
-                usize::try_from(partition_for_key(key, count)).expect("it is positive")
+                usize::try_from(self.partitioner.partition(key, count)).expect("it is positive")
             }
             (None, None) => {
                 let current = queues.index.get(queues.sticky).ok_or_else(unknown)?;
@@ -472,9 +470,20 @@ mod tests {
         let mut queues = Queues::new(ProducerConfig::default());
         let some = Some(BrokerId(1));
         queues.learn(&Topic::of("t", &[some, None, some, None]));
+        queues.topics.get_mut("t").unwrap().sticky = 0;
         assert_eq!(places(&mut queues, 4), [2, 0, 2, 0]);
         queues.learn(&Topic::of("t", &[None; 4]));
         assert_eq!(places(&mut queues, 4), [1, 2, 3, 0], "all have to wait");
+    }
+
+    #[test]
+    fn new_producers_start_on_different_partitions() {
+        let first = |_| {
+            let mut queues = Queues::new(ProducerConfig::default());
+            queues.learn(&Topic::of("t", &[Some(BrokerId(1)); 4]));
+            places(&mut queues, 1)[0]
+        };
+        assert_eq!((0..200).map(first).collect::<std::collections::BTreeSet<_>>().len(), 4);
     }
 
     #[test]
@@ -501,6 +510,7 @@ mod tests {
         let mut queues = Queues::new(ProducerConfig::default());
         let some = Some(BrokerId(1));
         queues.learn(&Topic::of("t", &[some, some]));
+        queues.topics.get_mut("t").unwrap().sticky = 0;
         let record = [Record::new(None::<&str>, "value")];
         queues.push("t", None, &record, 100, |_, _| {}).unwrap();
         queues.learn(&Topic::of("t", &[some, None]));

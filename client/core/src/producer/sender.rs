@@ -4,6 +4,8 @@
 //! Invariant: a request is submitted inside [`Sender::drive`], so batches of a partition go out in order.
 //! Everything that takes time runs in tasks of its own and comes back as an [`Event`].
 
+mod brokers;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,16 +14,18 @@ use bytes::BytesMut;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceResponse};
 use tokio::sync::mpsc;
 
+use self::brokers::Broker;
 use super::gate::{Addition, Session};
 use super::outgoing::Outcome;
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use super::request::{Load, Sent, failed, read_answer};
-use super::{Acks, Shared, add};
+use super::{Shared, add};
 use crate::batch::{Identity, Sealed};
 use crate::client::millis;
-use crate::cluster::{BrokerId, Cluster, Lane, Scope};
+use crate::cluster::{BrokerId, Cluster, Dedicated, Scope};
+use crate::error::About;
 use crate::metrics::Count;
-use crate::{Error, Result, logging};
+use crate::{Error, ErrorCode, Result, logging};
 
 /// Time that the network may add to what the broker is allowed for one Produce.
 const GRACE: Duration = Duration::from_secs(5);
@@ -52,12 +56,6 @@ struct Attempts {
     not_before: Option<Instant>,
 }
 
-#[derive(Debug, Default)]
-struct Broker {
-    in_flight: usize,
-    connecting: Attempts,
-}
-
 enum Event {
     /// A batch has been compressed; behind it is the memory in which its records lay.
     Sealed {
@@ -72,8 +70,10 @@ enum Event {
     },
     Connected {
         broker: BrokerId,
-        result: Result<()>,
+        result: Result<Dedicated>,
     },
+    /// Other brokers have been asked about the partitions of this silent one.
+    Probed(BrokerId),
     Identified(Result<Identity>),
     Added(Result<()>),
     Refreshed(Result<()>),
@@ -169,6 +169,7 @@ impl Sender {
             }
         }
         self.drive_transaction(now, &mut wake, &mut outcome);
+        self.probe_silent(now, &mut wake);
         self.refresh_stale(now, &mut wake);
         self.settle(&outcome);
         wake
@@ -300,16 +301,7 @@ impl Sender {
             return None;
         }
         if let std::collections::hash_map::Entry::Vacant(vacant) = loads.entry(id) {
-            let Some(connection) = self.shared.cluster.open_connection(id, Lane::Quick) else {
-                if broker.connecting.start(now, wake) {
-                    let (cluster, notify) = (Arc::clone(&self.shared.cluster), self.notify.clone());
-                    tokio::spawn(async move {
-                        let result = cluster.connection(id).await.map(|_| ());
-                        let _ = notify.send(Event::Connected { broker: id, result });
-                    });
-                }
-                return None;
-            };
+            let connection = self.connection(id, now, wake)?;
             // Batches that wait here can grow, and are not in doubt if they expire.
             if let Some(until) = connection.throttled_until() {
                 sooner(wake, until.into_std());
@@ -377,28 +369,14 @@ impl Sender {
     fn handle(&mut self, event: Event) {
         let cluster = Arc::clone(&self.shared.cluster);
         match event {
-            Event::Connected { broker, result } => {
-                if let Err(error) = &result {
-                    let is_led = |queue: &Queue| {
-                        cluster.leader(&queue.topic, queue.partition) == Some(broker)
-                    };
-                    if !self.deny(error, is_led) {
-                        logging::warn!(broker = broker.0, %error, "connection failed; retrying");
-                    }
-                    self.mark_all_stale(broker);
-                } else if self.shared.config.acks == Acks::None {
-                    // A broker closes the connection instead of an answer that it does not lead.
-                    self.mark_all_stale(broker);
-                }
-                let broker = self.brokers.entry(broker).or_default();
-                broker.connecting.ended(result.is_ok(), &cluster);
-            }
+            Event::Connected { broker, result } => self.connected(broker, result),
+            Event::Probed(broker) => self.probed(broker),
             Event::Identified(result) => {
                 let lacks_id = |queue: &Queue| {
                     self.lease.is_none_or(|lease| lease.generation < queue.generation())
                 };
                 if let Err(error) = &result
-                    && !self.deny(error, lacks_id)
+                    && !self.hold_up(error, lacks_id)
                 {
                     logging::warn!(%error, "cannot obtain a producer id; retrying");
                 }
@@ -416,7 +394,7 @@ impl Sender {
             }
             Event::Refreshed(result) => {
                 // An election takes a while, in which brokers need not be asked over and over.
-                let worked = result.is_ok() && !self.lacks_leaders();
+                let worked = !self.lacks_leaders(result.as_ref().err()) && result.is_ok();
                 self.refreshing.ended(worked, &cluster);
                 self.learn_changes();
             }
@@ -428,14 +406,18 @@ impl Sender {
             Event::Produced { broker, batches, result } => {
                 let broker_state = self.brokers.entry(broker).or_default();
                 broker_state.in_flight = broker_state.in_flight.saturating_sub(1);
-                self.produced(&batches, result);
+                self.produced(broker, &batches, result);
             }
         }
     }
 
-    /// If `error` is a security failure, which retries do not resolve, fails the records of the queues that it blocks.
-    fn deny(&self, error: &Error, is_blocked: impl Fn(&Queue) -> bool) -> bool {
+    /// Notes `error` as the reason why queues cannot send. A security failure, which retries do not resolve, fails their
+    /// records instead; then it returns true.
+    fn hold_up(&self, error: &Error, is_blocked: impl Fn(&Queue) -> bool) -> bool {
         if error.security_failure().is_none() {
+            let mut queues = self.shared.queues();
+            let blocked = queues.all.iter_mut().filter(|it| it.has_records() && is_blocked(it));
+            blocked.for_each(|queue| queue.obstacle = Some(error.clone()));
             return false;
         }
         let (mut queues, mut outcome) = (self.shared.queues(), Outcome::default());
@@ -451,23 +433,20 @@ impl Sender {
         true
     }
 
-    /// The leader of these partitions may be elsewhere by now.
-    fn mark_all_stale(&mut self, broker: BrokerId) {
-        let shared = Arc::clone(&self.shared);
-        let queues = shared.queues();
-        let topics = queues
-            .all
-            .iter()
-            .filter(|queue| shared.cluster.leader(&queue.topic, queue.partition) == Some(broker));
-        self.stale.extend(topics.map(|queue| Arc::clone(&queue.topic)));
-    }
-
-    /// Whether records wait for a partition that has no leader.
-    fn lacks_leaders(&self) -> bool {
-        let cluster = &self.shared.cluster;
-        let queues = self.shared.queues();
-        let mut waiting = queues.all.iter().filter(|queue| queue.has_records());
-        waiting.any(|queue| cluster.leader(&queue.topic, queue.partition).is_none())
+    /// Whether records wait for a partition that has no leader. Their queues note that, or why the refresh has failed.
+    fn lacks_leaders(&self, failure: Option<&Error>) -> bool {
+        let mut lacks = false;
+        for queue in self.shared.queues().all.iter_mut().filter(|queue| queue.has_records()) {
+            let (topic, partition) = (&*queue.topic, queue.partition);
+            if self.shared.cluster.leader(topic, partition).is_none() {
+                let about = About::of("produce to", topic, Some(partition));
+                let cause = failure.filter(|error| error.topic().is_none_or(|it| it == topic));
+                let no_leader = || Error::refused(about, ErrorCode::LeaderNotAvailable);
+                queue.obstacle = Some(cause.cloned().unwrap_or_else(no_leader));
+                lacks = true;
+            }
+        }
+        lacks
     }
 
     /// Topics may have got more partitions, and partitions may have got or lost their leader.
@@ -481,7 +460,12 @@ impl Sender {
     }
 
     /// Files the answer to one request.
-    fn produced(&mut self, batches: &[Sent], result: Result<Option<ProduceResponse>>) {
+    fn produced(
+        &mut self,
+        broker: BrokerId,
+        batches: &[Sent],
+        result: Result<Option<ProduceResponse>>,
+    ) {
         if let Err(error) = &result {
             logging::warn!(%error, batches = batches.len(), "produce request failed");
         }
@@ -492,13 +476,16 @@ impl Sender {
         for (index, id) in batches {
             let Some(queue) = queues.all.get(*index) else { continue };
             let topic = Arc::clone(&queue.topic);
-            let answer = match &result {
+            let mut answer = match &result {
                 Ok(Some(response)) => read_answer(response, &topic, queue.partition),
                 Ok(None) => Answer::Acknowledged(None),
                 Err(error) => failed(error.clone(), &topic, queue.partition),
             };
             if !matches!(answer, Answer::Acknowledged(_)) {
                 self.stale.insert(topic);
+                if let Some(address) = self.address(broker) {
+                    answer = answer.at(address);
+                }
             }
             let limits = self.limits(Instant::now(), &backoff);
             queues.answer(*index, *id, answer, &limits, &mut outcome);
@@ -554,7 +541,8 @@ async fn identify(cluster: &Cluster) -> Result<Identity> {
         .with_transaction_timeout_ms(i32::MAX)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
-    let answer = cluster.any().await?.call(&request).await?;
+    let request = &request;
+    let answer = cluster.ask_any(|any| Box::pin(async move { any.call(request).await })).await?;
     Error::check(answer.error_code, None, || "init producer id")?;
     Ok(Identity { producer_id: answer.producer_id.0, epoch: answer.producer_epoch })
 }

@@ -68,7 +68,7 @@ async fn refresh(cluster: &Cluster, ids: &[Uuid], round: usize) -> Result<(), Op
             Some(broker) => cluster.connection(broker).await?,
             None => cluster.any().await?,
         };
-        cluster.refresh_from(&connection, Scope::Ids(ids), 0).await
+        cluster.refresh_from(&connection, Scope::Ids(ids)).await
     };
     let attempts: Vec<_> = brokers.into_iter().map(ask).collect();
     race(attempts, STAGGER).await

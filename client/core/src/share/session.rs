@@ -15,14 +15,14 @@ use uuid::Uuid;
 use super::acquired::{Origin, pick};
 use super::state::{Acks, Fetch, Step};
 use super::{Place, Shared, requests, routing, wire};
+use crate::cluster::OVERDUE;
 use crate::connection::Connection;
+use crate::error::About;
 use crate::{BrokerId, Error, ErrorCode, Result, logging};
 
 /// The epochs that open and close a session.
 const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
-/// How late a response may be before the metadata is checked for a new leader, and the time between checks.
-const OVERDUE: Duration = Duration::from_millis(500);
 /// Assumed if a response does not state the lock duration: the longest that Kafka allows.
 const LOCK_DURATION_MAX: Duration = Duration::from_secs(3600);
 
@@ -103,7 +103,7 @@ impl Session {
         let call = wire::fetch(self.connection(), &request, fetch.wait);
         let response = self.while_leading(&self.places, fetch.wait, call).await?;
         let message = response.error_message.as_deref();
-        self.shared.coordinator.check_told(response.error_code, message, "share fetch")?;
+        self.check(response.error_code, message, "share fetch")?;
         self.receive(fetch, response)
     }
 
@@ -158,7 +158,7 @@ impl Session {
         let call = wire::acknowledge(self.connection(), &request, renews);
         let (response, lock_ms) = self.while_leading(&places, Duration::ZERO, call).await?;
         let message = response.error_message.as_deref();
-        self.shared.coordinator.check_told(response.error_code, message, "acknowledge")?;
+        self.check(response.error_code, message, "acknowledge")?;
         let mut codes = Codes::new();
         for topic in response.responses {
             for data in topic.partitions {
@@ -180,6 +180,14 @@ impl Session {
         self.connection = None;
         self.shared.update(|state| state.end_session(self.broker));
         Ok(())
+    }
+
+    fn check(&self, code: i16, message: Option<&str>, what: &str) -> Result<()> {
+        let group = &self.shared.config.group;
+        Error::check(code, message, || {
+            About::from(format!("{what} for group {group}")).group(group)
+        })
+        .map_err(|error| error.at(self.connection().address()))
     }
 
     fn outcome(&self, codes: &Codes, place: &Place) -> Result<()> {

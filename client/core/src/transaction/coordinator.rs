@@ -4,17 +4,16 @@
 //!
 //! Not here: the requests (`requests.rs`).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use super::error::is_transient;
-use crate::cluster::{BrokerId, Cluster};
-use crate::connection::{Api, Connection};
+use crate::cluster::{Cluster, Coordinating, Route};
+use crate::connection::Api;
 use crate::error::About;
 use crate::{Config, Error, ErrorCode, Result, logging};
 
@@ -32,7 +31,7 @@ pub(crate) struct Coordinator {
     /// The transactional id or the group id.
     pub(crate) key: StrBytes,
     key_type: i8,
-    open: Mutex<Option<(BrokerId, Arc<Connection>)>>,
+    route: Arc<Route>,
     /// Requests that were sent and got no response, so a broker may still act on them.
     unanswered: AtomicU64,
 }
@@ -47,23 +46,20 @@ impl Coordinator {
     }
 
     fn new(cluster: &Arc<Cluster>, key: &str, key_type: i8) -> Self {
+        let request = FindCoordinatorRequest::default().with_key(key.to_owned().into());
+        let lookup = about("find the coordinator of", key, key_type);
         Self {
             cluster: Arc::clone(cluster),
             key: StrBytes::from_string(key.to_owned()),
             key_type,
-            open: Mutex::default(),
+            route: Route::new(cluster, request.with_key_type(key_type), lookup),
             unanswered: AtomicU64::new(0),
         }
     }
 
     /// Names a request for error messages.
     pub(crate) fn about(&self, what: &str) -> About {
-        let key = self.key.as_str();
-        if self.key_type == KEY_GROUP {
-            About::from(format!("{what} group {key}")).group(key)
-        } else {
-            About::from(format!("{what} transactional id {key}"))
-        }
+        about(what, &self.key, self.key_type)
     }
 
     /// Sends a request once, in `version_max` or an older version. `check` turns the response's error codes into an error.
@@ -73,15 +69,15 @@ impl Coordinator {
         version_max: i16,
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
-        let (_, connection) = self.connection().await?;
-        let pending = connection.submit_up_to(request, version_max)?;
+        let open = self.route.connection().await?;
+        let pending = open.1.submit_up_to(request, version_max)?;
         self.unanswered.fetch_add(1, Ordering::Relaxed);
-        let response = pending.answer().await?;
+        let response = self.route.wait(&open, false, pending.answer()).await?;
         self.unanswered.fetch_sub(1, Ordering::Relaxed);
-        let checked = check(&response);
+        let checked = check(&response).map_err(|error| error.at(open.1.address()));
         let code = checked.as_ref().err().and_then(Error::code);
         if matches!(code, Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable)) {
-            *self.open() = None;
+            self.route.forget();
         }
         checked.map(|()| response)
     }
@@ -109,37 +105,22 @@ impl Coordinator {
     }
 
     /// The coordinator and a connection to it, with retries for the request timeout.
-    pub(crate) async fn connect(&self) -> Result<(BrokerId, Arc<Connection>)> {
+    pub(crate) async fn connect(&self) -> Result<Coordinating> {
         let mut retries = Retries::new(&self.cluster.config);
         loop {
-            match self.connection().await {
+            match self.route.connection().await {
                 Err(error) => retries.pause(error).await?,
                 found => return found,
             }
         }
     }
+}
 
-    fn connection(&self) -> BoxFuture<'_, Result<(BrokerId, Arc<Connection>)>> {
-        Box::pin(async move {
-            let known = self.open().clone();
-            if let Some(open) = known.filter(|(_, connection)| connection.is_alive()) {
-                return Ok(open);
-            }
-            let request = FindCoordinatorRequest::default()
-                .with_key(self.key.clone())
-                .with_key_type(self.key_type);
-            let found = self.cluster.any().await?.call(&request).await?;
-            let message = found.error_message.as_deref();
-            Error::check(found.error_code, message, || self.about("find the coordinator of"))?;
-            let broker = BrokerId(found.node_id.0);
-            let opened = (broker, Arc::new(self.cluster.open_coordinator(&found).await?));
-            *self.open() = Some(opened.clone());
-            Ok(opened)
-        })
-    }
-
-    fn open(&self) -> MutexGuard<'_, Option<(BrokerId, Arc<Connection>)>> {
-        self.open.lock().expect("no code panics while it holds this lock")
+fn about(what: &str, key: &str, key_type: i8) -> About {
+    if key_type == KEY_GROUP {
+        About::from(format!("{what} group {key}")).group(key)
+    } else {
+        About::from(format!("{what} transactional id {key}"))
     }
 }
 

@@ -183,10 +183,11 @@ pub(super) fn offsets_request(
 ) -> TxnOffsetCommitRequest {
     let mut topics: BTreeMap<&str, Vec<TxnOffsetCommitRequestPartition>> = BTreeMap::new();
     for (place, offset) in offsets {
+        let known = group.epochs.get(place).filter(|(position, _)| position == offset);
         let partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(place.partition)
             .with_committed_offset(*offset)
-            .with_committed_leader_epoch(-1)
+            .with_committed_leader_epoch(known.map_or(-1, |(_, epoch)| *epoch))
             .with_committed_metadata(Some(StrBytes::default()));
         topics.entry(&place.topic).or_default().push(partition);
     }

@@ -1,86 +1,81 @@
-//! What a consumer commits of what it has handed out: when it is asked to, by itself from time to time, and before it gives a
-//! partition up.
+//! Which offsets a consumer commits, when it is asked to and automatically.
 //!
-//! Not here: what is said to the coordinator (`offsets.rs`).
+//! Not here: the commit before a revocation (`steps.rs`), and sending them (`committer.rs`).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
-
+use super::Ticket;
 use crate::Result;
 use crate::consumer::{Consumer, Start, TopicPartition};
-use crate::logging;
 
 /// The least time until it is looked again whether a commit is done.
 const COMMIT_PAUSE: Duration = Duration::from_millis(100);
 
+/// A group takes a deleted topic away from its members in time; until then, that topic fails none of their commits.
+pub(super) fn ignore_deleted(mut ticket: Ticket, is_subscribed: bool) -> Ticket {
+    ticket.ignores_deleted = is_subscribed;
+    ticket
+}
+
 impl Consumer {
-    /// Commits the positions of all partitions: everything that has been handed out.
+    /// Commits every record that has been returned, or with [`CommitMode::Processed`](crate::CommitMode::Processed) what has
+    /// been processed. A subscribed topic that has been deleted is left out.
+    ///
+    /// Once polled, the commit finishes even if its future is dropped.
     ///
     /// # Errors
     /// [`crate::Error::Invalid`] without a group, and those of [`crate::Committer::commit`].
     pub async fn commit(&mut self) -> Result<()> {
+        self.start_commit()?.wait().await
+    }
+
+    pub(in crate::consumer) fn start_commit(&mut self) -> Result<Ticket> {
         let committer = self.committer()?;
-        self.await_commit().await;
+        committer.check_fencing()?;
+        self.settle_commit();
         let offsets = self.moved();
-        committer.commit(&offsets).await?;
-        self.note_committed(&offsets);
-        Ok(())
+        for place in offsets.keys() {
+            self.assigned.entry(place.clone()).and_modify(|assigned| assigned.committed = None);
+        }
+        let ticket = ignore_deleted(committer.start(offsets), self.is_subscribed());
+        self.group.iter_mut().for_each(|group| group.committing = Some(ticket.clone()));
+        Ok(ticket)
     }
 
-    /// The same before partitions are given up, which is not to wait for topics that are gone.
-    pub(super) fn commit_at_last(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            let committer = self.committer()?;
-            self.await_commit().await;
-            let offsets = self.moved();
-            committer.commit_of_what_exists(&offsets).await?;
-            self.note_committed(&offsets);
-            Ok(())
-        })
-    }
-
-    /// Positions that differ from what is known to be committed.
+    /// The offsets to commit that differ from what is known to be committed.
     fn moved(&self) -> BTreeMap<TopicPartition, i64> {
         let moved = self.assigned.iter().filter_map(|(place, assigned)| {
-            let position = self.position_of(place, assigned);
-            let has_moved = assigned.start == Start::At && Some(position) != assigned.committed;
-            has_moved.then(|| (place.clone(), position))
+            let offset = assigned.tracker.lock().committable(self.position_of(place, assigned));
+            let has_moved = assigned.start == Start::At && Some(offset) != assigned.committed;
+            has_moved.then(|| (place.clone(), offset))
         });
         moved.collect()
     }
 
-    fn note_committed(&mut self, offsets: &BTreeMap<TopicPartition, i64>) {
-        for (place, offset) in offsets {
+    /// Notes what the last commit has achieved. False while it is running.
+    pub(super) fn settle_commit(&mut self) -> bool {
+        let Some(group) = &mut self.group else { return true };
+        let Some(ticket) = &group.committing else { return true };
+        let Some(failures) = ticket.failures() else { return false };
+        for (place, offset) in &ticket.offsets {
             if let Some(assigned) = self.assigned.get_mut(place) {
-                assigned.committed = Some(*offset);
+                assigned.committed = Some(*offset).filter(|_| !failures.contains_key(place));
             }
         }
+        group.committing = None;
+        true
     }
 
-    /// Starts a commit of what earlier polls handed out, if it is time.
-    pub(in crate::consumer) async fn commit_by_itself(&mut self) {
+    /// Starts a commit of what earlier polls returned, if it is due.
+    pub(in crate::consumer) fn auto_commit(&mut self) {
         let Some(group) = &self.group else { return };
         let Some(interval) = group.link.config.auto_commit else { return };
         let now = Instant::now();
-        let is_running = group.committing.as_ref().is_some_and(|running| !running.is_finished());
-        if !group.is_reading() || now < group.next_commit || is_running {
-            return;
-        }
-        self.await_commit().await;
-        self.start_commit(now + interval);
-    }
-
-    fn start_commit(&mut self, next_commit: Instant) {
-        let offsets = self.moved();
-        self.note_committed(&offsets);
-        let Some(group) = &mut self.group else { return };
-        group.next_commit = next_commit;
-        if !offsets.is_empty() {
-            let committer = group.link.committer.clone();
-            let committing = async move { committer.commit_of_what_exists(&offsets).await };
-            group.committing = Some(tokio::spawn(committing));
+        if group.is_reading() && now >= group.next_commit && self.settle_commit() {
+            // The poll reports a fencing, and the committer logs other failures.
+            let _ = self.start_commit();
+            self.group.iter_mut().for_each(|group| group.next_commit = now + interval);
         }
     }
 
@@ -90,18 +85,6 @@ impl Consumer {
         let seen = now + group.link.config.rebalance_timeout / 3;
         let commits = group.is_reading() && group.link.config.auto_commit.is_some();
         Some(if commits { seen.min(group.next_commit.max(now + COMMIT_PAUSE)) } else { seen })
-    }
-
-    /// Waits for the commit that was started by itself.
-    async fn await_commit(&mut self) {
-        let Some(group) = &mut self.group else { return };
-        let Some(running) = &mut group.committing else { return };
-        let ended = running.await;
-        group.committing = None;
-        if let Ok(Err(error)) = ended {
-            logging::warn!(%error, "offset commit failed; retrying");
-            self.assigned.values_mut().for_each(|assigned| assigned.committed = None);
-        }
     }
 }
 
@@ -129,7 +112,7 @@ mod tests {
         let (mut consumer, place) = consumer();
         let offsets = consumer.moved();
         assert_eq!(offsets.get(&place), Some(&50));
-        consumer.note_committed(&offsets);
+        consumer.assigned.get_mut(&place).unwrap().committed = Some(50);
         assert!(consumer.moved().is_empty());
     }
 
@@ -142,16 +125,16 @@ mod tests {
         let mut bytes = sealed.stamp(Identity::NONE, -1).into_bytes();
         let batch = next_batch(&mut bytes).unwrap().unwrap();
         consumer.seek("t", 0, 0);
-        consumer.buffered_bytes = batch.bytes.len();
-        consumer.buffer.push_back(RecordBatch { place: place.clone(), from: 0, batch });
+        consumer.buffer(&place, vec![RecordBatch::new(place.clone(), 0, batch, None)]);
         let group = consumer.group.as_mut().unwrap();
         let (_heartbeat, signals) = tokio::sync::watch::channel(None);
         (group.phase, group.heartbeat) = (Phase::Stable, Some(signals));
         group.next_commit = Instant::now() + Duration::from_secs(3600);
         consumer.next_record().await.unwrap();
-        assert_eq!(consumer.assigned[&place].committed, None);
+        assert!(consumer.group.as_ref().unwrap().committing.is_none());
         consumer.group.as_mut().unwrap().next_commit = Instant::now();
         assert_eq!(consumer.next_record().await.unwrap().offset, 1);
-        assert_eq!(consumer.assigned[&place].committed, Some(1));
+        let ticket = consumer.group.as_ref().unwrap().committing.as_ref().unwrap();
+        assert_eq!(ticket.offsets[&place], 1);
     }
 }

@@ -3,14 +3,14 @@
 //! The connection is shared with nobody. JoinGroup and SyncGroup go over another one: they may be held back for minutes, and what
 //! is behind them with them.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, GroupId};
+use kafka_protocol::messages::{FindCoordinatorRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::Cluster;
-use crate::connection::{Api, Connection};
+use crate::cluster::{Cluster, Route};
+use crate::connection::Api;
 use crate::error::About;
 use crate::{Error, ErrorCode, Result};
 
@@ -19,13 +19,16 @@ use crate::{Error, ErrorCode, Result};
 pub(crate) struct Coordinator {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) group: String,
-    open: Mutex<Option<Arc<Connection>>>,
+    route: Arc<Route>,
     fenced: Arc<OnceLock<Error>>,
 }
 
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, group: String) -> Self {
-        Self { cluster, group, open: Mutex::default(), fenced: Arc::default() }
+        let request = FindCoordinatorRequest::default().with_key(group.clone().into());
+        let about = About::from(format!("coordinator of group {group}")).group(&group);
+        let route = Route::new(&cluster, request, about);
+        Self { cluster, group, route, fenced: Arc::default() }
     }
 
     /// The same group by a connection of its own.
@@ -39,10 +42,15 @@ impl Coordinator {
         self.fenced.get()
     }
 
-    fn note_fencing(&self, error: &Error) {
+    /// Names the broker in a refusal, and remembers a fencing.
+    fn refused(&self, mut error: Error) -> Error {
+        if let Some(address) = self.route.address() {
+            error = error.at(&address);
+        }
         if error.code() == Some(ErrorCode::FencedInstanceId) {
             self.fenced.get_or_init(|| error.clone());
         }
+        error
     }
 
     pub(crate) fn group_id(&self) -> GroupId {
@@ -59,7 +67,7 @@ impl Coordinator {
         Error::check(code, message, || {
             About::from(format!("{what} for group {}", self.group)).group(&self.group)
         })
-        .inspect_err(|error| self.note_fencing(error))
+        .map_err(|error| self.refused(error))
     }
 
     /// A refusal of what a partition's committed offset was asked for, or was to be.
@@ -75,13 +83,13 @@ impl Coordinator {
             let about = About::from(what).place(topic, partition).group(&self.group);
             offset.into_iter().fold(about, About::offset)
         })
-        .inspect_err(|error| self.note_fencing(error))
+        .map_err(|error| self.refused(error))
     }
 
     /// Asks the coordinator. `extra` is the time for which it may hold the request back.
     pub(crate) async fn call<R: Api>(&self, request: &R, extra: Duration) -> Result<R::Response> {
-        let connection = self.connection().await?;
-        connection.submit(request, extra)?.answer().await
+        let open = self.route.connection().await?;
+        self.route.wait(&open, !extra.is_zero(), open.1.submit(request, extra)?.answer()).await
     }
 
     /// The same with a request that depends on the version in which it is asked.
@@ -89,9 +97,9 @@ impl Coordinator {
         &self,
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response> {
-        let connection = self.connection().await?;
-        let request = request(connection.version::<R>()?);
-        connection.submit(&request, Duration::ZERO)?.answer().await
+        let open = self.route.connection().await?;
+        let pending = open.1.submit(&request(open.1.version::<R>()?), Duration::ZERO)?;
+        self.route.wait(&open, false, pending.answer()).await
     }
 
     /// Looks for the coordinator anew, if `error` may mean that it is elsewhere.
@@ -103,33 +111,7 @@ impl Coordinator {
             error => error.is_retriable(),
         };
         if moved {
-            *self.open() = None;
+            self.route.forget();
         }
-    }
-
-    fn open(&self) -> std::sync::MutexGuard<'_, Option<Arc<Connection>>> {
-        self.open.lock().expect("no code panics while it holds this lock")
-    }
-
-    async fn connection(&self) -> Result<Arc<Connection>> {
-        let known = self.open().clone();
-        if let Some(open) = known.filter(|open| open.is_alive()) {
-            return Ok(open);
-        }
-        let found = self.find().await?;
-        let opened = Arc::new(self.cluster.open_coordinator(&found).await?);
-        *self.open() = Some(Arc::clone(&opened));
-        Ok(opened)
-    }
-
-    async fn find(&self) -> Result<FindCoordinatorResponse> {
-        let request =
-            FindCoordinatorRequest::default().with_key(StrBytes::from_string(self.group.clone()));
-        let answer = self.cluster.any().await?.call(&request).await?;
-        let message = answer.error_message.as_deref();
-        Error::check(answer.error_code, message, || {
-            About::from(format!("coordinator of group {}", self.group)).group(&self.group)
-        })?;
-        Ok(answer)
     }
 }

@@ -20,9 +20,8 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::GroupConfig;
 use super::member::{Link, Signal};
-use super::offsets::Identity;
+use super::{GroupConfig, Identity};
 use crate::client::{millis, topic_name};
 use crate::{Error, ErrorCode, Result, logging};
 
@@ -171,9 +170,7 @@ impl Link {
                 () = tokio::time::sleep(pause.min(self.config.rebalance_timeout)) => {}
                 changed = says.changed() => if changed.is_err() { return },
             }
-            if let Some(idle) = self.idle() {
-                self.leave().await;
-                let _ = signals.send(Some(idle));
+            if self.leave_if_idle(&signals).await {
                 return;
             }
         }
@@ -241,8 +238,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::super::member::Signal;
-    use super::super::offsets::Identity;
-    use super::super::{GroupConfig, GroupProtocol};
+    use super::super::{GroupConfig, GroupProtocol, Identity};
     use super::{Assignment, Says, fate, request};
     use crate::{Error, ErrorCode};
 

@@ -19,11 +19,13 @@ use tokio::sync::watch;
 use super::assignors::Member;
 use super::coordinator::Coordinator;
 use super::heartbeat::Assignment;
-use super::offsets::{Committer, Identity};
+use super::offsets::Commits;
+use super::pattern::Pattern;
 use super::protocol::{Partitions, Subscription, decode_assignment, encode_assignment, flat};
 use super::topics::{Baseline, Counts};
-use super::{Assignor, GroupConfig, GroupProtocol};
+use super::{Assignor, Committer, GroupConfig, GroupProtocol, Identity};
 use crate::client::millis;
+use crate::cluster::Scope;
 use crate::{Error, ErrorCode, Result, TopicPartition, logging};
 
 /// The kind of group that consumers make.
@@ -37,7 +39,7 @@ const VERSION_MEMBERS: i16 = 3;
 pub(crate) struct Joined {
     pub(super) assigned: BTreeSet<TopicPartition>,
     /// Commits of the partitions it did not have before.
-    pub(super) committed: BTreeMap<TopicPartition, i64>,
+    pub(super) committed: Commits,
     /// That of a member of the classic protocol, which has begun by then.
     pub(super) heartbeat: Option<Heartbeat>,
     /// `assigned` as the coordinator of the consumer protocol has it.
@@ -86,8 +88,10 @@ pub(super) struct Link {
     pub(super) committer: Committer,
     pub(super) config: Arc<GroupConfig>,
     pub(super) topics: Arc<BTreeSet<String>>,
-    /// A regular expression for topics, instead of `topics`.
+    /// A regular expression for topics, instead of `topics`, which the coordinator of the consumer protocol matches.
     pub(super) pattern: Option<Arc<str>>,
+    /// The same in a classic group. Each join puts the matching topics into `topics`.
+    pub(super) matcher: Option<Pattern>,
     pub(super) baseline: Baseline,
     pub(super) rack: Option<String>,
     /// When the application last polled.
@@ -95,8 +99,17 @@ pub(super) struct Link {
 }
 
 impl Link {
+    /// Whether a classic member subscribes to the topic.
+    pub(super) fn wants(&self, topic: &str) -> bool {
+        self.matcher.as_ref().map_or(self.topics.contains(topic), |it| it.matches(topic))
+    }
+
     /// Joins until it works, a refusal is final, or the group has gone on without this member, which still has partitions.
-    pub(super) async fn join(self, owned: BTreeSet<TopicPartition>, last: Last) -> Result<Joined> {
+    pub(super) async fn join(
+        mut self,
+        owned: BTreeSet<TopicPartition>,
+        last: Last,
+    ) -> Result<Joined> {
         let coordinator = self.committer.coordinator.apart();
         let mut failures = 0;
         loop {
@@ -129,12 +142,16 @@ impl Link {
     }
 
     async fn join_once(
-        &self,
+        &mut self,
         coordinator: &Coordinator,
         owned: &BTreeSet<TopicPartition>,
         last: &Last,
     ) -> Result<Joined> {
         self.baseline.complete(&coordinator.cluster).await;
+        if let Some(matcher) = &self.matcher {
+            coordinator.cluster.refresh(Scope::All).await?;
+            self.topics = Arc::new(matcher.topics(&coordinator.cluster));
+        }
         let answer = self.ask_to_join(coordinator, owned, last).await?;
         let generation = answer.generation_id;
         let member = answer.member_id.to_string();
@@ -166,7 +183,7 @@ impl Link {
         let malformed = |reason| Error::malformed("an assignment", reason);
         let assigned = flat(&decode_assignment(&synced.assignment).map_err(malformed)?);
         let added: Vec<TopicPartition> = assigned.difference(owned).cloned().collect();
-        let committed = self.committer.committed(&added).await?;
+        let committed = self.committer.commits(&added).await?;
         let _ = settled.set(counts);
         Ok(Joined { assigned, committed, heartbeat: Some(heartbeat), held: None })
     }
@@ -252,6 +269,7 @@ impl Link {
         tokio::select! {
             () = self.beat_until_lost(&settled, &signals) => {}
             () = self.watch_topics(&settled, &signals) => {}
+            () = self.watch_pattern(&settled, &signals) => {}
         }
     }
 
@@ -260,18 +278,18 @@ impl Link {
         settled: &OnceLock<Option<Counts>>,
         signals: &watch::Sender<Option<Signal>>,
     ) {
-        let (mut answered, mut told) = (Instant::now(), false);
+        let (mut answered, mut told, mut failures) = (Instant::now(), false, 0_u32);
+        let interval = self.config.heartbeat_interval;
         loop {
-            tokio::time::sleep(self.config.heartbeat_interval).await;
-            if let Some(idle) = self.idle() {
-                self.leave().await;
-                let _ = signals.send(Some(idle));
+            let backoff = self.committer.coordinator.cluster.config.backoff(failures);
+            tokio::time::sleep(if failures == 0 { interval } else { interval.min(backoff) }).await;
+            if self.leave_if_idle(signals).await {
                 return;
             }
             match self.beat_once().await {
-                Ok(()) => answered = Instant::now(),
+                Ok(()) => (answered, failures) = (Instant::now(), 0),
                 Err(error) if error.code() == Some(ErrorCode::RebalanceInProgress) => {
-                    answered = Instant::now();
+                    (answered, failures) = (Instant::now(), 0);
                     // Before that the answer to SyncGroup tells it.
                     if settled.get().is_some() && !std::mem::replace(&mut told, true) {
                         let _ = signals.send(Some(Signal::Rebalance));
@@ -279,6 +297,7 @@ impl Link {
                 }
                 Err(error) => {
                     self.committer.coordinator.doubt(&error);
+                    failures = failures.saturating_add(1);
                     if !error.is_retriable() || answered.elapsed() > self.config.session_timeout {
                         let _ = signals.send(Some(Signal::Lost(error)));
                         return;
@@ -288,12 +307,17 @@ impl Link {
         }
     }
 
-    /// Whether the application has not polled for too long.
-    pub(super) fn idle(&self) -> Option<Signal> {
+    /// Leaves the group if the application has not polled for too long, and then returns true.
+    pub(super) async fn leave_if_idle(&self, signals: &watch::Sender<Option<Signal>>) -> bool {
         let after = self.polled.lock().expect("nobody panics with this lock").elapsed();
+        if after <= self.config.rebalance_timeout {
+            return false;
+        }
+        self.committer.evict(&[]);
+        self.leave().await;
         let what = "the next poll; the member left its group";
-        let is_idle = after > self.config.rebalance_timeout;
-        is_idle.then_some(Signal::Lost(Error::Timeout { about: None, what, after }))
+        let _ = signals.send(Some(Signal::Lost(Error::Timeout { about: None, what, after })));
+        true
     }
 
     async fn beat_once(&self) -> Result<()> {

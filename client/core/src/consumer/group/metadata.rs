@@ -16,13 +16,16 @@ pub struct GroupMetadata {
     pub(crate) instance: Option<String>,
     /// The consumer is subscribed, but is not a member now.
     pub(crate) is_lost: bool,
+    /// Each partition's position, and the leader epoch that a commit of it carries.
+    pub(crate) epochs: BTreeMap<TopicPartition, (i64, i32)>,
 }
 
 impl GroupMetadata {
     /// For offsets that are committed to `group` without being a member. Only the transactional id fences those.
     pub fn new(group: impl Into<String>) -> Self {
         let group = group.into();
-        Self { group, member: String::new(), generation: -1, instance: None, is_lost: false }
+        let (member, epochs) = Default::default();
+        Self { group, member, generation: -1, instance: None, is_lost: false, epochs }
     }
 }
 
@@ -39,8 +42,13 @@ impl Consumer {
             let reason = "offsets in transactions require a group with `auto_commit: None`";
             return Err(crate::Error::Invalid(reason.into()));
         }
+        let with_epoch = |(place, offset): (TopicPartition, i64)| {
+            let epoch = self.assigned[&place].tracker.lock().epoch_before(offset);
+            (place, (offset, epoch))
+        };
+        let epochs = self.positions().into_iter().map(with_epoch).collect();
         if matches!(group.phase, Phase::Out) {
-            return Ok(GroupMetadata::new(&config.id));
+            return Ok(GroupMetadata { epochs, ..GroupMetadata::new(&config.id) });
         }
         let identity = group.link.committer.identity();
         Ok(GroupMetadata {
@@ -49,6 +57,7 @@ impl Consumer {
             generation: identity.generation,
             instance: identity.instance,
             is_lost: identity.generation < 0,
+            epochs,
         })
     }
 

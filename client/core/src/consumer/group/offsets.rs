@@ -1,8 +1,9 @@
-//! What a group has committed: written and read at its coordinator.
+//! OffsetCommit and OffsetFetch, with their retries.
+//!
+//! Not here: the order of commits (`committer.rs`).
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -13,141 +14,140 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::coordinator::Coordinator;
+use super::committer::{Committer, Entries, Failures, Identity};
 use crate::client::topic_name;
+use crate::cluster::{CURRENT, Scope, Topic};
 use crate::error::About;
-use crate::{Error, Result, TopicPartition};
+use crate::{Error, ErrorCode, Result, TopicPartition};
 
 /// OffsetFetch can ask for commits that no open transaction may take back from this version on (KIP-447).
 const VERSION_STABLE: i16 = 7;
 
-/// Who commits: a member in a generation, or nobody (-1), as long as the group has no members.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Identity {
-    pub(crate) member: String,
-    pub(crate) generation: i32,
-    pub(crate) instance: Option<String>,
-}
+/// Committed offsets, each with its leader epoch.
+pub(super) type Commits = BTreeMap<TopicPartition, (i64, i32)>;
 
-impl Identity {
-    pub(crate) fn nobody(instance: Option<String>) -> Self {
-        Self { member: String::new(), generation: -1, instance }
-    }
-}
-
-/// Commits offsets of a group and reads them. Clones are the same member.
-#[derive(Debug, Clone)]
-pub struct Committer {
-    pub(crate) coordinator: Arc<Coordinator>,
-    pub(crate) identity: Arc<Mutex<Identity>>,
-    /// How many memberships have ended. Changes under the lock of `identity`.
-    ended: Arc<AtomicU64>,
-}
+/// The topics that one attempt has looked up.
+type Lookups = HashMap<Arc<str>, Result<Arc<Topic>>>;
 
 impl Committer {
-    pub(crate) fn new(coordinator: Arc<Coordinator>, instance: Option<String>) -> Self {
-        let identity = Arc::new(Mutex::new(Identity::nobody(instance)));
-        Self { coordinator, identity, ended: Arc::default() }
-    }
-
-    pub(crate) fn identity(&self) -> Identity {
-        self.identity.lock().expect("no code panics while it holds this lock").clone()
-    }
-
-    pub(crate) fn become_member(&self, identity: Identity) {
-        let mut current = self.identity.lock().expect("no code panics while it holds this lock");
-        if current.generation >= 0 && identity.generation < 0 {
-            self.ended.fetch_add(1, Ordering::Relaxed);
-        }
-        *current = identity;
-    }
-
-    /// Commits the offsets of the next records to be read.
-    ///
-    /// # Errors
-    /// [`Error::Broker`], for instance with `UnknownMemberId`, `IllegalGeneration` or `FencedMemberEpoch` when the group has
-    /// gone on without this member; those of the connection when the request timeout is over.
-    pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
-        if let Some(error) = self.coordinator.fenced() {
-            return Err(error.clone());
-        }
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        let ended = self.ended.load(Ordering::Relaxed);
-        self.retry(is_worth_it, async || self.commit_once(offsets, ended).await).await
-    }
-
-    /// The same, but does not wait for a topic that may be gone for good.
-    pub(crate) async fn commit_of_what_exists(
-        &self,
-        offsets: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<()> {
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        let is_worth_it = |error: &Error| {
-            is_worth_it(error) && error.code() != Some(crate::ErrorCode::UnknownTopicOrPartition)
-        };
-        let ended = self.ended.load(Ordering::Relaxed);
-        self.retry(is_worth_it, async || self.commit_once(offsets, ended).await).await
-    }
-
-    /// Fails if a membership has ended since the first attempt, when `self.ended` was `ended`: with the identity of the next
-    /// membership, the commit could overwrite the offsets of the partitions' new owners.
-    fn commit_once<'a>(
-        &'a self,
-        offsets: &'a BTreeMap<TopicPartition, i64>,
-        ended: u64,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let about =
-                || About::all("commit offsets for", offsets.keys()).group(&self.coordinator.group);
-            let identity = self.identity();
-            if self.ended.load(Ordering::Relaxed) != ended {
-                return Err(Error::Broker {
-                    about: Box::new(about()),
-                    code: crate::ErrorCode::UnknownMemberId,
-                    message: Some("the group membership ended before the commit succeeded".into()),
-                });
-            }
-            let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-            for (place, offset) in offsets {
-                let partition = OffsetCommitRequestPartition::default()
-                    .with_partition_index(place.partition)
-                    .with_committed_offset(*offset)
-                    .with_committed_leader_epoch(-1)
-                    .with_committed_metadata(Some(StrBytes::default()));
-                match topics.last_mut().filter(|last| last.name.as_str() == &*place.topic) {
-                    Some(last) => last.partitions.push(partition),
-                    None => topics.push(
-                        OffsetCommitRequestTopic::default()
-                            .with_name(topic_name(&place.topic))
-                            .with_partitions(vec![partition]),
-                    ),
+    /// Commits until each partition has succeeded, is refused for good, or the request timeout has passed.
+    pub(super) async fn send(&self, mut entries: Entries) -> Failures {
+        let mut failures = self.of_recreated_topics(&entries).await;
+        entries.retain(|place, _| !failures.contains_key(place));
+        let deadline = Instant::now() + self.coordinator.cluster.config.request_timeout;
+        for attempt in 1.. {
+            let identity = self.admit(&mut entries, &mut failures);
+            let (mut again, mut lookups) = (Failures::new(), Lookups::new());
+            for (place, error) in self.commit_once(&entries, identity).await {
+                let is_unknown = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+                if !is_transient(&error) || (is_unknown && self.is_gone(&place, &mut lookups).await)
+                {
+                    failures.insert(place, error);
+                } else {
+                    again.insert(place, error);
                 }
             }
-            let request = OffsetCommitRequest::default()
-                .with_group_id(self.coordinator.group_id())
-                .with_member_id(StrBytes::from_string(identity.member))
-                .with_group_instance_id(identity.instance.map(StrBytes::from_string))
-                .with_generation_id_or_member_epoch(identity.generation)
-                .with_topics(topics);
-            let answer = self.coordinator.call(&request, Duration::ZERO).await;
-            let answer = answer.map_err(|error| error.asking(about))?;
-            answer.topics.iter().try_for_each(|topic| {
-                topic.partitions.iter().try_for_each(|partition| {
-                    let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                    let offset = offsets.get(&place).copied();
-                    let (code, place) = (partition.error_code, (&*place.topic, place.partition));
-                    self.coordinator.check_place(code, "commit offsets for", place, offset)
-                })
-            })
-        })
+            let Some(error) = again.values().next() else { break };
+            if !self.back_off(error, attempt, deadline).await {
+                failures.extend(again);
+                break;
+            }
+            entries.retain(|place, _| again.contains_key(place));
+        }
+        failures
     }
 
-    /// What the group has committed of these partitions; those without a commit are missing. Commits of a transaction are
-    /// waited for until it has ended.
+    async fn look_up<'a>(
+        &self,
+        topic: &Arc<str>,
+        age_max: Duration,
+        lookups: &'a mut Lookups,
+    ) -> &'a Result<Arc<Topic>> {
+        if !lookups.contains_key(topic) {
+            let found =
+                self.coordinator.cluster.topic_within(Scope::Existing(topic), age_max).await;
+            lookups.insert(Arc::clone(topic), found);
+        }
+        &lookups[topic]
+    }
+
+    /// Whether the metadata agrees that a partition does not exist. Otherwise the coordinator may only lag.
+    async fn is_gone(&self, place: &TopicPartition, lookups: &mut Lookups) -> bool {
+        match self.look_up(&place.topic, Duration::ZERO, lookups).await {
+            Ok(topic) => !topic.partitions.iter().any(|it| it.number == place.partition),
+            Err(error) => !error.is_retriable(),
+        }
+    }
+
+    /// Refuses offsets that were read from an earlier topic of the same name: they would skip records of the new one.
+    async fn of_recreated_topics(&self, entries: &Entries) -> Failures {
+        let (mut failures, mut lookups) = (Failures::new(), Lookups::new());
+        for (place, entry) in entries {
+            let Some((id, _)) = entry.topic.filter(|(_, at)| at.elapsed() > CURRENT) else {
+                continue;
+            };
+            let current = self.look_up(&place.topic, CURRENT, &mut lookups).await;
+            if current.as_ref().is_ok_and(|topic| !topic.id.is_nil() && topic.id != id) {
+                let about = About::of("commit offsets for", &place.topic, Some(place.partition));
+                let error = Error::Broker {
+                    about: Box::new(about.offset(entry.offset).group(&self.coordinator.group)),
+                    code: ErrorCode::UnknownTopicId,
+                    message: Some("the topic was deleted and created again".into()),
+                };
+                failures.insert(place.clone(), error);
+            }
+        }
+        failures
+    }
+
+    async fn commit_once(&self, entries: &Entries, identity: Identity) -> Failures {
+        if entries.is_empty() {
+            return Failures::new();
+        }
+        let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
+        for (place, entry) in entries {
+            let partition = OffsetCommitRequestPartition::default()
+                .with_partition_index(place.partition)
+                .with_committed_offset(entry.offset)
+                .with_committed_leader_epoch(entry.epoch)
+                .with_committed_metadata(Some(StrBytes::default()));
+            match topics.last_mut().filter(|last| last.name.as_str() == &*place.topic) {
+                Some(last) => last.partitions.push(partition),
+                None => topics.push(
+                    OffsetCommitRequestTopic::default()
+                        .with_name(topic_name(&place.topic))
+                        .with_partitions(vec![partition]),
+                ),
+            }
+        }
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.coordinator.group_id())
+            .with_member_id(StrBytes::from_string(identity.member))
+            .with_group_instance_id(identity.instance.map(StrBytes::from_string))
+            .with_generation_id_or_member_epoch(identity.generation)
+            .with_topics(topics);
+        let response = match self.coordinator.call(&request, Duration::ZERO).await {
+            Ok(response) => response,
+            Err(error) => {
+                let about = About::all("commit offsets for", entries.keys());
+                let error = error.asking(|| about.group(&self.coordinator.group));
+                return entries.keys().map(|place| (place.clone(), error.clone())).collect();
+            }
+        };
+        let mut failures = Failures::new();
+        for topic in &response.topics {
+            for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
+                let place = TopicPartition::new(topic.name.as_str(), result.partition_index);
+                let offset = entries.get(&place).map(|entry| entry.offset);
+                let (code, at) = (result.error_code, (&*place.topic, place.partition));
+                let checked = self.coordinator.check_place(code, "commit offsets for", at, offset);
+                failures.extend(checked.err().map(|error| (place, error)));
+            }
+        }
+        failures
+    }
+
+    /// The group's committed offsets; partitions without one are left out. Waits for offsets that are pending in a transaction.
     ///
     /// # Errors
     /// As [`Committer::commit`].
@@ -155,94 +155,83 @@ impl Committer {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>> {
-        if partitions.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        self.retry(is_worth_it, async || self.committed_once(partitions).await).await
+        let commits = self.commits(partitions).await?;
+        Ok(commits.into_iter().map(|(place, (offset, _))| (place, offset)).collect())
     }
 
-    fn committed_once<'a>(
+    /// The same with the leader epochs.
+    pub(super) fn commits<'a>(
         &'a self,
         partitions: &'a [TopicPartition],
-    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, i64>>> {
+    ) -> BoxFuture<'a, Result<Commits>> {
         Box::pin(async move {
-            let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            for place in partitions {
-                by_topic.entry(&place.topic).or_default().push(place.partition);
+            if partitions.is_empty() {
+                return Ok(Commits::new());
             }
-            let topics = by_topic.into_iter().map(|(topic, partitions)| {
-                let name = topic_name(topic);
-                OffsetFetchRequestTopic::default()
-                    .with_name(name)
-                    .with_partition_indexes(partitions)
-            });
-            let request = OffsetFetchRequest::default()
-                .with_group_id(self.coordinator.group_id())
-                .with_topics(Some(topics.collect()));
-            let about = || {
-                About::all("fetch committed offsets for", partitions.iter())
-                    .group(&self.coordinator.group)
-            };
-            let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
-            let answer = self.coordinator.call_by_version(request).await;
-            let answer = answer.map_err(|error| error.asking(about))?;
-            self.coordinator.check(answer.error_code, "fetch committed offsets")?;
-            let mut found = BTreeMap::new();
-            for topic in &answer.topics {
-                for partition in &topic.partitions {
-                    let (code, place) =
-                        (partition.error_code, (&**topic.name, partition.partition_index));
-                    self.coordinator.check_place(
-                        code,
-                        "fetch committed offsets for",
-                        place,
-                        None,
-                    )?;
-                    let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                    if partition.committed_offset >= 0 {
-                        found.insert(place, partition.committed_offset);
-                    }
+            let deadline = Instant::now() + self.coordinator.cluster.config.request_timeout;
+            let mut attempt = 0;
+            loop {
+                attempt += 1;
+                let error = match self.commits_once(partitions).await {
+                    Err(error) if is_transient(&error) => error,
+                    done => return done,
+                };
+                if !self.back_off(&error, attempt, deadline).await {
+                    return Err(error);
                 }
             }
-            Ok(found)
         })
     }
 
-    /// Tries until it works, a refusal is final, or the request timeout has passed.
-    async fn retry<T, F>(
-        &self,
-        is_worth_it: impl Fn(&Error) -> bool,
-        mut attempt: impl FnMut() -> F,
-    ) -> Result<T>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let config = &self.coordinator.cluster.config;
-        let deadline = Instant::now() + config.request_timeout;
-        let mut failures = 0;
-        loop {
-            let error = match attempt().await {
-                Err(error) if is_worth_it(&error) => error,
-                done => return done,
-            };
-            self.coordinator.doubt(&error);
-            failures += 1;
-            let pause = config.backoff(failures);
-            if Instant::now() + pause >= deadline {
-                return Err(error);
+    async fn commits_once(&self, partitions: &[TopicPartition]) -> Result<Commits> {
+        let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for place in partitions {
+            by_topic.entry(&place.topic).or_default().push(place.partition);
+        }
+        let topics = by_topic.into_iter().map(|(topic, partitions)| {
+            let name = topic_name(topic);
+            OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(partitions)
+        });
+        let request = OffsetFetchRequest::default()
+            .with_group_id(self.coordinator.group_id())
+            .with_topics(Some(topics.collect()));
+        let what = "fetch committed offsets for";
+        let about = || About::all(what, partitions.iter()).group(&self.coordinator.group);
+        let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
+        let response = self.coordinator.call_by_version(request).await;
+        let response = response.map_err(|error| error.asking(about))?;
+        self.coordinator.check(response.error_code, "fetch committed offsets")?;
+        let mut found = Commits::new();
+        for topic in &response.topics {
+            for one in &topic.partitions {
+                let place = (&**topic.name, one.partition_index);
+                self.coordinator.check_place(one.error_code, what, place, None)?;
+                if one.committed_offset >= 0 {
+                    let commit = (one.committed_offset, one.committed_leader_epoch);
+                    found.insert(TopicPartition::new(place.0, place.1), commit);
+                }
             }
+        }
+        Ok(found)
+    }
+
+    /// Waits before the next attempt. False if that would pass the deadline.
+    async fn back_off(&self, error: &Error, attempt: u32, deadline: Instant) -> bool {
+        self.coordinator.doubt(error);
+        let pause = self.coordinator.cluster.config.backoff(attempt);
+        let has_time = Instant::now() + pause < deadline;
+        if has_time {
             tokio::time::sleep(pause).await;
         }
+        has_time
     }
 }
 
-/// Whether trying again can help: also when the epoch has gone on, which the next heartbeat's answer tells.
-fn is_worth_it(error: &Error) -> bool {
-    let is_stale = error.code() == Some(crate::ErrorCode::StaleMemberEpoch);
-    is_stale || (error.is_retriable() && !is_rebalance(error))
-}
-
-/// Whether the group is between two generations, in which trying again is no help.
-pub(crate) fn is_rebalance(error: &Error) -> bool {
-    error.code() == Some(crate::ErrorCode::RebalanceInProgress)
+/// Whether a retry can help. It does after a stale epoch, which the next heartbeat updates, but not between two generations.
+fn is_transient(error: &Error) -> bool {
+    match error.code() {
+        Some(ErrorCode::StaleMemberEpoch) => true,
+        Some(ErrorCode::RebalanceInProgress) => false,
+        _ => error.is_retriable(),
+    }
 }

@@ -59,7 +59,7 @@ impl Link {
             return Ok(None);
         }
         let added: Vec<TopicPartition> = assigned.difference(owned).cloned().collect();
-        let committed = self.committer.committed(&added).await?;
+        let committed = self.committer.commits(&added).await?;
         Ok(Some(Joined { assigned, committed, heartbeat: None, held: Some(known) }))
     }
 

@@ -7,11 +7,10 @@ mod late_topics;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::{Assignor, Committer, GroupConfig, ListenerFuture, RebalanceListener, Signal};
-use crate::{Client, Config, Consumer, ConsumerConfig, Error, TopicPartition};
+use super::{Assignor, Committer, GroupConfig, ListenerFuture, RebalanceListener};
+use crate::{Client, Config, Consumer, ConsumerConfig, TopicPartition};
 use broker::{Broker, Rules, list};
 
 /// Nothing waits for it unless something is wrong.
@@ -182,20 +181,4 @@ async fn old_brokers_are_asked_for_no_more_than_they_know() {
         let offsets = format!("offsets, stable: {}", !is_old);
         assert_eq!(broker.noted(&["offsets", "leave"]), [&*offsets, "leave of member"]);
     }
-}
-
-#[tokio::test]
-async fn a_commit_that_goes_on_by_itself_ends_with_the_membership() {
-    let config = ConsumerConfig::default().with_group(GroupConfig::new("g"));
-    let mut consumer = Client::alone().consumer(config);
-    let (held, dropped) = oneshot::channel::<()>();
-    let committing = async move {
-        let _held = held;
-        std::future::pending().await
-    };
-    let group = consumer.group.as_mut().unwrap();
-    group.committing = Some(tokio::spawn(committing));
-    group.pending = Some(Signal::Lost(Error::Closed));
-    consumer.rebalance().await.unwrap();
-    assert!(timeout(PATIENCE, dropped).await.expect("it is broken off").is_err());
 }

@@ -152,6 +152,10 @@ impl Baseline {
     }
 }
 
+fn cached_count(cluster: &Cluster, topic: &str) -> i32 {
+    i32::try_from(Shape::cached(cluster, topic).partitions).unwrap_or(i32::MAX)
+}
+
 impl Link {
     /// The current partition counts of these topics.
     pub(super) async fn counts(&self, topics: &BTreeSet<String>) -> Result<Counts> {
@@ -162,28 +166,30 @@ impl Link {
                 Err(Error::UnknownTopic { .. }) => {}
                 done => done?,
             }
-            let count = cluster.cached(topic).map_or(0, |known| known.partitions.len());
-            counts.insert(topic.clone(), i32::try_from(count).unwrap_or(i32::MAX));
+            counts.insert(topic.clone(), cached_count(cluster, topic));
         }
         Ok(counts)
     }
 
-    /// As the leader of a classic group, signals a rebalance once the counts that it assigned are outdated. Missing topics
-    /// are checked at each heartbeat interval, and the others after `metadata_age_max`. Never returns.
+    /// As the leader of a classic group, signals a rebalance once the counts that it assigned are outdated. Topics that
+    /// are missing, or differ in the cache, are checked at each heartbeat interval, and the others after `metadata_age_max`.
+    /// Never returns.
     pub(super) async fn watch_topics(
         &self,
         settled: &OnceLock<Option<Counts>>,
         signals: &watch::Sender<Option<Signal>>,
     ) {
-        let age_max = self.committer.coordinator.cluster.config.metadata_age_max;
+        let cluster = &self.committer.coordinator.cluster;
         let mut checked = Instant::now();
         loop {
             tokio::time::sleep(self.config.heartbeat_interval).await;
             let Some(assigned) = settled.get() else { continue };
             let Some(assigned) = assigned else { break };
-            let is_aged = checked.elapsed() > age_max;
+            let is_aged = checked.elapsed() > cluster.config.metadata_age_max;
             let mut before = assigned.clone();
-            before.retain(|_, count| is_aged || *count == 0);
+            before.retain(|topic, count| {
+                is_aged || *count == 0 || *count != cached_count(cluster, topic)
+            });
             let topics: BTreeSet<String> = before.keys().cloned().collect();
             let Ok(now) = self.counts(&topics).await else { continue };
             if now != before {
@@ -192,6 +198,33 @@ impl Link {
             }
             if is_aged {
                 checked = Instant::now();
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// Signals a rebalance once other topics match the pattern of a classic member. It looks at the same times as
+    /// [`Link::watch_topics`], and never returns.
+    pub(super) async fn watch_pattern(
+        &self,
+        settled: &OnceLock<Option<Counts>>,
+        signals: &watch::Sender<Option<Signal>>,
+    ) {
+        let cluster = &self.committer.coordinator.cluster;
+        let mut checked = Instant::now();
+        while let Some(matcher) = &self.matcher {
+            tokio::time::sleep(self.config.heartbeat_interval).await;
+            let differs = || matcher.topics(cluster) != *self.topics;
+            let is_aged = checked.elapsed() > cluster.config.metadata_age_max;
+            let is_due =
+                settled.get().is_some() && (is_aged || self.topics.is_empty() || differs());
+            if !is_due || cluster.refresh(Scope::All).await.is_err() {
+                continue;
+            }
+            checked = Instant::now();
+            if differs() {
+                let _ = signals.send(Some(Signal::Rebalance));
+                break;
             }
         }
         std::future::pending::<()>().await;

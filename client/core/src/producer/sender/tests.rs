@@ -7,15 +7,17 @@ use super::{Event, Sender};
 use crate::cluster::{BrokerId, Cluster, Topic};
 use crate::config::Config;
 use crate::producer::{Producer, ProducerConfig};
-use crate::{Acks, Record};
+use crate::{Acks, Client, Record, Security};
 
 /// A sender beside that of the producer, which has nothing to do, and what both know of the topic `t`.
 fn sender(leaders: &[Option<BrokerId>]) -> (Sender, Arc<Cluster>, Producer) {
-    let cluster = Arc::new(Cluster::new(Config { bootstrap: Vec::new(), ..Config::default() }));
+    let config = Config { bootstrap: Vec::new(), ..Config::default() };
+    let client = Client::unconnected(config, Security::default());
+    let cluster = Arc::clone(client.cluster());
     cluster.learn(Topic::of("t", leaders));
     let config =
         ProducerConfig { acks: Acks::Leader, linger: Duration::ZERO, ..Default::default() };
-    let producer = Producer::start(Arc::clone(&cluster), config);
+    let producer = client.producer(config);
     (Sender::new(Arc::clone(&producer.shared)), cluster, producer)
 }
 

@@ -1,0 +1,74 @@
+//! The configuration of a consumer.
+
+use std::time::Duration;
+
+use super::{GroupConfig, Isolation};
+use crate::setters::setters;
+
+/// How a consumer fetches. `max.poll.records` and the commit mode are in [`Options`](crate::Options).
+#[derive(Debug, Clone)]
+pub struct ConsumerConfig {
+    /// `fetch.max.wait.ms`: how long a broker may wait for new records before it responds. Default: 500 ms.
+    pub wait_max: Duration,
+    /// `fetch.min.bytes`: the bytes for which a broker waits. Default: 1.
+    pub bytes_min: i32,
+    /// `fetch.max.bytes`: the most bytes in one response, except that one batch is always whole. Default: 16 MiB.
+    pub bytes_max: i32,
+    /// `max.partition.fetch.bytes`: the most bytes of one partition in one response. Default: 1 MiB.
+    pub partition_bytes_max: i32,
+    /// librdkafka's `queued.max.messages.kbytes`: the most bytes that are fetched ahead of the application, plus one response
+    /// of each broker. Paused partitions keep as much again. Default: 32 MiB.
+    pub prefetch_bytes_max: usize,
+    /// `auto.offset.reset`: where to read if the group has no commit, or the offset is out of range. Default:
+    /// [`OffsetReset::Error`], with which a group without commits starts at the end. Partitions that are created after
+    /// [`Consumer::subscribe`](crate::Consumer::subscribe) always start at their beginning.
+    pub offset_reset: OffsetReset,
+    /// `isolation.level`. Default: [`Isolation::Uncommitted`], as in the Java client; librdkafka's is `read_committed`.
+    pub isolation: Isolation,
+    /// `client.rack`: leaders redirect fetches to a replica in this rack. Default: none.
+    pub rack: Option<String>,
+    /// The group for [`Consumer::subscribe`](crate::Consumer::subscribe) and for commits. Default: none.
+    pub group: Option<GroupConfig>,
+}
+
+/// `auto.offset.reset`: where a partition is read when it has no valid offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum OffsetReset {
+    /// An offset that is out of range gives [`Error::OffsetOutOfRange`](crate::Error::OffsetOutOfRange). Unlike Kafka's `none`,
+    /// a partition without a commit starts at its end.
+    #[default]
+    Error,
+    /// The log start offset.
+    Earliest,
+    /// The end of the log.
+    Latest,
+}
+
+setters! { ConsumerConfig:
+    field with_wait_max wait_max: Duration,
+    field with_bytes_min bytes_min: i32,
+    field with_bytes_max bytes_max: i32,
+    field with_partition_bytes_max partition_bytes_max: i32,
+    size with_prefetch_size prefetch_bytes_max: usize,
+    field with_prefetch_bytes_max prefetch_bytes_max: usize,
+    field with_offset_reset offset_reset: OffsetReset,
+    field with_isolation isolation: Isolation,
+    some with_rack rack: String,
+    some with_group group: GroupConfig,
+}
+
+impl Default for ConsumerConfig {
+    fn default() -> Self {
+        Self {
+            wait_max: Duration::from_millis(500),
+            bytes_min: 1,
+            bytes_max: 16 << 20,
+            partition_bytes_max: 1 << 20,
+            prefetch_bytes_max: 32 << 20,
+            offset_reset: OffsetReset::Error,
+            isolation: Isolation::Uncommitted,
+            rack: None,
+            group: None,
+        }
+    }
+}

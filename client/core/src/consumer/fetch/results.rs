@@ -1,0 +1,248 @@
+//! Applies the results of fetches, offset lookups and metadata refreshes to the assigned partitions.
+//!
+//! Invariants:
+//! - Batches of a partition enter the buffer in offset order, each once: a response counts only for the next offset to fetch.
+//! - A position jumps only with a warning or an error, and only after the buffered records before it have been returned.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::request::{Asked, Fetched, Part};
+use crate::cluster::BrokerId;
+use crate::consumer::position::Target;
+use crate::consumer::{Assigned, Consumer, NO_EPOCH, OffsetReset, RecordBatch, Start};
+use crate::error::About;
+use crate::metrics::{Count, Metrics};
+use crate::{Error, ErrorCode, Position, Result, TopicPartition, logging};
+
+/// How long a follower is read that the leader named (KIP-392).
+const FOLLOWER_TIME: Duration = Duration::from_secs(300);
+
+impl Consumer {
+    /// Applies a metadata refresh. A broker that cannot be reached is no error: the fetch is retried.
+    pub(in crate::consumer) fn refreshed(&mut self, topic: &Arc<str>, result: Result<()>) {
+        self.fetcher.refreshing.remove(topic);
+        let Err(error) = result else { return };
+        logging::debug!(%topic, %error, "metadata refresh failed; retrying");
+        let missing = match error {
+            Error::UnknownPartition { partition, .. } => Some(partition),
+            _ => None,
+        };
+        // One of a group's topics may be gone; the group continues with the others.
+        let mut is_reported = error.is_retriable() || (self.group.is_some() && missing.is_none());
+        let config = &self.client.cluster().config;
+        for (place, assigned) in &mut self.assigned {
+            if place.topic != *topic || missing.is_some_and(|missing| missing != place.partition) {
+                continue;
+            }
+            let failures = if error.is_retriable() { assigned.failures } else { u32::MAX };
+            assigned.not_before = Some(Instant::now() + config.backoff(failures));
+            if !std::mem::replace(&mut is_reported, true) {
+                self.errors.insert(place.clone(), error.clone().asking(|| fetch_from(place)));
+            }
+        }
+    }
+
+    /// Buffers what a broker returned.
+    pub(in crate::consumer) fn fetched(&mut self, fetched: Fetched) {
+        let Fetched { broker, connection, sent, asked, result } = fetched;
+        self.fetcher.busy.remove(&broker);
+        self.fetcher.connections.extend(connection.map(|connection| (broker, connection)));
+        for one in &asked {
+            if let Some(assigned) = self.assigned.get_mut(&one.place) {
+                assigned.in_flight.take_if(|offset| *offset == one.offset);
+            }
+        }
+        let parts = match result {
+            Ok(parts) => parts,
+            Err(error) => {
+                logging::warn!(broker = broker.0, %error, "fetch failed; retrying");
+                asked.iter().for_each(|one| self.try_later(&one.place));
+                if let Some(first) =
+                    asked.iter().find(|one| !error.is_retriable() && self.wants(one))
+                {
+                    let error = error.asking(|| fetch_from(&first.place).offset(first.offset));
+                    self.errors.insert(first.place.clone(), error);
+                }
+                return;
+            }
+        };
+        for part in parts {
+            let asked = &asked[part.index];
+            if !self.wants(asked) {
+                continue;
+            }
+            match (ErrorCode::try_from_code(part.code), part.cut_at) {
+                (None, None) => self.file(asked, part, broker, sent),
+                // A follower may lag behind what the leader has returned; the leader decides.
+                _ if asked.is_follower => self.try_later(&asked.place),
+                (Some(code), _) => self.refused(asked, code, broker),
+                (None, Some(end)) => self.cut(&asked.place, end),
+            }
+        }
+    }
+
+    /// Whether a request was for the next offset. One from before a seek was not.
+    fn wants(&self, asked: &Asked) -> bool {
+        let assigned = self.assigned.get(&asked.place);
+        assigned.is_some_and(|it| it.start == Start::At && it.next == asked.offset)
+    }
+
+    fn file(&mut self, asked: &Asked, part: Part, broker: BrokerId, sent: Instant) {
+        let place = &asked.place;
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        (assigned.failures, assigned.not_before) = (0, None);
+        assigned.readable_end = Some(part.readable_end);
+        if part.follower >= 0 && part.follower != broker.0 {
+            logging::debug!(%place, broker = part.follower, "switching to the preferred read replica");
+            assigned.follower = Some((BrokerId(part.follower), Instant::now() + FOLLOWER_TIME));
+        }
+        count(&*self.client.cluster().config.metrics, &part);
+        let mut progress = assigned.tracker.lock();
+        if !asked.topic_id.is_nil() {
+            (assigned.topic_id, assigned.is_id_refused) = (asked.topic_id, false);
+            progress.topic = Some((asked.topic_id, sent));
+        }
+        let mut batches = Vec::with_capacity(part.batches.len());
+        for batch in part.batches {
+            let offsets = assigned.next..batch.end_offset;
+            (assigned.next, assigned.last_epoch) = (offsets.end, batch.header.leader_epoch);
+            progress.fetched(offsets.clone(), assigned.last_epoch);
+            let is_tracked = self.is_tracking && !batch.is_control() && !batch.aborted;
+            if is_tracked {
+                progress.track(offsets.clone());
+            }
+            let tracker = is_tracked.then(|| assigned.tracker.clone());
+            batches.push(RecordBatch::new(place.clone(), offsets.start, batch, tracker));
+        }
+        drop(progress);
+        if let Some(reason) = part.corrupt {
+            let (topic, partition) = (place.topic.to_string(), place.partition);
+            let error = Error::Corrupt { topic, partition, offset: assigned.next, reason };
+            self.fail(place, error);
+        }
+        self.buffer(place, batches);
+    }
+
+    /// Continues where the log was truncated, if records after that were returned; others are fetched again.
+    fn cut(&mut self, place: &TopicPartition, end: i64) {
+        self.forget(place);
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        let offset = assigned.position;
+        if offset > end && self.config.offset_reset == OffsetReset::Error {
+            return self.fail(place, out_of_range(place, offset));
+        }
+        if offset > end {
+            logging::warn!(%place, offset, end, "log truncation detected: records already consumed are no longer in the log");
+        }
+        assigned.seek(offset.min(end));
+    }
+
+    fn refused(&mut self, asked: &Asked, code: ErrorCode, broker: BrokerId) {
+        let place = &asked.place;
+        let is_drained = self.is_drained(place);
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        let reset = match (code, self.config.offset_reset) {
+            // Kafka also says so of an epoch that it does not know, such as one committed on another cluster.
+            (ErrorCode::OffsetOutOfRange, _)
+                if assigned.readable_end.is_none() && assigned.last_epoch != NO_EPOCH =>
+            {
+                assigned.last_epoch = NO_EPOCH;
+                return;
+            }
+            (ErrorCode::OffsetOutOfRange, OffsetReset::Error) => {
+                return self.fail(place, out_of_range(place, asked.offset));
+            }
+            (ErrorCode::OffsetOutOfRange, _) if !is_drained => return self.try_later(place),
+            (ErrorCode::OffsetOutOfRange, OffsetReset::Earliest) => Position::Earliest,
+            (ErrorCode::OffsetOutOfRange, OffsetReset::Latest) => Position::Latest,
+            _ if code.is_retriable() => {
+                logging::debug!(%place, %code, "fetch failed; retrying");
+                assigned.is_id_refused |= !assigned.topic_id.is_nil()
+                    && matches!(code, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId);
+                return self.try_later(place);
+            }
+            _ => {
+                let error = Error::refused(fetch_from(place).offset(asked.offset), code);
+                let address = self.client.cluster().address(broker);
+                return self.fail(place, address.iter().fold(error, |error, at| error.at(at)));
+            }
+        };
+        logging::warn!(%place, offset = asked.offset, ?reset, "offset is out of range; resetting");
+        (assigned.start, assigned.wants_new) = (Start::LookUp(reset), false);
+    }
+
+    /// Starts at the beginning of a topic that was deleted and created again: all of its records are new. Without a group or a
+    /// reset policy, the application decides.
+    pub(super) fn recreated(&mut self, place: &TopicPartition) {
+        let Some(assigned) = self.assigned.get(place) else { return };
+        if !self.is_drained(place) {
+            return self.try_later(place);
+        }
+        let has_policy = self.is_subscribed() || self.config.offset_reset != OffsetReset::Error;
+        if !has_policy && assigned.position > 0 {
+            return self.fail(place, out_of_range(place, assigned.position));
+        }
+        logging::warn!(%place, "the topic was deleted and created again; reading from its beginning");
+        self.add(place.clone(), Assigned::new(Target::Position(Position::Earliest)));
+    }
+
+    /// Reports an error of a partition, and fetches it again later.
+    fn fail(&mut self, place: &TopicPartition, error: Error) {
+        self.try_later(place);
+        self.errors.insert(place.clone(), error);
+    }
+
+    fn try_later(&mut self, place: &TopicPartition) {
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        assigned.failures = assigned.failures.saturating_add(1);
+        assigned.follower = None;
+        let pause = self.client.cluster().config.backoff(assigned.failures);
+        assigned.not_before = Some(Instant::now() + pause);
+        self.fetcher.stale.insert(Arc::clone(&place.topic));
+    }
+
+    /// Continues at an offset that was looked up.
+    pub(in crate::consumer) fn found(
+        &mut self,
+        place: &TopicPartition,
+        at: Position,
+        result: Result<i64>,
+    ) {
+        let is_subscribed = self.is_subscribed();
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        if assigned.start != Start::LookingUp(at) {
+            return;
+        }
+        let error = match result {
+            Ok(offset) => return assigned.seek(offset),
+            Err(error) => error,
+        };
+        assigned.start = Start::LookUp(at);
+        let is_deleted =
+            matches!(error, Error::UnknownTopic { .. } | Error::UnknownPartition { .. });
+        if error.is_retriable() || (is_subscribed && is_deleted) {
+            self.try_later(place);
+        } else {
+            self.fail(place, error);
+        }
+    }
+}
+
+fn count(metrics: &dyn Metrics, part: &Part) {
+    if !part.batches.is_empty() {
+        let records = part.batches.iter().map(|batch| u64::try_from(batch.count()).unwrap_or(0));
+        metrics.count(Count::RecordsFetched, records.sum());
+        metrics.count(Count::BatchesFetched, part.batches.len() as u64);
+        let bytes = part.batches.iter().map(|batch| batch.bytes.len() as u64);
+        metrics.count(Count::BytesFetched, bytes.sum());
+    }
+}
+
+fn fetch_from(place: &TopicPartition) -> About {
+    About::of("fetch from", &place.topic, Some(place.partition))
+}
+
+fn out_of_range(place: &TopicPartition, offset: i64) -> Error {
+    Error::OffsetOutOfRange { topic: place.topic.to_string(), partition: place.partition, offset }
+}

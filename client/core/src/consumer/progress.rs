@@ -1,0 +1,207 @@
+//! What a commit needs to know of each assigned partition: unprocessed records, leader epochs and the topic id.
+//!
+//! Invariant: where records are tracked, each one is unprocessed from the moment it is buffered until it is marked. Offsets
+//! without a record, such as transaction markers and compacted records, never hold a commit back.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
+
+use uuid::Uuid;
+
+use super::NO_EPOCH;
+use crate::{Received, TopicPartition};
+
+/// Leader epochs that are remembered for a partition.
+const EPOCHS_MAX: usize = 64;
+/// Separate runs of unprocessed records at which a partition is no longer fetched.
+const RUNS_MAX: usize = 100_000;
+
+/// One assignment of one partition.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Disjoint runs of offsets, from start to end.
+    unprocessed: BTreeMap<i64, i64>,
+    /// The first offset that was fetched in each leader epoch, and the end of the last.
+    epochs: VecDeque<(i64, i32)>,
+    fetched_end: i64,
+    /// The id of the topic that the offsets belong to, and when its leader last accepted that id.
+    pub(super) topic: Option<(Uuid, Instant)>,
+}
+
+impl Progress {
+    /// Adds records, which follow all that are there.
+    pub(super) fn track(&mut self, offsets: Range<i64>) {
+        match self.unprocessed.last_entry() {
+            Some(mut last) if *last.get() == offsets.start => *last.get_mut() = offsets.end,
+            _ => drop(self.unprocessed.insert(offsets.start, offsets.end)),
+        }
+    }
+
+    /// Removes offsets, whether or not they are unprocessed.
+    pub(super) fn clear(&mut self, offsets: Range<i64>) {
+        while let Some((&start, &end)) = self.unprocessed.range(..offsets.end).next_back()
+            && end > offsets.start
+            && !offsets.is_empty()
+        {
+            if start < offsets.start {
+                self.unprocessed.insert(start, offsets.start);
+            } else {
+                self.unprocessed.remove(&start);
+            }
+            if end > offsets.end {
+                self.unprocessed.insert(offsets.end, end);
+            }
+        }
+    }
+
+    /// The offset to commit, if everything before `position` has been returned.
+    pub(super) fn committable(&self, position: i64) -> i64 {
+        self.unprocessed.keys().next().map_or(position, |first| position.min(*first))
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.unprocessed.len() >= RUNS_MAX
+    }
+
+    /// Notes the leader epoch of fetched records.
+    pub(super) fn fetched(&mut self, offsets: Range<i64>, epoch: i32) {
+        if offsets.start != self.fetched_end {
+            self.epochs.clear();
+        }
+        if self.epochs.back().is_none_or(|(_, last)| *last != epoch) {
+            self.epochs.drain(..self.epochs.len().saturating_sub(EPOCHS_MAX - 1));
+            self.epochs.push_back((offsets.start, epoch));
+        }
+        self.fetched_end = offsets.end;
+    }
+
+    /// The leader epoch of the record before `offset`, which a commit of `offset` carries (KIP-320).
+    pub(super) fn epoch_before(&self, offset: i64) -> i32 {
+        let found = self.epochs.iter().rev().find(|(start, _)| *start < offset);
+        found.filter(|_| offset <= self.fetched_end).map_or(NO_EPOCH, |(_, epoch)| *epoch)
+    }
+}
+
+/// A shared [`Progress`].
+#[derive(Debug, Clone, Default)]
+pub(super) struct Tracker(Arc<Mutex<Progress>>);
+
+impl Tracker {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.0.lock().expect("no code panics while it holds this lock")
+    }
+}
+
+/// Marks a consumer's records as processed, from any task and in any order: librdkafka's `store_offset`.
+///
+/// With [`CommitMode::Processed`](crate::CommitMode::Processed), each partition is committed up to its first record that is not
+/// marked. So mark every record, also those that you skip. Marks for a partition that is no longer assigned are ignored.
+///
+/// ```no_run
+/// # async fn handle(_: &jangbu_client::Received) {}
+/// # async fn example(client: jangbu_client::Client) -> jangbu_client::Result<()> {
+/// use jangbu_client::{CommitMode, ConsumerConfig, GroupConfig, Options};
+///
+/// let client = client.with_options(Options::default().with_commit_mode(CommitMode::Processed));
+/// let mut consumer = client.consumer(ConsumerConfig::default().with_group(GroupConfig::new("billing")));
+/// consumer.subscribe(&["orders"])?;
+/// let (received, store) = (consumer.next_record().await?, consumer.offset_store());
+/// tokio::spawn(async move {
+///     handle(&received).await;
+///     store.mark_processed(&received);
+/// });
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct OffsetStore(Arc<Mutex<HashMap<TopicPartition, Tracker>>>);
+
+impl OffsetStore {
+    pub(super) fn new() -> Self {
+        Self(Arc::default())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<TopicPartition, Tracker>> {
+        self.0.lock().expect("no code panics while it holds this lock")
+    }
+
+    pub(super) fn insert(&self, place: TopicPartition, tracker: Tracker) {
+        self.lock().insert(place, tracker);
+    }
+
+    /// Removes a partition, unless it has been assigned again.
+    pub(super) fn remove(&self, place: &TopicPartition, tracker: &Tracker) {
+        let mut all = self.lock();
+        if all.get(place).is_some_and(|known| Arc::ptr_eq(&known.0, &tracker.0)) {
+            all.remove(place);
+        }
+    }
+
+    pub(super) fn get(&self, place: &TopicPartition) -> Option<Tracker> {
+        self.lock().get(place).cloned()
+    }
+
+    /// Marks one record. Earlier ones still hold the commit back until they are marked.
+    pub fn mark_processed(&self, received: &Received) {
+        let place = TopicPartition::new(Arc::clone(&received.topic), received.partition);
+        self.mark_range_processed(&place, received.offset..received.offset.saturating_add(1));
+    }
+
+    /// Marks the records in a range of offsets, such as those of a [`RecordBatch`](crate::RecordBatch).
+    pub fn mark_range_processed(&self, partition: &TopicPartition, offsets: Range<i64>) {
+        if let Some(tracker) = self.lock().get(partition) {
+            tracker.lock().clear(offsets);
+        }
+    }
+
+    /// Marks every record before `offset`.
+    pub fn mark_processed_before(&self, partition: &TopicPartition, offset: i64) {
+        self.mark_range_processed(partition, i64::MIN..offset);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::collection::vec;
+    use proptest::prelude::proptest;
+
+    use super::{NO_EPOCH, Progress};
+
+    proptest! {
+        #[test]
+        fn the_commit_stops_at_the_first_unprocessed_record(
+            steps in vec((proptest::bool::ANY, 0..60_i64, 0..8_i64), 0..60)
+        ) {
+            let (mut progress, mut model, mut end) = (Progress::default(), BTreeSet::new(), 0);
+            for (is_new, at, count) in steps {
+                if is_new {
+                    let offsets = end + at % 2..end + at % 2 + count + 1;
+                    end = offsets.end;
+                    progress.track(offsets.clone());
+                    model.extend(offsets);
+                } else {
+                    progress.clear(at..at + count);
+                    model.retain(|offset| !(at..at + count).contains(offset));
+                }
+                assert_eq!(progress.committable(end), model.first().copied().unwrap_or(end));
+                let runs = progress.unprocessed.iter().flat_map(|(start, end)| *start..*end);
+                assert!(runs.eq(model.iter().copied()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_commit_has_the_epoch_of_the_record_before_it() {
+        let mut progress = Progress::default();
+        progress.fetched(10..15, 3);
+        progress.fetched(15..20, 5);
+        let epochs = [10, 11, 15, 16, 20, 21].map(|offset| progress.epoch_before(offset));
+        assert_eq!(epochs, [NO_EPOCH, 3, 3, 5, 5, NO_EPOCH]);
+        progress.fetched(40..45, 7);
+        assert_eq!(progress.epoch_before(30), NO_EPOCH, "a seek skipped it");
+    }
+}

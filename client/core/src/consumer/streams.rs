@@ -1,0 +1,243 @@
+//! A stream for each partition: a background task runs the consumer, and passes its batches on.
+//!
+//! Not here: one partition's stream (`streams/partition.rs`).
+
+mod partition;
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use futures_util::Stream;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+pub(super) use self::partition::Inlet;
+pub use self::partition::PartitionStream;
+use super::group::Ticket;
+use super::position::Target;
+use super::{Assigned, Consumer, OffsetStore, Start, TopicPartition};
+use crate::task::{self, Task};
+use crate::{CommitMode, Result, logging};
+
+/// New streams and errors that wait for the application.
+const NEW_MAX: usize = 64;
+/// The longest time between two looks at the streams. Also the pause after an error, or before a dropped stream is replaced.
+const TICK: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+enum Command {
+    Commit(oneshot::Sender<Result<Ticket>>),
+    Close,
+}
+
+/// Yields a [`PartitionStream`] for each partition that the consumer is assigned: librdkafka's `split_partition_queue`.
+///
+/// The consumer runs in the background. It leaves its group, and joins again, if a stream is not polled for
+/// `max.poll.interval.ms`. Dropping this ends all streams without a commit; prefer [`PartitionStreams::close`].
+///
+/// ```no_run
+/// # async fn handle(_: jangbu_client::Received) {}
+/// # async fn example(mut consumer: jangbu_client::Consumer) -> jangbu_client::Result<()> {
+/// consumer.subscribe(&["orders"])?;
+/// let mut streams = consumer.into_partition_streams();
+/// loop {
+///     let mut stream = streams.next_stream().await?;
+///     tokio::spawn(async move {
+///         while let Some(received) = stream.next_record().await? {
+///             handle(received).await;
+///         }
+///         jangbu_client::Result::Ok(())
+///     });
+/// }
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct PartitionStreams {
+    new: mpsc::Receiver<Result<PartitionStream>>,
+    commands: mpsc::Sender<Command>,
+    wake: Arc<Notify>,
+    store: OffsetStore,
+    driver: Task<()>,
+}
+
+impl Consumer {
+    /// Turns the consumer into one owned stream per partition, for one task each. Subscribe or assign first. It must be called
+    /// inside a Tokio runtime.
+    pub fn into_partition_streams(mut self) -> PartitionStreams {
+        // What is buffered has not been tracked.
+        self.assignment().iter().for_each(|place| self.forget(place));
+        (self.is_tracking, self.is_split) = (true, true);
+        let ((sender, new), (commands, received)) = (mpsc::channel(NEW_MAX), mpsc::channel(1));
+        let (wake, store) = (Arc::new(Notify::new()), self.offset_store());
+        let driver = Driver {
+            consumer: self,
+            new: sender,
+            wake: Arc::clone(&wake),
+            dropped: BTreeMap::new(),
+        };
+        PartitionStreams { new, commands, wake, store, driver: Task::spawn(driver.run(received)) }
+    }
+}
+
+impl PartitionStreams {
+    /// The stream of the next partition that is assigned. Cancellation-safe.
+    ///
+    /// # Errors
+    /// Those of the group, as from [`Consumer::poll`]. The consumer keeps trying. A partition's errors come from its stream.
+    pub async fn next_stream(&mut self) -> Result<PartitionStream> {
+        let next = std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context));
+        next.await.unwrap_or_else(|| Err(task::stopped()))
+    }
+
+    /// As [`Consumer::offset_store`].
+    pub fn offset_store(&self) -> OffsetStore {
+        self.store.clone()
+    }
+
+    /// Commits what the streams have processed.
+    ///
+    /// # Errors
+    /// Those of [`Consumer::commit`].
+    pub async fn commit(&self) -> Result<()> {
+        let (sender, started) = oneshot::channel();
+        self.commands.send(Command::Commit(sender)).await.map_err(|_| task::stopped())?;
+        started.await.map_err(|_| task::stopped())??.wait().await
+    }
+
+    /// Ends all streams, waits for their current records, and continues as [`Consumer::close`].
+    ///
+    /// # Errors
+    /// Those of [`Consumer::close`].
+    pub async fn close(self) -> Result<()> {
+        let Self { commands, driver, .. } = self;
+        let closing = async move {
+            let _ = commands.send(Command::Close).await;
+            driver.await
+        };
+        task::detached(closing).await?
+    }
+}
+
+impl Stream for PartitionStreams {
+    type Item = Result<PartitionStream>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let next = ready!(self.new.poll_recv(context));
+        self.wake.notify_one();
+        Poll::Ready(next)
+    }
+}
+
+struct Driver {
+    consumer: Consumer,
+    new: mpsc::Sender<Result<PartitionStream>>,
+    /// Notified when a stream has room, seeks or is dropped.
+    wake: Arc<Notify>,
+    /// When the streams of these partitions were dropped.
+    dropped: BTreeMap<TopicPartition, Instant>,
+}
+
+impl Driver {
+    async fn run(mut self, mut commands: mpsc::Receiver<Command>) -> Result<()> {
+        loop {
+            tokio::select! {
+                command = commands.recv() => match command {
+                    Some(Command::Commit(started)) => drop(started.send(self.consumer.start_commit())),
+                    Some(Command::Close) => return self.consumer.finish().await,
+                    None => return Ok(()),
+                },
+                () = self.turn() => {}
+            }
+        }
+    }
+
+    async fn turn(&mut self) {
+        let Err(error) = self.serve().await else { return };
+        logging::warn!(%error, "the consumer failed; retrying");
+        let _ = self.new.try_send(Err(error));
+        self.consumer.note_poll(Instant::now());
+        tokio::time::sleep(TICK).await;
+    }
+
+    async fn serve(&mut self) -> Result<()> {
+        self.consumer.catch_up().await?;
+        let now = Instant::now();
+        self.dispatch();
+        self.tend(now);
+        self.consumer.fetcher.wake();
+        let wake = self.consumer.drive(now).map_or(now + TICK, |wake| wake.min(now + TICK));
+        tokio::select! {
+            idled = self.consumer.idle(wake) => idled,
+            () = self.wake.notified() => Ok(()),
+        }
+    }
+
+    /// Passes buffered batches and errors on to the streams.
+    fn dispatch(&mut self) {
+        let consumer = &mut self.consumer;
+        while let Some(batch) = consumer.take_front() {
+            let place = batch.place.clone();
+            match consumer.assigned.get_mut(&place) {
+                Some(Assigned { inlet: Some(inlet), .. }) => inlet.push(batch),
+                Some(assigned) => {
+                    assigned.position = batch.from;
+                    consumer.forget(&place);
+                }
+                None => {}
+            }
+        }
+        for (place, error) in std::mem::take(&mut consumer.errors) {
+            if let Some(inlet) = consumer.assigned.get(&place).and_then(|it| it.inlet.as_ref()) {
+                inlet.fail(error);
+            }
+        }
+    }
+
+    /// Creates missing streams, applies seeks and drops, and tells the group whether the application is alive.
+    fn tend(&mut self, now: Instant) {
+        let consumer = &mut self.consumer;
+        self.dropped.retain(|_, at| now.duration_since(*at) < TICK);
+        let marks = consumer.client.options.commit_mode == CommitMode::Returned;
+        let (mut polled, mut seeks) = (now, Vec::new());
+        for (place, assigned) in &mut consumer.assigned {
+            if let Some(inlet) = &mut assigned.inlet {
+                let status = inlet.status(now);
+                polled = polled.min(status.polled);
+                if status.is_dropped || status.seek.is_some() {
+                    seeks.push((place.clone(), status));
+                }
+            } else if !self.dropped.contains_key(place)
+                && let Ok(permit) = self.new.try_reserve()
+            {
+                let (inlet, stream) = partition::new(place, &assigned.tracker, &self.wake, marks);
+                (assigned.inlet, assigned.paused) = (Some(inlet), false);
+                permit.send(Ok(stream));
+            }
+        }
+        consumer.note_poll(polled);
+        for (place, status) in seeks {
+            if let Some(target) = status.seek {
+                consumer.move_to(&place, target);
+            }
+            if status.is_dropped {
+                consumer.restart_stream(&place);
+                self.dropped.insert(place, now);
+            }
+        }
+    }
+}
+
+impl Consumer {
+    /// Rewinds a partition whose stream was dropped to its first unprocessed record.
+    fn restart_stream(&mut self, place: &TopicPartition) {
+        self.forget(place);
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        assigned.inlet = None;
+        let first = assigned.tracker.lock().committable(assigned.position);
+        if first < assigned.position && assigned.start == Start::At {
+            self.move_to(place, Target::Offset(first));
+        }
+    }
+}

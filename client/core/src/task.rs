@@ -1,0 +1,113 @@
+//! Work that continues when the future that started it is cancelled.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, ready};
+
+use futures_util::FutureExt;
+use futures_util::future::Shared;
+use tokio::sync::oneshot;
+use tokio::task::{JoinError, JoinHandle};
+use tracing::Instrument;
+
+use crate::{Error, Result};
+
+/// A spawned task that ends with its owner. Await it by reference, so that a later call can resume the wait.
+#[derive(Debug)]
+pub(crate) struct Task<T>(JoinHandle<Result<T>>);
+
+impl<T: Send + 'static> Task<T> {
+    pub(crate) fn spawn(work: impl Future<Output = Result<T>> + Send + 'static) -> Self {
+        Self(tokio::spawn(work.in_current_span()))
+    }
+}
+
+impl<T> Future for Task<T> {
+    type Output = Result<T>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
+        Poll::Ready(ready!(Pin::new(&mut self.0).poll(context)).map_err(ended)?)
+    }
+}
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Runs `work` to its end, even if the returned future is dropped.
+pub(crate) async fn detached<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T> {
+    tokio::spawn(work.in_current_span()).await.map_err(ended)
+}
+
+/// The error for a task that was cancelled. A panic continues in the caller.
+pub(crate) fn ended(error: JoinError) -> Error {
+    match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        Err(_) => stopped(),
+    }
+}
+
+pub(crate) fn stopped() -> Error {
+    Error::Invalid("a background task of the client stopped before it finished".into())
+}
+
+type Running<K, T> = HashMap<K, Shared<oneshot::Receiver<Result<T>>>>;
+
+/// Runs at most one task for each key. Concurrent callers share its result.
+#[derive(Debug)]
+pub(crate) struct SingleFlight<K, T>(Arc<Mutex<Running<K, T>>>);
+
+impl<K, T> Default for SingleFlight<K, T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K, T> SingleFlight<K, T>
+where
+    K: Clone + Eq + Hash + Send + 'static,
+    T: Clone + Send + Sync + 'static,
+{
+    fn lock(&self) -> MutexGuard<'_, Running<K, T>> {
+        self.0.lock().expect("no code panics while it holds this lock")
+    }
+
+    /// The result of the task for `key`. `work` is spawned unless one is running.
+    pub(crate) fn run<F>(&self, key: K, work: F) -> impl Future<Output = Result<T>> + use<K, T, F>
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        let mut running = self.lock();
+        let is_new = !running.contains_key(&key);
+        let result = running.entry(key.clone()).or_insert_with(|| result.shared()).clone();
+        drop(running);
+        if is_new {
+            let entry = Entry(Arc::clone(&self.0), key);
+            let work = async move {
+                let result = work.await;
+                drop(entry);
+                let _ = sender.send(result);
+            };
+            tokio::spawn(work.in_current_span());
+        }
+        result.map(|result| result.unwrap_or_else(|_| Err(stopped())))
+    }
+}
+
+/// Removes a key when its task ends, also if the runtime drops the task.
+struct Entry<K: Eq + Hash, T>(Arc<Mutex<Running<K, T>>>, K);
+
+impl<K: Eq + Hash, T> Drop for Entry<K, T> {
+    fn drop(&mut self) {
+        if let Ok(mut running) = self.0.lock() {
+            running.remove(&self.1);
+        }
+    }
+}
