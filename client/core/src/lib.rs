@@ -73,6 +73,8 @@ mod share;
 #[cfg(feature = "admin")]
 mod sizes;
 mod task;
+#[cfg(all(feature = "testing", unix))]
+pub mod testing;
 mod transaction;
 
 #[cfg(feature = "admin")]
