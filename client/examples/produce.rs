@@ -31,7 +31,7 @@ pub(crate) async fn run(brokers: &str, topic: &str) -> Result<u64> {
 
     // Many records under one lock, with one answer.
     let numbers: Vec<Record> =
-        (0..1000).map(|number| Record::new(None::<&str>, number.to_string())).collect();
+        (0..1000).map(|number| Record::from_value(number.to_string())).collect();
     for part in producer.send_batch(topic, None, &numbers).await?.await? {
         println!(
             "{} records: partition {}, first offset {:?}",

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_protocol::messages::{InitProducerIdRequest, OffsetCommitRequest, ProduceRequest};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, InitProducerIdRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest,
+};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
@@ -140,4 +142,58 @@ async fn a_lagging_broker_does_not_overrule_the_deletion_of_a_topic() {
     client.delete_topic("t").await.unwrap();
     let error = client.topic("t").await.unwrap_err();
     assert!(matches!(error, Error::UnknownTopic { .. }), "{error}");
+}
+
+/// Waits until `mock` has received two more Metadata requests.
+async fn probed(mock: &Mock) {
+    let count = mock.count::<MetadataRequest>();
+    let waiting = async {
+        while mock.count::<MetadataRequest>() < count + 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect("another broker is asked who leads");
+}
+
+async fn overdue_produce(is_idempotent: bool) {
+    let [slow, other] = Mock::cluster().await;
+    slow.state().holds_produce = true;
+    let config = Config::for_brokers(&slow.address()).with_request_timeout(HOUR);
+    let client = Client::connect(config).await.unwrap();
+    let producer = client.producer(ProducerConfig::default().with_idempotent(is_idempotent));
+    let delivery = send(&producer).await;
+    probed(&other).await;
+    let received = (slow.count::<ProduceRequest>(), slow.count::<ApiVersionsRequest>());
+    assert_eq!(received, (1, 2), "a broker that still leads gets no retry and no new connection");
+    other.state().leader = 1;
+    if is_idempotent {
+        timeout(PATIENCE, delivery).await.unwrap().unwrap();
+    } else {
+        probed(&other).await;
+    }
+    assert_eq!(other.count::<ProduceRequest>(), usize::from(is_idempotent));
+}
+
+#[tokio::test]
+async fn an_overdue_batch_is_resent_only_to_a_new_leader_and_only_if_it_is_idempotent() {
+    tokio::join!(overdue_produce(true), overdue_produce(false));
+}
+
+#[tokio::test]
+async fn a_producer_whose_response_is_held_blocks_no_other_handle() {
+    let [mock] = Mock::cluster().await;
+    mock.state().holds_produce = true;
+    let config = Config::for_brokers(&mock.address()).with_request_timeout(HOUR);
+    let client = Client::connect(config).await.unwrap();
+    let blocked = client.producer(ProducerConfig::default());
+    drop(send(&blocked).await);
+    while mock.count::<ProduceRequest>() == 0 {
+        tokio::task::yield_now().await;
+    }
+    mock.state().holds_produce = false;
+    let others = async {
+        send(&client.producer(ProducerConfig::default())).await.await.unwrap();
+        client.offset("t", 0, Position::Latest).await.unwrap();
+    };
+    timeout(PATIENCE, others).await.unwrap();
 }

@@ -38,8 +38,12 @@ pub(crate) const OFFSET: i64 = 42;
 /// What a broker believes, and what it has received.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The ports of brokers 0, 1 and so on. Broker 0 is the controller and leads every partition.
+    /// The ports of brokers 0, 1 and so on. Broker 0 is the controller.
     pub(crate) brokers: Vec<u16>,
+    /// The leader of every partition.
+    pub(crate) leader: i32,
+    /// It reads Produce requests and never responds.
+    pub(crate) holds_produce: bool,
     /// Partition counts by topic.
     pub(crate) topics: BTreeMap<&'static str, i32>,
     /// The next Metadata requests in which no topic is known.
@@ -79,7 +83,14 @@ impl Mock {
 
     async fn start() -> Self {
         let mock = |port| Self { port, state: Arc::default() };
-        listen(mock, |mock, asked| async move { Some(mock.state().respond(&asked)) }).await
+        let respond = |mock: Self, asked: Asked| async move {
+            let response = mock.state().respond(&asked);
+            if asked.header.request_api_key == ProduceRequest::KEY && mock.state().holds_produce {
+                std::future::pending::<()>().await;
+            }
+            Some(response)
+        };
+        listen(mock, respond).await
     }
 
     pub(crate) fn address(&self) -> String {
@@ -169,7 +180,11 @@ impl State {
         };
         let topic = |name: &str| {
             let topic = MetadataResponseTopic::default().with_name(Some(topic_name(name)));
-            let partition = |at| MetadataResponsePartition::default().with_partition_index(at);
+            let partition = |at| {
+                MetadataResponsePartition::default()
+                    .with_partition_index(at)
+                    .with_leader_id(self.leader.into())
+            };
             match self.topics.get(name).filter(|_| !is_lapse) {
                 Some(count) => topic
                     .with_topic_id(Uuid::from_u128(1))

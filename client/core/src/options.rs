@@ -65,7 +65,7 @@ impl Default for Options {
 
 impl Options {
     /// The hash that maps a key to a partition: librdkafka's `partitioner`. Default: [`Partitioner::Murmur2`], as in the Java
-    /// client. librdkafka's default is [`Partitioner::Crc32`].
+    /// client. librdkafka's default is [`Partitioner::Crc32`], with which an empty key counts as none.
     #[must_use]
     pub fn with_partitioner(mut self, partitioner: Partitioner) -> Self {
         self.partitioner = partitioner;

@@ -9,7 +9,8 @@ use jangbu_wire::partitioner::Partitioner as Wire;
 
 use crate::Error;
 
-/// How a producer maps a key to a partition. See [`KeyQuery::partitioner`](crate::KeyQuery::partitioner).
+/// How a producer maps a key to a partition. See [`Options::with_partitioner`](crate::Options::with_partitioner) and
+/// [`KeyQuery::partitioner`](crate::KeyQuery::partitioner).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Partitioner {

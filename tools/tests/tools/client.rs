@@ -5,17 +5,22 @@
 //! Every test has topics and groups of its own, so that a broker can be used again.
 
 mod admin;
+mod cancellation;
 mod consume;
 mod consumer_groups;
 mod examples;
+mod failover;
 mod fixture;
 mod groups;
+mod processing;
 mod produce;
 mod share;
 mod telemetry;
+mod testing;
+mod topics;
 mod transactional_producer;
 mod transactions;
 
-use fixture::{acknowledged, number, numbers, reader, seek_to_end};
+use fixture::{acknowledged, committed, fill, number, numbers, read, reader, seek_to_end};
 
 use crate::harness::{Broker, PATIENCE};

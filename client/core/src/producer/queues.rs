@@ -142,7 +142,9 @@ impl Queues {
         // Where the record before went, if the next one is to follow it.
         let mut same = None;
         for record in records {
-            let key = record.key.as_deref().filter(|_| partition.is_none());
+            // librdkafka's default partitioner spreads empty keys like missing ones.
+            let is_hashed = |key: &&[u8]| !key.is_empty() || self.partitioner != Partitioner::Crc32;
+            let key = record.key.as_deref().filter(|key| partition.is_none() && is_hashed(key));
             let bytes_max = encoded_bytes_max(record);
             let mut index = match same.filter(|_| key.is_none()) {
                 Some(index) => index,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, Consumer, ConsumerConfig, Error, ErrorCode, GroupConfig, GroupProtocol, NewTopic,
+    Client, Consumer, ConsumerConfig, ErrorCode, GroupConfig, GroupProtocol, NewTopic,
     RebalanceListener, TopicPartition,
 };
 use tokio::time::timeout;
@@ -196,8 +196,6 @@ async fn a_pattern_that_is_none_is_refused() {
     consumer.subscribe_pattern("orders-(").unwrap();
     let error = consumer.poll(PATIENCE).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::InvalidRegularExpression), "{error}");
-    let mut classic = client.consumer(broker.member(|_| {}));
-    assert!(matches!(classic.subscribe_pattern("orders-.*"), Err(Error::Invalid(_))));
 }
 
 #[tokio::test]

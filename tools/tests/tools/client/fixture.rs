@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jangbu_client::{
     BatchDelivery, Client, Config, Consumer, ConsumerConfig, GroupConfig, Isolation, NewTopic,
-    OffsetReset, Position, Record,
+    OffsetReset, Position, ProducerConfig, Record,
 };
 
 use crate::harness::{Broker, PATIENCE};
@@ -17,9 +17,18 @@ impl Broker {
     /// A client, and a topic with so many partitions that can be written to: Kafka names a leader before it leads, and drops
     /// without a word what `acks=0` sends it until then.
     pub(super) async fn with_topic(&self, partitions: i32) -> (Client, String) {
+        self.create(self.name.clone(), partitions).await
+    }
+
+    /// The same for a further topic of the test.
+    pub(super) async fn with_named_topic(&self, suffix: &str, partitions: i32) -> (Client, String) {
+        self.create(format!("{}-{suffix}", self.name), partitions).await
+    }
+
+    async fn create(&self, name: String, partitions: i32) -> (Client, String) {
         let client = self.client().await;
         let new = NewTopic {
-            name: self.name.clone(),
+            name: name.clone(),
             partitions: Some(partitions),
             // Some tests write records that are old by their timestamps.
             configs: vec![("retention.ms".to_owned(), "-1".to_owned())],
@@ -27,9 +36,9 @@ impl Broker {
         };
         client.create_topic(&new).await.unwrap();
         for partition in 0..partitions {
-            client.offset(&self.name, partition, Position::Latest).await.unwrap();
+            client.offset(&name, partition, Position::Latest).await.unwrap();
         }
-        (client, self.name.clone())
+        (client, name)
     }
 
     /// A member of this test's group, which begins at the beginning.
@@ -76,4 +85,31 @@ pub(super) fn reader(client: &Client, topic: &str, isolation: Isolation) -> Cons
     let mut consumer = client.consumer(ConsumerConfig::default().with_isolation(isolation));
     consumer.assign(topic, 0, 0);
     consumer
+}
+
+/// Writes numbers to a partition.
+pub(super) async fn fill(
+    client: &Client,
+    topic: &str,
+    partition: i32,
+    range: std::ops::Range<u32>,
+) {
+    let producer = client.producer(ProducerConfig::default());
+    acknowledged(producer.send_batch(topic, Some(partition), &numbers(range)).await.unwrap()).await;
+}
+
+/// Polls until at least `count` numbers have come.
+pub(super) async fn read(consumer: &mut Consumer, count: usize) -> Vec<u32> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        let records = consumer.poll(PATIENCE).await.unwrap();
+        assert!(!records.is_empty(), "only {} of {count} records have come", all.len());
+        all.extend(records.iter().map(|received| number(&received.record)));
+    }
+    all
+}
+
+/// The sum of a group's committed offsets.
+pub(super) async fn committed(client: &Client, group: &str) -> i64 {
+    client.committed(group).await.unwrap().values().map(|committed| committed.offset).sum()
 }

@@ -182,3 +182,32 @@ async fn old_brokers_are_asked_for_no_more_than_they_know() {
         assert_eq!(broker.noted(&["offsets", "leave"]), [&*offsets, "leave of member"]);
     }
 }
+
+#[tokio::test]
+async fn leader_epochs_pass_from_commits_to_fetches_and_back() {
+    let broker = Broker::start(Rules::of(&["t"])).await;
+    let consumer = reader(&broker, Assignor::Range).await;
+    let place = TopicPartition::new("t", 0);
+    let assigned = &consumer.assigned[&place];
+    assert_eq!((assigned.next, assigned.last_epoch), (5, 3));
+    assigned.tracker.lock().fetched(5..9, 4);
+    for offset in [5, 9, 10] {
+        consumer.committer().unwrap().commit(&[(place.clone(), offset)].into()).await.unwrap();
+    }
+    assert_eq!(broker.noted(&["epoch"]), ["epoch 3", "epoch 4", "epoch -1"]);
+}
+
+#[tokio::test]
+async fn a_member_that_has_joined_again_does_not_commit_the_partitions_that_it_lost() {
+    let broker = Broker::start(Rules::of(&["t", "u"])).await;
+    let mut consumer = reader(&broker, Assignor::CooperativeSticky).await;
+    broker.tell(|rules| (rules.forgets, rules.rebalances) = (true, true));
+    poll_until(&mut consumer, |_| !broker.noted(&["lost"]).is_empty()).await;
+    consumer.subscribe(&["u"]).unwrap();
+    poll_until(&mut consumer, |consumer| reads(consumer, "u")).await;
+    let offsets = ["t", "u"].map(|topic| (TopicPartition::new(topic, 0), 7));
+    let error = consumer.committer().unwrap().commit(&offsets.into()).await.unwrap_err();
+    assert_eq!(error.topic(), Some("t"));
+    let commits = broker.noted(&["commit"]);
+    assert!(matches!(&commits[..], [only] if only.starts_with("commit of u-0")), "{commits:?}");
+}

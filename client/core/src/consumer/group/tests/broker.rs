@@ -231,6 +231,7 @@ impl Broker {
                 let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
                 let offset = partition.committed_offset;
                 self.note(format!("commit of {place} at {offset} in generation {generation}"));
+                self.note(format!("epoch {}", partition.committed_leader_epoch));
             }
         }
         OffsetCommitResponse::default()
@@ -244,6 +245,7 @@ impl Broker {
             OffsetFetchResponsePartition::default()
                 .with_partition_index(*number)
                 .with_committed_offset(offset)
+                .with_committed_leader_epoch(3)
         };
         let topics = request.topics.iter().flatten().map(|topic| {
             OffsetFetchResponseTopic::default()
