@@ -10,6 +10,7 @@
 //! | `tls` | `Security::with_tls`, with certificates and unencrypted keys in PEM or DER |
 //! | `keystore` | `tls`, PKCS#12 and encrypted keys |
 //! | `sasl` | `Security::with_sasl`: PLAIN, SCRAM and OAUTHBEARER |
+//! | `oauth` | `tls`, `sasl` and `Sasl::oauth_client_credentials` |
 //! | `share` | `ShareConsumer` |
 //! | `key-lookup` | `Client::get`, `look_up` and `search` |
 //! | `admin` | Admin calls other than listing, creating and deleting a topic. Users also need `sasl`, and share offsets `share` |
@@ -48,6 +49,8 @@ mod faults;
 mod frame;
 #[cfg(feature = "health")]
 mod health;
+#[cfg(any(feature = "oauth", feature = "schema"))]
+mod http;
 #[doc(hidden)]
 pub mod in_process;
 #[cfg(feature = "key-lookup")]
@@ -140,6 +143,8 @@ pub use security::Sasl;
 pub use security::Security;
 #[cfg(feature = "tls")]
 pub use security::TlsConfig;
+#[cfg(feature = "oauth")]
+pub use security::{OAuthClientAuthentication, OAuthConfig};
 #[cfg(feature = "share")]
 pub use share::{Acknowledgement, Acquired, CommitReport, ShareConfig, ShareConsumer, Unconfirmed};
 #[cfg(feature = "admin")]

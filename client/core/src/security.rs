@@ -4,6 +4,8 @@
 //!
 //! Not here: the exchanges on a connection (`connection/tls.rs`, `connection/login.rs`).
 
+#[cfg(feature = "oauth")]
+pub(crate) mod oauth;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;
 #[cfg(feature = "sasl")]
@@ -14,6 +16,8 @@ pub(crate) mod tls;
 use std::fmt;
 use std::sync::Arc;
 
+#[cfg(feature = "oauth")]
+pub use oauth::{OAuthClientAuthentication, OAuthConfig};
 #[cfg(feature = "sasl")]
 pub use sasl::Sasl;
 #[cfg(feature = "tls")]
@@ -78,7 +82,7 @@ impl Security {
     /// The SASL credentials as the value of an HTTP `Authorization` header: `Basic` for a password, `Bearer` for a token.
     ///
     /// # Errors
-    /// [`crate::Error::Invalid`] if the token callback fails, or the user name contains a colon.
+    /// [`crate::Error::Invalid`] if no token can be obtained, or the user name contains a colon.
     #[cfg(feature = "sasl")]
     pub async fn http_authorization(&self) -> crate::Result<Option<String>> {
         match &self.sasl {

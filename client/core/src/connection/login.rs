@@ -12,7 +12,7 @@ use super::Connection;
 use super::refusal::{authentication_failed, mechanisms, printable};
 use super::writer::Writer;
 use crate::config::LONGEST;
-use crate::security::sasl::{Mechanism, Password, Tokens};
+use crate::security::sasl::{Mechanism, Password, TokenError, Tokens};
 use crate::security::scram::{Exchange, Hash};
 use crate::{Error, ErrorCode, Result, Sasl};
 
@@ -109,11 +109,21 @@ impl Session {
         challenge.verify(hash, &salted, &last).map_err(|reason| self.failed(reason))
     }
 
-    /// RFC 7628. A rejection comes as a challenge, which the client must acknowledge.
     async fn oauth_bearer(&mut self, writer: &mut Writer, tokens: &Tokens) -> Result<()> {
-        let token =
-            tokens.get().await.map_err(|reason| Error::unreachable(&self.broker, reason))?;
-        let message = format!("n,,\x01auth=Bearer {}\x01\x01", token.as_str());
+        let token = tokens.get().await.map_err(|error| match error {
+            TokenError::Unavailable(reason) => Error::unreachable(&self.broker, reason),
+            TokenError::Rejected(reason) => self.failed(reason),
+            TokenError::Tls(reason) => Error::tls(&self.broker, reason),
+        })?;
+        let outcome = self.present(writer, tokens.initial_response(&token)).await;
+        if matches!(outcome, Err(Error::Broker { .. })) {
+            tokens.report_rejected(&token);
+        }
+        outcome
+    }
+
+    /// RFC 7628. A rejection comes as a challenge, which the client must acknowledge.
+    async fn present(&mut self, writer: &mut Writer, message: String) -> Result<()> {
         let challenge = self.authenticate(writer, message).await?;
         if challenge.is_empty() {
             return Ok(());

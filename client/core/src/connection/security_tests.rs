@@ -21,6 +21,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Connection;
 use crate::frame::Frames;
+use crate::security::oauth::mock::Provider;
 use crate::{Client, Config, Error, Result, Sasl, Security, SecurityFailure, TlsConfig};
 
 const METADATA: i16 = 3;
@@ -193,6 +194,29 @@ async fn a_failed_token_callback_is_retriable() {
     let sasl = Sasl::oauth_bearer(|| ready(Err::<String, _>("issuer is down")));
     let error = connect(&address, login(sasl)).await.unwrap_err();
     assert!(error.is_retriable() && error.to_string().contains("issuer is down"), "{error}");
+}
+
+#[tokio::test]
+async fn a_login_sends_the_providers_token_and_the_extensions() {
+    let provider = Provider::start(|_| (200, r#"{"access_token":"good"}"#.into())).await;
+    let sasl = provider.sasl().with_extension("logicalCluster", "lkc-1").unwrap();
+    let broker = Broker { requires_login: true, ..Broker::default() };
+    connect(&broker.start().await, login(sasl)).await.unwrap();
+    let expected = "n,,\x01auth=Bearer good\x01logicalCluster=lkc-1\x01\x01";
+    assert!(contains(&broker.received(AUTHENTICATE)[0], expected));
+}
+
+#[tokio::test]
+async fn a_providers_rejection_is_final_and_its_outage_is_retriable() {
+    let address = Broker::default().start().await;
+    let provider = Provider::start(|_| (401, r#"{"error":"invalid_client"}"#.into())).await;
+    let outcome = connect(&address, login(provider.sasl())).await;
+    assert_rejected(outcome, SecurityFailure::Authentication, "invalid_client");
+    assert_eq!(provider.requests().len(), 1);
+
+    let provider = Provider::start(|_| (503, String::new())).await;
+    let error = connect(&address, login(provider.sasl())).await.unwrap_err();
+    assert!(error.is_retriable() && error.to_string().contains("HTTP 503"), "{error}");
 }
 
 #[tokio::test]

@@ -14,21 +14,16 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, StatusCode};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::endpoint::{self, Endpoint};
 use super::{Error, RegistryConfig, Result};
-use crate::config::LONGEST;
-use crate::{Security, TlsConfig, logging};
+use crate::{Security, TlsConfig, http, logging};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ACCEPTED: &str = "application/vnd.schemaregistry.v1+json, application/json";
@@ -37,7 +32,7 @@ const MESSAGE_CHARS_MAX: usize = 16_384;
 
 #[derive(Debug)]
 pub(super) struct Http {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: http::Client,
     endpoints: Vec<Endpoint>,
     /// The index of the endpoint that is tried first.
     preferred: AtomicUsize,
@@ -50,14 +45,7 @@ pub(super) struct Http {
 impl Http {
     pub(super) fn new(config: RegistryConfig, security: Security) -> Result<Self> {
         let endpoints = endpoint::parse_list(&config.urls)?;
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(config.connect_timeout.min(LONGEST)));
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(&endpoints, &security)?);
-        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
-        let client =
-            Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
+        let client = http::client(tls(&endpoints, &security)?, config.connect_timeout, usize::MAX);
         let (preferred, has_responded) = Default::default();
         Ok(Self { client, endpoints, preferred, has_responded, config, security })
     }
@@ -130,7 +118,7 @@ impl Http {
             .method(method)
             .uri(format!("{url}{path}"))
             .header(ACCEPT, ACCEPTED)
-            .header(USER_AGENT, concat!("jangbu-client/", env!("CARGO_PKG_VERSION")));
+            .header(USER_AGENT, http::AGENT);
         if body.is_some() {
             request = request.header(CONTENT_TYPE, MEDIA_TYPE);
         }
@@ -183,9 +171,9 @@ impl Http {
             self.client.request(request).await.map_err(|error| unreachable(url, &error))?;
         self.has_responded.store(true, Ordering::Relaxed);
         let (status, limit) = (response.status(), self.config.response_bytes_max);
-        match Limited::new(response.into_body(), limit).collect().await {
-            Ok(body) => Ok((status, body.to_bytes())),
-            Err(error) if error.is::<LengthLimitError>() => Err(Error::BadResponse {
+        match http::read_body(response.into_body(), limit).await {
+            Ok(Some(body)) => Ok((status, body)),
+            Ok(None) => Err(Error::BadResponse {
                 url: url.to_owned(),
                 reason: format!("the body has more than {limit} bytes"),
             }),
@@ -204,21 +192,12 @@ fn tls(endpoints: &[Endpoint], security: &Security) -> Result<rustls::ClientConf
             .load()
             .map_err(|error| Error::InvalidArgument(error.to_string()));
     }
-    let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let builder = rustls::ClientConfig::builder_with_provider(provider.into())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| Error::InvalidArgument(format!("cannot set up TLS: {error}")))?;
-    Ok(builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth())
+    http::without_roots().map_err(Error::InvalidArgument)
 }
 
-fn unreachable(url: &str, mut error: &(dyn std::error::Error + 'static)) -> Error {
-    if let Some(reason) = crate::security::tls::rejection(error) {
-        return Error::Unreachable { url: url.to_owned(), reason };
-    }
-    while let Some(cause) = error.source() {
-        error = cause;
-    }
-    Error::Unreachable { url: url.to_owned(), reason: error.to_string() }
+fn unreachable(url: &str, error: &(dyn std::error::Error + 'static)) -> Error {
+    let reason = crate::security::tls::rejection(error).unwrap_or_else(|| http::root_cause(error));
+    Error::Unreachable { url: url.to_owned(), reason }
 }
 
 /// The error for a response that is not a success. Proxies and other servers send bodies of their own.

@@ -1,5 +1,6 @@
 //! SASL credentials: a user and a password, or a source of bearer tokens.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -10,9 +11,10 @@ use futures_util::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use super::scram::Hash;
+use crate::Error;
 
 /// Below Kafka's limit of 512 KiB for a frame before authentication.
-const TOKEN_BYTES_MAX: usize = 256 << 10;
+pub(super) const TOKEN_BYTES_MAX: usize = 256 << 10;
 
 /// A SASL mechanism and its credentials. Clones share them.
 #[derive(Clone)]
@@ -41,7 +43,32 @@ struct Salted {
 type Callback = dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync;
 
 #[derive(Clone)]
-pub(crate) struct Tokens(Arc<Callback>);
+pub(crate) struct Tokens {
+    source: TokenSource,
+    extensions: BTreeMap<String, String>,
+}
+
+#[derive(Clone)]
+enum TokenSource {
+    Callback(Arc<Callback>),
+    #[cfg(feature = "oauth")]
+    Provider(Arc<super::oauth::Cache>),
+}
+
+/// Why there is no token: one variant per error that a login reports.
+#[derive(Debug, Clone, thiserror::Error)]
+#[cfg_attr(not(feature = "oauth"), allow(dead_code, reason = "only a provider rejects a client"))]
+pub(crate) enum TokenError {
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The provider refuses the credentials or the request.
+    #[error("{0}")]
+    Rejected(String),
+    /// The provider and the client do not accept each other's certificates.
+    #[error("{0}")]
+    Tls(String),
+}
 
 impl Sasl {
     /// `PLAIN`, which sends the password itself: use it with TLS.
@@ -77,7 +104,63 @@ impl Sasl {
             let token = token();
             Box::pin(async move { token.await.map_err(|error| format!("{error:#}")) })
         };
-        Self(Mechanism::OAuthBearer(Tokens(Arc::new(callback))))
+        Self::bearer(TokenSource::Callback(Arc::new(callback)))
+    }
+
+    /// `OAUTHBEARER` with tokens from an OAuth 2.0 provider (the client credentials grant). Use it with TLS.
+    ///
+    /// The first login requests a token, which all connections and all clones of this value share. A login replaces it after
+    /// 75 % of its lifetime; if that fails, it is used until it expires.
+    ///
+    /// Without a valid token, a login fails with [`SecurityFailure::Authentication`](crate::SecurityFailure) if the provider
+    /// rejects the request, with `SecurityFailure::Tls` if its certificate is not trusted, and otherwise with a retriable error.
+    ///
+    /// ```no_run
+    /// use jangbu_client::{OAuthConfig, Sasl};
+    ///
+    /// # fn example(secret: String) -> jangbu_client::Result<()> {
+    /// let provider = OAuthConfig::new("https://login.example/token", "billing", secret).with_scope("kafka");
+    /// let sasl = Sasl::oauth_client_credentials(provider)?.with_extension("logicalCluster", "lkc-123")?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the URL, the credentials or the TLS settings are unusable. No request is sent yet.
+    #[cfg(feature = "oauth")]
+    pub fn oauth_client_credentials(config: super::OAuthConfig) -> crate::Result<Self> {
+        let cache = super::oauth::Cache::new(&config).map_err(Error::Invalid)?;
+        Ok(Self::bearer(TokenSource::Provider(Arc::new(cache))))
+    }
+
+    fn bearer(source: TokenSource) -> Self {
+        Self(Mechanism::OAuthBearer(Tokens { source, extensions: BTreeMap::new() }))
+    }
+
+    /// Adds a SASL extension (KIP-342) to each `OAUTHBEARER` login, such as Confluent Cloud's `logicalCluster` and
+    /// `identityPoolId`. It replaces an extension of the same name.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for another mechanism, a name that is `auth` or not ASCII letters, or a value that is not printable
+    /// ASCII (RFC 7628, section 3.1).
+    pub fn with_extension(
+        mut self,
+        name: impl Into<String>,
+        value: impl Into<String>,
+    ) -> crate::Result<Self> {
+        let (name, value) = (name.into(), value.into());
+        let invalid = |reason: &str| Err(Error::Invalid(reason.to_owned()));
+        let Mechanism::OAuthBearer(tokens) = &mut self.0 else {
+            return invalid("SASL extensions are supported only with OAUTHBEARER");
+        };
+        if name.is_empty() || name == "auth" || !name.bytes().all(|it| it.is_ascii_alphabetic()) {
+            return invalid("the name of a SASL extension must be ASCII letters, and not `auth`");
+        }
+        if value.is_empty() || !value.bytes().all(|it| it.is_ascii_graphic() || it == b' ') {
+            return invalid("the value of a SASL extension must be printable ASCII, and not empty");
+        }
+        tokens.extensions.insert(name, value);
+        Ok(self)
     }
 
     /// The mechanism's name in the protocol.
@@ -107,7 +190,8 @@ impl Sasl {
                 Ok(format!("Basic {}", STANDARD.encode(pair.as_bytes())))
             }
             Mechanism::OAuthBearer(tokens) => {
-                Ok(format!("Bearer {}", tokens.get().await?.as_str()))
+                let token = tokens.get().await.map_err(|error| error.to_string())?;
+                Ok(format!("Bearer {}", token.as_str()))
             }
         }
     }
@@ -149,20 +233,48 @@ impl Password {
 }
 
 impl Tokens {
-    /// A token without surrounding white space, which cannot break out of a SASL message or an HTTP header.
-    pub(crate) async fn get(&self) -> Result<Zeroizing<String>, String> {
-        let token = (self.0)().await.map_err(|error| format!("cannot obtain a token: {error}"))?;
-        let token = Zeroizing::new(token);
-        let token = token.trim();
-        let is_printable = token.bytes().all(|byte| byte.is_ascii_graphic());
-        if !is_printable || !(1..=TOKEN_BYTES_MAX).contains(&token.len()) {
-            let kib = TOKEN_BYTES_MAX >> 10;
-            return Err(format!(
-                "a token must be one word of printable ASCII, of at most {kib} KiB"
-            ));
+    pub(crate) async fn get(&self) -> Result<Zeroizing<String>, TokenError> {
+        match &self.source {
+            TokenSource::Callback(callback) => {
+                let token =
+                    callback().await.map_err(|error| format!("cannot obtain a token: {error}"));
+                token
+                    .and_then(|token| checked_token(&Zeroizing::new(token)))
+                    .map_err(TokenError::Unavailable)
+            }
+            #[cfg(feature = "oauth")]
+            TokenSource::Provider(cache) => cache.get().await,
         }
-        Ok(Zeroizing::new(token.to_owned()))
     }
+
+    /// The client's first message (RFC 7628, section 3.1).
+    pub(crate) fn initial_response(&self, token: &str) -> String {
+        let mut message = format!("n,,\x01auth=Bearer {token}\x01");
+        for (name, value) in &self.extensions {
+            message.extend([name, "=", value, "\x01"]);
+        }
+        message + "\x01"
+    }
+
+    /// Notes that a broker rejected `token`, so that a cached one is replaced early.
+    #[cfg_attr(not(feature = "oauth"), expect(unused_variables, reason = "there is no cache"))]
+    pub(crate) fn report_rejected(&self, token: &str) {
+        #[cfg(feature = "oauth")]
+        if let TokenSource::Provider(cache) = &self.source {
+            cache.report_rejected(token);
+        }
+    }
+}
+
+/// A token without surrounding white space, which cannot break out of a SASL message or an HTTP header.
+pub(super) fn checked_token(token: &str) -> Result<Zeroizing<String>, String> {
+    let token = token.trim();
+    let is_printable = token.bytes().all(|byte| byte.is_ascii_graphic());
+    if !is_printable || !(1..=TOKEN_BYTES_MAX).contains(&token.len()) {
+        let kib = TOKEN_BYTES_MAX >> 10;
+        return Err(format!("a token must be one word of printable ASCII, of at most {kib} KiB"));
+    }
+    Ok(Zeroizing::new(token.to_owned()))
 }
 
 #[cfg(test)]
@@ -184,6 +296,16 @@ mod tests {
             let shown = format!("{:?}", Security::default().with_sasl(sasl.clone()));
             assert!(shown.contains(sasl.mechanism()) && !shown.contains("hunter2"), "{shown}");
         }
+    }
+
+    #[test]
+    fn an_extension_cannot_change_the_rest_of_the_message() {
+        for (name, value) in
+            [("auth", "x"), ("", "x"), ("a=b", "x"), ("a", ""), ("a", "x\x01auth=y")]
+        {
+            assert!(token("t").with_extension(name, value).is_err(), "{name}={value}");
+        }
+        assert!(Sasl::plain("a", "b").with_extension("a", "b").is_err());
     }
 
     #[tokio::test]

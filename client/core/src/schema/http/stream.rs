@@ -47,8 +47,8 @@ impl HttpPorts {
     ) -> Result<Streamed> {
         let endpoint = &self.0.endpoints[index % self.0.endpoints.len()];
         let url = endpoint.url.clone();
-        let mut request = Request::get(format!("{url}{path}"))
-            .header(USER_AGENT, concat!("jangbu-client/", env!("CARGO_PKG_VERSION")));
+        let mut request =
+            Request::get(format!("{url}{path}")).header(USER_AGENT, crate::http::AGENT);
         if let Some(authorization) = self.0.authorization(endpoint).await? {
             request = request.header(AUTHORIZATION, authorization);
         }
