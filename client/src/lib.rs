@@ -58,6 +58,7 @@
 /// Compiles the examples in the docs. `doctests/` has symbolic links to pages outside the crate, which `cargo package` copies.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
+#[doc = include_str!("../MIGRATING.md")]
 #[doc = include_str!("../doctests/key-lookups")]
 #[doc = include_str!("../doctests/readme")]
 struct Pages;

@@ -65,6 +65,7 @@ mod mock;
 mod options;
 mod partitioner;
 mod producer;
+mod properties;
 mod race;
 mod record;
 #[cfg(feature = "schema")]
@@ -137,6 +138,7 @@ pub use producer::{
     Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, ReturningDelivery,
     SendError, Stats, Written,
 };
+pub use properties::{Properties, PropertiesError, PropertyProblem, PropertyProblemKind, Settings};
 pub use record::{Header, Received, Record};
 #[cfg(feature = "sasl")]
 pub use security::Sasl;

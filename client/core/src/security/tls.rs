@@ -15,7 +15,10 @@ use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
-use rustls::{AlertDescription as Alert, CertificateError, ClientConfig, SignatureScheme};
+use rustls::{
+    AlertDescription as Alert, CertificateError, ClientConfig, SignatureScheme,
+    SupportedProtocolVersion,
+};
 use zeroize::Zeroizing;
 
 use self::verifier::Verifier;
@@ -32,6 +35,8 @@ pub struct TlsConfig {
     key: Option<Source>,
     ca_password: Password,
     key_password: Password,
+    /// The only protocol version to offer; both if `None`.
+    version: Option<&'static SupportedProtocolVersion>,
 }
 
 #[derive(Clone, Default)]
@@ -93,6 +98,10 @@ impl TlsConfig {
         Self { ca_password: Password(Some(password.into().into())), ..self }
     }
 
+    pub(crate) fn with_only_version(self, version: &'static SupportedProtocolVersion) -> Self {
+        Self { version: Some(version), ..self }
+    }
+
     pub(crate) fn load(&self) -> Result<ClientConfig> {
         self.build().map_err(|reason| Error::Invalid(format!("cannot set up TLS: {reason}")))
     }
@@ -110,7 +119,9 @@ impl TlsConfig {
             None => Verifier::system(&provider)?,
         };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(
+                self.version.as_ref().map_or(rustls::DEFAULT_VERSIONS, std::slice::from_ref),
+            )
             .map_err(|error| error.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));

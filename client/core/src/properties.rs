@@ -1,0 +1,251 @@
+//! Builds typed settings from Kafka's property names, in the spelling of the Java client or of librdkafka.
+//!
+//! Invariants:
+//! - Every property is applied, asks for what the client does anyway, or is reported.
+//! - No message or `Debug` output has a property's value, except the path of a file that cannot be used.
+//!
+//! Not here: the mapping (`properties/{connection,producer,consumer,tls,sasl}.rs`) and what has none (`properties/fixed.rs`).
+
+mod connection;
+mod consumer;
+mod fixed;
+mod jaas;
+mod oauth;
+mod problem;
+mod producer;
+mod reader;
+mod sasl;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod unknown;
+mod value;
+
+use std::fmt;
+use std::path::Path;
+use std::str::FromStr;
+
+pub use problem::{PropertiesError, PropertyProblem, PropertyProblemKind};
+use reader::Reader;
+
+use crate::{
+    Client, Config, ConsumerConfig, Error, Options, ProducerConfig, Security, TransactionConfig,
+};
+
+/// Kafka client properties, with the names and values of the Java client or of librdkafka.
+///
+/// ```no_run
+/// use jangbu_client::Properties;
+///
+/// # async fn example() -> jangbu_client::Result<()> {
+/// let settings = Properties::from_file("client.properties")?.set("linger.ms", "20").build()?;
+/// let client = settings.connect().await?;
+/// let producer = client.producer(settings.producer.clone());
+/// # Ok(())
+/// # }
+/// ```
+///
+/// `bootstrap.servers` is required. Any other property that is not set has this crate's default, except that `auto.offset.reset`
+/// is `latest`, as in both clients. Keys are partitioned and transactions are read as in the Java client, unless
+/// [`Properties::with_librdkafka_defaults`] is called. `MIGRATING.md` lists the supported properties.
+#[derive(Clone, Default)]
+pub struct Properties {
+    entries: Vec<Entry>,
+    has_librdkafka_defaults: bool,
+    #[cfg(feature = "sasl")]
+    sasl: Option<crate::Sasl>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    name: String,
+    value: String,
+    /// Where it starts, if it was parsed from text.
+    line: Option<usize>,
+}
+
+/// The typed settings that [`Properties`] describe. They can be changed before use.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Settings {
+    /// For [`Client::connect_with`].
+    pub config: Config,
+    /// For [`Client::connect_with`].
+    pub security: Security,
+    /// For [`Client::with_options`]. It has the partitioner and the commit mode, so do not leave it out.
+    pub options: Options,
+    /// For [`Client::producer`].
+    pub producer: ProducerConfig,
+    /// For [`Client::consumer`]. It has a group if `group.id` is set.
+    pub consumer: ConsumerConfig,
+    /// For [`Client::transactional_producer`], if `transactional.id` is set. It has its own copy of `producer`.
+    pub transaction: Option<TransactionConfig>,
+}
+
+impl Settings {
+    /// Connects with `config` and `security`, and returns a client that uses `options`.
+    ///
+    /// # Errors
+    /// Those of [`Client::connect_with`].
+    pub async fn connect(&self) -> crate::Result<Client> {
+        let client = Client::connect_with(self.config.clone(), self.security.clone()).await?;
+        Ok(client.with_options(self.options.clone()))
+    }
+}
+
+impl Properties {
+    /// No properties.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Parses the text of a Java `.properties` file. The last of several lines with one name counts, and unescaped white space
+    /// at the end of a value is removed.
+    ///
+    /// # Errors
+    /// Lists the lines with an invalid `\u` escape.
+    pub fn parse(text: &str) -> Result<Self, PropertiesError> {
+        let mut properties = Self::new();
+        for entry in syntax::parse(text)? {
+            properties.insert(entry);
+        }
+        Ok(properties)
+    }
+
+    /// Reads and parses a file in UTF-8, or else ISO 8859-1. Paths in it are relative to the working directory, as in Kafka.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if it cannot be read or parsed, or is larger than 1 MiB.
+    pub fn from_file(path: impl AsRef<Path>) -> crate::Result<Self> {
+        let path = path.as_ref();
+        let failed = |reason: &dyn fmt::Display| {
+            Error::Invalid(format!("cannot read {}: {reason}", path.display()))
+        };
+        let text = syntax::read(path).map_err(|error| failed(&error))?;
+        Self::parse(&text).map_err(|error| failed(&error))
+    }
+
+    /// Sets a property, and replaces an earlier value of the same name.
+    #[must_use]
+    pub fn set(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.extend([(name, value)]);
+        self
+    }
+
+    /// The value that is set under exactly this name.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.entries.iter().find(|entry| entry.name == name).map(|entry| entry.value.as_str())
+    }
+
+    /// Removes a property and returns its value, for example one that the application handles itself.
+    pub fn remove(&mut self, name: &str) -> Option<String> {
+        let index = self.entries.iter().position(|entry| entry.name == name)?;
+        Some(self.entries.remove(index).value)
+    }
+
+    /// Uses librdkafka's defaults for these properties if they are not set:
+    ///
+    /// | Property | Value |
+    /// |---|---|
+    /// | `partitioner` | `consistent_random` (CRC-32) |
+    /// | `isolation.level` | `read_committed` |
+    /// | `partition.assignment.strategy` | `range,roundrobin` |
+    /// | `message.timeout.ms` | `300000` |
+    ///
+    /// The producer stays idempotent, and buffer sizes and other timeouts keep this crate's defaults.
+    #[must_use]
+    pub fn with_librdkafka_defaults(self) -> Self {
+        Self { has_librdkafka_defaults: true, ..self }
+    }
+
+    /// Logs in with credentials that properties cannot express, such as a token callback. `security.protocol` must still select
+    /// SASL, and no property may give other credentials.
+    #[must_use]
+    #[cfg(feature = "sasl")]
+    pub fn with_sasl(self, sasl: crate::Sasl) -> Self {
+        Self { sasl: Some(sasl), ..self }
+    }
+
+    /// Converts the properties. It reads the certificates and keys that they name, but uses no network.
+    ///
+    /// # Errors
+    /// Lists every property that is unknown, invalid, missing, in conflict with another, or not supported in this build.
+    pub fn build(&self) -> Result<Settings, PropertiesError> {
+        let (settings, problems) = self.convert(Reader::new(&self.entries));
+        PropertiesError::check(problems).map(|()| settings)
+    }
+
+    /// Like [`Properties::build`], but skips unknown and unsupported properties where that is harmless, and returns those.
+    ///
+    /// # Errors
+    /// Lists the problems that are not [ignorable](PropertyProblem::is_ignorable).
+    pub fn build_lenient(&self) -> Result<(Settings, Vec<PropertyProblem>), PropertiesError> {
+        let (settings, problems) = self.convert(Reader::new(&self.entries));
+        let (ignored, fatal) = problems.into_iter().partition(PropertyProblem::is_ignorable);
+        PropertiesError::check(fatal).map(|()| (settings, ignored))
+    }
+
+    fn convert(&self, mut reader: Reader<'_>) -> (Settings, Vec<PropertyProblem>) {
+        let settings = self.read(&mut reader);
+        fixed::check(&mut reader);
+        (settings, reader.finish())
+    }
+
+    fn read(&self, reader: &mut Reader<'_>) -> Settings {
+        let mut settings = Settings {
+            config: Config::default(),
+            security: Security::default(),
+            options: Options::default(),
+            producer: ProducerConfig::default(),
+            consumer: ConsumerConfig::default(),
+            transaction: None,
+        };
+        let protocol = connection::read(reader, &mut settings.config);
+        tls::read(reader, protocol, &mut settings.security);
+        sasl::read(reader, protocol, self, &mut settings.security);
+        producer::read(reader, self.has_librdkafka_defaults, &mut settings);
+        consumer::read(reader, self.has_librdkafka_defaults, &mut settings);
+        settings
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        self.remove(&entry.name);
+        self.entries.push(entry);
+    }
+}
+
+impl<K: Into<String>, V: Into<String>> Extend<(K, V)> for Properties {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, pairs: I) {
+        for (name, value) in pairs {
+            self.insert(Entry { name: name.into(), value: value.into(), line: None });
+        }
+    }
+}
+
+impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
+        let mut properties = Self::new();
+        properties.extend(pairs);
+        properties
+    }
+}
+
+impl FromStr for Properties {
+    type Err = PropertiesError;
+
+    fn from_str(text: &str) -> Result<Self, PropertiesError> {
+        Self::parse(text)
+    }
+}
+
+/// Shows only names, because the value of an unknown property may be a secret.
+impl fmt::Debug for Properties {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<_> = self.entries.iter().map(unknown::label).collect();
+        f.debug_struct("Properties")
+            .field("names", &names)
+            .field("has_librdkafka_defaults", &self.has_librdkafka_defaults)
+            .finish_non_exhaustive()
+    }
+}
