@@ -13,7 +13,7 @@ mod transactions;
 
 use std::collections::{BTreeMap, HashMap};
 
-use rocksdb::{DBRawIterator, IteratorMode, ReadOptions};
+use rocksdb::{IteratorMode, ReadOptions};
 
 use super::Store;
 use crate::encoding::at_rest;
@@ -24,6 +24,7 @@ use crate::encoding::record::{self, Body, Head};
 use crate::encoding::rows::{self, PurgedRow, Segment, TableRow};
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId, Term};
+use crate::store::db::DBRawIterator;
 use crate::store::payload::Payloads;
 use crate::store::payload::recovery::Recorded;
 

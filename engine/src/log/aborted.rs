@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use crate::encoding::batch::Header;
 use crate::encoding::entry::{Aborted, Entry};
@@ -25,7 +25,7 @@ use crate::state::Change;
 use crate::state::aborted::{Cache, delete};
 use crate::state::command::{Home, Op, RowChange};
 use crate::state::partition::Partition;
-use crate::store::db::Db;
+use crate::store::db::{DBRawIterator, Db};
 use crate::write::core::Core;
 
 /// What a queued row costs in memory, about.

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 
 use bytes::Bytes;
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use super::read::{READ_AT_ONCE_MAX, Walk};
 use crate::encoding::at_rest::{self, LARGE_BATCH_BYTES};
@@ -18,7 +18,7 @@ use crate::encoding::record::{self, Body, Head, Pointer, RECORD_HEADER_BYTES};
 use crate::error::{Error, Result};
 use crate::ids::Index;
 use crate::store::carve::Window;
-use crate::store::db::{Db, failed};
+use crate::store::db::{DBRawIterator, Db, failed};
 use crate::store::payload::Ahead;
 use crate::store::read_error::is_damage;
 

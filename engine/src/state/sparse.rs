@@ -2,13 +2,13 @@
 //!
 //! A row is a hint of where to begin and how much to read at once; what is read is checked by whoever reads it.
 
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows::{self, SPARSE_BYTES, SparseRow};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId};
-use crate::store::db::{BLOCK_BYTES, Db};
+use crate::store::db::{BLOCK_BYTES, DBRawIterator, Db};
 
 /// Reads of less than this end where their bytes are used up, not at a row.
 const PIECE_BYTES_MIN: usize = 4 * SPARSE_BYTES;

@@ -31,9 +31,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use jangbu_panics::sync::Mutex;
-use rocksdb::{
-    BoundColumnFamily, DB, DBRawIterator, FlushOptions, ReadOptions, WriteBufferManager,
-};
+use rocksdb::{BoundColumnFamily, FlushOptions, ReadOptions, WriteBufferManager};
 
 use self::commit::Commits;
 use self::families::{Families, Name};
@@ -52,6 +50,10 @@ use crate::store::room::Room;
 use crate::store::shared::suspects::Suspects;
 use crate::store::starts::Starts;
 use crate::store::watermark::Watermark;
+
+/// Not rocksdb's own aliases: those need its feature `multi-threaded-cf`, which would change them in the application too.
+pub(crate) type DB = rocksdb::DBWithThreadMode<rocksdb::MultiThreaded>;
+pub(crate) type DBRawIterator<'a> = rocksdb::DBRawIteratorWithThreadMode<'a, DB>;
 
 /// A block of a bucket's table ends behind the entry that makes it this large.
 pub(crate) const BLOCK_BYTES: u64 = 32 << 10;

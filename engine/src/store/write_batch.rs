@@ -186,9 +186,10 @@ pub(crate) fn compacted(key: &[u8], value: &[u8]) -> Option<(keys::Area, Head)> 
 
 #[cfg(test)]
 mod tests {
-    use rocksdb::{DB, WriteBatch};
+    use rocksdb::WriteBatch;
 
     use super::*;
+    use crate::store::db::DB;
 
     #[test]
     fn operations_are_encoded_as_rocksdb_does() {

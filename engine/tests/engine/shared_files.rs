@@ -173,7 +173,7 @@ fn check(replica: &mut Replica) {
         rocksdb::DB::open_cf(&options, &store, rocksdb::DB::list_cf(&options, &store).unwrap())
             .unwrap();
     for family in ["keys", "compacted"] {
-        db.compact_range_cf(&db.cf_handle(family).unwrap(), None::<&[u8]>, None::<&[u8]>);
+        db.compact_range_cf(db.cf_handle(family).unwrap(), None::<&[u8]>, None::<&[u8]>);
     }
     assert_eq!(db.property_int_value("rocksdb.background-errors").unwrap(), Some(0));
 }

@@ -8,8 +8,6 @@
 //!
 //! Not here: what the rows are (`row.rs`).
 
-use rocksdb::DBRawIterator;
-
 use crate::encoding::batch::{HEADER_BYTES, Header};
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
 use crate::encoding::keys::{Area, behind};
@@ -20,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
 use crate::log::read::Want;
-use crate::store::db::Db;
+use crate::store::db::{DBRawIterator, Db};
 
 /// How often a record is looked for that its row says is there, while cleaning may be taking it away.
 const TRIES: usize = 100;

@@ -6,7 +6,6 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rocksdb::DBRawIterator;
 
 use crate::encoding::keys::Area;
 use crate::encoding::rows::TableRow;
@@ -16,7 +15,7 @@ use crate::ids::{Index, Offset};
 use crate::log::{self, PartitionLog};
 use crate::state::command::{Home, Op, RowChange};
 use crate::state::{Change, State, put_table};
-use crate::store::db::Db;
+use crate::store::db::{DBRawIterator, Db};
 
 /// The rows that one step changes, in this order.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use super::maintain::Step;
 use crate::encoding::batch::{Header, Marker};
@@ -22,7 +22,7 @@ use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
 use crate::state::command::{Home, RowChange};
-use crate::store::db::Db;
+use crate::store::db::{DBRawIterator, Db};
 
 /// The producer and last offset of a batch that belongs to a transaction, and which part of it the batch is.
 pub(crate) fn part_of(batch: &[u8]) -> Option<(i64, Offset, Part)> {

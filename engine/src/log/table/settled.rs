@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use super::maintain::Step;
 use super::markers::Removed;
@@ -29,7 +29,7 @@ use crate::state::command::{Home, Op, RowChange};
 use crate::state::cursors::Sweep;
 use crate::state::sparse::SparseIndex;
 use crate::state::{Change, State, put_table};
-use crate::store::db::Db;
+use crate::store::db::{DBRawIterator, Db};
 
 /// Bytes of batches that are removed at once.
 const TRIM_BYTES: u64 = 64 << 20;

@@ -8,8 +8,6 @@
 
 use std::ops::Range;
 
-use rocksdb::DBRawIterator;
-
 use super::{SCAN_BYTES, has_index, overlaps, without};
 use crate::encoding::records::Record;
 use crate::encoding::table::row::{self, Mark, Part, RowKey};
@@ -19,7 +17,7 @@ use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
 use crate::log::table::maintain::{Rows, Step};
 use crate::state::view::View;
-use crate::store::db::Db;
+use crate::store::db::{DBRawIterator, Db};
 
 /// Beyond this many gaps, the last one grows over the batches between them.
 const GAPS_MAX: usize = 1 << 18;

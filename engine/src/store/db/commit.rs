@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
 use jangbu_panics::sync::Mutex;
-use rocksdb::{DB, WriteBatch, WriteOptions};
+use rocksdb::{WriteBatch, WriteOptions};
 
+use super::DB;
 use super::property::Property;
 use super::{Db, failed, log_file, wal_gaps};
 use crate::encoding::{keys, rows};

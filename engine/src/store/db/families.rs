@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use jangbu_panics::sync::RwLock;
 use ouroboros::self_referencing;
-use rocksdb::DB;
 
+use super::DB;
 use super::Family;
 use super::reopen::SHARED;
 use crate::encoding::keys::BucketId;

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, DB, LiveFile,
+    BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, LiveFile,
     WaitForCompactOptions,
 };
 
+use super::DB;
 use super::options::{COMPACTION_MEMTABLES, Kinds, database_options, merging_options};
 use super::property::Property;
 use super::{Db, failed};

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use rocksdb::{DB, DBRecoveryMode, ErrorKind, WriteBufferManager};
+use rocksdb::{DBRecoveryMode, ErrorKind, WriteBufferManager};
 
+use super::DB;
 use super::options::{Kinds, database_options, node_options};
 use super::reopen::SHARED;
 use super::trash::Trash;

@@ -11,8 +11,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use rocksdb::{DB, InfoLogger, IteratorMode, LogLevel, ReadOptions};
+use rocksdb::{InfoLogger, IteratorMode, LogLevel, ReadOptions};
 
+use super::DB;
 use super::manifest::Manifest;
 use super::open::{Shown, refused};
 use super::options::max_open_files;

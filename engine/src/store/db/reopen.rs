@@ -5,8 +5,9 @@
 //!
 //! Invariant: the store comes back with every change that it had.
 
-use rocksdb::{DB, ErrorKind, LiveFile};
+use rocksdb::{ErrorKind, LiveFile};
 
+use super::DB;
 use super::families::Families;
 use super::open::{Shown, refused};
 use super::options::{Kinds, max_open_files, node_options};

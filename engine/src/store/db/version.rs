@@ -7,8 +7,9 @@
 use std::path::Path;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use rocksdb::{DB, Env, InfoLogger, LogLevel};
+use rocksdb::{Env, InfoLogger, LogLevel};
 
+use super::DB;
 use crate::error::{Error, Result, WRONG_LIBRARY};
 
 const VERSION: &str = "11.8.1";

@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use rocksdb::{DB, WriteBatch};
+use rocksdb::WriteBatch;
 use rustix::fs::{SeekFrom, seek};
 
 use super::buffer::BLOCK_BYTES;
@@ -20,6 +20,7 @@ use crate::encoding::keys::{self, BucketId};
 use crate::encoding::record::Pointer;
 use crate::encoding::rows::{self, GroupRow};
 use crate::error::{Error, Result};
+use crate::store::db::DB;
 use crate::store::db::Db;
 use crate::store::format;
 use crate::store::read_error::{is_damage, is_file_damage};
