@@ -11,7 +11,7 @@
 //! # async fn example() -> jangbu_client::Result<()> {
 //! let client = Client::connect(Config::for_brokers("127.0.0.1:9092")).await?;
 //! let producer = client.producer(ProducerConfig::default());
-//! let delivery = producer.send("greetings", Record::new(Some("en"), "hello")).await?;
+//! let delivery = producer.send("greetings", Record::from_value("hello")).await?;
 //! let written = delivery.await?;
 //! println!("in partition {} at offset {:?}", written.partition, written.offset);
 //!
@@ -26,7 +26,8 @@
 //!
 //! Rust 1.95 or newer. `examples/` shows how to produce, consume, share a topic in a group, transform, and administrate.
 //!
-//! Every configuration is plain data with defaults, and has a method for each field:
+//! Every configuration is plain data with defaults, and has a method for each field. Further settings are in [`Options`], and
+//! [`Properties`] builds all of them from Kafka's property names.
 //!
 //! ```
 //! use std::time::Duration;
@@ -36,6 +37,7 @@
 //! let config = Config::for_brokers("a:9092,b:9092").with_client_id("billing");
 //! let producing = ProducerConfig::default()
 //!     .with_linger(Duration::from_millis(20))
+//!     .with_batch_size(65_536)
 //!     .with_compression(Compression::Zstd)
 //!     .with_compression_level(3);
 //! let group = GroupConfig::new("billing").with_protocol(GroupProtocol::Consumer);
@@ -47,7 +49,8 @@
 //! What the client does is told to [`Metrics`], and by spans of `tracing` at the debug level: `request`, `fetch`, `seal`,
 //! `join`, `resolve` and `adopt`.
 //!
-//! A group's members share the partitions as one of them decides, or as the broker does ([`GroupProtocol`]).
+//! A group's partitions are assigned by one of its members, or by the broker ([`GroupProtocol`]). [`OffsetStore`] commits only
+//! what is processed, and [`PartitionStreams`] gives each partition a task.
 //!
 //! [`ShareConsumer`] reads a topic as a queue, and acknowledges records one by one.
 //!

@@ -16,6 +16,8 @@
 //! | `admin` | Admin calls other than listing, creating and deleting a topic. Users also need `sasl`, and share offsets `share` |
 //! | `health` | `admin` and `ClusterHealth` |
 //! | `schema` | `tls`, `sasl` and the module `schema` |
+//! | `regex` | `Consumer::subscribe_pattern` in classic groups |
+//! | `testing` | `admin` and the module `testing`, on Unix |
 
 #![cfg_attr(
     not(all(

@@ -134,10 +134,10 @@ impl TestClusterBuilder {
         brokers.iter().try_for_each(|broker| broker.spawn(&cluster.sandbox))?;
         cluster.wait_until(&brokers, deadline, Broker::is_ready).await?;
         let configured = tokio::select! {
-                    configured = configure(&cluster) => configured,
-        () = sleep_until(deadline.into()) => Err(cluster.timed_out(brokers[0])),
-                    error = cluster.wait_for_failure() => Err(error),
-                };
+            configured = configure(&cluster) => configured,
+            () = sleep_until(deadline.into()) => Err(cluster.timed_out(brokers[0])),
+            error = cluster.wait_for_failure() => Err(error),
+        };
         match configured {
             Err(error) if error.security_failure() != Some(SecurityFailure::Authorization) => {
                 cluster.check().and(Err(error))
