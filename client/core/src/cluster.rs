@@ -26,8 +26,10 @@ use uuid::Uuid;
 
 pub(crate) use self::connections::Dedicated;
 use self::lag::Wanted;
+#[cfg(feature = "admin")]
+pub(crate) use self::route::Watched;
 pub(crate) use self::route::{Coordinating, Route};
-pub(crate) use self::silence::{OVERDUE, PROBE_INTERVAL, REPLACED};
+pub(crate) use self::silence::{OVERDUE, PROBE_INTERVAL, REPLACED, is_replaced};
 use crate::config::{Config, LONGEST};
 use crate::connection::Connection;
 use crate::error::About;
@@ -242,7 +244,7 @@ impl Cluster {
     }
 
     /// Whether a broker has described the topic within `age_max`.
-    fn is_fresh(&self, topic: &str, age_max: Duration) -> bool {
+    pub(crate) fn is_fresh(&self, topic: &str, age_max: Duration) -> bool {
         self.state().learned.get(topic).is_some_and(|at| at.elapsed() <= age_max)
     }
 

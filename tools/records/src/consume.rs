@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::{ConsumeArgs, IsolationLevel};
-use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Position, Received, Topic};
+use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Options, Position, Received, Topic};
 use jangbu_connection::connect;
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::{output, stop};
@@ -133,7 +133,9 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         });
         return Ok(());
     }
-    let mut consumer = client.consumer(ConsumerConfig::default().with_isolation(args.isolation));
+    // The end of every partition is checked after each poll.
+    let unlimited = client.with_options(Options::default().with_max_poll_records(usize::MAX));
+    let mut consumer = unlimited.consumer(ConsumerConfig::default().with_isolation(args.isolation));
     for (partition, span) in &spans {
         if args.follow || !span.is_empty() {
             consumer.assign(&args.topic, *partition, span.start);

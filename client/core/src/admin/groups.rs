@@ -6,8 +6,6 @@
 //!
 //! Not here: what a group has committed (`offsets.rs`).
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::consumer_group_describe_response as consumer;
 use kafka_protocol::messages::describe_groups_response as classic;
 use kafka_protocol::messages::share_group_describe_response as share;
@@ -19,6 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::TopicPartition;
 use crate::cluster::BrokerId;
+use crate::cluster::{Route, Watched};
 use crate::connection::Connection;
 use crate::consumer::{decode_assignment, flat};
 use crate::error::About;
@@ -167,16 +166,12 @@ impl Client {
     }
 
     /// The broker that coordinates a group, as any broker tells; one attempt.
-    pub(crate) async fn coordinator(&self, group: &str) -> Result<(BrokerId, Arc<Connection>)> {
+    pub(crate) async fn coordinator(&self, group: &str) -> Result<(BrokerId, Watched)> {
         let request = FindCoordinatorRequest::default()
             .with_key(StrBytes::from_string(group.to_owned()))
             .with_key_type(KEY_GROUP);
-        let answer = self.cluster().find_coordinator(&request).await?;
-        let message = answer.error_message.as_deref();
-        Error::check(answer.error_code, message, || {
-            About::from(format!("coordinator of group {group}")).group(group)
-        })?;
-        Ok((BrokerId(answer.node_id.0), self.cluster().coordinator(&answer).await?))
+        let about = About::from(format!("coordinator of group {group}")).group(group);
+        Route::new(self.cluster(), request, about).watched().await
     }
 }
 

@@ -87,7 +87,9 @@ impl Cluster {
         retries: u32,
     ) -> Option<MetadataResponse> {
         let mut others = FuturesUnordered::new();
-        for broker in self.others(asked.address()) {
+        // The bootstrap address of a single broker may differ from its advertised one.
+        let has_others = self.state().addresses.len() > 1;
+        for broker in self.others(asked.address()).into_iter().filter(|_| has_others) {
             others.push(self.ask_broker(broker, wanted));
         }
         while let Some(response) = others.next().await {
@@ -107,10 +109,6 @@ impl Cluster {
     /// The brokers to ask: the controller first, whose metadata is the newest.
     pub(super) fn others(&self, asked: &str) -> Vec<BrokerId> {
         let state = self.state();
-        // The bootstrap address of a single broker may differ from its advertised one.
-        if state.addresses.len() < 2 {
-            return Vec::new();
-        }
         let others = state.addresses.iter().filter(|(_, address)| *address != asked);
         let mut brokers: Vec<BrokerId> = others.map(|(broker, _)| *broker).collect();
         brokers.sort_by_key(|broker| (Some(*broker) != state.controller, *broker));

@@ -13,7 +13,7 @@ use super::silence::{OVERDUE, PROBE_INTERVAL, REPLACED, replaced};
 use super::{BrokerId, Cluster, Scope, format_address};
 use crate::connection::Connection;
 use crate::error::About;
-use crate::task::SingleFlight;
+use crate::task::{SingleFlight, Task};
 use crate::{Error, Result};
 
 /// Between probes for a request that the coordinator may hold for minutes, as it does for every member in a rebalance.
@@ -21,6 +21,21 @@ const HELD_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A coordinator, and a connection to it.
 pub(crate) type Coordinating = (BrokerId, Arc<Connection>);
+
+/// A connection to a coordinator, which is closed if it is held for long and the coordinator moves.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    connection: Arc<Connection>,
+    _watch: Task<()>,
+}
+
+impl std::ops::Deref for Watched {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}
 
 /// The way to one coordinator, over a connection of its own.
 #[derive(Debug)]
@@ -76,21 +91,47 @@ impl Route {
     }
 
     async fn connect(self: Arc<Self>) -> Result<Coordinating> {
+        let open = self.open(false).await?;
+        self.state().open = Some(open.clone());
+        Ok(open)
+    }
+
+    /// `may_share`: the broker's shared connection will do, if the metadata has the same address.
+    async fn open(&self, may_share: bool) -> Result<Coordinating> {
+        let (cluster, request) = (&*self.cluster, &self.request);
         let successor = self.state().successor.take();
         let found = match successor {
             Some(found) => found,
-            None => self.cluster.find_coordinator(&self.request).await?,
+            None => cluster.ask_any(|any| Box::pin(async move { any.call(request).await })).await?,
         };
         Error::check(found.error_code, found.error_message.as_deref(), || self.about.clone())?;
         let broker = BrokerId(found.node_id.0);
-        let address = self.cluster.coordinator_address(&found).await?;
-        let connection = tokio::select! {
-            biased;
-            opened = self.cluster.open(&address) => Arc::new(opened?),
-            error = self.until_moved(broker, &address, false) => return Err(error),
+        // The address in the response is newer than the metadata.
+        let address = match stated_address(&found) {
+            Some(address) => address,
+            None => cluster.refresh(Scope::All).await.and_then(|()| cluster.address(broker))?,
         };
-        self.state().open = Some((broker, Arc::clone(&connection)));
-        Ok((broker, connection))
+        let opening = async {
+            match may_share && cluster.label(broker) == address {
+                true => cluster.connection(broker).await,
+                false => cluster.open(&address).await.map(Arc::new),
+            }
+        };
+        tokio::select! {
+            biased;
+            opened = opening => Ok((broker, opened?)),
+            error = self.until_moved(broker, &address, false) => Err(error),
+        }
+    }
+
+    /// A connection for the requests of one admin call.
+    pub(crate) fn watched(self: Arc<Self>) -> BoxFuture<'static, Result<(BrokerId, Watched)>> {
+        Box::pin(async move {
+            let open = self.open(true).await?;
+            let (broker, connection) = open.clone();
+            let watch = async move { self.wait(&open, false, std::future::pending()).await };
+            Ok((broker, Watched { connection, _watch: Task::spawn(watch) }))
+        })
     }
 
     /// Waits for `response`, unless it is overdue and the coordinator has moved. `is_held`: the coordinator may delay it.
@@ -140,37 +181,4 @@ impl Route {
 
 fn stated_address(found: &FindCoordinatorResponse) -> Option<String> {
     (!found.host.is_empty() && found.port > 0).then(|| format_address(&found.host, found.port))
-}
-
-impl Cluster {
-    pub(crate) fn find_coordinator<'a>(
-        &'a self,
-        request: &'a FindCoordinatorRequest,
-    ) -> BoxFuture<'a, Result<FindCoordinatorResponse>> {
-        Box::pin(self.ask_any(move |any| Box::pin(async move { any.call(request).await })))
-    }
-
-    /// A connection to the coordinator that a response names: the broker's shared one if the metadata has the same address.
-    pub(crate) fn coordinator<'a>(
-        &'a self,
-        found: &'a FindCoordinatorResponse,
-    ) -> BoxFuture<'a, Result<Arc<Connection>>> {
-        Box::pin(async move {
-            let (broker, address) =
-                (BrokerId(found.node_id.0), self.coordinator_address(found).await?);
-            if self.address(broker).is_ok_and(|listed| listed == address) {
-                return self.connection(broker).await;
-            }
-            Ok(Arc::new(self.open(&address).await?))
-        })
-    }
-
-    /// The address in the response, which is newer than the metadata. Without one, that of the metadata.
-    async fn coordinator_address(&self, found: &FindCoordinatorResponse) -> Result<String> {
-        if let Some(address) = stated_address(found) {
-            return Ok(address);
-        }
-        self.refresh(Scope::All).await?;
-        self.address(BrokerId(found.node_id.0))
-    }
 }

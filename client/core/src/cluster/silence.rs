@@ -32,6 +32,11 @@ impl State {
 }
 
 impl Cluster {
+    /// A broker's address, or its id if the metadata no longer lists it.
+    pub(crate) fn label(&self, broker: BrokerId) -> String {
+        self.address(broker).unwrap_or_else(|_| format!("broker {}", broker.0))
+    }
+
     fn suspect(&self, address: &str) {
         let mut state = self.state();
         state.suspects.retain(|_, since| since.elapsed() < SUSPICION);
@@ -115,7 +120,7 @@ impl Cluster {
         wait: Duration,
     ) -> BoxFuture<'a, Error> {
         Box::pin(async move {
-            let Ok(address) = self.address(broker) else { return std::future::pending().await };
+            let address = self.label(broker);
             sleep(wait.saturating_add(OVERDUE)).await;
             let mut topics = Vec::new();
             for (place, _) in partitions.clone() {
@@ -146,6 +151,11 @@ impl Cluster {
             usize::try_from(place.partition).ok().and_then(|at| topic.partitions.get(at));
         self.lists(broker) && partition.is_some_and(|it| it.in_sync.contains(&broker))
     }
+}
+
+/// Whether a request was abandoned for a successor, to which it can be sent at once.
+pub(crate) fn is_replaced(error: &Error) -> bool {
+    matches!(error, Error::Disconnected { reason, .. } if **reason == *REPLACED)
 }
 
 pub(super) fn replaced(address: &str) -> Error {

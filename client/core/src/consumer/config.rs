@@ -17,7 +17,7 @@ pub struct ConsumerConfig {
     /// `max.partition.fetch.bytes`: the most bytes of one partition in one response. Default: 1 MiB.
     pub partition_bytes_max: i32,
     /// librdkafka's `queued.max.messages.kbytes`: the most bytes that are fetched ahead of the application, plus one response
-    /// of each broker. Paused partitions keep as much again. Default: 32 MiB.
+    /// of each broker. Paused partitions keep as much again, and each partition stream can hold one more fetch. Default: 32 MiB.
     pub prefetch_bytes_max: usize,
     /// `auto.offset.reset`: where to read if the group has no commit, or the offset is out of range. Default:
     /// [`OffsetReset::Error`], with which a group without commits starts at the end. Partitions that are created after

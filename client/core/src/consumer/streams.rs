@@ -17,7 +17,7 @@ pub(super) use self::partition::Inlet;
 pub use self::partition::PartitionStream;
 use super::group::Ticket;
 use super::position::Target;
-use super::{Assigned, Consumer, OffsetStore, Start, TopicPartition};
+use super::{Consumer, OffsetStore, Start, TopicPartition};
 use crate::task::{self, Task};
 use crate::{CommitMode, Result, logging};
 
@@ -178,15 +178,9 @@ impl Driver {
     fn dispatch(&mut self) {
         let consumer = &mut self.consumer;
         while let Some(batch) = consumer.take_front() {
-            let place = batch.place.clone();
-            match consumer.assigned.get_mut(&place) {
-                Some(Assigned { inlet: Some(inlet), .. }) => inlet.push(batch),
-                Some(assigned) => {
-                    assigned.position = batch.from;
-                    consumer.forget(&place);
-                }
-                None => {}
-            }
+            let assigned = consumer.assigned.get(&batch.place);
+            let inlet = assigned.and_then(|assigned| assigned.inlet.as_ref());
+            inlet.expect("only partitions with a stream have buffered batches").push(batch);
         }
         for (place, error) in std::mem::take(&mut consumer.errors) {
             if let Some(inlet) = consumer.assigned.get(&place).and_then(|it| it.inlet.as_ref()) {

@@ -205,7 +205,12 @@ impl Placement {
             Self::Hash(hash) => options.with_partitioner(hash),
             Self::HashAll(hash) => {
                 options.with_partitioner(hash).with_custom_partitioner(move |_, record, count| {
-                    record.key.is_none().then(|| hash.partition(b"", count.unsigned_abs()))
+                    record
+                        .key
+                        .as_deref()
+                        .unwrap_or_default()
+                        .is_empty()
+                        .then(|| hash.partition(b"", count.unsigned_abs()))
                 })
             }
             Self::Random => options.with_custom_partitioner(|_, _, count| {

@@ -55,9 +55,11 @@ async fn a_member_leaves_a_silent_coordinator() {
         read(&mut consumer, 5).await;
         let coordinator = client.describe_group(&id).await.unwrap().coordinator;
         cluster.freeze(coordinator).unwrap();
-        timeout(PATIENCE, consumer.commit()).await.unwrap().unwrap();
-        cluster.thaw(coordinator).unwrap();
+        let both = async { tokio::try_join!(consumer.commit(), client.describe_group(&id)) };
+        let ((), group) = timeout(PATIENCE, both).await.unwrap().unwrap();
+        assert_ne!(group.coordinator, coordinator);
         assert_eq!(committed(&client, &id).await, 5);
+        cluster.thaw(coordinator).unwrap();
     }
 }
 

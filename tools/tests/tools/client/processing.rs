@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use jangbu_client::{
     Assignor, Client, CommitMode, Compression, Consumer, ConsumerConfig, ErrorCode, GroupProtocol,
-    Isolation, ListenerFuture, ListenerResult, NewAssignment, Options, PartitionStream,
+    Isolation, ListenerFuture, ListenerResult, NewAssignment, Options, PartitionStream, Position,
     ProducerConfig, RebalanceListener, Record, Revocation, TopicPartition, TransactionConfig,
 };
 use tokio::time::timeout;
@@ -209,4 +210,30 @@ async fn an_evicted_member_commits_nothing_even_to_an_empty_group() {
         evicted(&broker, GroupProtocol::Classic),
         evicted(&broker, GroupProtocol::Consumer)
     );
+}
+
+#[tokio::test]
+async fn batches_that_arrive_while_a_partition_has_no_stream_are_not_skipped() {
+    let broker = Broker::get();
+    for is_paused in [false, true] {
+        let (client, topic) = broker.with_named_topic(&is_paused.to_string(), 1).await;
+        for value in 0..3 {
+            fill(&client, &topic, 0, value..value + 1).await;
+        }
+        let mut consumer = reader(&client, &topic, Isolation::Uncommitted);
+        // The response to this poll's fetch arrives during the lookups.
+        assert!(consumer.poll(PATIENCE).now_or_never().is_none());
+        for _ in 0..20 {
+            client.offset(&topic, 0, Position::Latest).await.unwrap();
+        }
+        if is_paused {
+            consumer.pause(&topic, 0);
+        }
+        let mut streams = consumer.into_partition_streams();
+        let mut stream = streams.next_stream().await.unwrap();
+        fill(&client, &topic, 0, 3..4).await;
+        for offset in 0..4 {
+            assert_eq!(next_offset(&mut stream).await, Some(offset));
+        }
+    }
 }

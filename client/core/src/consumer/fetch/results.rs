@@ -82,10 +82,12 @@ impl Consumer {
         }
     }
 
-    /// Whether a request was for the next offset. One from before a seek was not.
+    /// Whether a request was for the next offset. One from before a seek was not, nor is one whose stream is gone.
     fn wants(&self, asked: &Asked) -> bool {
         let assigned = self.assigned.get(&asked.place);
-        assigned.is_some_and(|it| it.start == Start::At && it.next == asked.offset)
+        assigned.is_some_and(|it| {
+            it.start == Start::At && it.next == asked.offset && it.inlet.is_some() == self.is_split
+        })
     }
 
     fn file(&mut self, asked: &Asked, part: Part, broker: BrokerId, sent: Instant) {

@@ -31,8 +31,6 @@ const LEAVE: i32 = -1;
 const LEAVE_FOR_A_WHILE: i32 = -2;
 /// The shortest time between heartbeats, whatever the broker says.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// The most attempts to leave while the coordinator moves or loads.
-const LEAVE_ATTEMPTS_MAX: u32 = 4;
 /// The first version with `SubscribedTopicRegex`.
 const VERSION_PATTERN: i16 = 1;
 /// Describes the heartbeat to a user whose broker does not support it.
@@ -204,27 +202,16 @@ impl Link {
     }
 
     /// Leaves the group; a static member for a while, in which its partitions are kept for it.
-    pub(super) async fn depart(&self, member: String) {
+    pub(super) async fn depart(&self, member: &StrBytes) -> Result<()> {
         let away = self.config.instance_id.is_some();
         let request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(self.committer.coordinator.group_id())
-            .with_member_id(StrBytes::from_string(member))
+            .with_member_id(member.clone())
             .with_instance_id(self.config.instance_id.clone().map(StrBytes::from_string))
             .with_rebalance_timeout_ms(-1)
             .with_member_epoch(if away { LEAVE_FOR_A_WHILE } else { LEAVE });
         let coordinator = &self.committer.coordinator;
-        for attempt in 1..=LEAVE_ATTEMPTS_MAX {
-            let answer = coordinator.call(&request, Duration::ZERO).await;
-            let left = answer.and_then(|answer| coordinator.check(answer.error_code, "leave"));
-            let Err(error) = left else { return };
-            // Closing does not wait repeatedly for a broker that does not respond.
-            if error.code().is_none() || !error.is_retriable() || attempt == LEAVE_ATTEMPTS_MAX {
-                logging::debug!(%error, "failed to leave the group; the session will expire");
-                return;
-            }
-            coordinator.doubt(&error);
-            tokio::time::sleep(coordinator.cluster.config.backoff(attempt)).await;
-        }
+        coordinator.check(coordinator.call(&request, Duration::ZERO).await?.error_code, "leave")
     }
 }
 

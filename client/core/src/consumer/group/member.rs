@@ -25,7 +25,7 @@ use super::protocol::{Partitions, Subscription, decode_assignment, encode_assign
 use super::topics::{Baseline, Counts};
 use super::{Assignor, Committer, GroupConfig, GroupProtocol, Identity};
 use crate::client::millis;
-use crate::cluster::Scope;
+use crate::cluster::{Scope, is_replaced};
 use crate::{Error, ErrorCode, Result, TopicPartition, logging};
 
 /// The kind of group that consumers make.
@@ -33,6 +33,9 @@ const PROTOCOL_TYPE: StrBytes = StrBytes::from_static_str("consumer");
 
 /// LeaveGroup names several members from this version on.
 const VERSION_MEMBERS: i16 = 3;
+
+/// The most attempts to leave while the coordinator moves or loads.
+const LEAVE_ATTEMPTS_MAX: u32 = 6;
 
 /// What a rebalance gave a member.
 #[derive(Debug, Clone)]
@@ -339,25 +342,40 @@ impl Link {
             if identity.member.is_empty() || self.committer.coordinator.fenced().is_some() {
                 return;
             }
-            if self.config.protocol == GroupProtocol::Consumer {
-                return self.depart(identity.member).await;
-            }
-            if self.config.instance_id.is_some() {
+            let is_classic = self.config.protocol == GroupProtocol::Classic;
+            if is_classic && self.config.instance_id.is_some() {
                 return;
             }
-            let coordinator = &self.committer.coordinator;
-            let member = StrBytes::from_string(identity.member);
-            let request = |version: i16| {
-                let request = LeaveGroupRequest::default().with_group_id(coordinator.group_id());
-                if version < VERSION_MEMBERS {
-                    return request.with_member_id(member);
+            let (coordinator, member) =
+                (&self.committer.coordinator, StrBytes::from(identity.member));
+            for attempt in 1..=LEAVE_ATTEMPTS_MAX {
+                let left = if is_classic {
+                    self.leave_once(&member).await
+                } else {
+                    self.depart(&member).await
+                };
+                let Err(error) = left else { return };
+                logging::debug!(%error, "failed to leave the group");
+                // Closing does not wait repeatedly for a broker that does not respond; the session expires.
+                if !is_replaced(&error) && !error.code().is_some_and(|code| code.is_retriable()) {
+                    return;
                 }
-                request.with_members(vec![MemberIdentity::default().with_member_id(member)])
-            };
-            if let Err(error) = coordinator.call_by_version(request).await {
-                logging::debug!(%error, "failed to leave the group; the session will expire");
+                coordinator.doubt(&error);
+                tokio::time::sleep(coordinator.cluster.config.backoff(attempt)).await;
             }
         })
+    }
+
+    async fn leave_once(&self, member: &StrBytes) -> Result<()> {
+        let (coordinator, member) = (&self.committer.coordinator, member.clone());
+        let request = |version: i16| {
+            let request = LeaveGroupRequest::default().with_group_id(coordinator.group_id());
+            if version < VERSION_MEMBERS {
+                return request.with_member_id(member);
+            }
+            request.with_members(vec![MemberIdentity::default().with_member_id(member)])
+        };
+        coordinator.check(coordinator.call_by_version(request).await?.error_code, "leave")
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Not here: the order of commits (`committer.rs`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::committer::{Committer, Entries, Failures, Identity};
 use crate::client::topic_name;
-use crate::cluster::{CURRENT, Scope, Topic};
+use crate::cluster::{CURRENT, Scope};
 use crate::error::About;
 use crate::{Error, ErrorCode, Result, TopicPartition};
 
@@ -26,8 +26,8 @@ const VERSION_STABLE: i16 = 7;
 /// Committed offsets, each with its leader epoch.
 pub(super) type Commits = BTreeMap<TopicPartition, (i64, i32)>;
 
-/// The topics that one attempt has looked up.
-type Lookups = HashMap<Arc<str>, Result<Arc<Topic>>>;
+/// How long a commit waits for metadata.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Committer {
     /// Commits until each partition has succeeded, is refused for good, or the request timeout has passed.
@@ -37,10 +37,17 @@ impl Committer {
         let deadline = Instant::now() + self.coordinator.cluster.config.request_timeout;
         for attempt in 1.. {
             let identity = self.admit(&mut entries, &mut failures);
-            let (mut again, mut lookups) = (Failures::new(), Lookups::new());
-            for (place, error) in self.commit_once(&entries, identity).await {
-                let is_unknown = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-                if !is_transient(&error) || (is_unknown && self.is_gone(&place, &mut lookups).await)
+            let errors = self.commit_once(&entries, identity).await;
+            let is_unknown =
+                |error: &Error| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+            let unknown = errors.iter().filter(|(_, error)| is_unknown(error));
+            let unknown = unknown.map(|(place, _)| Arc::clone(&place.topic)).collect();
+            // Unless the metadata agrees that a partition does not exist, the coordinator may only lag.
+            let is_current = self.refresh(unknown).await;
+            let mut again = Failures::new();
+            for (place, error) in errors {
+                if !is_transient(&error)
+                    || (is_unknown(&error) && is_current && self.is_gone(&place))
                 {
                     failures.insert(place, error);
                 } else {
@@ -57,37 +64,38 @@ impl Committer {
         failures
     }
 
-    async fn look_up<'a>(
-        &self,
-        topic: &Arc<str>,
-        age_max: Duration,
-        lookups: &'a mut Lookups,
-    ) -> &'a Result<Arc<Topic>> {
-        if !lookups.contains_key(topic) {
-            let found =
-                self.coordinator.cluster.topic_within(Scope::Existing(topic), age_max).await;
-            lookups.insert(Arc::clone(topic), found);
-        }
-        &lookups[topic]
+    /// Refreshes the metadata of `topics` in one request. False if no broker responds in time.
+    async fn refresh(&self, mut topics: Vec<Arc<str>>) -> bool {
+        topics.dedup();
+        let refresh = self.coordinator.cluster.refresh(Scope::Names(&topics));
+        topics.is_empty()
+            || matches!(tokio::time::timeout(LOOKUP_TIMEOUT, refresh).await, Ok(Ok(())))
     }
 
-    /// Whether the metadata agrees that a partition does not exist. Otherwise the coordinator may only lag.
-    async fn is_gone(&self, place: &TopicPartition, lookups: &mut Lookups) -> bool {
-        match self.look_up(&place.topic, Duration::ZERO, lookups).await {
-            Ok(topic) => !topic.partitions.iter().any(|it| it.number == place.partition),
-            Err(error) => !error.is_retriable(),
-        }
+    fn is_gone(&self, place: &TopicPartition) -> bool {
+        let topic = self.coordinator.cluster.cached(&place.topic);
+        topic.is_none_or(|topic| topic.partitions.iter().all(|it| it.number != place.partition))
     }
 
     /// Refuses offsets that were read from an earlier topic of the same name: they would skip records of the new one.
     async fn of_recreated_topics(&self, entries: &Entries) -> Failures {
-        let (mut failures, mut lookups) = (Failures::new(), Lookups::new());
+        let (cluster, mut unconfirmed, mut stale) =
+            (&self.coordinator.cluster, Vec::new(), Vec::new());
         for (place, entry) in entries {
-            let Some((id, _)) = entry.topic.filter(|(_, at)| at.elapsed() > CURRENT) else {
-                continue;
-            };
-            let current = self.look_up(&place.topic, CURRENT, &mut lookups).await;
-            if current.as_ref().is_ok_and(|topic| !topic.id.is_nil() && topic.id != id) {
+            if let Some((id, _)) = entry.topic.filter(|(_, at)| at.elapsed() > CURRENT) {
+                unconfirmed.push((place, entry, id));
+                if !cluster.is_fresh(&place.topic, CURRENT) {
+                    stale.push(Arc::clone(&place.topic));
+                }
+            }
+        }
+        self.refresh(stale).await;
+        let mut failures = Failures::new();
+        for (place, entry, id) in unconfirmed {
+            if cluster
+                .cached(&place.topic)
+                .is_some_and(|topic| !topic.id.is_nil() && topic.id != id)
+            {
                 let about = About::of("commit offsets for", &place.topic, Some(place.partition));
                 let error = Error::Broker {
                     about: Box::new(about.offset(entry.offset).group(&self.coordinator.group)),

@@ -134,6 +134,7 @@ impl Consumer {
             (place.clone(), Addition { committed, target: None, is_paused: false })
         };
         let mut added = NewAssignment(new.map(addition).collect());
+        added.0.keys().for_each(|place| group.link.committer.regain(place));
         let (listener, id) = (Arc::clone(&group.listener), group.link.config.id.clone());
         let backoff =
             (group.adoptions > 0).then(|| self.client.cluster().config.backoff(group.adoptions));

@@ -99,7 +99,7 @@ impl Sender {
             broker.probing.not_before = Some(now + PROBE_INTERVAL);
             let address = match &broker.dedicated {
                 Some(dedicated) => dedicated.connection.address().to_owned(),
-                None => cluster.address(id).unwrap_or_else(|_| id.0.to_string()),
+                None => cluster.label(id),
             };
             let what = if broker.dedicated.is_some() { "Produce" } else { "a connection" };
             let overdue = Error::Timeout { about: None, what, after: now - since }.at(&address);
