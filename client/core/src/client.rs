@@ -300,7 +300,13 @@ impl Client {
     {
         let deadline = Instant::now() + self.cluster.config.request_timeout;
         for failures in 1.. {
-            match attempt().await {
+            let (watch, attempt) = (self.cluster.watch_shared(), attempt());
+            let attempted = tokio::select! {
+                biased;
+                attempted = attempt => attempted,
+                never = watch => match never {},
+            };
+            match attempted {
                 Err(error) if error.is_retriable() => {
                     if !self.prepare_retry(&error, failures, deadline).await {
                         return Err(error.asking(about));

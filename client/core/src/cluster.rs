@@ -13,7 +13,7 @@ mod route;
 mod silence;
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -147,6 +147,8 @@ pub(crate) struct Cluster {
 struct State {
     addresses: HashMap<BrokerId, String>,
     connections: HashMap<BrokerId, Arc<Connection>>,
+    /// Shared connections that were replaced while a request blocked them.
+    displaced: Vec<(BrokerId, Weak<Connection>)>,
     /// Dedicated connections that were returned, and when.
     spares: HashMap<BrokerId, Vec<(Arc<Connection>, Instant)>>,
     /// When a response from each address was last overdue.
@@ -171,6 +173,16 @@ impl State {
         self.addresses = addresses;
         let mut connections = std::mem::take(&mut self.connections);
         connections.retain(|broker, connection| self.may_be_at(*broker, connection));
+        // If it has a broker's address, the bootstrap connection becomes that broker's shared one.
+        let owner =
+            |open: &Arc<Connection>| self.addresses.iter().find(|(_, at)| *at == open.address());
+        if let Some((broker, _)) = self.bootstrap.as_ref().and_then(owner)
+            && let Some(open) = self.bootstrap.take()
+            && let Some(old) = connections.insert(*broker, open)
+        {
+            self.displaced.push((*broker, Arc::downgrade(&old)));
+        }
+        self.displaced.retain(|(_, connection)| connection.strong_count() > 0);
         self.connections = connections;
         self.spares.retain(|broker, _| self.addresses.contains_key(broker));
     }

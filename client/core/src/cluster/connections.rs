@@ -80,7 +80,9 @@ impl Cluster {
             let opening = async move {
                 let opened = Arc::new(Connection::open(&address, &config, &security).await?);
                 if let Some(state) = state.upgrade() {
-                    lock(&state).connections.insert(broker, Arc::clone(&opened));
+                    let mut state = lock(&state);
+                    let old = state.connections.insert(broker, Arc::clone(&opened));
+                    state.displaced.extend(old.map(|old| (broker, Arc::downgrade(&old))));
                 }
                 Ok(opened)
             };

@@ -4,14 +4,17 @@
 //! - A request is abandoned only when another broker names a successor. A broker that is merely slow gets no extra request.
 //! - An overdue request causes at most one probe each [`PROBE_INTERVAL`].
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{BrokerId, Cluster, Scope, State, metadata_request};
+use crate::api::GET_KEYS;
 use crate::connection::Connection;
 use crate::race::race;
 use crate::{Error, Result, TopicPartition, logging};
@@ -145,12 +148,50 @@ impl Cluster {
         })
     }
 
+    /// While an admin call runs, closes each overdue shared connection whose broker has left the cluster or is no longer the
+    /// controller. Never returns.
+    pub(crate) fn watch_shared(&self) -> BoxFuture<'_, Infallible> {
+        let controller = self.state().controller;
+        Box::pin(async move {
+            sleep(OVERDUE).await;
+            let request = &metadata_request(Scope::Ids(&[]));
+            loop {
+                let round = sleep(PROBE_INTERVAL);
+                for (broker, silent) in self.overdue_shared() {
+                    let ask =
+                        |other: Arc<Connection>| async move { other.call(request).await }.boxed();
+                    let Some(response) = self.probe(silent.address(), ask).await else { continue };
+                    // Kafka names a random broker as the controller.
+                    let is_deposed = silent.lists(GET_KEYS)
+                        && controller == Some(broker)
+                        && ![broker.0, -1].contains(&response.controller_id.0);
+                    let _ = self.remember(response, Scope::Ids(&[]));
+                    if (is_deposed || !self.lists(broker)) && is_overdue(&silent) {
+                        silent.abandon(REPLACED);
+                    }
+                }
+                round.await;
+            }
+        })
+    }
+
+    fn overdue_shared(&self) -> Vec<(BrokerId, Arc<Connection>)> {
+        let state = self.state();
+        let shared = state.connections.iter().map(|(id, open)| (*id, Arc::clone(open)));
+        let displaced = state.displaced.iter().filter_map(|(id, old)| Some((*id, old.upgrade()?)));
+        shared.chain(displaced).filter(|(_, open)| is_overdue(open)).collect()
+    }
+
     fn is_in_sync(&self, place: &TopicPartition, broker: BrokerId) -> bool {
         let Some(topic) = self.cached(&place.topic) else { return false };
         let partition =
             usize::try_from(place.partition).ok().and_then(|at| topic.partitions.get(at));
         self.lists(broker) && partition.is_some_and(|it| it.in_sync.contains(&broker))
     }
+}
+
+fn is_overdue(connection: &Connection) -> bool {
+    connection.is_alive() && connection.silent_since().is_some_and(|at| at.elapsed() >= OVERDUE / 2)
 }
 
 /// Whether a request was abandoned for a successor, to which it can be sent at once.

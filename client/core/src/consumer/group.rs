@@ -115,7 +115,7 @@ impl Membership {
         store: &OffsetStore,
     ) -> Self {
         let coordinator = Coordinator::new(Arc::clone(client.cluster()), config.id.clone());
-        let committer = Committer::new(coordinator, config.instance_id.clone(), store.clone());
+        let committer = Committer::new(coordinator, &config, store.clone());
         let link = Link {
             committer,
             config: Arc::new(config),
@@ -203,8 +203,13 @@ impl Consumer {
     /// assigned by polling. A topic need not exist yet: partitions that are created after this call are read from their start.
     ///
     /// # Errors
-    /// [`Error::Invalid`] without [`super::ConsumerConfig::group`].
+    /// [`Error::Invalid`] without [`super::ConsumerConfig::group`], or for a name with a character that no topic can have.
     pub fn subscribe(&mut self, topics: &[&str]) -> Result<()> {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if let Some(name) = topics.iter().find(|name| !name.bytes().all(is_legal)) {
+            let hint = "for a regular expression, call `subscribe_pattern`";
+            return Err(Error::Invalid(format!("invalid topic name {name:?}; {hint}")));
+        }
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         self.want(topics, None)
     }

@@ -140,9 +140,9 @@ impl Consumer {
     }
 
     pub(super) fn add(&mut self, place: TopicPartition, assigned: Assigned) {
-        self.forget(&place);
+        self.remove(&place);
         self.note_assigned(&place);
-        self.store.insert(place.clone(), assigned.tracker.clone());
+        let place = self.store.insert(&place, assigned.tracker.clone());
         self.assigned.insert(place, assigned);
     }
 
@@ -187,10 +187,10 @@ impl Consumer {
     pub(super) fn move_to(&mut self, place: &TopicPartition, target: Target) {
         self.forget(place);
         let Some(assigned) = self.assigned.get_mut(place) else { return };
-        if std::mem::take(&mut assigned.is_id_refused) {
-            // The offset is meant for the topic that has the name now.
-            assigned.topic_id = Uuid::nil();
-            *assigned.tracker.lock() = Default::default();
+        if assigned.is_id_refused {
+            // The target is meant for the topic that has the name now.
+            let paused = assigned.paused;
+            return self.add(place.clone(), Assigned { paused, ..Assigned::new(target) });
         }
         match target {
             Target::Offset(offset) => assigned.seek(offset),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
 use uuid::Uuid;
@@ -116,47 +116,81 @@ impl Tracker {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct OffsetStore(Arc<Mutex<HashMap<TopicPartition, Tracker>>>);
+pub struct OffsetStore(Arc<Mutex<Assignments>>);
+
+/// Each assignment of a partition has its own allocation of the topic's name, which its records share. So a late mark can be told
+/// from one for a record that has the same offset in a recreated topic.
+#[derive(Debug, Default)]
+struct Assignments {
+    current: HashMap<TopicPartition, Tracker>,
+    /// The names of assignments that have ended, by address, as long as records hold them.
+    ended: HashMap<usize, Weak<str>>,
+}
+
+fn address(name: &Arc<str>) -> usize {
+    Arc::as_ptr(name).addr()
+}
+
+impl Assignments {
+    fn end(&mut self, place: &TopicPartition) {
+        let Some((place, _)) = self.current.remove_entry(place) else { return };
+        if self.ended.len() == self.ended.capacity() {
+            self.ended.retain(|_, name| name.strong_count() > 0);
+        }
+        self.ended.insert(address(&place.topic), Arc::downgrade(&place.topic));
+    }
+}
 
 impl OffsetStore {
     pub(super) fn new() -> Self {
         Self(Arc::default())
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<TopicPartition, Tracker>> {
+    fn lock(&self) -> MutexGuard<'_, Assignments> {
         self.0.lock().expect("no code panics while it holds this lock")
     }
 
-    pub(super) fn insert(&self, place: TopicPartition, tracker: Tracker) {
-        self.lock().insert(place, tracker);
+    /// Begins an assignment, and returns the partition as its records must name it.
+    pub(super) fn insert(&self, place: &TopicPartition, tracker: Tracker) -> TopicPartition {
+        let (mut all, own) = (self.lock(), TopicPartition::new(&*place.topic, place.partition));
+        all.end(place);
+        all.current.insert(own.clone(), tracker);
+        own
     }
 
     /// Removes a partition, unless it has been assigned again.
     pub(super) fn remove(&self, place: &TopicPartition, tracker: &Tracker) {
         let mut all = self.lock();
-        if all.get(place).is_some_and(|known| Arc::ptr_eq(&known.0, &tracker.0)) {
-            all.remove(place);
+        if all.current.get(place).is_some_and(|known| Arc::ptr_eq(&known.0, &tracker.0)) {
+            all.end(place);
         }
     }
 
     pub(super) fn get(&self, place: &TopicPartition) -> Option<Tracker> {
-        self.lock().get(place).cloned()
+        self.lock().current.get(place).cloned()
     }
 
-    /// Marks one record. Earlier ones still hold the commit back until they are marked.
+    /// Marks one record. Earlier ones still hold the commit back until they are marked. A record from an earlier assignment of
+    /// the partition, or from a deleted topic of the same name, is ignored.
     pub fn mark_processed(&self, received: &Received) {
         let place = TopicPartition::new(Arc::clone(&received.topic), received.partition);
-        self.mark_range_processed(&place, received.offset..received.offset.saturating_add(1));
+        let all = self.lock();
+        if let Some(tracker) = all.current.get(&place)
+            && !all.ended.contains_key(&address(&received.topic))
+        {
+            tracker.lock().clear(received.offset..received.offset.saturating_add(1));
+        }
     }
 
-    /// Marks the records in a range of offsets, such as those of a [`RecordBatch`](crate::RecordBatch).
+    /// Marks the records in a range of offsets, such as those of a [`RecordBatch`](crate::RecordBatch). It applies to the
+    /// current assignment, also to records that have not been returned yet.
     pub fn mark_range_processed(&self, partition: &TopicPartition, offsets: Range<i64>) {
-        if let Some(tracker) = self.lock().get(partition) {
+        if let Some(tracker) = self.get(partition) {
             tracker.lock().clear(offsets);
         }
     }
 
-    /// Marks every record before `offset`.
+    /// The same for every record before `offset`.
     pub fn mark_processed_before(&self, partition: &TopicPartition, offset: i64) {
         self.mark_range_processed(partition, i64::MIN..offset);
     }

@@ -5,12 +5,13 @@
 mod partition;
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use futures_util::Stream;
+use futures_util::{FutureExt, Stream};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(super) use self::partition::Inlet;
@@ -19,7 +20,7 @@ use super::group::Ticket;
 use super::position::Target;
 use super::{Consumer, OffsetStore, Start, TopicPartition};
 use crate::task::{self, Task};
-use crate::{CommitMode, Result, logging};
+use crate::{CommitMode, Error, Result, logging};
 
 /// New streams and errors that wait for the application.
 const NEW_MAX: usize = 64;
@@ -85,7 +86,7 @@ impl PartitionStreams {
     /// The stream of the next partition that is assigned. Cancellation-safe.
     ///
     /// # Errors
-    /// Those of the group, as from [`Consumer::poll`]. The consumer keeps trying. A partition's errors come from its stream.
+    /// Those of the group, as from [`Consumer::poll`], and a listener's panic. The consumer keeps trying. A partition's errors come from its stream.
     pub async fn next_stream(&mut self) -> Result<PartitionStream> {
         let next = std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context));
         next.await.unwrap_or_else(|| Err(task::stopped()))
@@ -106,7 +107,8 @@ impl PartitionStreams {
         started.await.map_err(|_| task::stopped())??.wait().await
     }
 
-    /// Ends all streams, waits for their current records, and continues as [`Consumer::close`].
+    /// Ends all streams, waits for their current records, and continues as [`Consumer::close`]. A record is current until its
+    /// stream is polled again or dropped, so call this from another task than those that read.
     ///
     /// # Errors
     /// Those of [`Consumer::close`].
@@ -154,7 +156,10 @@ impl Driver {
     }
 
     async fn turn(&mut self) {
-        let Err(error) = self.serve().await else { return };
+        // A listener's panic has no poll to continue in, and leaves the consumer consistent.
+        let served = AssertUnwindSafe(self.serve()).catch_unwind().await;
+        let panicked = |_| Err(Error::Invalid("the consumer's rebalance listener panicked".into()));
+        let Err(error) = served.unwrap_or_else(panicked) else { return };
         logging::warn!(%error, "the consumer failed; retrying");
         let _ = self.new.try_send(Err(error));
         self.consumer.note_poll(Instant::now());

@@ -190,7 +190,7 @@ impl Queue {
         }
     }
 
-    /// Fails every waiting batch because the client is not admitted. One that may be in the log says so.
+    /// Fails every waiting batch for a reason that retries do not resolve. One that may be in the log says so.
     pub(super) fn deny(&mut self, error: &Error, now: Instant, outcome: &mut Outcome) {
         self.seal();
         let (failed, ready) = (std::mem::take(&mut self.failed), std::mem::take(&mut self.ready));

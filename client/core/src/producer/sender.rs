@@ -434,18 +434,32 @@ impl Sender {
     }
 
     /// Whether records wait for a partition that has no leader. Their queues note that, or why the refresh has failed.
+    /// Those for a partition that a recreated topic lacks fail.
     fn lacks_leaders(&self, failure: Option<&Error>) -> bool {
-        let mut lacks = false;
-        for queue in self.shared.queues().all.iter_mut().filter(|queue| queue.has_records()) {
+        let (cluster, mut lacks) = (&self.shared.cluster, false);
+        let (mut queues, mut outcome) = (self.shared.queues(), Outcome::default());
+        for index in 0..queues.all.len() {
+            let queue = &mut queues.all[index];
             let (topic, partition) = (&*queue.topic, queue.partition);
-            if self.shared.cluster.leader(topic, partition).is_none() {
-                let about = About::of("produce to", topic, Some(partition));
-                let cause = failure.filter(|error| error.topic().is_none_or(|it| it == topic));
-                let no_leader = || Error::refused(about, ErrorCode::LeaderNotAvailable);
-                queue.obstacle = Some(cause.cloned().unwrap_or_else(no_leader));
-                lacks = true;
+            if !queue.has_records() || cluster.leader(topic, partition).is_some() {
+                continue;
             }
+            let count = cluster.cached(topic).map(|known| known.partitions.len());
+            let is_gone = |count: &usize| usize::try_from(partition).is_ok_and(|at| at >= *count);
+            if let Some(count) = count.filter(is_gone).filter(|_| queue.in_flight.is_empty()) {
+                let error = Error::UnknownPartition { topic: topic.to_owned(), partition, count };
+                queue.deny(&error, Instant::now(), &mut outcome);
+                queues.finish(index, &mut outcome);
+                continue;
+            }
+            let about = About::of("produce to", topic, Some(partition));
+            let cause = failure.filter(|error| error.topic().is_none_or(|it| it == topic));
+            let no_leader = || Error::refused(about, ErrorCode::LeaderNotAvailable);
+            queue.obstacle = Some(cause.cloned().unwrap_or_else(no_leader));
+            lacks = true;
         }
+        drop(queues);
+        self.settle(&outcome);
         lacks
     }
 

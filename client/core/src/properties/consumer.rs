@@ -172,7 +172,7 @@ fn check_protocol(reader: &mut Reader<'_>, group: &mut GroupConfig, default: Gro
     }
     if group.heartbeat_interval >= group.session_timeout {
         let name = if reader.raw(HEARTBEAT).is_some() { HEARTBEAT } else { SESSION };
-        let reason = "heartbeat.interval.ms (default 3000) must be less than session.timeout.ms (default 45000)";
+        let reason = "heartbeat.interval.ms must be less than session.timeout.ms, which are 3000 and 45000 if unset";
         reader.report(name, Fault::conflict(reason));
     }
 }

@@ -140,8 +140,7 @@ impl Member {
                 let batch = ticks.cut(pin!(consumer.batches()).next()).await;
                 batch.map(|batch| batch.unwrap().unwrap().records().unwrap())
             }
-            // A commit may be refused between two generations.
-            5 => ticks.cut(consumer.commit()).await.and(None),
+            5 => ticks.cut(consumer.commit()).await.map(Result::unwrap).and(None),
             _ => {
                 let (committer, assignment) =
                     (consumer.committer().unwrap(), consumer.assignment());

@@ -96,3 +96,12 @@ async fn a_record_that_expires_in_an_outage_is_returned_with_the_broker_and_the_
         assert_eq!(failed.record, Record::from_value("v"));
     }
 }
+
+#[tokio::test]
+async fn an_admin_call_leaves_a_silent_controller() {
+    let (cluster, client) = start().await;
+    client.list_topics_at_controller().await.unwrap();
+    cluster.freeze(client.describe_cluster().await.unwrap().controller.unwrap()).unwrap();
+    timeout(PATIENCE, client.delete_topic("t")).await.unwrap().unwrap();
+    timeout(PATIENCE, client.list_topics_at_controller()).await.unwrap().unwrap();
+}

@@ -237,3 +237,20 @@ async fn batches_that_arrive_while_a_partition_has_no_stream_are_not_skipped() {
         }
     }
 }
+
+#[tokio::test]
+async fn partition_streams_report_a_listener_that_panics_and_continue() {
+    struct PanicsOnce(AtomicBool);
+    impl RebalanceListener for PanicsOnce {
+        fn assigned<'a>(&'a self, _: &'a [TopicPartition]) -> ListenerFuture<'a> {
+            Box::pin(async { assert!(self.0.swap(true, Ordering::Relaxed), "on purpose") })
+        }
+    }
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    let mut consumer = subscribed(&client, broker.member(|_| {}), &topic);
+    consumer.listen(Arc::new(PanicsOnce(false.into()))).unwrap();
+    let mut streams = consumer.into_partition_streams();
+    assert!(streams.next_stream().await.unwrap_err().to_string().contains("panicked"));
+    timeout(PATIENCE, streams.next_stream()).await.unwrap().unwrap();
+}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, Config, Error, Isolation, OffsetReset, Options, Partitioner, ProducerConfig, Record,
-    TopicPartition, partition_for_key,
+    Client, CommitMode, Config, Error, Isolation, OffsetReset, Options, Partitioner,
+    ProducerConfig, Record, TopicPartition, partition_for_key,
 };
 use tokio::time::{sleep, timeout};
 
@@ -135,6 +135,7 @@ async fn a_classic_group_follows_a_pattern() {
     for invalid in ["a(", "a)|(b"] {
         assert!(matches!(consumer.subscribe_pattern(invalid), Err(Error::Invalid(_))));
     }
+    assert!(consumer.subscribe(&["^a.*"]).unwrap_err().to_string().contains("subscribe_pattern"));
     consumer.subscribe_pattern(&format!("{}-[ab]", broker.name)).unwrap();
     for (suffix, value) in [("a", 1), ("ab", 2), ("b", 3)] {
         let (admin, topic) = broker.with_named_topic(suffix, 1).await;
@@ -144,4 +145,32 @@ async fn a_classic_group_follows_a_pattern() {
         }
     }
     assert_eq!(consumer.assignment().len(), 2);
+}
+
+#[tokio::test]
+async fn late_marks_and_records_for_a_deleted_topic_do_not_count_for_its_successor() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(2).await;
+    let producer = client.producer(ProducerConfig::default());
+    producer.send_to(&topic, Some(0), Record::from_value("old")).await.unwrap().await.unwrap();
+    let config = broker.member(|group| group.auto_commit = None);
+    let mut consumer = broker
+        .client()
+        .await
+        .with_options(Options::default().with_commit_mode(CommitMode::Processed))
+        .consumer(config);
+    consumer.subscribe(&[&topic]).unwrap();
+    let old = consumer.next_record().await.unwrap();
+    delete(&broker, &topic).await;
+    let (admin, _) = broker.with_topic(1).await;
+    let sent = async { producer.send_to(&topic, Some(1), Record::from_value("late")).await?.await };
+    let error = timeout(PATIENCE, sent).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("has no partition 1"), "{error}");
+    fill(&admin, &topic, 0, 0..1).await;
+    let new = timeout(PATIENCE, consumer.next_record()).await.unwrap().unwrap();
+    for (marked, expected) in [(&old, 0), (&new, 1)] {
+        consumer.offset_store().mark_processed(marked);
+        consumer.commit().await.unwrap();
+        assert_eq!(committed(&admin, &topic).await, expected);
+    }
 }

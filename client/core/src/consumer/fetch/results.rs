@@ -91,8 +91,9 @@ impl Consumer {
     }
 
     fn file(&mut self, asked: &Asked, part: Part, broker: BrokerId, sent: Instant) {
-        let place = &asked.place;
-        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        // The request may have been sent for an earlier assignment, whose name records must not share.
+        let found = self.assigned.range_mut(&asked.place..=&asked.place).next();
+        let Some((place, assigned)) = found else { return };
         (assigned.failures, assigned.not_before) = (0, None);
         assigned.readable_end = Some(part.readable_end);
         if part.follower >= 0 && part.follower != broker.0 {
@@ -121,9 +122,9 @@ impl Consumer {
         if let Some(reason) = part.corrupt {
             let (topic, partition) = (place.topic.to_string(), place.partition);
             let error = Error::Corrupt { topic, partition, offset: assigned.next, reason };
-            self.fail(place, error);
+            self.fail(&asked.place, error);
         }
-        self.buffer(place, batches);
+        self.buffer(&asked.place, batches);
     }
 
     /// Continues where the log was truncated, if records after that were returned; others are fetched again.

@@ -16,6 +16,7 @@ use tracing::Instrument;
 use uuid::Uuid;
 
 use super::coordinator::Coordinator;
+use super::{GroupConfig, GroupProtocol};
 use crate::consumer::{NO_EPOCH, OffsetStore};
 use crate::error::About;
 use crate::{Error, ErrorCode, Result, TopicPartition, logging, task};
@@ -72,6 +73,8 @@ struct State {
 pub struct Committer {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(in crate::consumer) store: OffsetStore,
+    /// The member keeps its partitions from one generation to the next.
+    pub(super) is_cooperative: bool,
     state: Arc<Mutex<State>>,
 }
 
@@ -115,20 +118,22 @@ impl Ticket {
 }
 
 impl Committer {
-    pub(super) fn new(
-        coordinator: Coordinator,
-        instance: Option<String>,
-        store: OffsetStore,
-    ) -> Self {
+    pub(super) fn new(coordinator: Coordinator, config: &GroupConfig, store: OffsetStore) -> Self {
         let state = State {
-            identity: Identity::nobody(instance),
+            identity: Identity::nobody(config.instance_id.clone()),
             ended: 0,
             is_evicted: false,
             lost: BTreeSet::new(),
             running: None,
             waiting: None,
         };
-        Self { coordinator: Arc::new(coordinator), store, state: Arc::new(Mutex::new(state)) }
+        let is_cooperative = config.protocol == GroupProtocol::Classic && config.is_cooperative();
+        Self {
+            coordinator: Arc::new(coordinator),
+            is_cooperative,
+            store,
+            state: Arc::new(Mutex::new(state)),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -26,6 +26,8 @@ const VERSION_STABLE: i16 = 7;
 /// Committed offsets, each with its leader epoch.
 pub(super) type Commits = BTreeMap<TopicPartition, (i64, i32)>;
 
+/// The attempts of a commit within which a member learns of a generation that has begun.
+const JOIN_ATTEMPTS: u32 = 4;
 /// How long a commit waits for metadata.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -46,7 +48,7 @@ impl Committer {
             let is_current = self.refresh(unknown).await;
             let mut again = Failures::new();
             for (place, error) in errors {
-                if !is_transient(&error)
+                if !(is_transient(&error) || self.awaits_generation(&error, attempt))
                     || (is_unknown(&error) && is_current && self.is_gone(&place))
                 {
                     failures.insert(place, error);
@@ -62,6 +64,16 @@ impl Committer {
             entries.retain(|place, _| again.contains_key(place));
         }
         failures
+    }
+
+    /// Whether a commit fell between two generations of a cooperative member, whose join ends by itself. It still owns the
+    /// partitions in the next one, because a revocation waits for commits.
+    fn awaits_generation(&self, error: &Error, attempt: u32) -> bool {
+        match error.code() {
+            Some(ErrorCode::RebalanceInProgress) => self.is_cooperative,
+            Some(ErrorCode::IllegalGeneration) => self.is_cooperative && attempt <= JOIN_ATTEMPTS,
+            _ => false,
+        }
     }
 
     /// Refreshes the metadata of `topics` in one request. False if no broker responds in time.
