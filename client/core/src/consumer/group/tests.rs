@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Assignor, Committer, GroupConfig, ListenerFuture, RebalanceListener};
-use crate::{Client, Config, Consumer, ConsumerConfig, TopicPartition};
+use super::{Assignor, Committer, GroupConfig, ListenerFuture, RebalanceListener, Signal};
+use crate::{Client, Config, Consumer, ConsumerConfig, Error, TopicPartition};
 use broker::{Broker, Rules, list};
 
 /// Nothing waits for it unless something is wrong.
@@ -201,9 +201,8 @@ async fn leader_epochs_pass_from_commits_to_fetches_and_back() {
 async fn a_member_that_has_joined_again_does_not_commit_the_partitions_that_it_lost() {
     let broker = Broker::start(Rules::of(&["t", "u"])).await;
     let mut consumer = reader(&broker, Assignor::CooperativeSticky).await;
-    broker.tell(|rules| (rules.forgets, rules.rebalances) = (true, true));
-    poll_until(&mut consumer, |_| !broker.noted(&["lost"]).is_empty()).await;
     consumer.subscribe(&["u"]).unwrap();
+    consumer.group.as_mut().unwrap().pending = Some(Signal::Lost(Error::Closed));
     poll_until(&mut consumer, |consumer| reads(consumer, "u")).await;
     let offsets = ["t", "u"].map(|topic| (TopicPartition::new(topic, 0), 7));
     let error = consumer.committer().unwrap().commit(&offsets.into()).await.unwrap_err();
