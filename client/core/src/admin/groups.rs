@@ -98,15 +98,22 @@ impl Client {
     /// # Errors
     /// Those of the connection, and the code of a broker that refuses.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
-        let brokers = self.describe_cluster().await?.brokers;
-        let mut groups = Vec::new();
-        for broker in brokers.iter().filter(|broker| broker.alive) {
-            let about = || groups_on(broker.id);
-            groups.extend(self.retry(about, async || self.groups_of(broker.id).await).await?);
-        }
+        let mut groups = self.retry(|| "list groups", || self.list_groups_once()).await?;
         groups.sort_by(|a, b| a.id.cmp(&b.id));
         // A coordinator may have changed in between.
         groups.dedup_by(|a, b| a.id == b.id);
+        Ok(groups)
+    }
+
+    /// If a broker fails, all are asked again: its groups may have moved to any of them.
+    async fn list_groups_once(&self) -> Result<Vec<GroupListing>> {
+        let mut groups = Vec::new();
+        for broker in self.describe_cluster().await?.brokers {
+            if broker.alive {
+                let listed = self.groups_of(broker.id).await;
+                groups.extend(listed.map_err(|error| error.asking(|| groups_on(broker.id)))?);
+            }
+        }
         Ok(groups)
     }
 
