@@ -103,6 +103,8 @@ async fn a_stream_ends_at_revocation_which_waits_for_its_current_record() {
     assert_eq!(committed(&client, &topic).await, 9, "both still hold a record");
     let mut second = join();
     assert_eq!(next_offset(&mut streams[0]).await, None);
+    let early = timeout(Duration::from_millis(500), second.next_stream()).await;
+    assert!(early.is_err(), "the other stream has not finished its record");
     assert_eq!(next_offset(&mut streams[1]).await, None);
     let both = async { tokio::try_join!(first.next_stream(), second.next_stream()) };
     let mut both = <[_; 2]>::from(timeout(PATIENCE, both).await.unwrap().unwrap());
