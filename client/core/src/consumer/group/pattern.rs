@@ -7,7 +7,7 @@ use crate::{Error, Result};
 
 /// A regular expression for whole topic names.
 #[derive(Debug, Clone)]
-pub(super) struct Pattern(#[cfg(feature = "regex")] regex_lite::Regex);
+pub(super) struct Pattern(#[cfg(feature = "regex")] std::sync::Arc<regex_lite::Regex>);
 
 #[cfg(feature = "regex")]
 impl Pattern {
@@ -16,7 +16,7 @@ impl Pattern {
         let whole = |_| regex_lite::Regex::new(&format!("^(?:{pattern})$"));
         let compiled = regex_lite::Regex::new(pattern).and_then(whole);
         compiled
-            .map(Self)
+            .map(|regex| Self(regex.into()))
             .map_err(|error| Error::Invalid(format!("invalid topic pattern {pattern:?}: {error}")))
     }
 
