@@ -192,6 +192,12 @@ macro_rules! messages {
 }
 use messages;
 
+/// A `mode` of RequeueRecords: skips the records of earlier requests in this mode, so that an interrupted caller can repeat them.
+pub const REQUEUE_ONCE: i8 = 1;
+/// A `mode` of RequeueRecords: requeues nothing, and lets these records be requeued in [`REQUEUE_ONCE`] again. Their offsets are
+/// complemented.
+pub const REQUEUE_FORGET: i8 = 2;
+
 messages! {
     /// jangbu's RequeueRecords (10006), version 0.
     RequeueRecordsRequest {
@@ -199,6 +205,8 @@ messages! {
         topic: String;
         partition: i32;
         records: Vec<RequeuedRecord>;
+    } & tagged {
+        0 => mode: i8;
     }
     /// `redrives` includes this one.
     RequeuedRecord {

@@ -60,6 +60,14 @@ impl History {
         Self { directory, generation: self.generation, runs }
     }
 
+    /// Whether the directory that was `seen` has dropped that past with [`Self::continue_after`].
+    pub fn has_resumed_since(&self, seen: &Self) -> bool {
+        let is_same = (&self.directory, self.generation) == (&seen.directory, seen.generation);
+        let is_later =
+            self.runs.first().zip(seen.run()).is_some_and(|(first, run)| first.number > run.number);
+        is_same && is_later && self.runs.len() < RUNS_MAX
+    }
+
     /// Whether this is a snapshot or a clone of the directory that was `seen`, and lacks part of its past.
     pub fn is_outdated(&self, seen: &Self) -> bool {
         let (Some(first), Some(current), Some(run)) = (self.runs.first(), self.run(), seen.run())
@@ -116,7 +124,8 @@ mod tests {
         assert!(restarted(&seen, 5, 30).is_outdated(&History { generation: 1, ..seen.clone() }));
         let mut resumed = first.clone();
         resumed.continue_after(2);
-        assert!(!resumed.is_outdated(&seen));
+        assert!(!resumed.is_outdated(&seen) && resumed.has_resumed_since(&seen));
+        assert!(!restarted(&seen, 5, 30).has_resumed_since(&seen));
         let mut repaired = first.clone();
         repaired.begin_run(30, None);
         assert!(!repaired.is_outdated(&at(&first, 1000)));

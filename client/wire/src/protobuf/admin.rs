@@ -17,7 +17,7 @@ pub struct BackupRequest {
     /// Selects the newest point at or before this time. Without it, the newest point that has the topic.
     #[prost(int64, optional, tag = "5")]
     pub time_ms: ::core::option::Option<i64>,
-    /// For how long the restored records are exempt from time-based retention and compaction.
+    /// For how long the restored records are exempt from retention and compaction.
     #[prost(uint64, tag = "6")]
     pub pause_retention_ms: u64,
     /// Restores the topic without the records whose objects are lost.
@@ -39,6 +39,8 @@ pub mod backup_request {
         Configure = 5,
         TakeOver = 6,
         AcceptLoss = 7,
+        /// Reads the positions in `topic` from the point that `time_ms` selects.
+        Positions = 8,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -55,6 +57,7 @@ pub mod backup_request {
                 Self::Configure => "CONFIGURE",
                 Self::TakeOver => "TAKE_OVER",
                 Self::AcceptLoss => "ACCEPT_LOSS",
+                Self::Positions => "POSITIONS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -68,6 +71,7 @@ pub mod backup_request {
                 "CONFIGURE" => Some(Self::Configure),
                 "TAKE_OVER" => Some(Self::TakeOver),
                 "ACCEPT_LOSS" => Some(Self::AcceptLoss),
+                "POSITIONS" => Some(Self::Positions),
                 _ => None,
             }
         }
@@ -89,7 +93,7 @@ pub struct PolicyChange {
     #[prost(bool, tag = "5")]
     pub skips_delay: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupResponse {
     /// A Kafka error code.
     #[prost(int32, tag = "1")]
@@ -106,7 +110,7 @@ pub struct BackupResponse {
     #[prost(message, optional, tag = "6")]
     pub outcome: ::core::option::Option<Outcome>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Outcome {
     /// The times of the points that were listed, written or restored, oldest first.
     #[prost(int64, repeated, tag = "1")]
@@ -124,6 +128,24 @@ pub struct Outcome {
     /// The offsets that the written point or the restored topic lacks, one range on a line.
     #[prost(string, tag = "6")]
     pub gaps: ::prost::alloc::string::String,
+    /// The ids of the listed points that lack the end of a partition. They are among the unrestorable ones.
+    #[prost(uint64, repeated, tag = "7")]
+    pub incomplete: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "8")]
+    pub positions: ::prost::alloc::vec::Vec<Position>,
+}
+/// The next offset that a group reads in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    /// Whether it is a share group.
+    #[prost(bool, tag = "4")]
+    pub is_queue: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Verification {

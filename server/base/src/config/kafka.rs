@@ -31,11 +31,12 @@ mod tiering;
 mod topic;
 mod value;
 
-pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
 #[doc(hidden)]
 pub use broker::{
-    DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE, says_draining,
+    AUTO_BALANCE, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
+    says_draining,
 };
+pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
 #[doc(hidden)]
 pub use change::normal;
 pub use change::{Change, Edit, Operation, Rejected, Scope};

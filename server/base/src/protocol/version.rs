@@ -17,6 +17,7 @@
 //! | 10 | Share groups: their records in `__consumer_offsets`, their configs and their peer requests |
 //! | 11 | The backup's policy and writer in the metadata; topic restores with gaps and producer state |
 //! | 12 | Cluster links: their metadata, partition commands and peer requests; thinned batches in Raft entries (storage format 6); streams groups; isolation and requeuing in share groups |
+//! | 13 | Reports of replica sizes, and automatic balancing |
 //!
 //! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
 //! `Image::metadata_version` does.
@@ -24,7 +25,7 @@
 /// The oldest version that this release can run with.
 pub const OLDEST: u32 = 1;
 /// The newest version that this release supports.
-pub const CURRENT: u32 = 12;
+pub const CURRENT: u32 = 13;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub const OPERATIONS: u32 = 2;
@@ -71,6 +72,14 @@ pub const LINKS: u32 = 12;
 pub const STREAMS_GROUPS: u32 = 12;
 /// The first version whose share groups isolate last deliveries across brokers, requeue records and measure unfetched partitions.
 pub const SHARE_RECOVERY: u32 = 12;
+/// The first version with reports of replica sizes, and automatic balancing.
+pub const BALANCING: u32 = 13;
+/// The first version whose restore points may lack the end of a partition.
+pub const INCOMPLETE_POINTS: u32 = 13;
+/// The first version whose changes of users and ACLs can be conditional.
+pub const GUARDED_ACCESS: u32 = 13;
+/// The first version whose share groups remember the records of an unfinished redrive.
+pub const RESUMED_REDRIVES: u32 = 13;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

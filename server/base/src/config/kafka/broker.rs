@@ -19,7 +19,7 @@ use super::describe::Source;
 use super::topic::topic_configs;
 use super::value::{ConfigDef, Invalid, boolean};
 pub use cluster::{
-    DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
+    AUTO_BALANCE, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
 };
 pub(super) use coordination::DYNAMIC as GROUP_DYNAMIC;
 use coordination::PRODUCER_EXPIRATION;
@@ -27,7 +27,8 @@ use node::SERIES_MAX;
 use storage::{CLEANER_BACKOFF, CLEANER_RATE};
 
 /// Broker configs that a running node takes, beside the defaults of topics.
-const DYNAMIC: [&str; 10] = [
+const DYNAMIC: [&str; 11] = [
+    AUTO_BALANCE,
     CLEANER_BACKOFF,
     CLEANER_RATE,
     FOLLOWER_RATE,

@@ -32,10 +32,11 @@ const BROKER_DIFFERS: [&str; 8] = [
 ];
 
 /// Kafka knows the first three, and describes them only where they are set; the others are jangbu's.
-const BROKER_MORE: [&str; 10] = [
+const BROKER_MORE: [&str; 11] = [
     "allow.everyone.if.no.acl.found",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
+    "jangbu.auto.balance.enable",
     "jangbu.draining",
     "jangbu.heal.after.ms",
     "jangbu.schema.registry.url",
@@ -313,7 +314,7 @@ fn what_a_running_broker_takes_kafka_takes_too_but_for_groups() {
     let (groups, others): (Vec<&ConfigDef>, Vec<&ConfigDef>) =
         dynamic.partition(|def| DYNAMIC.contains(&def.name));
     assert!(others.iter().all(|def| !def.read_only));
-    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 45));
+    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 46));
 }
 
 #[test]
@@ -321,7 +322,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
     let ask = Ask { synonyms: true, ..Ask::default() };
     let broker = broker(&[("node.id", "1"), ("broker.id", "1"), ("ssl.key.password", "secret")]);
     let rows = describe_broker(&broker, &ask);
-    assert_eq!(rows.len(), 360);
+    assert_eq!(rows.len(), 361);
     let changeable = rows.iter().filter(|row| !row.read_only).map(|row| row.name);
     let mut taken: BTreeSet<_> =
         topic_configs().iter().filter_map(|def| def.broker_synonym).collect();
