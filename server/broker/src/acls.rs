@@ -9,6 +9,10 @@ use super::access::Access;
 use super::topics::Refusal;
 use jangbu_base::security::acl::{Acl, AclSet, ResourceType};
 use jangbu_boxed::boxed;
+use jangbu_controller::{Data, Error};
+
+/// Of concurrent changes, one succeeds in each attempt.
+const ATTEMPTS_MAX: usize = 256;
 
 /// Refuses the ACL APIs on a broker that would not enforce the ACLs, as Kafka does.
 pub fn check_enabled(access: &Access) -> Result<(), Refusal> {
@@ -23,8 +27,11 @@ pub fn check_enabled(access: &Access) -> Result<(), Refusal> {
 #[boxed]
 pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     if !acls.is_empty() {
-        keep_administrator(broker, acls, AclSet::insert).await?;
-        broker.controller.create_acls(acls).await?;
+        // A first Allow also ends `allow.everyone.if.no.acl.found`.
+        let may_revoke = acls.iter().any(|acl| is_on_cluster(acl));
+        let check = |image: &Data| keep_administrator(broker, image, acls, AclSet::insert);
+        guarded(broker, may_revoke, check, |guard| broker.controller.create_acls(acls, guard))
+            .await?;
     }
     audit(access, "create_acl", acls);
     Ok(())
@@ -34,26 +41,56 @@ pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(
 #[boxed]
 pub async fn delete(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     if !acls.is_empty() {
-        keep_administrator(broker, acls, |set, acl| set.remove(&acl)).await?;
-        broker.controller.delete_acls(acls).await?;
+        let may_revoke = acls.iter().any(|acl| is_on_cluster(acl));
+        let check =
+            |image: &Data| keep_administrator(broker, image, acls, |set, acl| set.remove(&acl));
+        guarded(broker, may_revoke, check, |guard| broker.controller.delete_acls(acls, guard))
+            .await?;
     }
     audit(access, "delete_acl", acls);
     Ok(())
 }
 
-/// Refuses a change after which no principal could log in and undo it.
-async fn keep_administrator(
+/// Submits a change. One that `may_revoke` an administrator's rights applies only to the users and ACLs that `check` has passed.
+pub(crate) async fn guarded<F: Future<Output = Result<(), Error>>>(
     broker: &Broker,
+    may_revoke: bool,
+    check: impl Fn(&Data) -> Result<(), Refusal>,
+    submit: impl Fn(Option<u64>) -> F,
+) -> Result<(), Refusal> {
+    if !may_revoke {
+        return Ok(submit(None).await?);
+    }
+    for _ in 0..ATTEMPTS_MAX {
+        broker.controller.linearize().await.map_err(Error::from)?;
+        let guard = {
+            let image = broker.controller.image();
+            check(&image)?;
+            image.access_guard()
+        };
+        match submit(guard).await {
+            Err(Error::Stale) if guard.is_some() => {}
+            submitted => return Ok(submitted?),
+        }
+    }
+    Err(Refusal::new(
+        ResponseError::RequestTimedOut,
+        "too many concurrent changes of users and ACLs; retry",
+    ))
+}
+
+fn is_on_cluster(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Cluster
+}
+
+/// Refuses a change after which no principal could log in and undo it.
+fn keep_administrator(
+    broker: &Broker,
+    image: &Data,
     acls: &[&Acl],
     change: fn(&mut AclSet, Acl) -> bool,
 ) -> Result<(), Refusal> {
-    let is_on_cluster = |acl: &&Acl| acl.resource_type == ResourceType::Cluster;
-    if !acls.iter().any(is_on_cluster) {
-        return Ok(());
-    }
-    broker.controller.linearize().await.map_err(jangbu_controller::Error::from)?;
-    let image = broker.controller.image();
-    let mut set: AclSet = image.acls.iter().filter(is_on_cluster).cloned().collect();
+    let mut set: AclSet = image.acls.iter().filter(|acl| is_on_cluster(acl)).cloned().collect();
     let has_one = |set: &AclSet| !broker.security.administrators(&image.users, set).is_empty();
     let had_one = has_one(&set);
     acls.iter().for_each(|acl| _ = change(&mut set, (*acl).clone()));

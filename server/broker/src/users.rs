@@ -12,7 +12,7 @@ use super::access::Access;
 use super::topics::Refusal;
 use jangbu_base::security::scram::{Mechanism, Users};
 use jangbu_boxed::boxed;
-use jangbu_controller::CredentialChange;
+use jangbu_controller::{CredentialChange, Data};
 
 const NAME_BYTES_MAX: usize = 255;
 
@@ -39,23 +39,25 @@ pub async fn current(broker: &Broker) -> Result<Arc<Users>, Refusal> {
 }
 
 /// The administrators, if deleting these credentials would leave none of them. [`last_administrator`] is their refusal.
-///
-/// Concurrent deletions may all pass. A restart with the bootstrap user recovers from that.
 pub fn endangered(broker: &Broker, deletions: &BTreeSet<(&str, i8)>) -> BTreeSet<String> {
+    endangered_in(broker, &broker.controller.image(), deletions)
+}
+
+fn endangered_in(
+    broker: &Broker,
+    Data { users, acls, .. }: &Data,
+    deletions: &BTreeSet<(&str, i8)>,
+) -> BTreeSet<String> {
     if deletions.is_empty() || !broker.security.authorizer.is_enabled() {
         return BTreeSet::new();
     }
-    let (users, acls) = {
-        let image = broker.controller.image();
-        (Arc::clone(&image.users), Arc::clone(&image.acls))
-    };
     let is_deleted = |name: &String| {
         users.get(name).is_some_and(|user| {
             let mut held = Mechanism::ALL.into_iter().filter(|it| user.credential(*it).is_some());
             held.all(|mechanism| deletions.contains(&(name.as_str(), mechanism.code())))
         })
     };
-    let administrators = broker.security.administrators(&users, &acls);
+    let administrators = broker.security.administrators(users, acls);
     if administrators.iter().all(is_deleted) { administrators } else { BTreeSet::new() }
 }
 
@@ -66,7 +68,7 @@ pub fn last_administrator() -> Refusal {
     Refusal::new(ResponseError::PolicyViolation, message)
 }
 
-/// Stores all of `changes` or none.
+/// Stores all of `changes` or none. Refuses to delete the last administrator.
 #[boxed]
 pub async fn alter(
     broker: &Broker,
@@ -74,7 +76,16 @@ pub async fn alter(
     changes: &[&CredentialChange],
 ) -> Result<(), Refusal> {
     if !changes.is_empty() {
-        broker.controller.alter_credentials(changes).await?;
+        let deletions = changes.iter().filter(|it| it.credential.is_none());
+        let deletions: BTreeSet<_> =
+            deletions.map(|it| (it.user.as_str(), it.mechanism.code())).collect();
+        let check = |image: &Data| match endangered_in(broker, image, &deletions).is_empty() {
+            true => Ok(()),
+            false => Err(last_administrator()),
+        };
+        let may_revoke = !deletions.is_empty() && broker.security.authorizer.is_enabled();
+        let submit = |guard| broker.controller.alter_credentials(changes, guard);
+        super::acls::guarded(broker, may_revoke, check, submit).await?;
     }
     for CredentialChange { user, mechanism, credential } in changes.iter().copied() {
         let action = if credential.is_some() { "set_credential" } else { "delete_credential" };

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::protocol::version;
-use jangbu_base::security::acl::{ACLS_MAX, Acl, AclSet, Codes};
+use jangbu_base::security::acl::{ACLS_MAX, Acl, AclSet, Codes, ResourceType};
 use jangbu_boxed::boxed;
+use prost::Message;
 
 /// The total length of the resource names, principals and hosts of all ACLs.
 pub(super) const ACL_BYTES_MAX: usize = 24 << 20;
@@ -19,21 +20,44 @@ impl Controller {
     /// Stores all of these ACLs or none. One that exists is not an error.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::TooManyAcls`], [`Error::Consensus`].
+    /// [`Error::MetadataVersion`], [`Error::TooManyAcls`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
     #[boxed]
-    pub async fn create_acls(&self, acls: &[&Acl]) -> Result<(), Error> {
+    pub async fn create_acls(&self, acls: &[&Acl], guard: Option<u64>) -> Result<(), Error> {
         self.wait_for_version(version::SECURITY).await?;
-        self.submit(Command::CreateAcls(list(acls))).await.map(|_| ())
+        self.submit(Command::CreateAcls(proto::Acls { guard, ..list(acls) })).await.map(|_| ())
     }
 
     /// Deletes these ACLs. One that does not exist is not an error.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::MetadataVersion`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
     #[boxed]
-    pub async fn delete_acls(&self, acls: &[&Acl]) -> Result<(), Error> {
+    pub async fn delete_acls(&self, acls: &[&Acl], guard: Option<u64>) -> Result<(), Error> {
         self.wait_for_version(version::SECURITY).await?;
-        self.submit(Command::DeleteAcls(list(acls))).await.map(|_| ())
+        self.submit(Command::DeleteAcls(proto::Acls { guard, ..list(acls) })).await.map(|_| ())
+    }
+}
+
+impl Data {
+    /// A digest of what makes administrators: the users, their mechanisms, and the ACLs on the cluster. A change that was checked
+    /// against this state passes it along, and so fails if another has come first. `None` until the upgrade is finalized.
+    pub fn access_guard(&self) -> Option<u64> {
+        let acls = self.acls.iter().filter(|acl| acl.resource_type == ResourceType::Cluster);
+        let acls = acls.map(|acl| crc32c::crc32c(&to_proto(acl).encode_to_vec()));
+        let users = self.users.iter().map(|(name, user)| {
+            let flags = [user.is_super, user.sha256.is_some(), user.sha512.is_some()].map(u8::from);
+            crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), &flags)
+        });
+        (self.metadata_version >= version::GUARDED_ACCESS)
+            .then(|| acls.chain(users).map(u64::from).sum())
+    }
+}
+
+pub(super) fn check_guard(data: &Data, guard: Option<u64>) -> Result<(), outcome::Error> {
+    if guard.is_some() && guard != data.access_guard() {
+        Err(outcome::Error::Stale)
+    } else {
+        Ok(())
     }
 }
 
@@ -74,11 +98,12 @@ pub(super) fn restore(data: &mut Data, stored: &[proto::Acl]) -> Option<()> {
 
 pub(super) fn parse(data: &Data, command: &proto::Acls) -> Result<BTreeSet<Acl>, outcome::Error> {
     super::version::require_security(data)?;
+    check_guard(data, command.guard)?;
     command.acls.iter().map(from_proto).collect::<Option<_>>().ok_or(outcome::Error::Stale)
 }
 
 pub(super) fn list(acls: &[&Acl]) -> proto::Acls {
-    proto::Acls { acls: acls.iter().copied().map(to_proto).collect() }
+    proto::Acls { acls: acls.iter().copied().map(to_proto).collect(), guard: None }
 }
 
 fn text_bytes(acl: &Acl) -> usize {
@@ -130,7 +155,7 @@ pub(super) mod tests {
     }
 
     fn command(topics: &[&str]) -> proto::Acls {
-        proto::Acls { acls: topics.iter().copied().map(reading).collect() }
+        proto::Acls { acls: topics.iter().copied().map(reading).collect(), guard: None }
     }
 
     fn data() -> Data {
@@ -163,10 +188,33 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn of_two_changes_that_were_checked_against_one_state_only_the_first_applies() {
+        let mut data = data();
+        data.metadata_version = version::GUARDED_ACCESS;
+        let on_cluster = |user: &str| {
+            let acl = proto::Acl {
+                resource_type: 4,
+                principal: format!("User:{user}"),
+                operation: 7,
+                ..reading("kafka-cluster")
+            };
+            proto::Acls { acls: vec![acl], guard: None }
+        };
+        ["a", "b"].into_iter().for_each(|user| create(&mut data, &on_cluster(user)).unwrap());
+        let guard = data.access_guard();
+        create(&mut data, &command(&["unrelated"])).unwrap();
+        assert_eq!(delete(&mut data, &proto::Acls { guard, ..on_cluster("a") }), Ok(()));
+        assert_eq!(
+            delete(&mut data, &proto::Acls { guard, ..on_cluster("b") }),
+            Err(outcome::Error::Stale)
+        );
+    }
+
+    #[test]
     fn at_either_limit_only_new_acls_are_refused() {
         let mut full = data();
         let acls = (0..ACLS_MAX).map(|number| reading(&number.to_string())).collect();
-        create(&mut full, &proto::Acls { acls }).unwrap();
+        create(&mut full, &proto::Acls { acls, guard: None }).unwrap();
         let mut long = data();
         create(&mut long, &command(&["0"])).unwrap();
         long.acl_bytes = ACL_BYTES_MAX;

@@ -72,6 +72,7 @@ pub(super) fn set_policy(
         return Err(outcome::Error::Stale);
     }
     (data.backup.policy, data.backup.flags) = (command.policy, command.flags);
+    data.backup.inherited = None;
     Ok(())
 }
 

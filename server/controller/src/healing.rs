@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use self::backlog::{Backlog, Brokers};
 use self::slots::Slots;
 use super::image::{Data, TopicPartition};
-use super::placement::{Candidate, candidates, count_added, replacement};
+use super::placement::{Refill, Sizes};
 
 /// A move that replaces lost replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,25 +67,27 @@ impl Planner {
         data: &Data,
         lost: &BTreeSet<i32>,
         spared: &BTreeSet<i32>,
+        sizes: &Sizes,
         now: Instant,
     ) -> Plan {
         if lost.is_empty() {
             *self = Self::new(self.per_broker);
             return Plan::default();
         }
-        let mut round = Round::new(data, spared, self.per_broker);
+        let mut round = Round::new(data, Refill::new(data, sizes, lost, spared), self.per_broker);
         let known = std::mem::take(&mut self.begun);
         for placed in data.moving().filter(|placed| is_active_repair(data, placed, lost)) {
             let key = (placed.group, placed.reassignment);
             let begun = known.get(&key).copied().unwrap_or(now);
             self.begun.insert(key, begun);
             round.take(placed, &placed.target, now - begun);
+            round.refill.expect(placed);
         }
         let dead = data.brokers.keys().copied().filter(|id| !data.lives(*id)).collect();
-        let usable = round.candidates.iter().filter(|c| c.usable).map(|c| c.id).collect();
+        let usable = round.refill.usable().collect();
         self.backlog.refresh(data, Brokers { lost: lost.clone(), dead, usable }, now);
         for placed in self.backlog.due(data, &round.sending) {
-            if let Some(heal) = round.replace(placed, |id| lost.contains(&id)) {
+            if let Some(heal) = round.replace(placed) {
                 round.try_begin(placed, heal);
             }
         }
@@ -98,20 +100,16 @@ impl Planner {
 /// One round of planning.
 struct Round<'a> {
     data: &'a Data,
-    candidates: Vec<Candidate>,
+    refill: Refill<'a>,
     sending: Slots,
     receiving: Slots,
     begin: Vec<Heal>,
 }
 
 impl<'a> Round<'a> {
-    fn new(data: &'a Data, spared: &BTreeSet<i32>, per_broker: usize) -> Self {
-        let mut candidates = candidates(data);
-        for candidate in &mut candidates {
-            candidate.usable &= !spared.contains(&candidate.id);
-        }
+    fn new(data: &'a Data, refill: Refill<'a>, per_broker: usize) -> Self {
         let (sending, receiving) = (Slots::new(per_broker), Slots::new(per_broker));
-        Self { data, candidates, sending, receiving, begin: Vec::new() }
+        Self { data, refill, sending, receiving, begin: Vec::new() }
     }
 
     /// Occupies the slots of a repair that began `age` ago.
@@ -126,15 +124,17 @@ impl<'a> Round<'a> {
             && receivers(&heal.seen, &heal.target).all(|id| self.receiving.free(id) > 0);
         if is_free {
             self.take(placed, &heal.target, Duration::ZERO);
-            count_added(&mut self.candidates, placed.heading(), &heal.target);
+            self.refill.take(placed, &heal.target);
             self.begin.push(heal);
         }
     }
 
-    /// The move that replaces the replicas of some brokers by replicas on others.
-    fn replace(&self, placed: &TopicPartition, is_bad: impl Fn(i32) -> bool) -> Option<Heal> {
-        let rank = |id| self.receiving.rank(id);
-        let target = replacement(&self.candidates, placed.heading(), is_bad, rank)?;
+    /// The move that replaces a partition's lost replicas.
+    fn replace(&mut self, placed: &TopicPartition) -> Option<Heal> {
+        for broker in &mut self.refill.brokers {
+            broker.busy = self.receiving.rank(broker.id);
+        }
+        let target = self.refill.target(placed, placed.heading().len())?;
         Some(Heal { group: placed.group, seen: placed.brokers.clone(), target })
     }
 }

@@ -121,11 +121,16 @@ impl Topic {
         if self.is_mirror() {
             return TopicSettings { retention_ms: -1, retention_bytes: -1, ..self.settings };
         }
-        let is_paused = self.is_paused_at(now_ms);
-        if is_paused { TopicSettings { retention_ms: -1, ..self.settings } } else { self.settings }
+        if !self.is_paused_at(now_ms) {
+            return self.settings;
+        }
+        // The restored records were within the topic's own size limit, but the default may have been lowered since.
+        let has_own = self.configs.contains_key("retention.bytes");
+        let retention_bytes = if has_own { self.settings.retention_bytes } else { -1 };
+        TopicSettings { retention_ms: -1, retention_bytes, ..self.settings }
     }
 
-    /// Whether a restore has paused time-based retention and compaction.
+    /// Whether a restore has paused retention and compaction.
     pub fn is_paused_at(&self, now_ms: i64) -> bool {
         now_ms < self.retention_paused_until_ms
     }
@@ -386,6 +391,11 @@ impl Data {
     /// The replicas of a partition that lack entries, as its leader has reported, in order.
     pub fn behind(&self, group: PartitionId) -> &[ReplicaId] {
         self.behind.get(&group).map_or(&[], Vec::as_slice)
+    }
+
+    /// Every replica that lacks entries, with its partition.
+    pub fn lagging(&self) -> impl Iterator<Item = (PartitionId, ReplicaId)> {
+        self.behind.iter().flat_map(|(group, behind)| behind.iter().map(|it| (*group, *it)))
     }
 
     /// Takes note of what the leader of a term says about who is behind, unless a later one leads. Only who may be a member

@@ -57,7 +57,7 @@ pub use endpoint::Endpoint;
 pub use healing::{Heal, Plan as HealingPlan, Planner as HealingPlanner};
 pub(crate) use image::SharedImage;
 pub use image::{Broker, Data, Holder, Image, Topic, TopicPartition};
-pub use placement::{Candidate, candidates, place};
+pub use placement::{Candidate, Sizes, candidates, describe, place};
 pub use renewal::lost_majority;
 pub use reports::{Behind, Damaged};
 pub use sessions::SessionTable;

@@ -222,8 +222,8 @@ mod tests {
     #[test]
     fn a_link_deletes_only_the_acls_that_it_created() {
         let mut data = linked();
-        acls::create(&mut data, &proto::Acls { acls: vec![reading("own")] }).unwrap();
-        let both = Some(proto::Acls { acls: vec![reading("copied"), reading("own")] });
+        acls::create(&mut data, &proto::Acls { guard: None, acls: vec![reading("own")] }).unwrap();
+        let both = Some(proto::Acls { guard: None, acls: vec![reading("copied"), reading("own")] });
         step(&mut data, Step::CopyAcls(CopyAcls { create: both.clone(), delete: None })).unwrap();
         assert_eq!(data.acls.len(), 2);
         step(&mut data, Step::CopyAcls(CopyAcls { create: None, delete: both })).unwrap();

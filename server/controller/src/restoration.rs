@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::healing::Heal;
 use super::image::{Data, TopicPartition};
-use super::placement::{candidates, replace};
+use super::placement::{Refill, Sizes};
 
 /// Partitions that get replicas at a time, across the cluster.
 const RESTORING_MAX: usize = 8;
@@ -24,18 +24,9 @@ pub fn plan(data: &Data, spared: &BTreeSet<i32>) -> Vec<Heal> {
     }
     waiting.sort_by_key(|placed| (placed.brokers.len(), placed.group));
     let under_way = moving.iter().filter(|placed| live(&placed.target)).count();
-    let mut candidates = candidates(data);
-    for candidate in &mut candidates {
-        candidate.usable &= !spared.contains(&candidate.id);
-    }
-    let grow = |placed: &TopicPartition| {
-        // A negative id stands for a missing replica.
-        let mut slots = placed.brokers.clone();
-        slots.resize(placed.restore_to.min(data.brokers.len()), -1);
-        let mut target = replace(&mut candidates, &slots, |id| id < 0)?;
-        target.retain(|id| *id >= 0);
-        Some(Heal { group: placed.group, seen: placed.brokers.clone(), target })
-    };
+    let sizes = Sizes::default();
+    let mut refill = Refill::new(data, &sizes, &BTreeSet::new(), spared);
+    let grow = |placed: &TopicPartition| refill.grow(placed, placed.restore_to);
     waiting.into_iter().filter_map(grow).take(RESTORING_MAX.saturating_sub(under_way)).collect()
 }
 

@@ -68,6 +68,14 @@ pub fn plan(
     }
     state.links.values_mut().for_each(|link| link.is_paused = true);
     state.broker_configs.retain(|configs| configs.broker.is_none());
+    // Never the store or the writer, which remain the original's.
+    let inherited =
+        source.backup.policy.as_ref().and_then(|policy| policy.window).or(source.backup.inherited);
+    let backup = inherited.map(|_| proto::Backup {
+        inherited,
+        flags: source.backup.flags,
+        ..Default::default()
+    });
     let state = proto::State {
         cluster_id: cluster_id.to_owned(),
         next_producer_id: state.next_producer_id.saturating_add(PRODUCER_GAP),
@@ -81,7 +89,7 @@ pub fn plan(
         outcomes: None,
         restores: Default::default(),
         failed_restores: Vec::new(),
-        backup: None,
+        backup,
         ..state
     };
     Data::decode(&state.encode_to_vec())

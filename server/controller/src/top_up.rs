@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::healing::Heal;
 use super::image::{Data, TopicPartition};
-use super::placement::{candidates, extend};
+use super::placement::{Refill, Sizes};
 
 /// The reassignments to start so that the partitions of `topic` approach `wanted` replicas, with at most `at_a_time` of
 /// them in progress. `spared` brokers get no new replicas.
@@ -36,16 +36,9 @@ pub fn plan(
     if short.is_empty() {
         return Vec::new();
     }
-    let mut candidates = candidates(data);
-    for candidate in &mut candidates {
-        candidate.usable = usable.contains(&candidate.id);
-    }
-    let reassignment = |(partition, factor): (&TopicPartition, usize)| Heal {
-        group: partition.group,
-        seen: partition.brokers.clone(),
-        target: extend(&mut candidates, &partition.brokers, factor),
-    };
-    short.into_iter().map(reassignment).collect()
+    let sizes = Sizes::default();
+    let mut refill = Refill::new(data, &sizes, &BTreeSet::new(), spared);
+    short.into_iter().filter_map(|(partition, factor)| refill.grow(partition, factor)).collect()
 }
 
 /// The factor that a partition can be raised to now, if any.
@@ -102,11 +95,17 @@ mod tests {
     #[test]
     fn new_replicas_are_spread_over_racks_and_brokers() {
         let mut data = cluster(5, &[], &[vec![1], vec![1]]);
-        assert_eq!(targets(&data, 3), [[1, 2, 3], [1, 4, 5]]);
+        let added = |data: &Data| {
+            let mut added: Vec<_> =
+                targets(data, 3).iter().flat_map(|to| to[1..].to_vec()).collect();
+            added.sort_unstable();
+            added
+        };
+        assert_eq!(added(&data), [2, 3, 4, 5]);
         for (id, rack) in (1..).zip(["a", "a", "b", "b", "c"]) {
             data.brokers.get_mut(&id).unwrap().rack = rack.to_owned();
         }
-        assert_eq!(targets(&data, 3), [[1, 3, 5], [1, 4, 5]]);
+        assert_eq!(added(&data), [3, 4, 5, 5]);
     }
 
     #[test]

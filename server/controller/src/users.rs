@@ -53,16 +53,21 @@ impl Controller {
     /// Makes all of these changes or none.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::TooManyUsers`], [`Error::Consensus`].
+    /// [`Error::MetadataVersion`], [`Error::TooManyUsers`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
     #[boxed]
-    pub async fn alter_credentials(&self, changes: &[&CredentialChange]) -> Result<(), Error> {
+    pub async fn alter_credentials(
+        &self,
+        changes: &[&CredentialChange],
+        guard: Option<u64>,
+    ) -> Result<(), Error> {
         self.wait_for_version(version::SECURITY).await?;
         let to_proto = |change: &&CredentialChange| proto::alter_credentials::Change {
             user: change.user.clone(),
             mechanism: change.mechanism.code().into(),
             credential: change.credential.as_ref().map(credential_to_proto),
         };
-        let command = proto::AlterCredentials { changes: changes.iter().map(to_proto).collect() };
+        let command =
+            proto::AlterCredentials { changes: changes.iter().map(to_proto).collect(), guard };
         self.submit(Command::AlterCredentials(command)).await.map(|_| ())
     }
 }
@@ -91,6 +96,7 @@ pub(super) fn alter(
     command: proto::AlterCredentials,
 ) -> Result<(), outcome::Error> {
     super::version::require_security(data)?;
+    super::acls::check_guard(data, command.guard)?;
     let changes: Option<Vec<_>> = command.changes.into_iter().map(change_from_proto).collect();
     let changes = changes.ok_or(outcome::Error::Stale)?;
     let added: BTreeSet<&str> = changes
@@ -184,7 +190,7 @@ pub(super) mod tests {
     pub(crate) fn change(user: &str, mechanism: i32, key: Option<u8>) -> proto::AlterCredentials {
         let (user, credential) = (user.to_owned(), key.map(credential));
         let change = proto::alter_credentials::Change { user, mechanism, credential };
-        proto::AlterCredentials { changes: vec![change] }
+        proto::AlterCredentials { changes: vec![change], guard: None }
     }
 
     fn data() -> Data {

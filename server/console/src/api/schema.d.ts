@@ -196,6 +196,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/cluster/balance": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Shows how evenly the brokers are loaded.
+         * @description Needs Describe on the cluster.
+         */
+        get: operations["get_balance"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/cluster/configs": {
         parameters: {
             query?: never;
@@ -986,6 +1006,49 @@ export interface components {
              */
             verified_ms: number | null;
         };
+        /** @description The balance of the cluster. Reassignments in progress count as complete. */
+        Balance: {
+            brokers: components["schemas"]["BrokerBalance"][];
+            /** Format: int64 */
+            bytes_to_move: number;
+            /** @description The highest goal that a rebalance would improve: racks, disks, topics, bytes, replicas or leaders. Null if there is none. */
+            goal: string | null;
+            /** @description Whether `jangbu.auto.balance.enable` is set. */
+            is_automatic: boolean;
+            /** @description The partitions of which it would change only the preferred leader. */
+            leaders_to_change: number;
+            /** @description The partitions of which a rebalance would move a replica. */
+            partitions_to_move: number;
+            /** @description The same as a sentence. */
+            problem: string | null;
+            /** @description The brokers that have not reported their sizes. The figures are estimates unless this is empty. */
+            silent_brokers: number[];
+        };
+        /** @description One broker's part in the balance. */
+        BrokerBalance: {
+            /**
+             * Format: int64
+             * @description The size of its replicas before compression at rest.
+             */
+            bytes: number;
+            /** Format: int32 */
+            id: number;
+            /**
+             * Format: int64
+             * @description How far its bytes are above its share; negative below it.
+             */
+            imbalance_percent: number | null;
+            is_over_disk_limit: boolean;
+            /** @description Whether they are more than 10% and 64 MiB from it. */
+            is_uneven: boolean;
+            preferred_leaders: number;
+            replicas: number;
+            /**
+             * Format: int64
+             * @description Its bytes in a perfectly even cluster. Null if it is down or draining.
+             */
+            share_bytes: number | null;
+        };
         /** @description What occupies a broker's disk. Releases up to 0.2.0 do not report it. */
         BrokerSpace: {
             /**
@@ -1434,7 +1497,7 @@ export interface components {
             new_name?: string | null;
             /**
              * Format: int64
-             * @description How long time-based retention and compaction are paused; by default a day.
+             * @description How long retention and compaction are paused; by default a day.
              */
             pause_retention_ms?: number | null;
             /**
@@ -2241,6 +2304,8 @@ export type AclPattern = components['schemas']['AclPattern'];
 export type AclPermission = components['schemas']['AclPermission'];
 export type AclResourceType = components['schemas']['AclResourceType'];
 export type Backup = components['schemas']['Backup'];
+export type Balance = components['schemas']['Balance'];
+export type BrokerBalance = components['schemas']['BrokerBalance'];
 export type BrokerSpace = components['schemas']['BrokerSpace'];
 export type BrokerState = components['schemas']['BrokerState'];
 export type BrokerSummary = components['schemas']['BrokerSummary'];
@@ -2688,6 +2753,28 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    get_balance: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The balance */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Balance"];
+                };
             };
             "4XX": components["responses"]["ClientError"];
             "5XX": components["responses"]["ServerError"];

@@ -1,7 +1,7 @@
 //! The partitions that wait for a replacement of a lost replica, by the broker that would send it. Pure.
 //!
 //! It is built from the partitions of the lost brokers, and each entry is checked against the image when its turn comes. So a
-//! round of planning costs what it starts, however much is waiting.
+//! round of planning costs what it starts and the topics of that, however much is waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

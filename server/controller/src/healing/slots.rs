@@ -45,7 +45,8 @@ impl Slots {
     }
 
     /// Orders brokers: first those with a free slot, and of these first those without an overdue repair.
-    pub(super) fn rank(&self, broker: i32) -> (bool, bool) {
-        (self.free(broker) == 0, self.taken.get(&broker).is_some_and(|taken| taken.overdue > 0))
+    pub(super) fn rank(&self, broker: i32) -> u8 {
+        let has_overdue = self.taken.get(&broker).is_some_and(|taken| taken.overdue > 0);
+        2 * u8::from(self.free(broker) == 0) + u8::from(has_overdue)
     }
 }

@@ -1,5 +1,6 @@
 //! Which repairs are planned, in which order, and how many at a time.
 
+use jangbu_planner::{Disk, Size};
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 use uuid::Uuid;
@@ -36,7 +37,7 @@ pub(crate) fn cluster(brokers: i32, dead: &[i32], partitions: &[Vec<i32>]) -> Da
 
 /// The first round of a new controller.
 fn plan(data: &Data, lost: &BTreeSet<i32>, spared: &BTreeSet<i32>, per_broker: usize) -> Plan {
-    Planner::new(per_broker).plan(data, lost, spared, Instant::now())
+    Planner::new(per_broker).plan(data, lost, spared, &Sizes::default(), Instant::now())
 }
 
 fn lost(ids: &[i32]) -> BTreeSet<i32> {
@@ -90,7 +91,7 @@ fn stuck_repairs_give_up_their_slots_ever_more_slowly() {
     let (mut planner, start) = (Planner::new(2), Instant::now());
     let begun = [0, 0, 1, 1, 2, 3, 3, 6, 7].map(|periods| {
         let now = start + slots::OVERDUE * periods;
-        let plan = planner.plan(&data, &lost(&[3]), &NOBODY, now);
+        let plan = planner.plan(&data, &lost(&[3]), &NOBODY, &Sizes::default(), now);
         begin(&mut data, &plan);
         plan.begin.len()
     });
@@ -112,12 +113,18 @@ fn repairs_between_different_brokers_run_together_but_wait_for_the_right_rack() 
 fn a_repair_that_was_not_committed_is_planned_again_and_a_new_need_is_found() {
     let mut data = cluster(4, &[3], &[vec![1, 2, 3], vec![1, 2]]);
     let (mut planner, start) = (Planner::new(8), Instant::now());
-    let first = planner.plan(&data, &lost(&[3]), &NOBODY, start);
-    assert_eq!(planner.plan(&data, &lost(&[3]), &NOBODY, start), first);
+    let first = planner.plan(&data, &lost(&[3]), &NOBODY, &Sizes::default(), start);
+    assert_eq!(planner.plan(&data, &lost(&[3]), &NOBODY, &Sizes::default(), start), first);
     begin(&mut data, &first);
     data.change_placement(PartitionId(2), |placed| placed.move_to(vec![1, 2, 3]));
     data.layout += 1;
-    let next = planner.plan(&data, &lost(&[3]), &NOBODY, start + Duration::from_secs(1));
+    let next = planner.plan(
+        &data,
+        &lost(&[3]),
+        &NOBODY,
+        &Sizes::default(),
+        start + Duration::from_secs(1),
+    );
     assert_eq!(targets(&next), [(2, vec![1, 2, 4])]);
 }
 
@@ -128,6 +135,19 @@ fn a_move_to_a_broker_that_is_lost_goes_elsewhere() {
     let turned = plan(&data, &lost(&[4]), &NOBODY, 8);
     assert_eq!(targets(&turned), [(1, vec![1, 2, 3])], "3 holds it already");
     assert_eq!(turned.begin[0].seen, [1, 2, 3]);
+}
+
+#[test]
+fn repairs_spread_each_topic_and_go_where_the_disk_has_room() {
+    let data = cluster(5, &[3], &[vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 4], vec![1, 2, 4]]);
+    let planned = |sizes: &Sizes| {
+        targets(&Planner::new(8).plan(&data, &lost(&[3]), &NOBODY, sizes, Instant::now()))
+    };
+    let mut sizes = Sizes::default();
+    assert_eq!(planned(&sizes), [(1, vec![1, 2, 5]), (2, vec![1, 2, 5])]);
+    sizes.partitions.extend([1, 2].map(|group| (PartitionId(group), Size::plain(600))));
+    sizes.brokers.insert(5, (Size::default(), Some(Disk::new(1000, 1000, 0, 0))));
+    assert_eq!(planned(&sizes), [(1, vec![1, 2, 5]), (2, vec![1, 2, 4])]);
 }
 
 fn clusters() -> impl Strategy<Value = (Data, BTreeSet<i32>, usize)> {
@@ -156,7 +176,7 @@ proptest! {
         let (mut planner, now) = (Planner::new(at_a_time), Instant::now());
         for round in 0.. {
             let full_scan = plan(&data, &lost, &NOBODY, at_a_time);
-            let plan = planner.plan(&data, &lost, &NOBODY, now);
+            let plan = planner.plan(&data, &lost, &NOBODY, &Sizes::default(), now);
             prop_assert_eq!(plan.begin.is_empty(), full_scan.begin.is_empty());
             for id in data.brokers.keys() {
                 let gets = |heal: &&Heal| heal.target.contains(id) && !heal.seen.contains(id);

@@ -140,7 +140,7 @@ impl Data {
     }
 
     /// The partitions that a recovery has left with too few replicas.
-    pub(crate) fn restoring(&self) -> impl Iterator<Item = &TopicPartition> {
+    pub fn restoring(&self) -> impl Iterator<Item = &TopicPartition> {
         self.placements_of(Some(&self.index.restoring))
     }
 

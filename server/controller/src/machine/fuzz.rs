@@ -51,7 +51,7 @@ fn replicas() -> impl Strategy<Value = Vec<proto::Replicas>> {
 fn security_command() -> impl Strategy<Value = Command> {
     let list = || {
         let acl = "[ab]{0,2}".prop_map(|topic| acls::tests::reading(&topic));
-        vec(acl, 0..3).prop_map(|acls| proto::Acls { acls })
+        vec(acl, 0..3).prop_map(|acls| proto::Acls { guard: None, acls })
     };
     prop_oneof![
         (5..7_u32)

@@ -3,6 +3,7 @@
 //! Every read here responds without a metadata quorum, from what this node and its reachable peers know.
 
 mod backup;
+mod balance;
 pub mod brokers;
 mod health;
 mod links;
@@ -28,6 +29,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::default()
         .routes(routes!(get_cluster))
         .routes(routes!(health::get_health))
+        .routes(routes!(balance::get_balance))
         .routes(routes!(backup::get_backup))
         .routes(routes!(restores::list_points, restores::write_point))
         .routes(routes!(restores::list_restores, restores::restore_topic))

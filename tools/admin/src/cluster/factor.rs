@@ -3,7 +3,7 @@
 //! Every check runs before the first reassignment starts. An interrupted run leaves partitions with the old or the new
 //! factor, and running the command again completes it.
 //!
-//! Not here: which replicas are added or removed (`plan/factor.rs`).
+//! Not here: which replicas are added or removed (`plan.rs`).
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +12,13 @@ use futures_util::future::LocalBoxFuture;
 use jangbu_cli::{AlterArgs, Brokers};
 use jangbu_client::{Client, ConfigResource, Move, Partition};
 use jangbu_connection::connect;
+use jangbu_planner::Scope;
 use serde_json::json;
 
-use super::full::Full;
+use super::moves::{MOVES_AT_A_TIME, carry_out};
+use super::plan::{Model, Planned};
 use super::view::View;
-use super::{LOOK, MOVES_AT_A_TIME, carry_out, plan};
+use super::{LOOK, report};
 use crate::topic::warning;
 
 /// The internal topics, each with the broker config whose replication factor the controller maintains for it.
@@ -31,6 +33,9 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn alter(args: &AlterArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     let (name, factor) = (args.name.as_str(), usize::from(args.replication_factor));
+    if args.dry_run {
+        return report::dry_run(&plan(&client, &args.brokers, name, factor).await?, json);
+    }
     let moved = change(&client, &args.brokers, name, factor).await?;
     let text = format!("{name} has replication factor {factor}; reassigned {moved} partitions");
     let result = json!({ "topic": name, "replication_factor": factor, "moved": moved });
@@ -47,12 +52,12 @@ pub fn change<'a>(
     Box::pin(reassign(client, flags, name, factor))
 }
 
-async fn reassign(
+async fn plan(
     client: &Client,
     flags: &Brokers,
     name: &str,
     factor: usize,
-) -> anyhow::Result<usize> {
+) -> anyhow::Result<Planned> {
     let view = View::of(client).await?;
     let topic = client.topic(name).await?;
     let moving = view.moving.iter().filter(|moving| moving.topic == name).count();
@@ -65,8 +70,24 @@ async fn reassign(
     if topic.partitions.iter().any(|partition| partition.replicas.len() > factor) {
         check_lowering(client, &view, name, factor).await?;
     }
-    let targets = Full::of(flags).await?.spare(&view.cluster.brokers);
-    let moves = plan::factor::change(&targets, &view.placed, name, &topic.partitions, factor)?;
+    let mut changing = topic.partitions.iter().filter(|it| it.replicas.len() != factor);
+    if let Some(Partition { number, .. }) = changing.find(|it| it.leader.is_none()) {
+        bail!(
+            "{name}-{number} has no leader, so its replicas cannot change; start its brokers first"
+        );
+    }
+    let mut model = Model::for_moves(client, flags, &view).await?;
+    model.set_factor(name, factor);
+    model.plan(Scope::Required)
+}
+
+async fn reassign(
+    client: &Client,
+    flags: &Brokers,
+    name: &str,
+    factor: usize,
+) -> anyhow::Result<usize> {
+    let moves = plan(client, flags, name, factor).await?.moves;
     carry_out(client, &moves).await?;
     let reached = confirm(client, name, factor).await?;
     // Moves nothing, but stops the controller from restoring the factor from before a recovery.

@@ -1,184 +1,242 @@
-//! Which partitions move where: pure functions over what the cluster tells.
+//! Describes a cluster, jangbu or Kafka, to the planner (`server/planner`), and turns its plan into reassignments.
 //!
 //! Where a partition is moving counts, not where it is: plans made one after the other do not undo each other.
-//!
-//! Invariants:
-//! - A partition keeps its number of replicas, each on another broker.
-//! - Replicas go to brokers that are alive and not being emptied.
-//! - A replica goes to a rack that holds none of the partition's others, where there is such a broker.
-//! - A plan made after another one was carried out is empty.
-
-pub(super) mod factor;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use jangbu_client::{Broker, BrokerId, Move};
+use anyhow::bail;
+use futures_util::future::join_all;
+use jangbu_cli::Brokers;
+use jangbu_client::{
+    BrokerDisk, BrokerId, BrokerStorage, Client, ClusterHealth, Config, HealthStatus, Move,
+    TopicStorage,
+};
+use jangbu_connection::clusters;
+use jangbu_planner::{Broker, Cluster, Disk, Partition, Plan, Scope, Size, State, Topic, plan};
+use jangbu_terminal::output;
 
-/// A partition and its brokers, the preferred leader first.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Placed {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    /// Where its replicas are, or are moving.
-    pub(crate) replicas: Vec<BrokerId>,
-    /// Whether they are moving.
-    pub(crate) moving: bool,
+use super::view::{Placed, View};
+
+/// How long a broker may take to report its sizes, for a plan that is carried out.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A cluster as the planner sees it.
+pub(super) struct Model<'a> {
+    cluster: Cluster,
+    /// In the order of the cluster's topics and partitions.
+    placed: Vec<&'a [Placed]>,
+    /// The brokers that reject writes.
+    pub(super) full: BTreeSet<i32>,
+    /// The live brokers that have not reported their sizes.
+    pub(super) silent: Vec<i32>,
 }
 
-/// Why a broker cannot be emptied.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "{topic}-{partition} has {replicas} replicas but only {others} other brokers are available; add a broker first"
-)]
-pub(crate) struct TooFew {
-    topic: String,
-    partition: i32,
-    replicas: usize,
-    others: usize,
+/// A plan with the names of its partitions.
+pub(super) struct Planned {
+    pub(super) plan: Plan,
+    /// In the order of the plan's moves.
+    pub(super) moves: Vec<Move>,
+    /// Where the partition of each move is now.
+    pub(super) origins: Vec<Vec<BrokerId>>,
+    /// The partitions that are left alone because they are being reassigned or have a replica on a dead broker.
+    pub(super) skipped: usize,
 }
 
-/// How many replicas each broker holds while a plan is made.
-struct Load<'a> {
-    brokers: BTreeMap<BrokerId, &'a Broker>,
-    counts: BTreeMap<BrokerId, usize>,
-}
-
-impl<'a> Load<'a> {
-    fn new(brokers: &'a [Broker], placed: &[Placed]) -> Self {
-        let mut counts: BTreeMap<_, _> = brokers.iter().map(|broker| (broker.id, 0)).collect();
-        for replica in placed.iter().flat_map(|partition| &partition.replicas) {
-            *counts.entry(*replica).or_default() += 1;
+impl Planned {
+    /// Adds a plan that was made after this one was carried out.
+    pub(super) fn extend(&mut self, later: Self) {
+        for broker in &mut self.plan.brokers {
+            let then = later.plan.brokers.iter().find(|it| it.id == broker.id);
+            broker.after = then.map_or(broker.after, |it| it.after);
         }
-        Self { brokers: brokers.iter().map(|broker| (broker.id, broker)).collect(), counts }
+        self.plan.moves.extend(later.plan.moves);
+        self.moves.extend(later.moves);
+        self.origins.extend(later.origins);
     }
+}
 
-    fn rack(&self, broker: BrokerId) -> Option<&'a str> {
-        self.brokers.get(&broker).and_then(|broker| broker.rack.as_deref())
-    }
+/// What only jangbu reports of its disks.
+#[derive(Default)]
+struct Disks {
+    all: Vec<BrokerDisk>,
+    full: BTreeSet<i32>,
+}
 
-    fn lives(&self, broker: BrokerId) -> bool {
-        self.brokers.get(&broker).is_some_and(|broker| broker.alive)
-    }
-
-    /// Whether a broker may be given replicas.
-    fn usable(&self, broker: BrokerId) -> bool {
-        self.brokers.get(&broker).is_some_and(|broker| broker.alive && !broker.draining)
-    }
-
-    /// The broker of `candidates` that should take a replica of a partition whose other replicas are `others`.
-    fn best(&self, candidates: &BTreeSet<BrokerId>, others: &[BrokerId]) -> Option<BrokerId> {
-        let taken: BTreeSet<_> = others.iter().filter_map(|other| self.rack(*other)).collect();
-        let rank = |id: &BrokerId| {
-            let shares_rack = self.rack(*id).is_some_and(|rack| taken.contains(rack));
-            (shares_rack, self.counts.get(id).copied().unwrap_or(0), *id)
+impl Disks {
+    async fn fetch(flags: &Brokers) -> anyhow::Result<Self> {
+        let cluster = clusters::meant(flags)?;
+        let config = Config::for_brokers(&cluster.brokers).with_client_id("jangbu");
+        let Ok(health) = ClusterHealth::fetch_with(&config, &cluster.security()?).await else {
+            return Ok(Self::default());
         };
-        candidates.iter().copied().filter(|id| !others.contains(id)).min_by_key(rank)
+        let checks = health.checks().into_iter().filter(|check| check.name == "disks");
+        let findings = checks.flat_map(|check| check.findings);
+        let critical = findings.filter(|finding| finding.status == HealthStatus::Critical);
+        let full = critical.flat_map(|finding| finding.brokers).map(|id| id.0).collect();
+        Ok(Self { all: health.disks(), full })
     }
 
-    fn moved(&mut self, from: BrokerId, to: BrokerId) {
-        self.counts.entry(from).and_modify(|count| *count = count.saturating_sub(1));
-        *self.counts.entry(to).or_default() += 1;
-    }
-}
-
-/// The replicas with `from` replaced by `to`, in the same place.
-fn replaced(replicas: &[BrokerId], from: BrokerId, to: BrokerId) -> Vec<BrokerId> {
-    replicas.iter().map(|broker| if *broker == from { to } else { *broker }).collect()
-}
-
-fn others(replicas: &[BrokerId], without: BrokerId) -> Vec<BrokerId> {
-    replicas.iter().copied().filter(|broker| *broker != without).collect()
-}
-
-fn to_move(placed: &Placed) -> Move {
-    Move {
-        topic: placed.topic.clone(),
-        partition: placed.partition,
-        to: Some(placed.replicas.clone()),
+    fn describe(&self, id: BrokerId, storage: &BrokerStorage) -> Option<Disk> {
+        let (total, free) =
+            storage.total_bytes.filter(|total| *total > 0).zip(storage.free_bytes)?;
+        let known = self.all.iter().find(|disk| disk.broker == id);
+        let reserve = known.and_then(|disk| disk.reserve_bytes).unwrap_or(0);
+        let reclaimable = known.and_then(|disk| disk.space.as_ref()).map(|it| it.reclaimable_bytes);
+        let free = free.saturating_add(reclaimable.unwrap_or(0));
+        let free = if self.full.contains(&id.0) { free.min(reserve) } else { free };
+        let stored = storage.partitions.values().map(|it| it.compressed.live_bytes);
+        Some(Disk::new(total, free, reserve, stored.fold(0, u64::saturating_add)))
     }
 }
 
-/// Takes every replica off `leaving`.
-pub(crate) fn drain(
-    brokers: &[Broker],
-    placed: &[Placed],
-    leaving: BrokerId,
-) -> Result<Vec<Move>, TooFew> {
-    let mut load = Load::new(brokers, placed);
-    let ids = brokers.iter().map(|broker| broker.id);
-    let stay: BTreeSet<_> = ids.filter(|id| *id != leaving && load.usable(*id)).collect();
-    let mut moves = Vec::new();
-    for partition in placed.iter().filter(|partition| partition.replicas.contains(&leaving)) {
-        let others = others(&partition.replicas, leaving);
-        let to = load.best(&stay, &others).ok_or_else(|| TooFew {
-            topic: partition.topic.clone(),
-            partition: partition.partition,
-            replicas: partition.replicas.len(),
-            others: stay.len(),
-        })?;
-        load.moved(leaving, to);
-        let replicas = replaced(&partition.replicas, leaving, to);
-        moves.push(to_move(&Placed { replicas, ..partition.clone() }));
+impl<'a> Model<'a> {
+    /// For a plan that is to be carried out. Says which brokers get no replicas.
+    pub(super) async fn for_moves(
+        client: &Client,
+        flags: &Brokers,
+        view: &'a View,
+    ) -> anyhow::Result<Self> {
+        let (storage, disks) =
+            tokio::join!(storage(client, view, SIZES_TIMEOUT), Disks::fetch(flags));
+        let mut model = Self::new(view, &storage, disks?);
+        for id in &model.full {
+            output::note(&format!("broker {id} gets no new replicas: its disk is nearly full"));
+        }
+        for id in model.silent.clone() {
+            output::note(&format!(
+                "broker {id} gets no new replicas: it has not reported its sizes"
+            ));
+            model.set_state(&[id], State::Closed);
+        }
+        Ok(model)
     }
-    Ok(moves)
-}
 
-/// Moves as few replicas as bring every broker within one of the average. `onto` limits where they go. What is moving, and
-/// what has a replica on a broker that is not there, stays: the one may end elsewhere, and the other needs all it has.
-pub(crate) fn rebalance(
-    brokers: &[Broker],
-    placed: &[Placed],
-    onto: Option<BrokerId>,
-) -> Vec<Move> {
-    let mut load = Load::new(brokers, placed);
-    let whole = |partition: &&Placed| partition.replicas.iter().all(|id| load.lives(*id));
-    let free = placed.iter().filter(|partition| !partition.moving).filter(whole);
-    let mut placed: Vec<Placed> = free.cloned().collect();
-    let mut changed = BTreeSet::new();
-    while let Some((at, from, to)) = step(&load, &placed, onto) {
-        let partition = &mut placed[at];
-        partition.replicas = replaced(&partition.replicas, from, to);
-        load.moved(from, to);
-        changed.insert(at);
+    /// For a quick look, without the brokers' reserves.
+    pub(super) async fn for_status(client: &Client, view: &'a View, timeout: Duration) -> Self {
+        Self::new(view, &storage(client, view, timeout).await, Disks::default())
     }
-    changed.into_iter().map(|at| to_move(&placed[at])).collect()
-}
 
-/// One replica from a fuller broker to one that has at least two fewer.
-fn step(
-    load: &Load<'_>,
-    placed: &[Placed],
-    onto: Option<BrokerId>,
-) -> Option<(usize, BrokerId, BrokerId)> {
-    let usable = load.counts.iter().filter(|(id, _)| load.usable(**id));
-    let mut by_count: Vec<_> = usable.map(|(id, count)| (*count, *id)).collect();
-    by_count.sort_unstable();
-    for (most, from) in by_count.iter().rev() {
-        let lighter = by_count
-            .iter()
-            .filter(|(count, id)| count + 2 <= *most && onto.is_none_or(|onto| onto == *id));
-        for (_, to) in lighter {
-            let fits = |partition: &Placed| {
-                let others = others(&partition.replicas, *from);
-                partition.replicas.contains(from)
-                    && !partition.replicas.contains(to)
-                    && keeps_racks(load, &others, *from, *to)
-            };
-            if let Some(at) = placed.iter().position(fits) {
-                return Some((at, *from, *to));
-            }
+    fn new(view: &'a View, storage: &BTreeMap<BrokerId, BrokerStorage>, disks: Disks) -> Self {
+        let broker = |broker: &jangbu_client::Broker| Broker {
+            id: broker.id.0,
+            rack: broker.rack.clone().unwrap_or_default(),
+            state: if broker.alive && !broker.draining { State::Active } else { State::Closed },
+            disk: storage.get(&broker.id).and_then(|storage| disks.describe(broker.id, storage)),
+            ..Broker::default()
+        };
+        let mut sizes = BTreeMap::<(&str, i32), Size>::new();
+        for (id, TopicStorage { logical, compressed, .. }) in
+            storage.values().flat_map(|it| &it.partitions)
+        {
+            let size = sizes.entry((&id.topic, id.partition)).or_default();
+            *size = size
+                .or_larger(Size { bytes: logical.live_bytes, stored_bytes: compressed.live_bytes });
+        }
+        let (dead, ids) = (view.dead(), |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect());
+        let partition = |placed: &Placed| Partition {
+            size: sizes.get(&(&placed.topic, placed.partition)).copied().unwrap_or_default(),
+            is_pinned: placed.moving || placed.replicas.iter().any(|id| dead.contains(id)),
+            leader: placed.leader.map(|id| id.0),
+            lagging: ids(&placed.lagging),
+            ..Partition::on(ids(&placed.replicas))
+        };
+        let placed: Vec<_> = view.placed.chunk_by(|one, next| one.topic == next.topic).collect();
+        let topic = |placed: &&[Placed]| Topic {
+            partitions: placed.iter().map(partition).collect(),
+            unlisted: Vec::new(),
+        };
+        let brokers = &view.cluster.brokers;
+        let silent = brokers.iter().filter(|it| it.alive && !storage.contains_key(&it.id));
+        Self {
+            cluster: Cluster {
+                brokers: brokers.iter().map(broker).collect(),
+                topics: placed.iter().map(topic).collect(),
+            },
+            silent: silent.map(|broker| broker.id.0).collect(),
+            full: disks.full,
+            placed,
         }
     }
-    None
+
+    pub(super) fn set_state(&mut self, ids: &[i32], state: State) {
+        for broker in self.cluster.brokers.iter_mut().filter(|broker| ids.contains(&broker.id)) {
+            broker.state = state;
+        }
+    }
+
+    pub(super) fn set_factor(&mut self, topic: &str, factor: usize) {
+        let mut topics = self.placed.iter().zip(&mut self.cluster.topics);
+        if let Some((_, topic)) = topics.find(|(placed, _)| placed[0].topic == topic) {
+            topic.partitions.iter_mut().for_each(|partition| partition.factor = factor);
+        }
+    }
+
+    /// Empties brokers. Other replicas move only if that alone would leave an even cluster with uneven bytes.
+    pub(super) fn drain(mut self, ids: &[i32]) -> anyhow::Result<Planned> {
+        let now = plan(&self.cluster, Scope::Required).brokers;
+        let was_even = now.iter().all(|it| !it.is_uneven(&it.before, 2))
+            && now.iter().all(|it| it.share_bytes.is_some() || !ids.contains(&it.id));
+        self.set_state(ids, State::Leaving);
+        let least = self.plan(Scope::Onto(&[]))?;
+        if was_even && least.plan.brokers.iter().any(|it| it.is_uneven(&it.after, 1)) {
+            return self.plan(Scope::Everything);
+        }
+        Ok(least)
+    }
+
+    /// # Errors
+    /// If a replica that has to be placed finds no broker, or no disk with room.
+    pub(super) fn plan(&self, scope: Scope<'_>) -> anyhow::Result<Planned> {
+        let plan = plan(&self.cluster, scope);
+        if let Some((topic, number)) = plan.incomplete.first().copied() {
+            let Placed { topic: name, partition, .. } = &self.placed[topic][number];
+            let Partition { factor, replicas, .. } = &self.cluster.topics[topic].partitions[number];
+            let is_available = |broker: &&Broker| match broker.state {
+                State::Leaving => false,
+                State::Active if !self.full.contains(&broker.id) => true,
+                _ => replicas.contains(&broker.id),
+            };
+            let available = self.cluster.brokers.iter().filter(is_available).count();
+            bail!(
+                "replication factor {factor} needs {factor} brokers, but only {available} are available for \
+                 {name}-{partition}; new replicas need live brokers that are neither draining nor full, so start or add a broker first"
+            );
+        }
+        if let Some(broker) = plan.brokers.iter().find(|broker| broker.overflows()) {
+            bail!(
+                "the replicas do not fit: broker {} would store {}, but its disk has room for {}; free disk space or add a broker first",
+                broker.id,
+                output::human_bytes(broker.after.size.stored_bytes),
+                output::human_bytes(broker.disk.map_or(0, |disk| disk.usable_bytes))
+            );
+        }
+        let moves = plan.moves.iter().map(|moved| {
+            let placed = &self.placed[moved.topic][moved.partition];
+            let to = Some(moved.replicas.iter().copied().map(BrokerId).collect());
+            (
+                Move { topic: placed.topic.clone(), partition: placed.partition, to },
+                placed.replicas.clone(),
+            )
+        });
+        let (moves, origins) = moves.unzip();
+        let pinned =
+            self.cluster.topics.iter().flat_map(|it| &it.partitions).filter(|it| it.is_pinned);
+        let is_balancing = !matches!(scope, Scope::Required | Scope::Onto([]));
+        Ok(Planned { plan, moves, origins, skipped: if is_balancing { pinned.count() } else { 0 } })
+    }
 }
 
-/// Whether a replica may go from one broker to another without sharing a rack it did not share before.
-fn keeps_racks(load: &Load<'_>, others: &[BrokerId], from: BrokerId, to: BrokerId) -> bool {
-    let shares = |broker: BrokerId| {
-        load.rack(broker).is_some_and(|rack| others.iter().any(|o| load.rack(*o) == Some(rack)))
-    };
-    !shares(to) || shares(from)
+/// What the live brokers report in time.
+async fn storage(
+    client: &Client,
+    view: &View,
+    timeout: Duration,
+) -> BTreeMap<BrokerId, BrokerStorage> {
+    let live = view.cluster.brokers.iter().filter(|broker| broker.alive);
+    let reports = live.map(async |broker| {
+        let report = tokio::time::timeout(timeout, client.storage_of_broker(broker.id)).await;
+        Some((broker.id, report.ok()?.ok()?))
+    });
+    join_all(reports).await.into_iter().flatten().collect()
 }
-
-#[cfg(test)]
-mod tests;

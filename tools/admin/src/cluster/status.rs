@@ -1,17 +1,86 @@
 //! `jangbu cluster status`: who is there, what lives where, and how far moves are.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use jangbu_cli::Brokers;
 use jangbu_client::{Broker, BrokerId, Client, Moving};
 use jangbu_connection::connect;
+use jangbu_planner::{Outcome, Plan, Scope};
 use jangbu_terminal::output;
 use serde_json::{Value, json};
 
+use super::plan::Model;
+use super::report;
 use super::view::View;
 
 /// Moves that are shown one by one.
 const MOVES_SHOWN: usize = 20;
+/// How long a broker may take to report its sizes. One that hangs must not hold the command up.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a rebalance would do.
+struct Balance {
+    plan: Plan,
+    /// The live brokers that have not reported their sizes.
+    silent: Vec<i32>,
+    /// Whether every broker has reported, and every partition could be planned.
+    is_complete: bool,
+}
+
+impl Balance {
+    async fn of(client: &Client, view: &View) -> Self {
+        let model = Model::for_status(client, view, SIZES_TIMEOUT).await;
+        let planned = model.plan(Scope::Everything).ok();
+        let is_complete =
+            model.silent.is_empty() && planned.as_ref().is_some_and(|it| it.skipped == 0);
+        Self {
+            plan: planned.map(|it| it.plan).unwrap_or_default(),
+            silent: model.silent,
+            is_complete,
+        }
+    }
+
+    fn broker(&self, id: BrokerId) -> Option<&Outcome> {
+        self.plan.brokers.iter().find(|broker| broker.id == id.0 && !self.silent.contains(&id.0))
+    }
+
+    fn to_text(&self) -> Option<String> {
+        let brokers = &self.plan.brokers;
+        let over =
+            brokers.iter().find(|it| it.share_bytes.is_some() && it.is_over_limit(&it.before));
+        Some(match (self.plan.goal, self.silent.first(), over) {
+            (_, Some(id), _) => {
+                format!("the balance is unknown: broker {id} has not reported its sizes")
+            }
+            (Some(goal), ..) => format!(
+                "unbalanced: {}; `jangbu cluster rebalance` would {}",
+                goal.violation(),
+                report::summary(&self.plan, "move", "change")
+            ),
+            _ if !self.is_complete || brokers.len() < 2 => return None,
+            (.., Some(over)) => {
+                format!("the disk of broker {} is over its limit, and no other has room", over.id)
+            }
+            _ if brokers.iter().any(|it| it.is_uneven(&it.before, 1)) => {
+                "bytes are uneven, but no move improves that; add partitions to the largest topics"
+                    .to_owned()
+            }
+            _ => "balanced".to_owned(),
+        })
+    }
+
+    fn to_json(&self) -> Value {
+        let plan = &self.plan;
+        json!({
+            "balanced": (self.is_complete || plan.goal.is_some()).then_some(plan.goal.is_none()),
+            "goal": plan.goal.map(|goal| goal.name()),
+            "partitions_to_move": plan.relocations(),
+            "bytes_to_move": plan.bytes(),
+            "leaders_to_change": plan.moves.len() - plan.relocations(),
+        })
+    }
+}
 
 /// How far a replica that is being added is.
 #[derive(Debug, PartialEq, Eq)]
@@ -91,8 +160,8 @@ impl Progress<'_> {
 pub(super) async fn run(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let client = connect(brokers).await?;
     let view = View::of(&client).await?;
-    let progress = progress(&client, &view).await;
-    if json { print_json(&view, &progress) } else { print(&view, &progress) }
+    let (progress, balance) = tokio::join!(progress(&client, &view), Balance::of(&client, &view));
+    if json { print_json(&view, &progress, &balance) } else { print(&view, &progress, &balance) }
 }
 
 /// How far each move is, by the sizes that leaders and new replicas tell.
@@ -136,13 +205,18 @@ fn state(broker: &Broker) -> &'static str {
     }
 }
 
-fn print_json(view: &View, progress: &[Progress<'_>]) -> anyhow::Result<()> {
+fn print_json(view: &View, progress: &[Progress<'_>], balance: &Balance) -> anyhow::Result<()> {
     let broker = |broker: &Broker| {
+        let load = balance.broker(broker.id);
         json!({
             "id": broker.id.0, "address": broker.address, "rack": broker.rack,
             "alive": broker.alive, "draining": broker.draining,
             "replicas": view.replicas_on(broker.id),
             "leads": view.led_by(broker.id),
+            "preferred_leaders": load.map(|it| it.before.leaders),
+            "bytes": load.map(|it| it.before.size.bytes),
+            "share_bytes": load.and_then(|it| it.share_bytes),
+            "imbalance_percent": load.and_then(|it| it.imbalance_percent(&it.before)),
         })
     };
     Ok(output::json_line(&json!({
@@ -155,11 +229,13 @@ fn print_json(view: &View, progress: &[Progress<'_>]) -> anyhow::Result<()> {
         "leaderless": view.leaderless,
         "moving": view.moving.len(),
         "moves": progress.iter().map(Progress::to_json).collect::<Vec<_>>(),
+        "balance": balance.to_json(),
     }))?)
 }
 
-fn print(view: &View, progress: &[Progress<'_>]) -> anyhow::Result<()> {
+fn print(view: &View, progress: &[Progress<'_>], balance: &Balance) -> anyhow::Result<()> {
     let row = |broker: &Broker| {
+        let load = balance.broker(broker.id);
         vec![
             broker.id.0.to_string(),
             broker.address.clone(),
@@ -167,12 +243,24 @@ fn print(view: &View, progress: &[Progress<'_>]) -> anyhow::Result<()> {
             state(broker).to_owned(),
             view.replicas_on(broker.id).to_string(),
             view.led_by(broker.id).to_string(),
+            load.map_or("-".to_owned(), |it| output::human_bytes(it.before.size.bytes)),
+            load.map_or("-".to_owned(), |it| report::imbalance(it, &it.before)),
             if view.cluster.controller == Some(broker.id) { "yes" } else { "" }.to_owned(),
         ]
     };
     let rows: Vec<_> = view.cluster.brokers.iter().map(row).collect();
     output::table(
-        &["BROKER", "ADDRESS", "RACK", "STATE", "REPLICAS", "LEADERS", "CONTROLLER"],
+        &[
+            "BROKER",
+            "ADDRESS",
+            "RACK",
+            "STATE",
+            "REPLICAS",
+            "LEADERS",
+            "BYTES",
+            "IMBALANCE",
+            "CONTROLLER",
+        ],
         &rows,
     )?;
     for id in view.dead() {
@@ -184,6 +272,9 @@ fn print(view: &View, progress: &[Progress<'_>]) -> anyhow::Result<()> {
     }
     if progress.len() > MOVES_SHOWN {
         output::line(&format!("... and {} more reassignments", progress.len() - MOVES_SHOWN))?;
+    }
+    if let Some(text) = balance.to_text() {
+        output::line(&text)?;
     }
     Ok(output::line(&format!(
         "{} partitions, {} without a leader, {} under-replicated, {} being reassigned",

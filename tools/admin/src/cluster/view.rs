@@ -6,7 +6,17 @@ use anyhow::bail;
 use jangbu_client::{Broker, BrokerId, Client, ClusterDescription, Moving, Topic};
 use jangbu_terminal::explain::NotFound;
 
-use super::plan::Placed;
+/// A partition and its brokers.
+pub(super) struct Placed {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    /// Where its replicas are, or are moving; the preferred leader first.
+    pub(super) replicas: Vec<BrokerId>,
+    pub(super) moving: bool,
+    pub(super) leader: Option<BrokerId>,
+    /// The replicas that are not in sync.
+    pub(super) lagging: Vec<BrokerId>,
+}
 
 /// The cluster at one moment.
 pub(super) struct View {
@@ -63,6 +73,13 @@ impl View {
                 partition: number,
                 replicas: moving.map_or(&partition.replicas, |moving| &moving.to).clone(),
                 moving: moving.is_some(),
+                leader: partition.leader,
+                lagging: partition
+                    .replicas
+                    .iter()
+                    .copied()
+                    .filter(|id| !partition.in_sync.contains(id))
+                    .collect(),
             });
         }
     }

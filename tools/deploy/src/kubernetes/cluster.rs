@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use jangbu_cli::{BrokerArgs, Brokers as Flags, ClusterCommand, DrainArgs};
+use jangbu_cli::{Brokers as Flags, ClusterCommand, DrainArgs, MoveArgs};
 use jangbu_client::{BrokerId, Client, ClusterHealth, Config};
 use jangbu_connection::{clusters, connect};
 use jangbu_terminal::explain::BadUsage;
@@ -135,13 +135,8 @@ impl Cluster {
     }
 
     pub(super) async fn drain(&self, brokers: &[i32]) -> anyhow::Result<()> {
-        // All at once, so that no replica moves to a broker that is next.
-        for broker in brokers {
-            self.client()?.set_draining(BrokerId(*broker), true).await?;
-        }
-        let Some(&broker) = brokers.last() else { return Ok(()) };
-        let broker = BrokerArgs { broker, brokers: Flags::default() };
-        run(&ClusterCommand::Drain(DrainArgs { broker, cancel: false })).await.map(drop)
+        let args = DrainArgs { ids: brokers.to_vec(), moves: MoveArgs::default(), cancel: false };
+        run(&ClusterCommand::Drain(args)).await.map(drop)
     }
 
     pub(super) async fn remove(&self, broker: i32) -> anyhow::Result<()> {
@@ -150,7 +145,7 @@ impl Cluster {
 
     /// Returns whether it has finished.
     pub(super) async fn rebalance(&self) -> anyhow::Result<bool> {
-        run(&ClusterCommand::Rebalance(Flags::default())).await
+        run(&ClusterCommand::Rebalance(MoveArgs::default())).await
     }
 }
 

@@ -32,8 +32,8 @@ export function RestoreDialog({ point, onStarted, onClose }: Props) {
       onClose={onClose}
     >
       <p className="muted">
-        {point && `From the point of ${formatTime(point.time_ms)}. `}Time-based retention and
-        compaction of the new topic are paused for a day.
+        {point && `From the point of ${formatTime(point.time_ms)}. `}Retention and compaction of the
+        new topic are paused for a day.
       </p>
       <Field label="Topic" hint="Its name in the backup. It may have been deleted since.">
         <input

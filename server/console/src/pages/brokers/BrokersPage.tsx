@@ -1,5 +1,6 @@
 import { Card, PageHeader } from '../../components';
 import { ConfigEditor } from '../configs/ConfigEditor';
+import { BalanceCard } from './BalanceCard';
 import { BrokerTable } from './BrokerTable';
 
 export function BrokersPage() {
@@ -9,6 +10,7 @@ export function BrokersPage() {
       <Card flush>
         <BrokerTable />
       </Card>
+      <BalanceCard />
       <ConfigEditor title="Cluster-wide configs" url="/cluster/configs" level="cluster" />
     </>
   );

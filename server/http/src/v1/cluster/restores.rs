@@ -48,7 +48,7 @@ pub(super) struct NewRestore {
     /// Leaves out the records whose objects are lost. The request then reads the topic's objects first.
     #[serde(default)]
     allow_gaps: bool,
-    /// How long time-based retention and compaction are paused; by default a day.
+    /// How long retention and compaction are paused; by default a day.
     pause_retention_ms: Option<u64>,
 }
 

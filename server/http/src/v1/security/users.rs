@@ -151,10 +151,6 @@ async fn delete_user(context: Context, Path(name): Path<String>) -> Result<Statu
     let missing = || ApiError::not_found(format!("user '{name:.255}' does not exist"));
     let deletion = |mechanism| CredentialChange { user: name.clone(), mechanism, credential: None };
     let changes: Vec<_> = stored.ok_or_else(missing)?.into_iter().map(deletion).collect();
-    let deletions = changes.iter().map(|it| (name.as_str(), it.mechanism.code())).collect();
-    if users::endangered(&context.broker, &deletions).contains(&name) {
-        return Err(users::last_administrator().into());
-    }
     let changes: Vec<&CredentialChange> = changes.iter().collect();
     users::alter(&context.broker, &context.access, &changes).await?;
     Ok(StatusCode::NO_CONTENT)

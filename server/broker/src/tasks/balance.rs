@@ -1,0 +1,259 @@
+//! The controller balances the cluster by itself, if `jangbu.auto.balance.enable` is set.
+//!
+//! ```text
+//! healthy and unchanged for a while → survey the sizes → plan → start a few reassignments at a time → wait again
+//! ```
+//! Invariants:
+//! - No reassignment starts while the cluster is unhealthy or upgrading, or beside one that someone else has started.
+//! - A partition that has moved rests for a day (`balance/rests.rs`), and a plan must be significant, so nothing oscillates.
+//!
+//! The task also surveys the sizes for re-replication, while a broker is dead.
+
+mod rests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_boxed::boxed;
+use jangbu_controller::{Data, TopicPartition};
+use jangbu_engine::PartitionId;
+use tokio::time::Instant;
+
+use self::rests::Rests;
+use crate::Broker;
+use crate::balance::{Step, planning_pause};
+use jangbu_base::protocol::version;
+use jangbu_replication::mutation::{self, Mutation};
+
+const TICK: Duration = Duration::from_millis(500);
+/// How long the cluster must be healthy before a plan is made, and how long one waits after the last. It outlasts the restart
+/// of a broker, and lets a broker reclaim the space of the replicas that it has given away.
+const QUIET: Duration = Duration::from_secs(15);
+/// Replicas that one broker receives at a time. `leader.replication.throttled.rate` bounds their bytes.
+const RECEIVING_MAX: usize = 4;
+/// Reassignments in progress in all, including those that only change the preferred leader.
+const MOVING_MAX: usize = 64;
+
+/// Runs until the node drains.
+#[boxed]
+pub async fn run(broker: Arc<Broker>) {
+    let balancing = async {
+        let (mut balancer, mut survey_at) = (None, Instant::now());
+        loop {
+            tokio::time::sleep(TICK).await;
+            let leads = broker.controller.leads();
+            let has_dead = broker.controller.image().brokers.values().any(|it| it.dead);
+            if !leads || !has_dead || broker.config.heal_after_ms == 0 {
+                *broker.balance.sizes.lock() = Arc::default();
+                survey_at = Instant::now();
+            } else if survey_at <= Instant::now() {
+                let sizes = Arc::new(broker.survey_sizes().await.sizes);
+                *broker.balance.sizes.lock() = sizes;
+                survey_at = Instant::now() + QUIET;
+            }
+            if leads && broker.balances_itself() {
+                balancer.get_or_insert_with(Balancer::new).tick(&broker).await;
+            } else {
+                balancer = None;
+            }
+        }
+    };
+    broker.draining.run_until_cancelled(balancing).await;
+}
+
+struct Balancer {
+    /// Each broker with its rack, and whether it drains.
+    brokers: Vec<(i32, String, bool)>,
+    plan_at: Instant,
+    queue: VecDeque<Step>,
+    /// The targets of its own reassignments in progress.
+    moving: BTreeMap<PartitionId, Vec<i32>>,
+    rests: Rests,
+    /// What it last said that it waits for.
+    obstacle: Option<String>,
+}
+
+impl Balancer {
+    fn new() -> Self {
+        Self {
+            brokers: Vec::new(),
+            plan_at: Instant::now(),
+            queue: VecDeque::new(),
+            moving: BTreeMap::new(),
+            rests: Rests::default(),
+            obstacle: None,
+        }
+    }
+
+    async fn tick(&mut self, broker: &Broker) {
+        let unfit = unfit_broker(broker);
+        let full = full_brokers(broker);
+        let obstacle = {
+            let image = broker.controller.image();
+            self.observe(&image);
+            unfit.or_else(|| obstacle(&image, &self.moving, &full))
+        };
+        let is_hasty = mutation::is_on(Mutation::HastyBalancer);
+        if let Some(obstacle) = obstacle.filter(|_| !is_hasty) {
+            self.wait_for(obstacle);
+        } else if !self.queue.is_empty() || !self.moving.is_empty() {
+            self.start_some(broker).await;
+            self.plan_at = Instant::now() + QUIET;
+        } else if self.plan_at <= Instant::now() {
+            self.plan(broker).await;
+        }
+    }
+
+    fn observe(&mut self, image: &Data) {
+        self.moving.retain(|group, to| image.placement(*group).is_some_and(|it| it.target == *to));
+        let brokers = image.brokers.values().map(|it| (it.id, it.rack.clone(), it.draining));
+        let brokers: Vec<_> = brokers.collect();
+        if brokers != self.brokers {
+            self.brokers = brokers;
+            self.rests = Rests::default();
+            self.queue.clear();
+            self.plan_at = Instant::now() + QUIET;
+        }
+    }
+
+    fn wait_for(&mut self, obstacle: String) {
+        self.queue.clear();
+        self.plan_at = Instant::now() + QUIET;
+        if self.obstacle.as_ref() != Some(&obstacle) {
+            jangbu_log::info!("automatic balancing is waiting: {obstacle}");
+        }
+        self.obstacle = Some(obstacle);
+    }
+
+    async fn plan(&mut self, broker: &Broker) {
+        let survey = broker.survey_sizes().await;
+        if let Some(node) =
+            survey.silent.first().filter(|_| !mutation::is_on(Mutation::HastyBalancer))
+        {
+            return self.wait_for(format!("broker {node} has not reported its sizes"));
+        }
+        if survey.releases.len() > 1 {
+            return self.wait_for("the brokers run different releases".to_owned());
+        }
+        self.obstacle = None;
+        let is_over_limit = |id: &i32| match survey.sizes.brokers.get(id) {
+            Some((held, Some(disk))) => held.stored_bytes > disk.limit_bytes(),
+            _ => false,
+        };
+        let now = Instant::now();
+        self.rests.retain(|group| broker.controller.image().placement(group).is_some());
+        let is_pinned = |placed: &TopicPartition| {
+            self.rests.is_resting(placed.group, now) && !placed.brokers.iter().any(is_over_limit)
+        };
+        let planned = broker.plan_rebalance(&survey.sizes, is_pinned).await;
+        let Some((plan, mut steps)) = planned else { return };
+        self.plan_at = Instant::now() + QUIET + planning_pause(&plan);
+        if let Some(goal) = plan.goal.filter(|_| plan.is_significant()) {
+            let (partitions, bytes) = (steps.len(), plan.bytes());
+            jangbu_log::info!(partitions, bytes, "balancing the cluster: {}", goal.violation());
+            steps.sort_by_key(|step| !step.leaving().any(|id| is_over_limit(&id)));
+            self.queue = steps.into();
+        }
+    }
+
+    async fn start_some(&mut self, broker: &Broker) {
+        let due = due(&broker.controller.image(), &mut self.queue);
+        for step in due {
+            let started =
+                broker.controller.reassign(step.group, step.from.clone(), step.to.clone());
+            if let Err(error) = started.await {
+                return self.wait_for(format!("a reassignment failed to start: {error}"));
+            }
+            if step.leaving().next().is_some() {
+                let name = broker
+                    .controller
+                    .image()
+                    .partition(step.group)
+                    .map(|(topic, at)| format!("{}-{at}", topic.name));
+                jangbu_log::info!(partition = name.unwrap_or_default(), to = ?step.to, "reassigning for balance");
+                self.rests.moved(step.group, Instant::now());
+            }
+            self.moving.insert(step.group, step.to);
+        }
+    }
+}
+
+impl Step {
+    fn leaving(&self) -> impl Iterator<Item = i32> {
+        self.from.iter().copied().filter(|id| !self.to.contains(id))
+    }
+}
+
+/// Takes the steps that may start now out of `queue`, and drops those whose partition has changed since the plan.
+fn due(image: &Data, queue: &mut VecDeque<Step>) -> Vec<Step> {
+    let added = |from: &[i32], to: &[i32]| -> Vec<i32> {
+        to.iter().copied().filter(|id| !from.contains(id)).collect()
+    };
+    let mut receiving: Vec<i32> =
+        image.moving().flat_map(|it| added(&it.brokers, &it.target)).collect();
+    let (room, mut due) = (MOVING_MAX.saturating_sub(image.moving().count()), Vec::new());
+    queue.retain(|step| {
+        if due.len() >= room {
+            return true;
+        }
+        let receivers = added(&step.from, &step.to);
+        let is_busy = |id: &i32| receiving.iter().filter(|it| *it == id).count() >= RECEIVING_MAX;
+        if receivers.iter().any(is_busy) {
+            return true;
+        }
+        if image.placement(step.group).is_some_and(|placed| placed.stays_on(&step.from)) {
+            receiving.extend(receivers);
+            due.push(step.clone());
+        }
+        false
+    });
+    due
+}
+
+fn full_brokers(broker: &Broker) -> BTreeSet<i32> {
+    let ids: Vec<i32> = broker.controller.image().brokers.keys().copied().collect();
+    ids.into_iter().filter(|id| broker.is_full(*id)).collect()
+}
+
+/// A broker that the controller does not reach, or that gives up leadership for another reason than a full disk.
+fn unfit_broker(broker: &Broker) -> Option<String> {
+    let ids: Vec<i32> = broker.controller.image().brokers.keys().copied().collect();
+    let states = Arc::clone(&broker.peers.states().borrow());
+    ids.into_iter().find_map(|id| {
+        let state = states.get(&id).copied().unwrap_or_default();
+        let steps_back = if id == broker.id() { broker.steps_back() } else { state.steps_back };
+        if id != broker.id() && !state.alive {
+            Some(format!("broker {id} is not responding"))
+        } else {
+            (steps_back && !broker.is_full(id))
+                .then(|| format!("broker {id} is stopping or has a slow disk"))
+        }
+    })
+}
+
+/// What in the metadata forbids a reassignment. Replicas on `full` brokers lag until they are moved away.
+fn obstacle(
+    image: &Data,
+    own: &BTreeMap<PartitionId, Vec<i32>>,
+    full: &BTreeSet<i32>,
+) -> Option<String> {
+    let mut lagging = image.lagging().filter(|(group, _)| !own.contains_key(group));
+    let reason = if image.metadata_version < version::CURRENT {
+        "an upgrade is not finalized"
+    } else if image.brokers.values().any(|broker| broker.dead) {
+        "a broker is dead"
+    } else if image.moving().any(|placed| !own.contains_key(&placed.group)) {
+        "another reassignment is in progress"
+    } else if lagging.any(|(_, replica)| !full.contains(&replica.broker()))
+        || image.restoring().next().is_some()
+        || image.brokers.keys().any(|id| image.renewals_of(*id) > 0)
+    {
+        "partitions are under-replicated"
+    } else if image.with_damaged_replicas().next().is_some() {
+        "a replica is damaged"
+    } else {
+        return None;
+    };
+    Some(reason.to_owned())
+}
