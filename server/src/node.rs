@@ -51,8 +51,8 @@ use jangbu_boxed::boxed;
 use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
 use jangbu_broker::replicas::Replicas;
 use jangbu_broker::tasks::{
-    compaction, compression, conflicts, health, housekeeping, idle, metadata_checkpoints, scrub,
-    shared_files, tiering,
+    balance, compaction, compression, conflicts, health, housekeeping, idle, metadata_checkpoints,
+    scrub, shared_files, tiering,
 };
 use jangbu_broker::{Broker, leadership};
 use jangbu_controller::Controller;
@@ -284,6 +284,7 @@ impl Node {
             validators: validators.map_err(|error| Error::Start(error.to_string()))?,
             surveys: Default::default(),
             sizer: Default::default(),
+            balance: Default::default(),
             quotas: jangbu_base::resources::quotas::Quotas::default(),
             departed: jangbu_panics::sync::Mutex::default(),
             clients: jangbu_panics::sync::Mutex::new(opened.draining.child_token()),
@@ -394,6 +395,7 @@ impl Node {
             let leading =
                 cluster::lead(Arc::clone(cluster), Arc::clone(&self.broker), draining.clone());
             self.tasks.spawn(platform::task(leading));
+            self.tasks.spawn(platform::task(balance::run(Arc::clone(&self.broker))));
             self.tasks.spawn(platform::task(salvage::release_quarantine(Arc::clone(&self.broker))));
         }
     }

@@ -16,6 +16,9 @@ pub(crate) async fn run(args: &RecoverArgs, json: bool) -> anyhow::Result<()> {
     if let Some(file) = &args.export {
         return export(&args.data, file, json);
     }
+    if args.unfence {
+        return unfence(&args.data, json);
+    }
     let planning = || Recovery::plan(&args.data, &args.surveys);
     let Some(recovery) = progress::during("reading the logs", planning)? else {
         let text = "nothing to recover: the data directory is already recovered, or no broker \
@@ -47,6 +50,18 @@ fn export(dir: &Path, file: &Path, json: bool) -> anyhow::Result<()> {
         output::visible(&file)
     );
     Ok(print(json, &json!({ "status": "exported", "node": node, "file": file }), &text)?)
+}
+
+fn unfence(dir: &Path, json: bool) -> anyhow::Result<()> {
+    let (status, text) = match progress::during("opening the store", || recover::unfence(dir))? {
+        true => (
+            "unfenced",
+            "the broker can start again with its original flags; keep the recovered brokers stopped, \
+             or they fence it again",
+        ),
+        false => ("unchanged", "nothing to do: no recovery has fenced this broker"),
+    };
+    Ok(print(json, &json!({ "status": status }), text)?)
 }
 
 fn print(json: bool, value: &Value, text: &str) -> io::Result<()> {
@@ -134,10 +149,10 @@ fn next_steps(report: &Report) -> String {
     let others: Vec<i32> =
         report.survivors.iter().copied().filter(|id| *id != report.node).collect();
     let first = match others.is_empty() {
-        true => "start it with its original flags".to_owned(),
+        true => "start it with the flags of its last start".to_owned(),
         false => format!(
             "run the same command on the other survivors ({}) if you have not, and start all \
-             with their original flags",
+             with the flags of their last start",
             ids(&others)
         ),
     };

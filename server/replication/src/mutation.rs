@@ -50,6 +50,10 @@ pub enum Mutation {
     IgnoreFindings,
     /// A streams group grants a task before its previous owner has released it.
     EagerTasks,
+    /// The controller balances the cluster although a broker is down.
+    HastyBalancer,
+    /// A copy with new addresses also dials those of its original.
+    DialFormerAddresses,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -66,6 +70,8 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "no-transfer-notices" => Mutation::NoTransferNotices,
         "ignore-leader-durability" => Mutation::IgnoreLeaderDurability,
         "no-divergence-guard" => Mutation::NoDivergenceGuard,
+        "hasty-balancer" => Mutation::HastyBalancer,
+        "dial-former-addresses" => Mutation::DialFormerAddresses,
         "ignore-outdated" => Mutation::IgnoreOutdated,
         "renewal-needs-all-nodes" => Mutation::RenewalNeedsAllNodes,
         "ignore-joiner" => Mutation::IgnoreJoiner,

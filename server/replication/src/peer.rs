@@ -22,6 +22,7 @@ mod connect;
 mod detour;
 mod dial;
 mod elements;
+mod former;
 mod frame;
 mod generation;
 mod handshake;

@@ -18,6 +18,7 @@ mod lead;
 mod progress;
 mod rebuild;
 mod rejoin;
+pub(super) mod relocation;
 mod repair;
 mod resume;
 #[cfg(feature = "simulation")]
@@ -152,6 +153,7 @@ impl Cluster {
         let peers = Peers::with_auth(identity, status.security().peers.clone());
         peers.set_generation(directory.generation()?);
         peers.advertise(own.peer.clone());
+        relocation::begin(&directory, &role, &own, &peers)?;
         progress::begin(&directory, &peers)?;
         let nodes = role.nodes();
         let network = Network::new(peers.clone());
@@ -445,6 +447,9 @@ impl Service for Answers {
             }),
             Request::ReadHighWatermarks(read) => cluster.spawn(incoming, async move |cluster| {
                 Ok(Response::HighWatermarks(cluster.broker()?.serve_high_watermarks(&read.groups)))
+            }),
+            Request::ReadSizes(_) => cluster.spawn(incoming, async move |cluster| {
+                cluster.broker()?.read_sizes().await.map(Response::SizesRead)
             }),
             Request::Schemas(request) => cluster.schemas(incoming, request),
             Request::VerifyTransaction(request) => cluster.verify_transaction(incoming, request),

@@ -38,7 +38,7 @@ pub enum Error {
     /// The data directory is in use by a cluster of one, which does not become part of another cluster.
     #[error(
         "the data directory belongs to a single-node cluster, which cannot become part of \
-         another cluster; use an empty data directory to form or join a cluster, or expand \
+         another cluster; use a new data directory to form or join a cluster, or expand \
          this one by starting this node with --peer-listen and new nodes with --join"
     )]
     OneNode,
@@ -67,7 +67,8 @@ pub enum Error {
     /// The cluster knows this node's id with another data directory.
     #[error(
         "node {node} is registered with a different data directory; this one is stale and was \
-         replaced; stop using it, or empty it to rejoin while no other node has this ID"
+         replaced; to rejoin while no other node has this ID, move it aside and start with a new \
+         one, and keep it until `jangbu cluster health` passes"
     )]
     OtherDirectory {
         /// The node's id.
@@ -75,8 +76,8 @@ pub enum Error {
     },
     /// The node was removed from the cluster.
     #[error(
-        "node {node} was removed from the cluster; to add it as a new node, start it with an \
-         empty data directory and --join HOST:PORT, without --node"
+        "node {node} was removed from the cluster; to add it as a new node, start it with a \
+         new data directory and --join HOST:PORT, without --node"
     )]
     Removed {
         /// The node's id.

@@ -3,7 +3,8 @@
 //!
 //! Invariants:
 //! - A node contacts every peer it knows before it votes, so a reachable survivor stops even an old majority.
-//! - A node that has learned of a recovery remembers it across restarts.
+//! - A node that has learned of a recovery remembers it across restarts, until an operator unfences it.
+//! - A recovered copy does not start while a majority of its original refuses it.
 //!
 //! Not here: refusing connections (`server/replication/src/peer/lineage.rs`).
 
@@ -30,10 +31,11 @@ pub(super) const SUCCESSOR: &str = "cluster.successor";
 /// How long a starting node waits for an unresponsive peer. One that responds later still stops it.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-const SUPERSEDED: &str = "the cluster was recovered from a lost majority without this node, so \
-    its data is obsolete; start it with an empty data directory, and with --join HOST:PORT if its \
-    ID is refused (if the recovery lists it as a survivor, run `jangbu cluster recover` \
-    on it instead)";
+const SUPERSEDED: &str = "the cluster was recovered from a lost majority without this node. Keep its \
+    data directory, which may hold the only copy of some records. If the recovery was a mistake or \
+    a drill, stop the recovered brokers, run `jangbu cluster recover --unfence --data DIR`, and \
+    start this node again. If the recovery lists it as a survivor, run that recovery on it. \
+    Otherwise move the directory aside, and start with a new one, and with --join HOST:PORT if its ID is refused";
 
 /// Checks what the data directory says about recoveries.
 ///
@@ -87,7 +89,7 @@ pub(super) async fn guard<T>(
         // `watch` ends this start.
         std::future::pending::<()>().await;
     }
-    error(peers).map_or(Ok(()), Err)?;
+    error(peers).or(peers.refusal_as_copy().map(Error::Start)).map_or(Ok(()), Err)?;
     let started = start.await;
     error(peers).map_or(started, Err)
 }

@@ -24,6 +24,7 @@ use prost::Message;
 pub use jangbu_controller::recovery::Loss;
 pub use report::{PartitionReport, Report};
 
+use super::cluster::relocation;
 use super::fence;
 use jangbu_base::protocol::proto::recovery::{Survey, Surveys};
 use jangbu_base::protocol::version;
@@ -88,6 +89,27 @@ pub fn export(dir: &Path, file: &Path) -> Result<i32, Error> {
     let survey = survey::take(&store)?;
     file::write(file, &survey)?;
     Ok(survey.node)
+}
+
+/// Lets the stopped node in `dir` start again after a recovered cluster has stopped it. Returns whether it was fenced.
+/// It is fenced again if it meets that cluster again.
+///
+/// # Errors
+/// If the node is running, or the store cannot be opened or written.
+pub fn unfence(dir: &Path) -> Result<bool, Error> {
+    let store = open_store(dir)?;
+    let cluster_id = store.node_value("cluster.id")?.unwrap_or_default();
+    if !fence::is_superseded(
+        store.node_value(fence::SUCCESSOR)?,
+        &String::from_utf8_lossy(&cluster_id),
+    ) {
+        return Ok(false);
+    }
+    drop(store);
+    let engine = apply::open(dir)?;
+    let written = engine.set_node_value(fence::SUCCESSOR, &[]);
+    engine.close()?;
+    Ok(written.map(|()| true)?)
 }
 
 /// A planned recovery of one data directory, which stays locked meanwhile.
@@ -172,12 +194,13 @@ impl Recovery {
             version_min: version::OLDEST,
             holds_version: false,
         });
+        peers.set_former_addresses(relocation::decode(self.store.node_value(relocation::FORMER)?));
         let running = fence::running(&peers, self.plan.peers.clone(), PROBE_TIMEOUT).await;
         if peers.successor().borrow().as_ref().is_some_and(|id| *id != self.cluster_id) {
             return Err(Error(format!(
                 "the cluster was already recovered and is running; if node {} is a survivor of \
-                 that recovery, use the same --survey files, otherwise start it with an empty \
-                 data directory and --join",
+                 that recovery, use the same --survey files, otherwise keep this data \
+                 directory, and add the node with a new one and --join",
                 self.own.node
             )));
         }
@@ -187,7 +210,8 @@ impl Recovery {
         let names: Vec<_> = running.iter().map(|(id, at)| format!("{id} ({at})")).collect();
         Err(Error(format!(
             "brokers are still running: {}; stop every surviving broker, and include each one \
-             with --export and --survey",
+             with --export and --survey. To rehearse on a copy, leave them running: start the copy once with a \
+             --cluster list of new addresses, stop it, and run this again",
             names.join(", ").replace(char::is_control, " ")
         )))
     }

@@ -77,7 +77,7 @@ pub struct Request {
     pub object_store: ObjectStoreConfig,
     /// The racks of the new nodes.
     pub racks: BTreeMap<i32, String>,
-    /// How long time-based retention and compaction are paused.
+    /// How long retention and compaction are paused.
     pub pause_retention_ms: u64,
     /// [`Summary::plan`] of the first node.
     pub plan: Option<String>,
@@ -142,7 +142,7 @@ pub struct Summary {
     pub bytes: u64,
     /// The part of that which is copied to the new cluster's store instead of the disk.
     pub tiered_bytes: u64,
-    /// When time-based retention and compaction resume.
+    /// When retention and compaction resume.
     pub retention_paused_until_ms: i64,
     /// Whether an earlier run has begun it.
     pub resumes: bool,
@@ -394,7 +394,7 @@ async fn check_unused(root: &Store, id: &str, node: i32) -> Result<(), Error> {
             || !catalog::sequences(&store).await?.is_empty())
     {
         return Err(failed(format!(
-            "cluster {id} of this plan has already run; start this node with an empty directory \
+            "cluster {id} of this plan has already run; start this node in a new directory \
              to replicate from the others, or omit --plan to restore another cluster"
         )));
     }

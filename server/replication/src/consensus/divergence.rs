@@ -24,6 +24,7 @@ use openraft::RaftState;
 use openraft::base::BoxStream;
 use openraft::raft::AppendEntriesRequest;
 
+use super::config::METADATA;
 use super::instance::Instance;
 use super::log::{self, Log};
 use super::replica::Replica;
@@ -41,7 +42,8 @@ type Inherited = Option<(Vote, Option<Committed>)>;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Committed {
     id: LogId,
-    /// It is a membership beyond the commit index, which a later one shows to be committed. No rollback undoes that.
+    /// It is a membership beyond the commit index, which a later one shows to be committed, or the end of a log from
+    /// another history. No rollback undoes that.
     is_implied: bool,
 }
 
@@ -68,9 +70,15 @@ pub struct Conflict {
 pub struct Conflicts {
     groups: Mutex<BTreeMap<PartitionId, Conflict>>,
     is_forked: AtomicBool,
+    /// Whether a peer has started from an older copy of its directory.
+    has_second_history: Arc<AtomicBool>,
 }
 
 impl Conflicts {
+    pub(super) fn new(has_second_history: Arc<AtomicBool>) -> Self {
+        Self { has_second_history, ..Self::default() }
+    }
+
     /// Removes and returns the conflicts of the `wanted` groups.
     pub fn take(&self, wanted: impl Fn(PartitionId) -> bool) -> Vec<(PartitionId, Conflict)> {
         self.groups.lock().extract_if(.., |group, _| wanted(*group)).collect()
@@ -195,7 +203,8 @@ impl<L: Log> Replica<L> {
         ids: impl Iterator<Item = LogId>,
         inherited: Inherited,
     ) -> bool {
-        let Some((leader, Some(committed))) = inherited else { return false };
+        let Some((leader, committed)) = inherited else { return false };
+        let Some(committed) = self.doubtful_end().or(committed) else { return false };
         let Some(index) = first_difference(self.applier.log(), ids, committed.id) else {
             return false;
         };
@@ -208,6 +217,22 @@ impl<L: Log> Replica<L> {
             platform::spawn(switch.roll_back(index));
         }
         true
+    }
+
+    /// The end of a partition's log that has not changed since the start, if the leader may be of another history. The stored commit
+    /// position lags, so all of that log may have been acknowledged.
+    fn doubtful_end(&self) -> Option<Committed> {
+        let Conflicts { is_forked, has_second_history, .. } = &*self.conflicts;
+        if !is_forked.load(Ordering::Acquire) && !has_second_history.load(Ordering::Acquire) {
+            return None;
+        }
+        let log = self.applier.log();
+        // A conflict of the metadata drops all of it, so only a certain one counts.
+        let last = log
+            .state()
+            .last
+            .filter(|last| log.id() != METADATA && Some(*last) == *self.uncompared.lock())?;
+        Some(Committed { id: LogId::new_term_index(last.term.0, last.index.0), is_implied: true })
     }
 
     /// Reports a conflict if the request is a probe for an entry that has other contents here.

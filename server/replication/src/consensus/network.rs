@@ -88,7 +88,8 @@ pub struct Network {
 impl Network {
     /// Sends through `peers`.
     pub fn new(peers: Peers) -> Self {
-        Self::over(Transport::Peers(peers))
+        let conflicts = Arc::new(Conflicts::new(peers.has_second_history()));
+        Self { conflicts, ..Self::over(Transport::Peers(peers)) }
     }
 
     /// Sends through `transport`.

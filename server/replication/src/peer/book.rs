@@ -34,6 +34,7 @@ pub(super) struct Core {
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
     pub(super) routes: Routes,
+    pub(super) former: super::former::Former,
     pub(super) states: watch::Sender<States>,
     /// The claims of this node, by receiver.
     pub(super) published: Mutex<BTreeMap<i32, Table>>,
@@ -148,6 +149,7 @@ impl Book {
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),
             routes: Routes::default(),
+            former: Default::default(),
             states: watch::Sender::default(),
             published: Mutex::default(),
             changed_claims: Dirty::default(),
@@ -235,7 +237,8 @@ impl Book {
             (peer.node, core.routes.announced(peer.node).unwrap_or_else(|| peer.registered()))
         };
         let own = core.advertised.get().map(|address| (core.identity().node, address.clone()));
-        self.peers.read().values().map(likely).chain(own).collect()
+        let is_current = |(_, address): &(i32, String)| !core.former.contains(address);
+        self.peers.read().values().map(likely).filter(is_current).chain(own).collect()
     }
 
     fn replace(&self, peers: &mut BTreeMap<i32, Arc<Peer>>, mut addresses: BTreeMap<i32, String>) {

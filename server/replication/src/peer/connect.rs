@@ -19,6 +19,7 @@ use super::book::Core;
 use super::dial::Dial;
 use super::frame::{self, Reader};
 use super::handshake::{self, Other, Terms};
+use super::lineage;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::proto::peer::{Hello, Welcome};
 use jangbu_base::security::peer::PeerAuth;
@@ -71,7 +72,7 @@ pub(super) async fn connect(
     let mut failure = None;
     'round: loop {
         let mut redialled = pin!(redial.notified());
-        let mut dial = Dial::new(settings, addresses(), resolve_max);
+        let mut dial = Dial::new(settings, core.former.filter(addresses())?, resolve_max);
         loop {
             let socket = tokio::select! {
                 biased;
@@ -179,7 +180,11 @@ impl Attempt<'_> {
 
     fn judge(&self, (input, output, welcome, round_trip): Greeted) -> Result<Connection, Failure> {
         let identity = self.core.identity();
-        self.core.successor.observe(&welcome.cluster_id, &identity.cluster_id);
+        let (node, history) = (welcome.node.unwrap_or(super::NO_NODE), welcome.history.as_ref());
+        self.core.observe_lineage(node, &welcome.cluster_id, history).map_err(Failure::Refused)?;
+        if welcome.is_copy && lineage::supersedes(&identity.cluster_id, &welcome.cluster_id) {
+            self.core.successor.note_original(&welcome);
+        }
         if welcome.replaced && welcome.cluster_id == identity.cluster_id {
             self.core.generation.replaced.cancel();
         }

@@ -210,11 +210,17 @@ impl Host {
     ) -> Result<(Other, Option<Place<'_>>), String> {
         let hello: Hello = handshake::receive(input).await?;
         let identity = self.core.identity();
-        self.core.successor.observe(&hello.cluster_id, &identity.cluster_id);
+        let node = hello.node.unwrap_or(super::NO_NODE);
+        let lineage = self.core.observe_lineage(node, &hello.cluster_id, hello.history.as_ref());
+        let is_copy = lineage.is_err();
         // A node without a cluster can only ask to join, and the controller decides on its directory.
         let member = hello.node.filter(|_| !hello.cluster_id.is_empty());
         let known = member.and_then(|node| self.core.known_directory(node, hello.generation));
-        let (mut judged, mut outdated) = (handshake::judge(&hello, &identity, known), false);
+        let mut judged = lineage.and_then(|()| handshake::judge(&hello, &identity, known));
+        let mut outdated = false;
+        if judged.is_ok() {
+            self.core.former.lift(&hello.address);
+        }
         if let Ok(other) = &judged
             && handshake::terms(&identity.cluster_id, &other.cluster_id) == Terms::Everything
             && other.node != identity.node
@@ -238,11 +244,14 @@ impl Host {
             _ => None,
         };
         let refused = judged.as_ref().err().cloned().unwrap_or_default();
+        let is_superseded = super::lineage::supersedes(&identity.cluster_id, &hello.cluster_id);
         let welcome = Welcome {
             generation: self.core.generation.get(),
             replaced: known.is_some_and(|known| hello.directory != known[..]),
-            history: self.core.history().filter(|_| judged.is_ok()),
+            history: self.core.history().filter(|_| judged.is_ok() || is_superseded),
             outdated,
+            is_copy,
+            has_majority: is_copy && self.core.has_majority(),
             ..handshake::welcome(&identity, refused)
         };
         handshake::send(output, &welcome).await?;

@@ -5,6 +5,7 @@
 //! Not here: storing all this, and what an outdated node does (`server/src/node/cluster/progress.rs`).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use jangbu_base::history::{History, Run};
@@ -24,6 +25,8 @@ pub(super) struct Past {
     seen: Mutex<BTreeMap<i32, History>>,
     has_changed: AtomicBool,
     pub(super) outdated: CancellationToken,
+    /// Whether a node has returned without a past in which this node has seen it.
+    has_second_history: Arc<AtomicBool>,
     /// The address of a member that has called this node by its id while it belonged to no cluster.
     pub(super) expected_by: Mutex<Option<String>>,
 }
@@ -39,6 +42,7 @@ impl Past {
             Some(seen)
                 if history.is_outdated(seen) && !mutation::is_on(Mutation::IgnoreOutdated) =>
             {
+                self.has_second_history.store(true, Ordering::Release);
                 return Err(format!(
                     "the data directory of node {node} is an older copy: that node has been seen \
                      in a later state"
@@ -46,12 +50,30 @@ impl Past {
             }
             Some(seen) if seen.generation > history.generation => return Ok(()),
             Some(seen) if is_same_run(seen, history) => return Ok(()),
+            Some(seen) if history.has_resumed_since(seen) => {
+                self.has_second_history.store(true, Ordering::Release)
+            }
             None if all.len() >= NODES_MAX => return Ok(()),
             _ => {}
         }
         all.insert(node, history.position());
         self.has_changed.store(true, Ordering::Release);
         Ok(())
+    }
+
+    /// Whether `node` has been seen in a state that `history` does not lead through.
+    pub(super) fn has_seen_later(&self, node: i32, history: &History) -> bool {
+        self.seen.lock().get(&node).is_some_and(|seen| history.is_outdated(seen))
+    }
+
+    /// Whether `node` has been seen with this directory.
+    pub(super) fn has_seen(&self, node: i32, history: &History) -> bool {
+        self.seen.lock().get(&node).is_some_and(|seen| seen.directory == history.directory)
+    }
+
+    /// Has the node store what it knows of the others.
+    pub(super) fn note_change(&self) {
+        self.has_changed.store(true, Ordering::Release);
     }
 
     /// Notes the run in a ping or its response.
@@ -104,9 +126,11 @@ impl Peers {
         *self.core().past.seen.lock() = seen;
     }
 
-    /// Whether [`Peers::seen`] has changed since the last call.
+    /// Whether [`Peers::seen`] or [`Peers::former_addresses`] has changed since the last call.
     pub fn take_seen_change(&self) -> bool {
-        self.core().past.has_changed.swap(false, Ordering::AcqRel)
+        let core = self.core();
+        core.past.has_changed.swap(false, Ordering::AcqRel)
+            | core.former.has_changed.swap(false, Ordering::AcqRel)
     }
 
     /// Leaves the cluster: nothing is sent to the other nodes any more, and only requests to join are served.
@@ -118,6 +142,11 @@ impl Peers {
     /// The address of a member of a cluster that expects this node, which belongs to none.
     pub fn expected_by(&self) -> Option<String> {
         self.core().past.expected_by.lock().clone()
+    }
+
+    /// Set once a peer has started from an older copy of its directory, and so may have begun a second history.
+    pub fn has_second_history(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.core().past.has_second_history)
     }
 
     /// Cancelled once a peer has reported that it has seen this node in a later state.

@@ -36,6 +36,7 @@ impl Cluster {
             unsettled: cluster_id.is_empty(),
             node: self.own.node,
             peers: self.nodes(),
+            former_addresses: self.peers.former_addresses().into_iter().collect(),
             ..Joined::default()
         };
         let Some(controller) = self.controller.get().filter(|_| !cluster_id.is_empty()) else {
@@ -44,7 +45,7 @@ impl Cluster {
         if !join.cluster_id.is_empty() && join.cluster_id != cluster_id {
             let conflict = format!(
                 "the data directory belongs to cluster {:?}, but the other nodes belong to \
-                 {cluster_id:?}; start this node with an empty data directory",
+                 {cluster_id:?}; correct --cluster or --join, or keep this directory and give the node a new one",
                 join.cluster_id
             );
             return Ok(Joined { conflict, ..not_leader });
@@ -83,7 +84,15 @@ impl Cluster {
         }
         let mut peers = self.nodes();
         peers.insert(broker.id, broker.peer);
-        Ok(Joined { node: broker.id, cluster_id, peers, generation, ..Joined::default() })
+        let Joined { former_addresses, .. } = not_leader;
+        Ok(Joined {
+            node: broker.id,
+            cluster_id,
+            peers,
+            generation,
+            former_addresses,
+            ..Joined::default()
+        })
     }
 
     /// Asks the controller on behalf of a former member, whose own link to it may be broken.

@@ -74,7 +74,11 @@ impl Cluster {
 
     async fn locate(&self, seed: &str) {
         match self.peers.ask(seed, Request::Locate(Locate {}), TIMEOUT).await {
-            Ok(Response::Located(located)) => self.learn(located.addresses),
+            Ok(Response::Located(located)) => {
+                // The node that responds has left out the addresses that it does not dial.
+                located.addresses.values().for_each(|it| self.peers.lift_former_address(it));
+                self.learn(located.addresses);
+            }
             Ok(_) => {}
             Err(error) => jangbu_log::debug!(seed, %error, "failed to ask for peer addresses"),
         }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use jangbu_broker::Broker;
 use jangbu_controller::{
-    Controller, Data, Heal, HealingPlan, HealingPlanner, restoration, top_up_plan,
+    Controller, Data, Heal, HealingPlan, HealingPlanner, Sizes, restoration, top_up_plan,
 };
 use jangbu_coordinator::groups::Machine;
 use jangbu_coordinator::runtime::{InternalTopic, StateMachine};
@@ -79,7 +79,8 @@ impl Healing {
         if broker.steps_back() {
             spared.insert(broker.id());
         }
-        broker.metrics.heals.add(self.repair(&broker.controller, &spared, now).await);
+        let sizes = std::sync::Arc::clone(&broker.balance.sizes.lock());
+        broker.metrics.heals.add(self.repair(&broker.controller, &spared, &sizes, now).await);
         top_up(broker, &Machine::TOPIC, &spared).await;
         top_up(broker, &schemas::Machine::TOPIC, &spared).await;
         top_up(broker, &transactions::Driver::TOPIC, &spared).await;
@@ -90,10 +91,11 @@ impl Healing {
         &mut self,
         controller: &Controller,
         spared: &BTreeSet<i32>,
+        sizes: &Sizes,
         now: Instant,
     ) -> u64 {
         let lost = self.lost(now);
-        let mut plan = self.planner.plan(&controller.image(), &lost, spared, now);
+        let mut plan = self.planner.plan(&controller.image(), &lost, spared, sizes, now);
         self.say(lost, &plan);
         plan.begin.extend(restoration::plan(&controller.image(), spared));
         let mut count = 0;

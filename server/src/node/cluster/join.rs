@@ -132,10 +132,12 @@ impl Cluster {
             }
         }
         let answer = self.peers.ask(address, Request::Join(join), ANSWER_MAX).await;
-        let joined = match answer.map_err(reason)? {
+        let mut joined = match answer.map_err(reason)? {
             Response::Joined(joined) => joined,
             _ => return Err((Rank::Refused, "unexpected response type".to_owned())),
         };
+        let inherited = self.inherit_former_addresses(std::mem::take(&mut joined.former_addresses));
+        inherited.map_err(|error| (Rank::Refused, error.to_string()))?;
         if !joined.conflict.is_empty() {
             return Err((Rank::Conflict, joined.conflict.replace(char::is_control, " ")));
         }

@@ -41,6 +41,7 @@ pub(super) fn begin(directory: &Directory, peers: &Peers) -> Result<(), Error> {
     history.begin_run(peers.identity().incarnation, progress.run);
     if directory.cluster_id()? == Some(progress.cluster_id) {
         peers.set_seen(progress.seen.into_iter().collect());
+        peers.set_recovered_copies(progress.recovered_copies);
     }
     replace(directory, peers, history)
 }
@@ -53,10 +54,11 @@ pub(super) fn replace(directory: &Directory, peers: &Peers, history: History) ->
 
 fn store(directory: &Directory, peers: &Peers, history: History) -> Result<(), Error> {
     let (cluster_id, seen) = (directory.cluster_id()?.unwrap_or_default(), peers.seen());
-    let progress = Progress { run: history.run(), cluster_id, seen: seen.into_iter().collect() };
+    let (seen, recovered_copies) = (seen.into_iter().collect(), peers.recovered_copies());
+    let progress = Progress { run: history.run(), cluster_id, seen, recovered_copies };
     directory.engine.set_node_value(PROGRESS, &progress.encode_to_vec())?;
     peers.set_history(history);
-    Ok(())
+    super::relocation::save(directory, peers)
 }
 
 impl Cluster {

@@ -52,7 +52,7 @@ impl Cluster {
             }
         }
         jangbu_log::info!(
-            "forming a new cluster; to return to an existing one instead, start with --join and an empty data directory"
+            "forming a new cluster; to return to an existing one instead, start with --join and a new data directory"
         );
         self.directory.alone(self.own.node)
     }

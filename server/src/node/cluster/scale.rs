@@ -155,7 +155,7 @@ async fn heal(cluster: &mut Cluster, lost: BTreeSet<i32>) -> Result<String> {
     loop {
         now += Duration::from_millis(500);
         let visited = controller.image().visits.get();
-        healing.repair(&controller, &BTreeSet::new(), now).await;
+        healing.repair(&controller, &BTreeSet::new(), &Default::default(), now).await;
         visits += controller.image().visits.get() - visited;
         let mut received = BTreeMap::<i32, usize>::new();
         for placed in controller.image().moving() {

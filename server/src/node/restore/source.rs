@@ -9,10 +9,10 @@ use jangbu_backup::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_controller::{Data, Topic};
-use jangbu_remote::catalog::Catalog;
+use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::points::{self, PointId};
 use jangbu_remote::proto::Point;
-use jangbu_remote::{PATIENCE, Store, names};
+use jangbu_remote::{PATIENCE, Store, names, rebuild};
 
 /// How many unreadable points a restore with gaps passes over. Two full manifests are among so many.
 const UNREADABLE_MAX: usize = 130;
@@ -47,6 +47,11 @@ impl Source {
             }
         }
         let source = source?;
+        if let Some(lacking) = gaps::summary(source.describe_ends()).filter(|_| search.is_none()) {
+            return Err(failed(
+                gaps::advice_for_ends(&store, source.point.manifest, &lacking).await?,
+            ));
+        }
         let chains = source.catalog.chains().iter().map(|(key, chain)| (*key, &**chain)).collect();
         let gaps = match search {
             Some(progress) => Gaps::read(&store, chains, progress).await?,
@@ -70,7 +75,8 @@ impl Source {
         if metadata.metadata_version > version::CURRENT {
             return Err(failed("a newer release wrote this restore point; use that to restore it"));
         }
-        let catalog = Catalog::load_at(store, id.manifest).await?;
+        let catalog =
+            rebuild::catalog(Catalog::load_at(store, id.manifest).await?, &|_| true).await?;
         Ok(Self {
             root: root.clone(),
             point: Arc::new(point),
@@ -80,12 +86,20 @@ impl Source {
         })
     }
 
+    fn describe_ends(&self) -> impl Iterator<Item = String> {
+        self.point.lacking.iter().filter_map(|lacking| {
+            let key = Key::parse(lacking.partition.as_ref()?)?;
+            Some(gaps::describe_end(&self.metadata.topic_by_id(key.topic_id)?.name, lacking))
+        })
+    }
+
     pub(super) fn describe_gaps(&self) -> Vec<String> {
         let named = self.gaps.ranges.iter().filter_map(|(key, ranges)| {
             Some((&self.metadata.topic_by_id(key.topic_id)?.name, ranges))
         });
         named
             .flat_map(|(name, ranges)| ranges.iter().map(|gap| gaps::describe(name, gap)))
+            .chain(self.describe_ends())
             .collect()
     }
 
