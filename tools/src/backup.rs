@@ -41,18 +41,24 @@ struct Point {
     id: u64,
     time: Timestamp,
     is_restorable: bool,
+    is_complete: bool,
 }
 
 impl From<RestorePoint> for Point {
     fn from(point: RestorePoint) -> Self {
-        Self { id: point.id, time: Timestamp(point.time_ms), is_restorable: point.is_restorable }
+        Self {
+            id: point.id,
+            time: Timestamp(point.time_ms),
+            is_restorable: point.is_restorable,
+            is_complete: point.is_complete,
+        }
     }
 }
 
 impl Point {
     fn json(&self) -> Value {
-        let Self { id, time, is_restorable } = self;
-        json!({ "time": time.to_string(), "time_ms": time.0, "id": id, "restorable": is_restorable })
+        let Self { id, time, is_restorable, is_complete } = self;
+        json!({ "time": time.to_string(), "time_ms": time.0, "id": id, "restorable": is_restorable, "complete": is_complete })
     }
 }
 
@@ -118,6 +124,7 @@ async fn points(source: &BackupSource) -> anyhow::Result<Vec<Point>> {
         id,
         time: Timestamp(ms),
         is_restorable: found.unrestorable.binary_search(&id).is_err(),
+        is_complete: found.incomplete.binary_search(&id).is_err(),
     };
     Ok(found.ids.iter().zip(&found.times_ms).map(point).collect())
 }
@@ -128,7 +135,11 @@ async fn list(source: &BackupSource, last: usize, is_long: bool, json: bool) -> 
     if all.is_empty() && !json {
         output::note("no restore points found; write one with `jangbu backup now`");
     } else if is_long && !json {
-        let state = |point: &Point| if point.is_restorable { "ok" } else { "damaged" };
+        let state = |point: &Point| match (point.is_complete, point.is_restorable) {
+            (false, _) => "incomplete",
+            (_, false) => "damaged",
+            _ => "ok",
+        };
         let row = |point: &Point| {
             vec![point.id.to_string(), point.time.to_string(), state(point).to_owned()]
         };
@@ -140,7 +151,9 @@ async fn list(source: &BackupSource, last: usize, is_long: bool, json: bool) -> 
     shown.iter().try_for_each(|point| say(json, &point.time.to_string(), point.json()))?;
     let damaged = shown.iter().filter(|point| !point.is_restorable).count();
     if damaged > 0 && !json {
-        output::note(&format!("damaged restore points: {damaged}; --long shows which"));
+        output::note(&format!(
+            "damaged or incomplete restore points: {damaged}; --long shows which"
+        ));
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
         return Err(explain_loss(&restore, error).await);
     }
     let text = format!(
-        "restored as cluster {}; time-based retention and compaction resume at {}\nstart the node with:\n  {}",
+        "restored as cluster {}; retention and compaction resume at {}\nstart the node with:\n  {}",
         summary.cluster_id,
         Timestamp(summary.retention_paused_until_ms),
         serve_command(args)

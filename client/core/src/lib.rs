@@ -87,7 +87,7 @@ mod transaction;
 pub use admin::acls::model::{Acl, AclFilter, AclResource};
 #[cfg(feature = "admin")]
 pub use admin::backup::{
-    BackupChange, BackupProgress, BackupVerification, RestorePoint, RestoredTopic,
+    BackupChange, BackupProgress, BackupVerification, PointPositions, RestorePoint, RestoredTopic,
 };
 #[cfg(feature = "admin")]
 pub use admin::batch::Execution;
@@ -152,7 +152,7 @@ pub use security::{OAuthClientAuthentication, OAuthConfig};
 #[cfg(feature = "share")]
 pub use share::{Acknowledgement, Acquired, CommitReport, ShareConfig, ShareConsumer, Unconfirmed};
 #[cfg(feature = "admin")]
-pub use sizes::{LogDirectory, ReplicaSize, TopicSize, TopicStorage};
+pub use sizes::{BrokerStorage, LogDirectory, ReplicaSize, TopicSize, TopicStorage};
 pub use transaction::{
     TransactionConfig, TransactionError, TransactionProtocol, TransactionResult,
     TransactionalProducer,

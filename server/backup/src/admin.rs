@@ -148,6 +148,9 @@ impl Backups {
                 self.uploading(job, self.accept_loss()).await.map(outcome)
             }
             Action::RestoreTopic => restore(&self.broker, access, job).await,
+            Action::Positions => {
+                topic_restore::positions(&self.broker, &self.store()?, access, &job.request).await
+            }
             Action::CancelRestore => {
                 let name = &job.request.new_name;
                 topic_restore::cancel(&self.broker, name).await?;
@@ -180,12 +183,12 @@ impl Backups {
         for _ in 0..ACCEPT_ROUNDS_MAX {
             let point = self.order(Now { accepts_loss: true, ..Now::default() }).await?;
             if point.gap.is_none() {
-                return Ok(Finished { gap, ..point });
+                return Ok(Finished { gap, lacking: None, ..point });
             }
             left = point.gap;
         }
         Err(format!(
-            "the backup still lacks {}; a lost page is not given up, because the records that it lists are intact",
+            "the backup still lacks {}; a lost page is not given up, because records that it lists may be intact. The brokers rebuild it if all of them are",
             left.unwrap_or_default()
         ))
     }
@@ -209,17 +212,19 @@ impl Backups {
     }
 }
 
-fn outcome(Finished { time_ms, manifest, gap, .. }: Finished) -> Outcome {
-    let gaps = gap.unwrap_or_default();
+fn outcome(Finished { time_ms, manifest, gap, lacking, .. }: Finished) -> Outcome {
+    let gaps = Vec::from_iter(gap.into_iter().chain(lacking)).join("\n");
     Outcome { times_ms: vec![time_ms], ids: vec![manifest], gaps, ..Outcome::default() }
 }
 
-/// The restore points of one cluster, and which of them are known to be damaged.
+/// The restore points of one cluster, and which of them are known to be damaged or incomplete.
 pub async fn list(store: &Store) -> Result<Outcome, Error> {
     let points = points::list(store).await?;
-    let unrestorable = findings::unrestorable(store, &points).await?;
+    let found = findings::newest(store, &points).await?;
+    let unrestorable = findings::marked(&findings::flawed(&found), &points);
+    let incomplete = findings::marked(&found.incomplete, &points);
     let (times_ms, ids) = points.iter().map(|point| (point.time_ms, point.manifest)).unzip();
-    Ok(Outcome { times_ms, ids, unrestorable, ..Outcome::default() })
+    Ok(Outcome { times_ms, ids, unrestorable, incomplete, ..Outcome::default() })
 }
 
 /// A copy under another name has other ACLs, so its creator must be able to read the original.
@@ -233,6 +238,11 @@ fn authorize(access: &Access, request: &BackupRequest) -> Result<Action, Refusal
         };
         access.check(Operation::Read, Resource::Topic(&request.topic)).map_err(denied)?;
         creation::authorize(access, &request.new_name).map_err(|refusal| denied(refusal.code))?;
+    }
+    if action == Action::Positions {
+        access
+            .check(Operation::Describe, Resource::Topic(&request.topic))
+            .map_err(|code| Refusal::new(code, ""))?;
     }
     Ok(action)
 }

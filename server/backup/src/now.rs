@@ -36,8 +36,13 @@ impl Backups {
     /// Why the last round wrote no point, or what the point lacks.
     #[boxed]
     pub async fn now(&self) -> Result<Completed, String> {
-        let Finished { time_ms, manifest, gap, .. } = self.order(Now::default()).await?;
+        let Finished { time_ms, manifest, gap, lacking, .. } = self.order(Now::default()).await?;
         let time = PointId { manifest, time_ms }.time();
+        if let Some(lacking) = lacking {
+            return Err(format!(
+                "wrote restore point {time}, but it lacks {lacking}, because of partitions without a leader; see `jangbu cluster health`"
+            ));
+        }
         gap.map_or(Ok(Completed { time_ms, manifest }), |gap| {
             Err(format!(
                 "wrote restore point {time}, but it lacks {gap}, which no broker has; \

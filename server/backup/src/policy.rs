@@ -6,6 +6,7 @@
 //!
 //! Not here: when a shorter window takes effect (`server/remote/src/expiry.rs`).
 
+use jangbu_base::config::ObjectStoreConfig;
 use jangbu_base::protocol::proto::admin::PolicyChange;
 use jangbu_base::protocol::proto::backup::Description;
 use jangbu_base::protocol::proto::metadata::BackupPolicy;
@@ -39,20 +40,36 @@ impl Survey {
     }
 
     /// What `stored` becomes, now that the store of `own` has accepted a round.
-    fn derive(&self, own: &BackupPolicy, (policy, given): Stored) -> Stored {
+    ///
+    /// A restored cluster keeps the `inherited` window, unless its flags name one that is neither the original's nor the default.
+    fn derive(
+        &self,
+        own: &BackupPolicy,
+        (policy, given): Stored,
+        inherited: Option<Window>,
+    ) -> Stored {
         let mut policy = policy.unwrap_or_else(|| BackupPolicy { window: None, ..own.clone() });
         if is_same_store(&policy, own) || self.unanimous(address).is_some() {
             (policy.store, policy.endpoint) = (own.store.clone(), own.endpoint.clone());
         }
         let windows = self.nodes.iter().filter_map(|node| node.flags.as_ref()?.window);
         let longest = windows.fold(own.window.unwrap_or_default(), expiry::union);
-        let (mut window, mut given) = (policy.window.unwrap_or(longest), given.unwrap_or(longest));
+        let (mut window, mut given) =
+            (policy.window.or(inherited).unwrap_or(longest), given.unwrap_or(longest));
+        let defaults = ObjectStoreConfig::default();
+        let mut default = Window {
+            retention_ms: defaults.backup_retention_ms,
+            hourly_ms: defaults.backup_keep_hourly_ms,
+        };
         let fields: [fn(&mut Window) -> &mut u64; 2] =
             [|window| &mut window.retention_ms, |window| &mut window.hourly_ms];
         for field in fields {
             let agreed = self.unanimous(|flags| *field(&mut flags.window.unwrap_or_default()));
             if let Some(ms) = agreed.filter(|ms| ms != field(&mut given)) {
-                (*field(&mut window), *field(&mut given)) = (ms, ms);
+                *field(&mut given) = ms;
+                if inherited.is_none() || ms != *field(&mut default) {
+                    *field(&mut window) = ms;
+                }
             }
         }
         (Some(BackupPolicy { window: Some(window), ..policy }), Some(given))
@@ -69,8 +86,9 @@ impl Backups {
     pub(crate) async fn settle_policy(&self) -> Result<(), jangbu_controller::Error> {
         let (controller, stored) = (&self.broker.controller, self.stored_policy());
         let Some(own) = policy::flags(&self.broker) else { return Ok(()) };
+        let inherited = controller.image().backup.inherited;
         let may_change = match &stored {
-            (Some(policy), given @ Some(_)) => {
+            (Some(policy), given @ Some(_)) if inherited.is_none() => {
                 let differs = address(policy) != address(&own) || *given != own.window;
                 differs && controller.image().brokers.values().all(|broker| !broker.dead)
             }
@@ -79,7 +97,12 @@ impl Backups {
         if !may_change {
             return Ok(());
         }
-        let (policy, given) = self.survey().await.derive(&own, stored.clone());
+        let survey = self.survey().await;
+        if inherited.is_some() && survey.unanimous(|flags| flags.window).is_none() {
+            // The flags of a broker that starts later would count as a change.
+            return Ok(());
+        }
+        let (policy, given) = survey.derive(&own, stored.clone(), inherited);
         if (&policy, given) != (&stored.0, stored.1) {
             controller.set_backup_policy(stored.0, policy, given).await?;
             let Window { retention_ms, hourly_ms } = policy::window(&self.broker);
@@ -161,7 +184,12 @@ impl Backups {
         config.validate().map_err(|error| error.to_string())?;
         let (retention_ms, hourly_ms) = (config.backup_retention_ms, config.backup_keep_hourly_ms);
         policy.window = Some(Window { retention_ms, hourly_ms });
-        Ok((Some(policy), given.or(own.window)))
+        Ok((
+            Some(policy),
+            given
+                .filter(|_| seen.as_ref().is_some_and(|seen| seen.window.is_some()))
+                .or(own.window),
+        ))
     }
 }
 
@@ -202,7 +230,7 @@ mod tests {
             ..Description::default()
         };
         let survey = Survey { nodes: nodes.iter().map(describe).collect(), is_complete };
-        survey.derive(&flags(nodes[0].0, nodes[0].1), stored.clone())
+        survey.derive(&flags(nodes[0].0, nodes[0].1), stored.clone(), None)
     }
 
     #[test]
@@ -212,6 +240,24 @@ mod tests {
         assert_eq!(derive(&[("b", 1), ("a", 9)], true, &first), first);
         assert_eq!(derive(&[("b", 1), ("b", 1)], false, &first), first);
         assert_eq!(derive(&[("b", 1), ("b", 1)], true, &first).0, Some(flags("b", 1)));
+    }
+
+    #[test]
+    fn a_restored_cluster_keeps_the_window_unless_its_flags_name_a_new_one() {
+        let default = ObjectStoreConfig::default().backup_retention_ms;
+        for (own, expected) in [(7, 365), (default, 365), (30, 30)] {
+            let own = flags("new", own);
+            let survey = Survey {
+                nodes: vec![Description { flags: Some(own.clone()), ..Description::default() }],
+                is_complete: true,
+            };
+            let stored = survey.derive(&own, (None, flags("", 7).window), flags("", 365).window);
+            assert_eq!(
+                stored.0.as_ref().map(|it| (&*it.store, it.window.unwrap().retention_ms)),
+                Some(("new", expected))
+            );
+            assert_eq!(survey.derive(&own, stored.clone(), None), stored);
+        }
     }
 
     #[test]

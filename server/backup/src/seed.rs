@@ -61,6 +61,8 @@ pub enum Error {
 pub struct Replica {
     topic: Arc<Topic>,
     number: usize,
+    /// Its partition in the point.
+    source: Key,
     chain: Arc<Chain>,
     /// The offsets that it lacks, in order.
     pub gaps: Vec<Gap>,
@@ -75,10 +77,12 @@ impl Replica {
         let here =
             numbers.filter(|(number, _)| topic.partitions[*number].brokers.contains(&broker));
         here.map(|(number, partition)| {
-            let chain = catalog.chains().get(&Key { topic_id: source, partition });
+            let source = Key { topic_id: source, partition };
+            let chain = catalog.chains().get(&source);
             Self {
                 topic: Arc::clone(topic),
                 number,
+                source,
                 chain: chain.cloned().unwrap_or_default(),
                 gaps: Vec::new(),
                 log: None,
@@ -369,10 +373,13 @@ impl Job<'_> {
     }
 
     async fn finish(&self, seed: Seed) -> Result<(), Error> {
-        let (point, now_ms) = (Arc::clone(&self.seeder.point), self.seeder.now_ms);
+        let (mut point, now_ms) = (Arc::clone(&self.seeder.point), self.seeder.now_ms);
+        if gaps::lacks_end(&point, self.replica.source) {
+            // What is open at its end may be an earlier transaction of a committing producer, so it is aborted.
+            Arc::make_mut(&mut point).committing.clear();
+        }
         let topic = Arc::clone(&self.replica.topic);
-        let finish =
-            move || seed.finish(&point, |log| epilogue(&topic.name, log, now_ms, &point.metadata));
+        let finish = move || seed.finish(&point, |log| epilogue(&topic.name, log, now_ms, &point));
         self.replica.blocking(finish).await
     }
 

@@ -3,14 +3,17 @@
 //! The metadata holds the restore (`server/controller/src/restores.rs`), so it outlives its
 //! caller, restarts and leader changes.
 //!
-//! Not here: choosing the point (`topic_restore/source.rs`), each broker's work (`topic_restore/worker.rs`).
+//! Not here: choosing the point (`topic_restore/source.rs`), each broker's work (`topic_restore/worker.rs`),
+//! the groups' positions (`topic_restore/positions.rs`).
 
+mod positions;
 mod source;
 mod worker;
 
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
+pub(crate) use self::positions::positions;
 pub use self::worker::run;
 use crate::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::proto::metadata as proto;
@@ -18,11 +21,12 @@ use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_broker::{Broker, now_ms};
+use jangbu_controller::Data;
 use jangbu_controller::restores::{self, PENDING_MAX, Step, TopicRestore};
-use jangbu_remote::catalog::Catalog;
-use jangbu_remote::points::PointId;
+use jangbu_remote::catalog::{Catalog, Key};
+use jangbu_remote::points::{self, PointId};
 use jangbu_remote::proto::Gap;
-use jangbu_remote::{PATIENCE, Store};
+use jangbu_remote::{PATIENCE, Store, rebuild};
 
 /// Leader epochs that a restore skips, because the metadata may lack the latest ones.
 const TERM_GAP: u64 = 10_000;
@@ -97,10 +101,11 @@ pub async fn start(
     }
     check_name(broker, name)?;
     let source::Incarnation { last: point, topic: source, .. } = source::only(found)?;
+    let ends = find_ends(store, &request, (point, &source)).await?;
     let gaps = find_gaps(broker, store, &request, (point, &source), progress).await?;
     let has_policy = broker.controller.image().metadata_version >= version::BACKUP_POLICY;
     let id = Uuid::new_v4();
-    let term = source.partitions.iter().map(|partition| partition.leader_term).max().unwrap_or(0);
+    let term = first_term(&source);
     let restore = TopicRestore {
         topic: Some(proto::CreateTopic {
             name: name.clone(),
@@ -112,12 +117,13 @@ pub async fn start(
         time_ms: point.time_ms,
         source_id: source.id,
         retention_paused_until_ms: now_ms().saturating_add_unsigned(request.pause_retention_ms),
-        term: term.saturating_add(TERM_GAP),
+        term,
         gaps,
         keeps_producers: has_policy && *name == request.name,
         ..TopicRestore::default()
     };
-    let started = Started::of(&restore);
+    let mut started = Started::of(&restore);
+    started.gaps.extend(ends);
     let is_tiered = broker.controller.image().restored_topic(&restore).extra.tiering.enabled;
     if is_tiered && broker.backup.status().is_some_and(|status| status.is_fenced) {
         return Err(store_failed(
@@ -128,6 +134,33 @@ pub async fn start(
     Ok(started)
 }
 
+/// The leader epoch with which a restored copy of `source` begins.
+fn first_term(source: &proto::Topic) -> u64 {
+    let last = source.partitions.iter().map(|partition| partition.leader_term).max();
+    last.unwrap_or(0).saturating_add(TERM_GAP)
+}
+
+/// Describes the ends that the point lacks of the topic, and of the log that decides its transactions.
+async fn find_ends(
+    store: &Store,
+    request: &Request,
+    (id, source): (PointId, &proto::Topic),
+) -> Result<Vec<String>, Refusal> {
+    let point = points::load(store, id).await.map_err(store_failed)?;
+    let metadata = Data::decode(&point.metadata).map_err(store_failed)?;
+    let described = point.lacking.iter().filter_map(|one| {
+        let topic = metadata.topic_by_id(Key::parse(one.partition.as_ref()?)?.topic_id)?;
+        (source.id == topic.id.as_bytes() || topic.name == topics::TRANSACTIONS_TOPIC)
+            .then(|| gaps::describe_end(&topic.name, one))
+    });
+    match gaps::summary(described.clone()).filter(|_| !request.allows_gaps) {
+        Some(ends) => Err(store_failed(
+            gaps::advice_for_ends(store, id.manifest, &ends).await.map_err(store_failed)?,
+        )),
+        None => Ok(described.collect()),
+    }
+}
+
 async fn find_gaps(
     broker: &Broker,
     store: &Store,
@@ -136,7 +169,9 @@ async fn find_gaps(
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<Vec<Gap>, Refusal> {
     let catalog = Catalog::load_at(store, point.manifest).await.map_err(store_failed)?;
-    let chains = catalog.chains().iter().filter(|(key, _)| source.id == key.topic_id.as_bytes());
+    let is_own = |key: Key| source.id == key.topic_id.as_bytes();
+    let catalog = rebuild::catalog(catalog, &is_own).await.map_err(store_failed)?;
+    let chains = catalog.chains().iter().filter(|(key, _)| is_own(**key));
     let chains = chains.map(|(key, chain)| (*key, &**chain)).collect();
     let found = match request.allows_gaps {
         true => Gaps::read(store, chains, progress).await,

@@ -5,10 +5,13 @@
 use std::io;
 
 use bytes::Bytes;
+use jangbu_base::protocol::proto::admin::Position;
+use jangbu_base::protocol::proto::remote::Point;
 use jangbu_controller::Data;
 use jangbu_controller::successor::Required;
 use jangbu_engine::PartitionLog;
 use jangbu_engine::batch::{Header, Marker};
+use uuid::Uuid;
 
 use crate::runtime::{StateMachine, batch};
 use crate::{groups, schemas, transactions};
@@ -25,21 +28,32 @@ pub fn required_topic(source: &Data) -> Required {
 }
 
 /// The batches for a partition of `topic` whose transactions have all ended; none for a user's topic. Blocks.
-/// `metadata` is that of the point.
 pub fn epilogue(
     topic: &str,
     log: &PartitionLog,
     now_ms: i64,
-    metadata: &[u8],
+    point: &Point,
 ) -> io::Result<Vec<Bytes>> {
     if topic == groups::Machine::TOPIC.name {
-        let image = Data::decode(metadata).map_err(io::Error::other)?;
+        let image = Data::decode(&point.metadata).map_err(io::Error::other)?;
         let exists = |topic: &str, offset: &groups::Committed| {
             image.topic(topic).is_some_and(|topic| offset.is_of(topic.id))
         };
         let has_topic = |id| image.topic_by_id(id).is_some();
         derive::<groups::Machine>(log, now_ms, |table| {
-            table.after_restore(now_ms, exists, has_topic)
+            let mut records = table.after_restore(now_ms, exists, has_topic);
+            for (key, end) in
+                point.lacking.iter().filter_map(|one| Some((one.partition.as_ref()?, one.end)))
+            {
+                let topic =
+                    Uuid::from_slice(&key.topic_id).ok().and_then(|id| image.topic_by_id(id));
+                if let Some(topic) = topic {
+                    records.iter_mut().for_each(|record| {
+                        record.limit((&topic.name, topic.id), key.partition, end)
+                    });
+                }
+            }
+            records
         })
     } else if topic == transactions::Driver::TOPIC.name {
         derive::<transactions::Driver>(log, now_ms, |table| table.after_restore(now_ms))
@@ -47,6 +61,27 @@ pub fn epilogue(
         derive::<schemas::Machine>(log, now_ms, |table| vec![table.after_restore()])
     } else {
         Ok(Vec::new())
+    }
+}
+
+/// Replays a partition of the groups' topic, outside a running broker.
+#[derive(Default)]
+pub struct Positions(<groups::Machine as StateMachine>::Table);
+
+impl Positions {
+    /// # Errors
+    /// If the batch is malformed.
+    pub fn apply(&mut self, stored: &[u8]) -> io::Result<()> {
+        apply::<groups::Machine>(&mut self.0, stored)
+    }
+
+    /// Commits the open transaction of a producer.
+    pub fn commit(&mut self, producer_id: i64) {
+        self.0.end_transaction(producer_id, true);
+    }
+
+    pub fn of(&self, topic: &str, id: Uuid) -> Vec<Position> {
+        self.0.positions(topic, id)
     }
 }
 

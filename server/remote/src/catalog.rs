@@ -103,6 +103,11 @@ impl Catalog {
         }
     }
 
+    /// Replaces a chain by an equivalent one, for a reader.
+    pub(crate) fn substitute(&mut self, key: Key, chain: Chain) {
+        self.chains.insert(key, Arc::new(chain));
+    }
+
     /// As [`Self::load`], for a writer that has committed version `known`. While the store has that or a later one, the time
     /// does not depend on the number of points.
     #[boxed]

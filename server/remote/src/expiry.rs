@@ -87,7 +87,7 @@ pub struct Policy {
     pub pinned: Option<u64>,
     /// So many of the newest points.
     pub kept: usize,
-    /// These points do not stand for their hour or day.
+    /// These points do not stand for their hour or day, and the newest other one is kept.
     pub unrestorable: Vec<Span>,
 }
 
@@ -110,6 +110,8 @@ impl Policy {
     /// `current` is the collector's version of the catalog.
     pub fn select(&self, points: &[PointId], current: u64) -> Selection {
         let last = self.pinned.unwrap_or(current).min(current);
+        let is_whole = |id: &u64| *id <= last && !findings::is_marked(&self.unrestorable, *id);
+        let last = points.iter().map(|point| point.manifest).rfind(is_whole).unwrap_or(last);
         let known = points.partition_point(|point| point.manifest <= last);
         let known = known.min(points.len().saturating_sub(self.kept.saturating_sub(1)));
         let mut selection = Selection::default();

@@ -19,7 +19,7 @@ const SPANS_MAX: usize = 256;
 /// `None` unless `error` is damage.
 pub fn object(store: &Store, error: &Error, needed_until: u64) -> Option<Object> {
     let reason = match error {
-        Error::Damaged { reason, .. } => format!("{reason:.100}"),
+        Error::Damaged { reason, .. } => format!("{reason:.200}"),
         _ => String::new(),
     };
     Some(Object { name: store.damaged_name(error)?.to_owned(), reason, needed_until })
@@ -48,8 +48,7 @@ pub fn is_marked(spans: &[Span], id: u64) -> bool {
     spans.get(spans.partition_point(|span| span.end <= id)).is_some_and(|span| span.start <= id)
 }
 
-pub fn mark(findings: &mut Findings, ids: Range<u64>) {
-    let spans = &mut findings.unrestorable;
+pub fn mark(spans: &mut Vec<Span>, ids: Range<u64>) {
     spans.extend((!ids.is_empty()).then_some(Span { start: ids.start, end: ids.end }));
     spans.sort_by_key(|span| span.start);
     let mut excess = spans.len().saturating_sub(SPANS_MAX);
@@ -62,34 +61,47 @@ pub fn mark(findings: &mut Findings, ids: Range<u64>) {
     });
 }
 
-pub fn unmark(findings: &mut Findings, ids: Range<u64>) {
+pub fn unmark(spans: &mut Vec<Span>, ids: Range<u64>) {
     let parts = |span: &Span| {
         [
             Span { end: span.end.min(ids.start), ..*span },
             Span { start: span.start.max(ids.end), ..*span },
         ]
     };
-    let rest = findings.unrestorable.iter().flat_map(parts);
-    findings.unrestorable = rest.filter(|span| span.start < span.end).collect();
+    *spans = spans.iter().flat_map(parts).filter(|span| span.start < span.end).collect();
+}
+
+/// The points that are damaged or incomplete.
+pub fn flawed(findings: &Findings) -> Vec<Span> {
+    let mut spans = findings.unrestorable.clone();
+    findings.incomplete.iter().for_each(|span| mark(&mut spans, span.start..span.end));
+    spans
 }
 
 /// Forgets what concerns only the points before `oldest`.
 pub fn expire(findings: &mut Findings, oldest: u64) {
-    unmark(findings, 0..oldest);
+    unmark(&mut findings.unrestorable, 0..oldest);
+    unmark(&mut findings.incomplete, 0..oldest);
     findings.damaged.retain(|object| object.needed_until >= oldest);
 }
 
-/// The ids of those `points` that the newest manifest marks.
+/// The findings of the newest manifest. If that is unreadable, its point and later ones count as damaged.
 #[boxed]
-pub async fn unrestorable(store: &Store, points: &[PointId]) -> Result<Vec<u64>> {
-    let Some(last) = points.last() else { return Ok(Vec::new()) };
+pub async fn newest(store: &Store, points: &[PointId]) -> Result<Findings> {
+    let Some(last) = points.last() else { return Ok(Findings::default()) };
     let newest = catalog::newest_after(store, last.manifest).await?.unwrap_or(last.manifest);
-    let spans = match catalog::read_manifest(store, newest).await {
-        Ok(manifest) => manifest.findings.unwrap_or_default().unrestorable,
-        Err(error) if error.is_damage() => vec![Span { start: newest, end: u64::MAX }],
-        Err(error) => return Err(error),
-    };
-    Ok(points.iter().map(|point| point.manifest).filter(|id| is_marked(&spans, *id)).collect())
+    match catalog::read_manifest(store, newest).await {
+        Err(error) if error.is_damage() => Ok(Findings {
+            unrestorable: vec![Span { start: newest, end: u64::MAX }],
+            ..Findings::default()
+        }),
+        manifest => Ok(manifest?.findings.unwrap_or_default()),
+    }
+}
+
+/// The ids of those `points` that `spans` mark.
+pub fn marked(spans: &[Span], points: &[PointId]) -> Vec<u64> {
+    points.iter().map(|point| point.manifest).filter(|id| is_marked(spans, *id)).collect()
 }
 
 #[cfg(test)]
@@ -99,11 +111,11 @@ mod tests {
     #[test]
     fn marks_are_exact_within_their_bound_and_never_lose_a_point_beyond_it() {
         let mut findings = Findings::default();
-        [5..9, 1..3, 8..12, 4..4].into_iter().for_each(|ids| mark(&mut findings, ids));
-        unmark(&mut findings, 6..8);
+        [5..9, 1..3, 8..12, 4..4].into_iter().for_each(|ids| mark(&mut findings.unrestorable, ids));
+        unmark(&mut findings.unrestorable, 6..8);
         let marked = (0..20).filter(|id| is_marked(&findings.unrestorable, *id));
         assert_eq!(Vec::from_iter(marked), [1, 2, 5, 8, 9, 10, 11]);
-        (10..1000).for_each(|id| mark(&mut findings, 2 * id..2 * id + 1));
+        (10..1000).for_each(|id| mark(&mut findings.unrestorable, 2 * id..2 * id + 1));
         assert_eq!(findings.unrestorable.len(), SPANS_MAX);
         assert!((10..1000).all(|id| is_marked(&findings.unrestorable, 2 * id)));
     }

@@ -231,8 +231,12 @@ impl Index {
             Ok(_) => {}
             Err(Error::Missing { .. }) => {
                 let _turn = self.copies.acquire().await;
-                verify::check_leaf(&self.store, leaf, false).await?;
-                to.store.copy(&self.store, &names::of(&leaf), &name).await?;
+                if to.store.can_copy(&self.store) {
+                    verify::check_leaf(&self.store, leaf, false).await?;
+                    to.store.copy(&self.store, &names::of(&leaf), &name).await?;
+                } else {
+                    to.store.create(&name, verify::download(&self.store, leaf).await?).await?;
+                }
             }
             Err(error) => return Err(error),
         }

@@ -17,6 +17,7 @@ pub mod gc;
 pub mod index;
 pub mod names;
 pub mod points;
+pub mod rebuild;
 mod record;
 pub mod scan;
 pub mod section;

@@ -5,26 +5,25 @@
 //! - An object is durable when `create` returns, and its contents never change.
 //! - An outage is never reported as a missing object or an empty listing.
 //!
-//! Not here: deadlines and concurrency (`store/client.rs`), the back ends (`store/directory.rs`, `store/server.rs`).
+//! Not here: deadlines and concurrency (`store/client.rs`), reads (`store/download.rs`), the back ends (`store/directory.rs`, `store/server.rs`).
 
 pub(crate) mod client;
 mod directory;
+mod download;
 mod keys;
 mod listing;
 mod observer;
-mod pieces;
 mod probes;
 mod providers;
 mod server;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::fmt;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use jangbu_base::config::ObjectStoreConfig;
 use jangbu_boxed::boxed;
@@ -44,12 +43,8 @@ use server::Server;
 pub const PATIENCE: Duration = Duration::from_secs(600);
 /// Objects that one request deletes.
 const DELETE_BATCH: usize = 500;
-/// Progress in a listing or a deletion extends a deadline like this many bytes.
-const PROGRESS_BYTES: u64 = 8 << 20;
-/// A copy within the store has the deadline of a transfer of this size.
+/// A copy within the store may take as long as an upload of this size.
 const COPY_BYTES: u64 = 32 << 20;
-/// No request reads more.
-const READ_BYTES_MAX: u64 = 2 << 30;
 
 /// Names are relative to the prefix. Clones share connections, limits and counters.
 #[derive(Clone)]
@@ -191,6 +186,21 @@ impl Store {
         self.client.state.lock().outage.is_some()
     }
 
+    /// The bytes that the link uploads in a few seconds, as far as that is known.
+    pub fn upload_window(&self) -> u64 {
+        self.client.window(Op::Put).map_or(u64::MAX, |window| window.bytes())
+    }
+
+    /// As [`Store::upload_window`], for downloads.
+    pub fn download_window(&self) -> u64 {
+        self.client.window(Op::Get).map_or(u64::MAX, |window| window.bytes())
+    }
+
+    /// Whether any download has received bytes within `time`.
+    pub fn has_received_within(&self, time: Duration) -> bool {
+        self.client.window(Op::Get).is_some_and(|window| window.has_advanced_within(time))
+    }
+
     /// Checks that the bucket or directory exists and can be read.
     #[boxed]
     pub async fn ping(&self) -> Result<()> {
@@ -261,42 +271,6 @@ impl Store {
     }
 
     #[boxed]
-    pub async fn get(&self, name: &str) -> Result<Bytes> {
-        self.read(name, None).await
-    }
-
-    /// Exactly these bytes. An object that ends before them is damaged.
-    #[boxed]
-    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
-        if range.is_empty() {
-            return Ok(Bytes::new());
-        }
-        let bytes = self.read(name, Some(range.clone())).await?;
-        if bytes.len() as u64 != range.end - range.start {
-            return Err(self.damaged(name, client::TRUNCATED));
-        }
-        Ok(bytes)
-    }
-
-    async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
-        let read = self.request(Op::Get, name, 0, |call| {
-            let options = GetOptions::new().with_range(range.clone());
-            async move {
-                let found = call.objects.get_opts(&call.path, options).await?;
-                let bytes = found.range.end.saturating_sub(found.range.start);
-                if bytes > READ_BYTES_MAX {
-                    return Ok(None);
-                }
-                call.extend_deadline(bytes);
-                found.bytes().await.map(Some)
-            }
-        });
-        let bytes = read.await?.ok_or_else(|| self.damaged(name, "it is too large"))?;
-        self.client.state.lock().stats.get_bytes += bytes.len() as u64;
-        Ok(bytes)
-    }
-
-    #[boxed]
     pub async fn size(&self, name: &str) -> Result<u64> {
         let is_server = matches!(self.client.backend, Backend::Server(_));
         let size = self.request(Op::Get, name, 0, |call| async move {
@@ -344,7 +318,7 @@ impl Store {
                         match result {
                             Err(object_store::Error::NotFound { .. }) if reports_missing => {}
                             Err(error) => outcome = outcome.and(Err(error)),
-                            Ok(_) => call.extend_deadline(PROGRESS_BYTES),
+                            Ok(_) => call.advance(),
                         }
                     }
                     outcome
@@ -358,13 +332,10 @@ impl Store {
     /// Copies `name` of `from` to `new_name`, which is unused or an earlier copy. Downloads it only if the server cannot copy it.
     #[boxed]
     pub async fn copy(&self, from: &Self, name: &str, new_name: &str) -> Result<()> {
-        let (own, other) = (&self.client, &from.client);
-        // Azure may respond before a copy is complete.
-        if (&own.origin, own.endpoint()) == (&other.origin, other.endpoint())
-            && self.provider() != Some(Provider::Azure)
-        {
+        if self.can_copy(from) {
             let is_directory = self.is_directory();
-            let copy = self.request(Op::Put, new_name, COPY_BYTES, |call| {
+            let copy = self.request(Op::Put, new_name, 0, |call| {
+                call.allow_for(COPY_BYTES);
                 let source = from.path(name);
                 async move {
                     if is_directory {
@@ -378,6 +349,13 @@ impl Store {
             }
         }
         self.create(new_name, from.get(name).await?).await
+    }
+
+    /// Whether the server may copy from `from` by itself. Azure may respond before a copy is complete.
+    pub(crate) fn can_copy(&self, from: &Self) -> bool {
+        let (own, other) = (&self.client, &from.client);
+        (&own.origin, own.endpoint()) == (&other.origin, other.endpoint())
+            && self.provider() != Some(Provider::Azure)
     }
 
     fn provider(&self) -> Option<Provider> {

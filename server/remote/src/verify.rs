@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
 use jangbu_boxed::boxed;
@@ -190,6 +191,17 @@ pub async fn check_leaf(store: &Store, leaf: Extent, with_footer: bool) -> Resul
         section::check_footer(store, &names::of(&leaf)).await?;
     }
     Ok(())
+}
+
+/// The whole object of a segment, which is verified in memory.
+pub(crate) async fn download(store: &Store, leaf: Extent) -> Result<Bytes> {
+    let (name, local) = (names::of(&leaf), crate::testing::Memory::new().store());
+    let bytes = store.get_range(&name, 0..store.size(&name).await?).await?;
+    local.create(&name, bytes.clone()).await?;
+    match check_leaf(&local, leaf, false).await {
+        Err(Error::Damaged { reason, .. }) => Err(store.damaged(&name, reason)),
+        checked => checked.map(|()| bytes),
+    }
 }
 
 /// Whether the collector has deleted a point, which it does only while a newer one exists.

@@ -4,6 +4,7 @@
 //!
 //! Not here: the backup's status, which is part of the cluster's health (`health/backup.rs`).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_wire::protobuf;
@@ -16,8 +17,9 @@ use crate::{Client, Error, Result};
 
 const KEY: i16 = 10_003;
 const NAME: &str = "ManageBackup";
-/// The field numbers that lead to the descriptions of damaged objects, and how many of them are decoded.
+/// The field numbers that lead to the descriptions of damaged objects and to positions, and how many of them are decoded.
 const DAMAGED: &[u32] = &[6, 3, 5];
+const POSITIONS: &[u32] = &[6, 8];
 const DAMAGED_MAX: usize = 1 << 16;
 /// How often a job is started again after its broker has failed.
 const RESTARTS_MAX: u32 = 2;
@@ -30,8 +32,24 @@ pub struct RestorePoint {
     pub id: u64,
     /// Milliseconds since the Unix epoch. Restoring to this time selects exactly this point.
     pub time_ms: i64,
-    /// `false` if it is known to need a damaged or missing object.
+    /// `false` if a restore of the cluster would have gaps: it is incomplete, or known to need a damaged or missing object.
     pub is_restorable: bool,
+    /// `false` if it lacks the end of a partition that had no leader.
+    pub is_complete: bool,
+}
+
+/// The result of [`Client::restore_point_positions`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PointPositions {
+    /// The point that they are from.
+    pub point: RestorePoint,
+    /// By consumer group and partition, the committed offset.
+    pub groups: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// By share group and partition, the first offset that was not finished.
+    pub queues: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// What the point lacks of `__consumer_offsets`, described. Some positions may then be older than the point.
+    pub gaps: Option<String>,
 }
 
 /// A change of the backup's policy. What is not set stays as it is.
@@ -173,7 +191,7 @@ impl Client {
     }
 
     /// Creates the topic `new_name` from `topic` in the newest point at or before `time_ms`, or else in the newest point that has
-    /// it. It also needs Read on `topic` and Create on `new_name`. Time-based retention and compaction of the new topic begin after
+    /// it. It also needs Read on `topic` and Create on `new_name`. Retention and compaction of the new topic begin after
     /// `pause_retention`. Progress counts the bytes of all replicas.
     ///
     /// # Errors
@@ -217,6 +235,33 @@ impl Client {
         Ok(RestoredTopic { point: point(&outcome)?, partitions: outcome.partitions, gaps })
     }
 
+    /// How far the groups and queues had come in `topic`, as of the point that [`Client::restore_topic`] uses for `time_ms`.
+    /// It omits the groups that the caller may not describe. [`Client::commit_offsets`] and [`Client::reset_share_offsets`] restore them.
+    ///
+    /// # Errors
+    /// As [`Client::restore_topic`]. `InvalidRequest` if the topic `restored_as` does not come from a restore, and from
+    /// release 0.4.0.
+    pub async fn restore_point_positions(
+        &self,
+        topic: &str,
+        time_ms: Option<i64>,
+        restored_as: Option<&str>,
+    ) -> Result<PointPositions> {
+        let (name, new_name) = (topic.to_owned(), restored_as.unwrap_or_default().to_owned());
+        let request =
+            BackupRequest { topic: name, new_name, time_ms, ..request(Action::Positions) };
+        let outcome =
+            self.run_job(request, &format!("read the positions in {topic}"), |_| {}).await?;
+        let (point, gaps) = (point(&outcome)?, Some(outcome.gaps).filter(|gaps| !gaps.is_empty()));
+        let mut found =
+            PointPositions { point, groups: BTreeMap::new(), queues: BTreeMap::new(), gaps };
+        for position in outcome.positions {
+            let kind = if position.is_queue { &mut found.queues } else { &mut found.groups };
+            kind.entry(position.group).or_default().insert(position.partition, position.offset);
+        }
+        Ok(found)
+    }
+
     /// Abandons the unfinished restore that would create the topic `name`.
     ///
     /// # Errors
@@ -256,7 +301,7 @@ async fn follow(
 ) -> Result<Outcome> {
     loop {
         let body = connection.call_own(KEY, NAME, &request.encode_to_vec()).await?;
-        if protobuf::count(&body, &[DAMAGED]).is_none_or(|count| count > DAMAGED_MAX) {
+        if protobuf::count(&body, &[DAMAGED, POSITIONS]).is_none_or(|count| count > DAMAGED_MAX) {
             return Err(malformed("invalid message, or too many damaged objects"));
         }
         let response = BackupResponse::decode(body).map_err(malformed)?;
@@ -291,6 +336,7 @@ fn points(outcome: &Outcome) -> impl Iterator<Item = RestorePoint> {
         id,
         time_ms,
         is_restorable: outcome.unrestorable.binary_search(&id).is_err(),
+        is_complete: outcome.incomplete.binary_search(&id).is_err(),
     })
 }
 

@@ -74,7 +74,12 @@ impl ClusterHealth {
             retention: Duration::from_millis(backup.retention_ms),
             newest: backup.newest_point_ms.map(|time_ms| {
                 let is_restorable = backup.checks.as_ref().is_none_or(|it| it.gap.is_none());
-                let point = RestorePoint { id: backup.newest_point_id, time_ms, is_restorable };
+                let point = RestorePoint {
+                    is_complete: true,
+                    id: backup.newest_point_id,
+                    time_ms,
+                    is_restorable,
+                };
                 (point, Duration::from_millis(backup.age_ms))
             }),
             is_overdue: backup.is_overdue,

@@ -29,6 +29,10 @@ const RETRY_MIN: Duration = Duration::from_millis(200);
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// Elections and restarts fail this many rounds in a row without being reported.
 const QUIET_FAILURES: u32 = 4;
+/// After this long, points go on without the partitions that have no leader.
+const OFFLINE_WAIT: Duration = Duration::from_secs(10);
+/// Bounds the interval meanwhile, so that a complete point follows soon after their return.
+const INCOMPLETE_EVERY: Duration = Duration::from_secs(60);
 /// After so many rounds in a row that the store has kept from committing, another node may do better.
 const BLOCKED_ROUNDS_MAX: u32 = 4;
 
@@ -119,6 +123,8 @@ struct Leader<'a> {
     /// Whether the last round has committed.
     has_committed: bool,
     policy_settled: Option<Instant>,
+    /// Since when every round has found a partition without a leader.
+    offline_since: Option<Instant>,
 }
 
 impl<'a> Leader<'a> {
@@ -132,6 +138,7 @@ impl<'a> Leader<'a> {
             failures: 0,
             has_committed: false,
             policy_settled: None,
+            offline_since: None,
         }
     }
 
@@ -141,15 +148,20 @@ impl<'a> Leader<'a> {
             let (orders, waiting): (Vec<_>, Vec<_>) =
                 self.wait(due, requests).await.into_iter().unzip();
             let (started, mut round) = (Instant::now(), Round::new(self.backups));
+            round.may_lack = self.offline_since.is_some_and(|at| at.elapsed() >= OFFLINE_WAIT);
             let result = Box::pin(self.attempt(&mut round, orders.into_iter().reduce(join))).await;
+            if let Some(has_offline) = round.has_offline() {
+                self.offline_since = has_offline.then(|| self.offline_since.unwrap_or(started));
+            }
+            let lacking = round.lacking.take().filter(|_| result.is_ok());
             self.failures = if result.is_ok() { 0 } else { self.failures.saturating_add(1) };
             let pause = if round.was_pause_short { 2 * self.pause } else { self.pause * 7 / 8 };
             self.pause = pause.clamp(PAUSE_MIN, PAUSE_MAX);
             let (backlog, is_fenced) = (round.backlog, matches!(result, Err(Failure::Fenced(_))));
             self.has_committed = backlog.is_some();
             self.settle_policy().await;
-            round.publish(self.status(&result, backlog)).await;
-            let finished = self.finished(result, started);
+            round.publish(self.status(&result, backlog, lacking.as_deref())).await;
+            let finished = Finished { lacking, ..self.finished(result, started) };
             due = started
                 + if finished.is_catching_up { Duration::ZERO } else { self.period(is_fenced) };
             for waiter in waiting {
@@ -239,7 +251,8 @@ impl<'a> Leader<'a> {
 
     /// From the start of the last round to that of the next.
     fn period(&self, is_fenced: bool) -> Duration {
-        let interval = self.backups.interval();
+        let longest = self.offline_since.map_or(Duration::MAX, |_| INCOMPLETE_EVERY);
+        let interval = self.backups.interval().min(longest);
         let Some(retries) = self.failures.checked_sub(1) else { return interval };
         let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(retries)).min(interval);
         match (is_fenced, self.has_committed) {
@@ -259,16 +272,31 @@ impl<'a> Leader<'a> {
         }
     }
 
-    fn status(&self, result: &Result<Completed, Failure>, backlog: Option<u64>) -> Status {
+    fn status(
+        &self,
+        result: &Result<Completed, Failure>,
+        backlog: Option<u64>,
+        lacking: Option<&str>,
+    ) -> Status {
         let mut status = self.backups.known_status();
         if let Some((session, backlog)) = self.session.as_ref().zip(backlog) {
             status = self.with_checks(status);
             status.manifest = session.catalog.sequence();
-            status.newest_point_ms = session.newest.map(|point| point.time_ms);
-            status.newest_point_id = session.newest.map_or(0, |point| point.manifest);
+            // The age is that of the newest complete point.
+            if session.newest.is_none_or(|point| session.upkeep.losses.is_complete(point.manifest))
+            {
+                status.newest_point_ms = session.newest.map(|point| point.time_ms);
+                status.newest_point_id = session.newest.map_or(0, |point| point.manifest);
+            }
             status.backlog_records = backlog;
         }
         status.is_fenced |= matches!(result, Err(Failure::Fenced(_)));
+        if let Some(lacking) = lacking {
+            return failed(
+                status,
+                format!("new points lack {lacking}, because of partitions without a leader"),
+            );
+        }
         match result {
             Ok(_) => {
                 if status.error.is_some() {

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - While a node has another store or none, the others upload only if they are a majority, so no log is split between stores.
 //! - Only confirmed leaders upload, so a deposed one never shortens a chain.
+//! - A point that lacks a partition's end says so, and its manifest marks it.
 //! - A point's time is taken after everything that the point reflects.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,11 +17,12 @@ use jangbu_base::protocol::proto::backup::{
     Begin, Damage, Outcome, Publish, Status, Target, Upload,
 };
 use jangbu_base::protocol::proto::metadata::State;
+use jangbu_base::protocol::version;
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
 use jangbu_controller::{Topic, TopicPartition};
 use jangbu_remote::catalog::{self, Catalog, Key, Update};
-use jangbu_remote::proto::{Chain, Point};
+use jangbu_remote::proto::{Chain, Lacking, Point};
 use jangbu_remote::{names, points};
 use prost::Message;
 use uuid::Uuid;
@@ -30,6 +32,7 @@ use super::fence::Writer;
 use super::session::Session;
 use super::{Failure, STEP_TIMEOUT, STORE_WAIT, transfer};
 use crate::peer::unexpected;
+use crate::seed::gaps;
 use crate::{Backups, Completed};
 
 /// A point that is further ahead came from a wrong clock, and must not misdate the later ones.
@@ -42,6 +45,10 @@ pub(super) struct Round<'a> {
     pub(super) is_requested: bool,
     /// Whether lost records that no broker has are given up.
     pub(super) accepts_loss: bool,
+    /// Whether partitions have been without a leader for so long that the point is written without their ends.
+    pub(super) may_lack: bool,
+    /// What it lacks then.
+    pub(super) lacking: Option<String>,
     /// The groups whose chains each node has, or why it cannot upload.
     nodes: BTreeMap<i32, Result<BTreeSet<u32>, Failure>>,
     parts: BTreeMap<u32, Part>,
@@ -77,6 +84,8 @@ impl<'a> Round<'a> {
             id,
             is_requested,
             accepts_loss,
+            may_lack: false,
+            lacking: None,
             nodes,
             parts,
             results,
@@ -110,7 +119,10 @@ impl<'a> Round<'a> {
         self.omit_deleted(&mut point).await?;
         let may_collect = !is_restoring && self.parts.values().all(|part| part.is_checked);
         self.commit(session, writer, may_collect.then_some(floor)).await?;
+        self.may_lack &= broker.controller.image().metadata_version >= version::INCOMPLETE_POINTS;
         self.check_complete()?;
+        (point.lacking, self.lacking) = self.lacks(&session.catalog);
+        session.upkeep.losses.set_complete(session.catalog.sequence(), point.lacking.is_empty());
         Box::pin(self.check_objects(session, writer)).await?;
         point.time_ms = point_time(point.time_ms, session.newest.map(|newest| newest.time_ms));
         (point.manifest, point.committing) = (session.catalog.sequence(), cut.committing);
@@ -311,9 +323,27 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
+    /// Whether some partition had no leader; `None` if the round has not come that far.
+    pub(super) fn has_offline(&self) -> Option<bool> {
+        (!self.parts.is_empty()).then(|| self.parts.values().any(Part::is_offline))
+    }
+
+    /// The ends that the point lacks, and their description.
+    fn lacks(&self, catalog: &Catalog) -> (Vec<Lacking>, Option<String>) {
+        let lacking = |part: &Part| Lacking {
+            partition: Some(part.key.into()),
+            end: catalog.chain(part.key).map_or(0, |chain| chain.end),
+        };
+        let offline = self.parts.values().filter(|part| part.is_offline());
+        let described =
+            offline.clone().map(|part| gaps::describe_end(&part.topic.name, &lacking(part)));
+        (offline.map(lacking).collect(), gaps::summary(described))
+    }
+
     /// Names the partition with the most serious failure.
     fn check_complete(&self) -> Result<(), Failure> {
-        let failed = self.parts.values().filter_map(|part| Some((part.failure.as_ref()?, part)));
+        let needed = self.parts.values().filter(|part| !(self.may_lack && part.is_offline()));
+        let failed = needed.filter_map(|part| Some((part.failure.as_ref()?, part)));
         if let Some((failure, part)) = failed.clone().min_by_key(|(failure, _)| *failure) {
             let others = match failed.count() - 1 {
                 0 => String::new(),
@@ -351,6 +381,10 @@ impl Part {
     fn new(topic: &Arc<Topic>, partition: i32) -> Self {
         let (key, topic) = (Key { topic_id: topic.id, partition }, Arc::clone(topic));
         Self { topic, key, leader: None, end: 0, chain: None, is_checked: false, failure: None }
+    }
+
+    fn is_offline(&self) -> bool {
+        self.leader.is_none() && self.failure.is_some()
     }
 
     /// Takes the leader's new chain. Fails unless that is valid for a point.

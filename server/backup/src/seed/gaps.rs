@@ -1,11 +1,11 @@
-//! The offsets that a restore lacks, because their objects are lost.
+//! The offsets that a restore lacks, because their objects are lost or their partition had no leader.
 
 use std::collections::BTreeMap;
 
 use jangbu_remote::audit::{self, Audit, Lost};
 use jangbu_remote::catalog::Key;
-use jangbu_remote::proto::{Chain, Gap};
-use jangbu_remote::{Error, Result, Store};
+use jangbu_remote::proto::{Chain, Gap, Lacking, Point};
+use jangbu_remote::{Error, Result, Store, findings, points};
 
 use crate::upload::chain::stored_bytes;
 
@@ -66,6 +66,30 @@ impl Gaps {
 
 pub fn describe(topic: &str, gap: &Gap) -> String {
     format!("offsets {} to {} of {topic}-{}", gap.start, gap.end - 1, gap.partition)
+}
+
+/// Whether the partition had no leader when the point was taken.
+pub(crate) fn lacks_end(point: &Point, key: Key) -> bool {
+    point.lacking.iter().any(|one| one.partition.as_ref().and_then(Key::parse) == Some(key))
+}
+
+pub fn describe_end(topic: &str, lacking: &Lacking) -> String {
+    let partition = lacking.partition.as_ref().map_or(0, |key| key.partition);
+    format!("any offsets from {} on of {topic}-{partition}", lacking.end)
+}
+
+/// What to do about the point `manifest`, which lacks the `described` ends.
+pub async fn advice_for_ends(store: &Store, manifest: u64, described: &str) -> Result<String> {
+    let all = points::list(store).await?;
+    let flawed = findings::flawed(&findings::newest(store, &all).await?);
+    let whole =
+        all.iter().rfind(|id| id.manifest < manifest && !findings::is_marked(&flawed, id.manifest));
+    let other =
+        whole.map(|id| format!(", or restore the last complete point with --to {}", id.time()));
+    Ok(format!(
+        "the point lacks {described}, because of partitions without a leader; use --allow-gaps to restore the other records{}",
+        other.unwrap_or_default()
+    ))
 }
 
 /// The first few of the described gaps; `None` if there is none.

@@ -28,6 +28,8 @@ use jangbu_remote::index::Index;
 use jangbu_remote::points::{self, PointId};
 use jangbu_replication::retention;
 
+/// A request is repeated for this long, before the work that is under way is dropped.
+const STORE_PATIENCE: Duration = Duration::from_secs(30);
 /// Between reports of progress, and between attempts.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The restores that seed at the same time, and how far each reads ahead.
@@ -160,10 +162,13 @@ impl Worker {
         broker.controller.linearize().await.map_err(jangbu_controller::Error::from)?;
         let store = broker.store.as_ref();
         let store = store.ok_or_else(|| Stop::Fail("no object store is configured".to_owned()))?;
+        let store = &store.patient(STORE_PATIENCE);
         let (restore, topic) =
             self.read(|image, r| (r.clone(), Arc::new(image.restored_topic(r))))?;
         let source = Uuid::from_slice(&restore.source_id).unwrap_or_default();
         let catalog = Catalog::load_at(store, restore.manifest).await?;
+        let catalog =
+            jangbu_remote::rebuild::catalog(catalog, &|key| key.topic_id == source).await?;
         let mut replicas = Replica::of(&topic, broker.id(), &catalog, source);
         drop(catalog);
         for replica in &mut replicas {

@@ -1,6 +1,6 @@
 //! The objects that are known to be damaged or missing, and where a chain refers to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_panics::sync::Mutex;
 use jangbu_remote::Error;
@@ -17,6 +17,8 @@ const OBJECTS_MAX: usize = 1 << 16;
 struct Known {
     /// With whether an operator has accepted their loss.
     objects: BTreeMap<(u64, u64), bool>,
+    /// The pages among them whose segments were not all found.
+    hopeless: BTreeSet<(u64, u64)>,
     version: u64,
 }
 
@@ -28,6 +30,7 @@ impl Damage {
         let mut known = self.0.lock();
         if known.objects.len() + objects.len() > OBJECTS_MAX {
             known.objects.clear();
+            known.hopeless.clear();
         }
         for object in objects.iter().rev().take(OBJECTS_MAX) {
             let id = (object.birth, object.nonce);
@@ -40,6 +43,14 @@ impl Damage {
 
     pub(super) fn is_given_up(&self, extent: &Extent) -> bool {
         self.0.lock().objects.get(&id(extent)) == Some(&true)
+    }
+
+    pub(super) fn note_hopeless(&self, page: &Extent) {
+        self.0.lock().hopeless.insert(id(page));
+    }
+
+    pub(super) fn is_hopeless(&self, page: &Extent) -> bool {
+        self.0.lock().hopeless.contains(&id(page))
     }
 
     /// Its object is intact again.

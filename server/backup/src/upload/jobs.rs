@@ -4,7 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_base::platform;
+use jangbu_remote::index::Index;
 use jangbu_remote::index::trim_extents;
+use jangbu_remote::proto::{Chain, PartitionKey};
+use jangbu_remote::rebuild;
 use jangbu_replication::partition;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -103,6 +106,7 @@ async fn run(objects: &Arc<Objects>, mut source: Source, job: Job, terms: &Terms
             return Box::pin(erasure::erase(objects, source, range, end, terms)).await;
         }
         Task::Discard => return Box::pin(erasure::discard(objects, source, range, terms)).await,
+        Task::Rebuild => return Box::pin(rebuild_page(objects, &source.key, &stored, range)).await,
         _ => {}
     }
     whole(objects.segments(&source, range, expected_bytes, terms).await)
@@ -123,4 +127,31 @@ async fn base(objects: &Arc<Objects>, source: Source, range: Range<i64>, terms: 
     // Reads of the compacted part skip what has been deleted meanwhile.
     trim_extents(&mut extents, partition.local_start().0);
     Ok(Rewritten { extents, compacted })
+}
+
+async fn rebuild_page(
+    objects: &Objects,
+    key: &PartitionKey,
+    chain: &Chain,
+    range: Range<i64>,
+) -> Ended {
+    let listed = chain::overlapping(&chain.extents, &range);
+    let found = objects.damage.find(&objects.index, listed, range.start).await?;
+    let page = found.into_iter().find(|one| one.start == range.start).ok_or(Failure::Overtaken)?;
+    // Its own index, since a cached page would hide the loss.
+    let index = Index::new(objects.store().patient(jangbu_remote::PATIENCE));
+    let extents = match index.children(&page).await {
+        Err(error) if error.is_damage() => {
+            rebuild::extents(&index, key, &[page], chain.compacted_end).await?
+        }
+        children => children?,
+    };
+    if extents == [page] {
+        objects.damage.note_hopeless(&page);
+        let (first, last) = (page.start, page.end - 1);
+        return Err(Failure::Local(format!(
+            "cannot rebuild the index page of offsets {first} to {last}: not all of its segments were found"
+        )));
+    }
+    Ok(Rewritten { extents, ..Rewritten::default() })
 }

@@ -200,7 +200,10 @@ impl Led {
             |one: &Extent| one.kind() != Kind::Page && objects.damage.is_given_up(one);
         let given_up = remote.split(|one| !is_discarded(one)).find(|run| !run.is_empty());
         let given_up = given_up.and_then(|run| Some(run.first()?.start..run.last()?.end));
-        if found.is_empty() && given_up.is_none() && !self.has_adopted {
+        let is_rebuilt =
+            |one: &&Extent| one.kind() == Kind::Page && !objects.damage.is_hopeless(one);
+        let page = remote.iter().find(is_rebuilt).map(|page| page.start..page.end);
+        if found.is_empty() && given_up.is_none() && page.is_none() && !self.has_adopted {
             self.tracked.lock().healed = version;
         }
         let sealed = index::sealed(&found);
@@ -209,7 +212,9 @@ impl Led {
         }
         self.is_damaged = !sealed.is_empty() || given_up.is_some();
         let Some((first, last)) = sealed.first().zip(sealed.last()) else {
-            return Ok(given_up.map(|range| Job { task: Task::Discard, range }));
+            // No point waits for a page, which may take long to rebuild.
+            let rebuilding = page.map(|range| Job { task: Task::Rebuild, range });
+            return Ok(given_up.map(|range| Job { task: Task::Discard, range }).or(rebuilding));
         };
         let range = first.start.max(local_start)..last.end;
         Ok(Some(match range.start < self.chain.compacted_end.max(self.facts.compacted.end.0) {

@@ -149,7 +149,9 @@ impl Objects {
     async fn reserve(&self, terms: &Terms, units: u32) -> Option<(OwnedSemaphorePermit, u64)> {
         let memory = if terms.is_required { &self.required } else { &self.optional };
         let permit = Arc::clone(memory).acquire_many_owned(units).await.ok()?;
-        let unit_bytes = self.segment_bytes.load(Ordering::Relaxed) / u64::from(SEGMENT_UNITS);
+        let segment_bytes =
+            self.segment_bytes.load(Ordering::Relaxed).min(self.store().upload_window());
+        let unit_bytes = segment_bytes / u64::from(SEGMENT_UNITS);
         terms.may_begin().then_some((permit, unit_bytes * u64::from(units)))
     }
 

@@ -79,6 +79,8 @@ pub(super) enum Task {
     Heal,
     /// Lost segments that no disk has are replaced by placeholders.
     Discard,
+    /// Replaces a lost page of the remote tier by its segments.
+    Rebuild,
     /// The log is uploaded anew, as it is compacted here.
     Base,
 }
@@ -265,7 +267,7 @@ impl Rewritten {
             Task::Base | Task::Finalize => start <= chain::final_end(chain),
             Task::Merge { .. } => (sealed_end..=chain.end).contains(&start),
             Task::Seal | Task::SealProvisionally => start == sealed_end,
-            Task::Erase { .. } | Task::Heal | Task::Discard => end <= sealed_end,
+            Task::Erase { .. } | Task::Heal | Task::Discard | Task::Rebuild => end <= sealed_end,
         };
         if fits && end <= facts.end { Fit::Now } else { Fit::Never }
     }
@@ -290,7 +292,7 @@ impl Rewritten {
                 chain.compacted_end = self.compacted.end.0;
                 (state.compacted_bytes, state.outdated_ms) = (self.compacted.bytes, None);
             }
-            Task::Seal | Task::Finalize | Task::Heal | Task::Discard => {}
+            Task::Seal | Task::Finalize | Task::Heal | Task::Discard | Task::Rebuild => {}
         }
         if matches!(task, Task::Base | Task::Finalize) {
             state.provisional_start = state.provisional_start.map(|at| at.max(end));

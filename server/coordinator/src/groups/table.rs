@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jangbu_base::protocol::proto::admin::Position;
 use jangbu_base::protocol::proto::share::State;
 use uuid::Uuid;
 
@@ -15,7 +16,7 @@ use super::consumer::stored::Stored as Pieces;
 use super::offsets::{Committed, Offsets};
 use super::pending::{self, Pending};
 use super::records::{GroupValue, Record};
-use super::share;
+use super::share::{self, Piece};
 use super::streams::Streams;
 
 /// Memory for the pending offsets of one partition: about 50,000 offsets without metadata. Writes in the runtime's
@@ -228,8 +229,57 @@ impl Table {
         records
     }
 
+    /// The committed offsets in one topic, and the first unfinished offsets of share groups.
+    pub(crate) fn positions(&self, topic: &str, id: Uuid) -> Vec<Position> {
+        let mut positions = Vec::new();
+        for (group, stored) in &self.groups {
+            let position = |partition, offset, is_queue| Position {
+                group: group.clone(),
+                partition,
+                offset,
+                is_queue,
+            };
+            let offsets = stored
+                .offsets
+                .iter()
+                .filter(|(name, _, at)| *name == topic && at.is_of(id) && at.offset >= 0);
+            positions
+                .extend(offsets.map(|(_, partition, at)| position(partition, at.offset, false)));
+            let start =
+                |state: &State| state.unfinished.first().map_or(state.next, |range| range.first);
+            let states =
+                stored.share_states().filter(|(topic, _, state)| *topic == id && start(state) >= 0);
+            positions.extend(
+                states.map(|(_, partition, state)| position(partition, start(state), true)),
+            );
+        }
+        positions
+    }
+
     /// All groups, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Stored)> {
         self.groups.iter().map(|(group, stored)| (group.as_str(), stored))
+    }
+}
+
+impl Record {
+    /// Moves a position in this partition back to `end`, where its log ends. It would skip new records otherwise.
+    pub(crate) fn limit(&mut self, (name, id): (&str, Uuid), number: i32, end: i64) {
+        match self {
+            Self::Offset { topic, partition, value: Some(value), .. }
+                if topic == name && *partition == number && value.offset > end =>
+            {
+                (value.offset, value.leader_epoch) = (end, -1);
+            }
+            Self::Share { piece: Piece::State(topic, partition, Some(state)), .. }
+                if (*topic, *partition) == (id, number) =>
+            {
+                let state = std::sync::Arc::make_mut(&mut state.0);
+                state.next = state.next.min(end);
+                state.unfinished.retain(|range| range.first < end);
+                state.unfinished.iter_mut().for_each(|range| range.last = range.last.min(end - 1));
+            }
+            _ => {}
+        }
     }
 }

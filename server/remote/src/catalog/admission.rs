@@ -117,7 +117,12 @@ impl Admission<'_> {
 
     async fn is_listed(&self, extent: &Extent) -> Result<bool> {
         match self.index.reaches(&self.old, extent).await {
-            Err(error) if error.is_damage() => Ok(false),
+            // The collector keeps what an unreadable page may list, which is how its segments return (`rebuild.rs`).
+            Err(error) if error.is_damage() => {
+                let page = self.catalog.store().damaged_name(&error).and_then(names::parse_data);
+                let may_list = page.is_some_and(|(_, page)| page.birth >= index::id(extent).birth);
+                Ok(may_list && extent.kind() == Kind::Segment)
+            }
             found => found,
         }
     }

@@ -80,3 +80,23 @@ fn a_backup_from_an_earlier_release_keeps_its_old_points_for_a_day() {
     assert_eq!(run(state, 24, DAY, 0), 8760);
     assert_eq!(run(state, 1, DAY, 0), 24);
 }
+
+#[test]
+fn the_last_complete_point_outlives_the_window() {
+    let points: Vec<_> = (1..=9).map(|manifest| PointId { manifest, time_ms: 0 }).collect();
+    let window = Window { retention_ms: 1000, hourly_ms: 0 };
+    let horizon = |start, end| {
+        let policy = Policy {
+            now_ms: 5000,
+            window,
+            kept: ALWAYS_KEPT,
+            unrestorable: vec![Span { start, end }],
+            pinned: None,
+        };
+        policy.select(&points, 9).horizon.map(|at| points[at].manifest)
+    };
+    assert_eq!(
+        [horizon(4, u64::MAX), horizon(4, 9), horizon(0, u64::MAX)],
+        [Some(3), Some(7), Some(7)]
+    );
+}

@@ -1,10 +1,10 @@
-//! Runs one request: with a deadline, a bound on concurrency, counters, a classified error, and retries.
+//! Runs one request: with a timeout that progress renews, a bound on concurrency, counters, a classified error, and retries.
 //!
 //! Requests run on threads of their own. So signing an upload, a slow resolver or a hung mount delays no other work, and
 //! shutdown does not wait for them. Reads and writes have separate slots, so that neither starves the other.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -13,24 +13,33 @@ use jangbu_base::platform;
 use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_panics::sync::Mutex;
-use object_store::list::PaginatedListStore;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ObjectStore, RetryError};
+use object_store::{GetOptions, ObjectStore, RetryError};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::server::Server;
+use super::window::Window;
 use super::{Store, directory};
 use crate::testing::Memory;
-use crate::{Error, Result};
+use crate::{Error, Result, names};
 
-/// A request may take this long, plus the time for its bytes at [`BYTES_PER_MS_MIN`].
+/// A request may go this long without progress.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// A sync on a busy disk can stall for longer, and a retry would only queue behind it.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(60);
-const BYTES_PER_MS_MIN: u64 = 512;
+const PROGRESS_POLL: Duration = Duration::from_secs(1);
+/// Uploads and file reads show no progress. They may take as long as the link needs at this multiple of its measured time, ...
+const WINDOW_MS: u64 = 16_000;
+/// ... and at least as long as at this rate.
+const BYTES_PER_MS_MAX: u64 = 512;
+/// Smaller transfers do not wait for the window.
+const SMALL_BYTES: u64 = 16 << 10;
+/// The objects that are tried, to see whether a refusal is about one object.
+const WITNESSES_MAX: usize = 4;
 /// Signing hashes every uploaded byte, and must not take a core from produce requests.
 const NICE: i32 = 10;
 /// The pause between the attempts of a patient handle doubles from the first to the second.
@@ -71,6 +80,8 @@ pub struct Stats {
 pub(super) struct State {
     pub(super) stats: Stats,
     pub(super) outage: Option<Error>,
+    /// The last data object that was read or written.
+    witness: Option<Path>,
 }
 
 /// The library's client.
@@ -101,6 +112,8 @@ pub(crate) struct Client {
     runtime: Option<Runtime>,
     reads: Arc<Semaphore>,
     writes: Arc<Semaphore>,
+    downloads: Arc<Window>,
+    uploads: Arc<Window>,
     pub(super) state: Mutex<State>,
 }
 
@@ -108,7 +121,17 @@ impl Client {
     pub(crate) fn new(origin: String, backend: Backend) -> Self {
         let slots = Descriptors::of_process().object_store();
         let [reads, writes] = [slots - slots / 4, slots / 4].map(|n| Arc::new(Semaphore::new(n)));
-        Self { origin, backend, runtime: None, reads, writes, state: Mutex::default() }
+        let (downloads, uploads) = (Window::new(), Window::new());
+        Self {
+            origin,
+            backend,
+            runtime: None,
+            reads,
+            writes,
+            downloads,
+            uploads,
+            state: Mutex::default(),
+        }
     }
 
     pub(super) fn with_threads(mut self) -> Result<Self> {
@@ -151,23 +174,43 @@ impl Client {
         !Arc::ptr_eq(&used.objects, &self.connection().objects)
     }
 
-    async fn run<T: Send + 'static>(&self, op: Op, work: Work<T>) -> object_store::Result<T> {
+    /// `None` for a store in memory, which has no link.
+    pub(super) fn window(&self, op: Op) -> Option<&Arc<Window>> {
+        self.runtime.as_ref().map(|_| if op.is_write() { &self.uploads } else { &self.downloads })
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        op: Op,
+        progress: Arc<Progress>,
+        work: Work<T>,
+    ) -> object_store::Result<T> {
         let Some(runtime) = &self.runtime else { return work.await };
-        let slots = if op.is_write() { &self.writes } else { &self.reads };
-        let slot = Arc::clone(slots).acquire_owned().await;
+        let slots = Arc::clone(if op.is_write() { &self.writes } else { &self.reads });
+        let is_directory = matches!(self.backend, Backend::Directory(_));
+        // In a task, so that a caller that is not polled holds no share.
         let task = runtime.spawn(platform::task(async move {
-            let _slot = slot;
-            work.await
-        }));
-        match self.backend {
+            let mut share = None;
+            if let Some(window) = progress.window.clone().filter(|_| progress.bytes > SMALL_BYTES) {
+                progress.is_queued.store(true, Ordering::Relaxed);
+                let admitted = window.admit(progress.bytes).await;
+                share = Some(admitted.ok_or_else(|| failure("earlier transfers have timed out"))?);
+                progress.is_queued.store(false, Ordering::Relaxed);
+            }
+            let slot = slots.acquire_owned().await;
+            let work = work.inspect(move |_| drop(slot));
             // A system call cannot be cancelled, so it keeps its slot until it returns.
-            Backend::Directory(_) => task.await?,
-            _ => AbortOnDropHandle::new(task).await?,
-        }
+            let done = if is_directory { platform::spawn(work).await? } else { work.await }?;
+            if let Some(share) = share {
+                share.complete();
+            }
+            Ok(done)
+        }));
+        AbortOnDropHandle::new(task).await?
     }
 
     fn count(&self, op: Op, error: Option<&Error>) {
-        let State { stats, outage } = &mut *self.state.lock();
+        let State { stats, outage, .. } = &mut *self.state.lock();
         match op {
             Op::Put => stats.puts += 1,
             Op::Get => stats.gets += 1,
@@ -187,23 +230,51 @@ impl Drop for Client {
     }
 }
 
+/// How far one attempt has come.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The size of the transfer, if it is known beforehand.
+    bytes: u64,
+    window: Option<Arc<Window>>,
+    is_queued: AtomicBool,
+    steps: AtomicU64,
+    /// Bytes that move without any sign of progress.
+    unseen_bytes: AtomicU64,
+}
+
+impl Progress {
+    /// How much longer than usual the request may be silent.
+    fn allowance(&self) -> Duration {
+        let rate = self.window.as_ref().map_or(u64::MAX, |window| window.bytes() / WINDOW_MS);
+        Duration::from_millis(
+            self.unseen_bytes.load(Ordering::Relaxed) / rate.clamp(1, BYTES_PER_MS_MAX),
+        )
+    }
+}
+
 /// What a request works with.
 pub(super) struct Call {
     pub(super) objects: Arc<dyn ObjectStore>,
     pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
     pub(super) path: Path,
-    /// Bytes that the deadline does not cover yet.
-    bytes: Arc<AtomicU64>,
+    progress: Arc<Progress>,
 }
 
 impl Call {
-    pub(super) fn extend_deadline(&self, bytes: u64) {
-        self.bytes.fetch_max(bytes, Ordering::Relaxed);
+    /// Renews the timeout.
+    pub(super) fn advance(&self) {
+        self.progress.steps.fetch_add(1, Ordering::Relaxed);
+        self.progress.window.iter().for_each(|window| window.advance());
+    }
+
+    /// Extends the timeout by the time for `bytes`.
+    pub(super) fn allow_for(&self, bytes: u64) {
+        self.progress.unseen_bytes.store(bytes, Ordering::Relaxed);
     }
 }
 
 impl Store {
-    /// Runs the request that `start` makes for `name`. It sends `bytes`.
+    /// Runs the request that `start` makes for `name`. It transfers `bytes`, or an unknown amount if that is 0.
     pub(super) fn request<'a, T, F>(
         &'a self,
         op: Op,
@@ -225,12 +296,17 @@ impl Store {
         bytes: u64,
         start: Box<dyn Fn(Call) -> Work<T> + Send + Sync + '_>,
     ) -> Result<T> {
-        let (began, mut pause) = (Instant::now(), BACKOFF.0);
+        let (mut began, mut pause, mut is_singled_out) = (Instant::now(), BACKOFF.0, false);
         loop {
             let (used, path) = (self.client.connection(), self.path(name));
-            let (Connection { objects, pages }, bytes) = (used.clone(), Arc::new(bytes.into()));
+            let window =
+                self.client.window(op).filter(|_| matches!(op, Op::Get | Op::Put)).cloned();
+            let unseen_bytes = if op == Op::Put { bytes } else { 0 }.into();
+            let progress =
+                Arc::new(Progress { bytes, window, unseen_bytes, ..Progress::default() });
+            let Connection { objects, pages } = used.clone();
             let work =
-                start(Call { objects, pages, path: path.clone(), bytes: Arc::clone(&bytes) });
+                start(Call { objects, pages, path: path.clone(), progress: Arc::clone(&progress) });
             let work = match &self.client.backend {
                 Backend::Directory(_) => {
                     directory::guard(Arc::clone(&self.prefix), op, path, work).boxed()
@@ -238,18 +314,71 @@ impl Store {
                 Backend::Server(_) => work,
                 Backend::Memory(memory) => memory.clone().inject(op, path, work).boxed(),
             };
-            let result = self.finish(op, name, &bytes, work).await;
+            let result = match self.finish(op, name, &progress, work).await {
+                Err(Error::Refused { object, reason }) if is_singled_out => Err(Error::Damaged {
+                    object,
+                    reason: format!("only this object is refused: {reason}"),
+                }),
+                result => result,
+            };
             self.client.count(op, result.as_ref().err());
+            let is_data = name.starts_with(names::DATA) && matches!(op, Op::Get | Op::Put);
             match result {
                 Err(Error::Refused { ref reason, .. })
                     if self.client.renew(&used, reason).await => {}
+                Err(Error::Refused { .. })
+                    if is_data && op == Op::Get && self.reads_other_data(name).await =>
+                {
+                    is_singled_out = true;
+                }
+                // The download resumes.
+                Err(Error::Unavailable { .. })
+                    if op == Op::Get && progress.steps.load(Ordering::Relaxed) > 0 =>
+                {
+                    (began, pause) = (Instant::now(), BACKOFF.0);
+                }
                 Err(Error::Unavailable { .. }) if self.waits(began, pause == BACKOFF.0) => {
                     tokio::time::sleep(pause).await;
                     pause = (2 * pause).min(BACKOFF.1);
                 }
+                Ok(done) if is_data => {
+                    self.client.state.lock().witness = Some(self.path(name));
+                    return Ok(done);
+                }
                 result => return result,
             }
         }
+    }
+
+    /// Whether the keys can read another data object of this cluster now, so that a refusal is about `name` alone.
+    async fn reads_other_data(&self, name: &str) -> bool {
+        let (own, dir, witness) =
+            (self.path(name), self.path(names::DATA), self.client.state.lock().witness.clone());
+        let witness = witness.filter(|path| path.prefix_matches(&dir) && *path != own);
+        let Connection { objects, pages } = self.client.connection();
+        let read = async move {
+            let mut others = Vec::from_iter(witness);
+            if let Some(pages) = pages.filter(|_| others.is_empty()) {
+                let options =
+                    PaginatedListOptions { max_keys: Some(WITNESSES_MAX), ..Default::default() };
+                let listed =
+                    pages.list_paginated(Some(&format!("{dir}/")), options).await?.result.objects;
+                others.extend(
+                    listed
+                        .into_iter()
+                        .take(WITNESSES_MAX)
+                        .map(|it| it.location)
+                        .filter(|path| *path != own),
+                );
+            }
+            for path in others {
+                if objects.get_opts(&path, GetOptions::new().with_range(Some(0..1))).await.is_ok() {
+                    return Ok(());
+                }
+            }
+            Err(failure("no other object can be read"))
+        };
+        self.finish(Op::Get, name, &Arc::default(), read.boxed()).await.is_ok()
     }
 
     /// A server that has never responded gets only a second attempt, because the settings may be wrong.
@@ -258,28 +387,35 @@ impl Store {
         began.elapsed() < self.patience && (is_first || server.observer.0.lock().is_reachable)
     }
 
-    /// Runs `work` until its deadline.
+    /// Runs `work` for as long as it makes progress.
     pub(super) async fn finish<T: Send + 'static>(
         &self,
         op: Op,
         name: &str,
-        bytes: &AtomicU64,
+        progress: &Arc<Progress>,
         work: Work<T>,
     ) -> Result<T> {
         if self.is_read_only && op.is_write() {
             return Err(self.refused(name, "it is open for reading only"));
         }
-        let mut running = std::pin::pin!(self.client.run(op, work));
-        let mut wait = if self.is_directory() { DIRECTORY_TIMEOUT } else { TIMEOUT };
-        let mut waited = Duration::ZERO;
-        while !wait.is_zero() {
+        let mut running = std::pin::pin!(self.client.run(op, Arc::clone(progress), work));
+        let timeout = if self.is_directory() { DIRECTORY_TIMEOUT } else { TIMEOUT };
+        let (mut idle, mut steps) = (Duration::ZERO, 0);
+        while let Some(left) =
+            (timeout + progress.allowance()).checked_sub(idle).filter(|left| !left.is_zero())
+        {
+            let wait = left.min(PROGRESS_POLL);
             if let Ok(result) = tokio::time::timeout(wait, &mut running).await {
                 return result.map_err(|error| self.classify(op, name, &error));
             }
-            waited += wait;
-            wait = Duration::from_millis(bytes.swap(0, Ordering::Relaxed) / BYTES_PER_MS_MIN);
+            let before = std::mem::replace(&mut steps, progress.steps.load(Ordering::Relaxed));
+            let is_idle = steps == before && !progress.is_queued.load(Ordering::Relaxed);
+            idle = if is_idle { idle + wait } else { Duration::ZERO };
         }
-        let reason = format!("{} timed out after {} s", self.client.endpoint(), waited.as_secs());
+        if let Some(window) = progress.window.as_ref().filter(|_| progress.bytes > SMALL_BYTES) {
+            window.time_out(timeout);
+        }
+        let reason = format!("{} timed out after {} s", self.client.endpoint(), idle.as_secs());
         Err(self.unavailable(name, reason.trim_start()))
     }
 

@@ -8,7 +8,6 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -70,7 +69,7 @@ impl Store {
             return Ok(());
         }
         let work = blocking(local(&self.prefix), change).boxed();
-        self.finish(Op::Put, "", &AtomicU64::new(0), work).await
+        self.finish(Op::Put, "", &Arc::default(), work).await
     }
 }
 

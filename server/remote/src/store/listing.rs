@@ -8,7 +8,7 @@ use object_store::{ListResult, ObjectMeta};
 use tokio::sync::mpsc;
 
 use super::client::{Backend, failure};
-use super::{Op, PROGRESS_BYTES, Store};
+use super::{Op, Store};
 use crate::Result;
 
 const LISTED_AHEAD: usize = 1024;
@@ -103,7 +103,7 @@ impl Store {
                 while let Some(object) = found.try_next().await?
                     && sender.send(object).await.is_ok()
                 {
-                    call.extend_deadline(PROGRESS_BYTES);
+                    call.advance();
                 }
                 Ok(())
             }

@@ -153,7 +153,7 @@ impl Target {
 
     fn options(&self) -> Result<ClientOptions> {
         let is_plain = self.endpoint.starts_with("http:");
-        // Deadlines depend on the size of a request; see `client.rs`.
+        // Timeouts depend on progress; see `client.rs`.
         let options = ClientOptions::new()
             .with_timeout_disabled()
             .with_allow_http(is_plain)

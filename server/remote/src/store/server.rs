@@ -113,6 +113,12 @@ impl Server {
             (404, "NoSuchKey" | "BlobNotFound") if op == Op::Get => {
                 return Error::Missing { object };
             }
+            (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") if op == Op::Get => {
+                let reason = format!(
+                    "it is in an archive storage class ({code}); move it back, and run `jangbu backup verify`"
+                );
+                return Error::Damaged { object, reason };
+            }
             (416, _) => return Error::Damaged { object, reason: TRUNCATED.to_owned() },
             (404, "NoSuchBucket" | "ContainerNotFound") => {
                 &format!("bucket {bucket} does not exist")
@@ -133,6 +139,7 @@ impl Server {
             {
                 NEEDS_CHECKSUM
             }
+            (_, code) if code.starts_with("KMS.") => "its encryption key cannot be used",
             (401 | 403, _) => &format!(
                 "access denied; check the access key and its permissions on bucket {bucket}"
             ),
@@ -165,5 +172,6 @@ fn is_lock(text: &str) -> bool {
 
 fn error_code(body: &str) -> Option<&str> {
     let code = body.split_once("<Code>")?.1.split_once("</Code>")?.0;
-    (code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphanumeric())).then_some(code)
+    (code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphanumeric() || c == '.'))
+        .then_some(code)
 }

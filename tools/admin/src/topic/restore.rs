@@ -1,5 +1,7 @@
 //! `jangbu topic restore`: has the cluster restore one topic from its backup, and waits for it.
 
+mod positions;
+
 use std::time::Duration;
 
 use jangbu_cli::backup::TopicRestoreArgs;
@@ -11,11 +13,17 @@ use jangbu_terminal::progress::Unit;
 use jangbu_terminal::timestamp::Timestamp;
 use serde_json::json;
 
+use self::positions::Positions;
 use super::{connect, say};
 
 const MB: u64 = 1_000_000;
 
 pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<()> {
+    let sets_positions = args.positions || args.only_positions;
+    anyhow::ensure!(
+        sets_positions || args.groups.is_empty(),
+        "--group needs --positions or --only-positions"
+    );
     let client = connect(&args.brokers).await?;
     let (source, name) = (&args.name, args.new_name.as_ref().unwrap_or(&args.name));
     if args.cancel {
@@ -30,6 +38,9 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
         Some(id) => Some(time_of(&client, id).await?),
         None => args.to.map(|to| to.0),
     };
+    if args.only_positions {
+        return set_positions(&client, args, to, json).await;
+    }
     let pause = Duration::from_millis(args.pause_retention);
     let mut meter = Meter::new("restoring", Unit::Items("MB restored"));
     let show = move |at: BackupProgress| meter.show(at.done / MB, at.total / MB);
@@ -39,7 +50,7 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
     };
     let restored = restored.map_err(|error| explain(error, name))?;
     let (time, partitions) = (Timestamp(restored.point.time_ms), restored.partitions);
-    let result = json!({
+    let mut result = json!({
         "restored": name,
         "source": source,
         "partitions": partitions,
@@ -48,9 +59,53 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
         "point_id": restored.point.id,
         "gaps": restored.gaps,
     });
-    let gaps: String =
-        restored.gaps.iter().map(|gap| format!("\nlost: {}", output::visible(gap))).collect();
-    say(json, &format!("restored {name} with {partitions} partitions as of {time}{gaps}"), result)
+    let mut text = format!("restored {name} with {partitions} partitions as of {time}");
+    text.extend(restored.gaps.iter().map(|gap| format!("\nlost: {}", output::visible(gap))));
+    if !json {
+        // Reading the positions can take long.
+        output::line(&std::mem::take(&mut text))?;
+    }
+    let set = match Positions::read(&client, args, Some(time.0)).await {
+        Ok(mut positions) => {
+            let set = if sets_positions { positions.restore(&client, args).await } else { Ok(()) };
+            (result["positions"], text) = (positions.json(), text + &positions.text(args));
+            set
+        }
+        Err(error) if sets_positions => {
+            Err(anyhow::Error::from(error).context("the topic is restored, but not its positions"))
+        }
+        Err(error) => {
+            output::note(&format!("cannot show the positions: {error}"));
+            Ok(())
+        }
+    };
+    if json || !text.is_empty() {
+        say(json, text.trim_start(), result)?;
+    }
+    set
+}
+
+async fn set_positions(
+    client: &Client,
+    args: &TopicRestoreArgs,
+    to: Option<i64>,
+    json: bool,
+) -> anyhow::Result<()> {
+    let name = args.new_name.as_ref().unwrap_or(&args.name);
+    // The newest point would have the restored topic, with the positions of today.
+    anyhow::ensure!(
+        to.is_some(),
+        "--only-positions needs the --to or --point that the topic was restored from"
+    );
+    let mut positions =
+        Positions::read(client, args, to).await.map_err(|error| explain(error, name))?;
+    let set = positions.restore(client, args).await;
+    say(
+        json,
+        positions.text(args).trim_start(),
+        json!({ "topic": name, "positions": positions.json() }),
+    )?;
+    set
 }
 
 async fn time_of(client: &Client, id: u64) -> anyhow::Result<i64> {

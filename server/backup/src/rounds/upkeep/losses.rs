@@ -41,8 +41,18 @@ impl Losses {
     pub(in crate::rounds) fn is_stored(&self, catalog: &Catalog) -> bool {
         let (none, own) = (Findings::default(), &self.findings);
         let stored = catalog.head().findings.as_ref().unwrap_or(&none);
-        (&stored.damaged, &stored.unrestorable, stored.accepted_end)
-            == (&own.damaged, &own.unrestorable, own.accepted_end)
+        (&stored.damaged, &stored.unrestorable, &stored.incomplete, stored.accepted_end)
+            == (&own.damaged, &own.unrestorable, &own.incomplete, own.accepted_end)
+    }
+
+    /// Says whether the points from `version` on have every partition's end.
+    pub(in crate::rounds) fn set_complete(&mut self, version: u64, is_complete: bool) {
+        let change = if is_complete { findings::unmark } else { findings::mark };
+        change(&mut self.findings.incomplete, version..OPEN);
+    }
+
+    pub(in crate::rounds) fn is_complete(&self, version: u64) -> bool {
+        !findings::is_marked(&self.findings.incomplete, version)
     }
 
     pub(super) fn has_gap(&self) -> bool {
@@ -77,7 +87,10 @@ impl Losses {
         if let Some(oldest) = new.iter().min_by_key(|one| identity(one).1) {
             let (count, error) = (new.len(), &oldest.error);
             jangbu_log::error!(count, %error, "the backup has lost objects; uploading again what the brokers have");
-            findings::mark(&mut self.findings, (identity(oldest).1 + 1).min(version)..version + 1);
+            findings::mark(
+                &mut self.findings.unrestorable,
+                (identity(oldest).1 + 1).min(version)..version + 1,
+            );
             self.has_news = true;
         }
         self.lost = checked.lost;
@@ -102,10 +115,13 @@ impl Losses {
             !(returned.contains(&object.name) || history.is_complete && object.needed_until < end)
         });
         findings::add(found, history.damaged);
-        findings::unmark(found, history.examined);
-        history.unrestorable.into_iter().for_each(|ids| findings::mark(found, ids));
+        findings::unmark(&mut found.unrestorable, history.examined);
+        history
+            .unrestorable
+            .into_iter()
+            .for_each(|ids| findings::mark(&mut found.unrestorable, ids));
         if let Some(object) = unreadable {
-            findings::mark(found, object.needed_until..object.needed_until + 1);
+            findings::mark(&mut found.unrestorable, object.needed_until..object.needed_until + 1);
             findings::add(found, [object]);
         }
         findings::expire(found, points.first().map_or(0, |point| point.manifest));
@@ -129,7 +145,7 @@ impl Losses {
             let earlier = known.iter().find(|known| known.name == object.name);
             object.needed_until = earlier.map_or(version, |known| known.needed_until);
             if let Some((_, id)) = names::parse_data(&object.name).filter(|_| earlier.is_none()) {
-                findings::mark(found, id.birth + 1..version + 1);
+                findings::mark(&mut found.unrestorable, id.birth + 1..version + 1);
             }
         }
         findings::add(found, damaged);
@@ -155,8 +171,8 @@ impl Losses {
         }
         self.record(OPEN);
         match self.lost.is_empty() {
-            true => findings::unmark(&mut self.findings, version..OPEN),
-            false => findings::mark(&mut self.findings, version..OPEN),
+            true => findings::unmark(&mut self.findings.unrestorable, version..OPEN),
+            false => findings::mark(&mut self.findings.unrestorable, version..OPEN),
         }
         Ok(())
     }

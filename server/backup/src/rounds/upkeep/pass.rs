@@ -86,12 +86,20 @@ impl Pass {
     }
 
     fn policy(&self, expiry: &Expiry) -> Policy {
+        let mut unrestorable = findings::flawed(&self.findings);
+        // Damage that lasts although the operator has accepted it must not keep every later point.
+        let (accepted_end, is_complete) = (
+            self.findings.accepted_end,
+            !findings::is_marked(&self.findings.incomplete, self.catalog.sequence()),
+        );
+        unrestorable
+            .pop_if(|span| span.end == u64::MAX && span.start < accepted_end && is_complete);
         Policy {
             now_ms: expiry.clock_ms.min(now_ms()),
             window: expiry.window.unwrap_or_default(),
             pinned: self.pinned,
             kept: ALWAYS_KEPT,
-            unrestorable: self.findings.unrestorable.clone(),
+            unrestorable,
         }
     }
 

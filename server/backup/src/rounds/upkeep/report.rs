@@ -19,6 +19,8 @@ impl Upkeep {
         let postponed = postponed
             .map(|_| format!("for {}, by the announced change", about(left_ms(&self.expiry))));
         let locked = self.locked.as_ref().map(|error| format!("because {error}"));
+        let is_flawed = findings::flawed(found).last().is_some_and(|span| span.end == u64::MAX);
+        let flawed = is_flawed.then(|| "until a restore point is complete again".to_owned());
         let kept = store.keeps_deleted().map(|reason| format!("because {reason}"));
         BackupChecks {
             verified_ms: found.verified_ms,
@@ -33,7 +35,11 @@ impl Upkeep {
             gap: self.gap(broker),
             expiring_points: announcement.as_ref().and(self.expiring).unwrap_or(0),
             announcement,
-            erasure_delay: locked.or(postponed).or(kept).map(|why| format!("postponed {why}")),
+            erasure_delay: locked
+                .or(postponed)
+                .or(flawed)
+                .or(kept)
+                .map(|why| format!("postponed {why}")),
         }
     }
 

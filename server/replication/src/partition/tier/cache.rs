@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use jangbu_base::platform;
 use jangbu_panics::sync::Mutex;
+use jangbu_remote::Store;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -25,7 +26,7 @@ const GRACE: Duration = Duration::from_secs(1);
 const PREFERRED: Duration = Duration::from_secs(10);
 /// How long an error is returned before the load is repeated.
 const RETRY: Duration = Duration::from_secs(1);
-/// If no load ends for this long, misses fail instead of asking their readers to wait.
+/// If no load ends and no byte arrives for this long, misses fail instead of asking their readers to wait.
 const STALL: Duration = Duration::from_secs(5);
 const QUEUED_MAX: usize = 4096;
 /// No load starts while this many values are loading.
@@ -81,6 +82,7 @@ struct State<V> {
 #[derive(Debug)]
 pub(super) struct Cache<V> {
     pub(super) capacity: usize,
+    store: Option<Store>,
     state: Mutex<State<V>>,
     /// Held by the first queued miss.
     turn: tokio::sync::Mutex<()>,
@@ -122,8 +124,10 @@ impl<V> State<V> {
         true
     }
 
-    fn miss(&self) -> Unavailable {
-        if self.busy_since.is_some_and(|since| since.elapsed() >= STALL) {
+    fn miss(&self, store: Option<&Store>) -> Unavailable {
+        if self.busy_since.is_some_and(|since| since.elapsed() >= STALL)
+            && !store.is_some_and(|store| store.has_received_within(STALL))
+        {
             return Unavailable::Failed("the object store does not respond".into());
         }
         Unavailable::Loading
@@ -131,11 +135,11 @@ impl<V> State<V> {
 }
 
 impl<V: Send + Sync + 'static> Cache<V> {
-    pub(super) fn new(capacity: usize) -> Arc<Self> {
+    pub(super) fn new(capacity: usize, store: Option<Store>) -> Arc<Self> {
         let (slots, ranks) = (BTreeMap::new(), BTreeSet::new());
         let state = State { slots, ranks, bytes: 0, queued: 0, loads: 0, busy_since: None };
         let (turn, freed) = (tokio::sync::Mutex::new(()), Notify::new());
-        Arc::new(Self { capacity, state: Mutex::new(state), turn, freed })
+        Arc::new(Self { capacity, store, state: Mutex::new(state), turn, freed })
     }
 
     /// The value, which takes `bytes` of memory. A miss may be dropped, so a waiting reader repeats its lookup within [`GRACE`].
@@ -157,12 +161,12 @@ impl<V: Send + Sync + 'static> Cache<V> {
                 result => {
                     slot.waiter = slot.waiter.take().or(waiter.filter(|_| result.is_none()));
                     state.set_rank(key, now + PREFERRED);
-                    return result.unwrap_or_else(|| Err(state.miss()));
+                    return result.unwrap_or_else(|| Err(state.miss(self.store.as_ref())));
                 }
             }
         }
         let is_admitted = state.queued == 0 && state.admit(bytes, self.limit(need));
-        let miss = state.miss();
+        let miss = state.miss(self.store.as_ref());
         if is_admitted || (need == Need::Now && state.queued < QUEUED_MAX) {
             state.queued += usize::from(!is_admitted);
             state.slots.insert(key, Slot { result: None, bytes, rank: now + PREFERRED, waiter });
@@ -302,7 +306,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn more_readers_than_fit_load_each_value_once_within_the_capacity() {
-        let (cache, loads) = (&Cache::<u64>::new(4 * BYTES), &AtomicUsize::new(0));
+        let (cache, loads) = (&Cache::<u64>::new(4 * BYTES, None), &AtomicUsize::new(0));
         let read = |reader: u32| async move {
             for block in 0..5 {
                 let load = || -> Load<u64> {
@@ -328,7 +332,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_run_is_read_ahead_once_all_its_misses_fit() {
-        let (cache, mut requests) = (Cache::<u64>::new(8 * BYTES), Vec::new());
+        let (cache, mut requests) = (Cache::<u64>::new(8 * BYTES, None), Vec::new());
         let slots: Vec<_> = (0..8).map(|block| ((0, 0, 0, block), BYTES)).collect();
         for (consumed, run) in [(0, 0..1), (0, 0..4), (0, 0..4), (1, 4..8), (2, 4..8)] {
             slots[..consumed].iter().for_each(|slot| cache.consume(slot.0));
@@ -345,7 +349,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn misses_fail_at_once_while_the_store_hangs() {
-        let cache = Cache::<u64>::new(4 * BYTES);
+        let cache = Cache::<u64>::new(4 * BYTES, None);
         let hang = || -> Load<u64> { Box::pin(std::future::pending()) };
         let get = |block| cache.get(((0, 0, 0, block), BYTES), Need::Now, &Arc::default(), hang);
         assert!(matches!(get(0), Err(Unavailable::Loading)));

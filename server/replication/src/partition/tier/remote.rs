@@ -9,7 +9,7 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::remote::Extent;
 use jangbu_engine::Entry;
 use jangbu_panics::sync::Mutex;
-use jangbu_remote::section::SectionIndex;
+use jangbu_remote::section::{BLOCK_BYTES, SectionIndex};
 use jangbu_remote::{Store, index, names};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -40,10 +40,10 @@ pub struct RemoteReads {
 impl RemoteReads {
     pub fn new(store: Option<Store>, cache_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
+            pages: Cache::new(cache_bytes / 16, store.clone()),
+            indexes: Cache::new(cache_bytes / 16, store.clone()),
+            blocks: Cache::new(cache_bytes / 8 * 7, store.clone()),
             store,
-            pages: Cache::new(cache_bytes / 16),
-            indexes: Cache::new(cache_bytes / 16),
-            blocks: Cache::new(cache_bytes / 8 * 7),
             damaged: Mutex::default(),
             accepted: Mutex::default(),
             warned: Mutex::default(),
@@ -69,6 +69,12 @@ impl RemoteReads {
             known.clear();
         }
         known.extend(accepted.iter().take(ACCEPTED_MAX).map(|id| id.nonce));
+    }
+
+    /// The blocks that are worth reading ahead. More would only queue before the misses of other readers.
+    pub(super) fn depth_max(&self) -> usize {
+        let window = self.store.as_ref().map_or(u64::MAX, Store::download_window);
+        (usize::try_from(window).unwrap_or(usize::MAX) / BLOCK_BYTES).saturating_mul(2)
     }
 
     pub fn cached_bytes(&self) -> usize {
