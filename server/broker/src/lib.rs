@@ -11,6 +11,7 @@
 
 pub mod access;
 pub mod acls;
+pub mod balance;
 pub mod client_quotas;
 pub mod configs;
 pub mod endpoints;
@@ -137,6 +138,7 @@ pub struct Broker {
     pub validators: Pool,
     pub surveys: survey::Surveys,
     pub sizer: sizer::Sizer,
+    pub balance: balance::Balance,
     /// When a client was first not told a dead broker's death.
     pub departed: Mutex<BTreeMap<i32, Instant>>,
     /// Cancelled when the connections that clients have now are to be closed.
@@ -334,14 +336,21 @@ impl Broker {
                 || broker.id == self.id()
                 || now - *departed.entry(broker.id).or_insert(now) < LISTED
         };
-        image.brokers.values().filter(&mut is_listed).cloned().collect()
+        let current = image.brokers.values().filter(|broker| !self.is_at_former_address(broker));
+        current.filter(&mut is_listed).cloned().collect()
+    }
+
+    /// Whether a broker has not registered since the cluster moved. In a copy, its addresses are those of the original.
+    fn is_at_former_address(&self, broker: &jangbu_controller::Broker) -> bool {
+        broker.id != self.id() && self.peers.is_former_address(&broker.peer)
     }
 
     /// The brokers that are alive.
     pub fn live_brokers(&self) -> Vec<jangbu_controller::Broker> {
         let image = self.controller.image();
         let lives = |broker: &&jangbu_controller::Broker| !broker.dead || broker.id == self.id();
-        image.brokers.values().filter(lives).cloned().collect()
+        let current = image.brokers.values().filter(|broker| !self.is_at_former_address(broker));
+        current.filter(lives).cloned().collect()
     }
 
     /// The partition of a topic, if the topic has it and it runs here.

@@ -11,11 +11,12 @@ use crate::topics::Refusal;
 use jangbu_base::protocol::version;
 
 /// The topic and broker configs that version 1 lacks, each with the version that added it.
-const ADDED: [(&str, u32); 22] = [
+const ADDED: [(&str, u32); 23] = [
     ("confluent.key.schema.validation", version::SCHEMAS),
     ("confluent.key.subject.name.strategy", version::SCHEMAS),
     ("confluent.value.schema.validation", version::SCHEMAS),
     ("confluent.value.subject.name.strategy", version::SCHEMAS),
+    ("jangbu.auto.balance.enable", version::BALANCING),
     ("jangbu.key.payload.validation", version::SCHEMAS),
     ("jangbu.metrics.max.series", version::OPERATIONS),
     ("jangbu.scrub.interval.ms", version::OPERATIONS),

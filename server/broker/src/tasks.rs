@@ -2,6 +2,8 @@
 //!
 //! They depend on `Broker`, never the reverse.
 
+mod aging;
+pub mod balance;
 pub mod compaction;
 pub mod compression;
 pub mod conflicts;

@@ -79,8 +79,12 @@ pub fn is_due(
     let Cleanliness { dirty_bytes, oldest_dirty_ms, next_horizon_ms, .. } = *cleanliness;
     let is_dirty = dirty_bytes > 0 && ratio(cleanliness) > settings.min_cleanable_dirty_ratio;
     let age_ms = now_ms.saturating_sub(oldest_dirty_ms);
-    let is_overdue =
-        dirty_bytes > 0 && oldest_dirty_ms >= 0 && age_ms > settings.max_compaction_lag_ms;
+    // A time in the future hides the true age. Cleaning early is harmless.
+    let is_unknown =
+        settings.max_compaction_lag_ms < i64::MAX && is_future(oldest_dirty_ms, now_ms);
+    let is_overdue = dirty_bytes > 0
+        && oldest_dirty_ms >= 0
+        && (age_ms > settings.max_compaction_lag_ms || is_unknown);
     let pause_ms = (settings.delete_retention_ms / HORIZON_PARTS).min(HORIZON_PAUSE_MS);
     let has_rested =
         last_ms.is_none_or(|last| now_ms.saturating_sub(last).saturating_abs() >= pause_ms);
@@ -153,6 +157,8 @@ mod tests {
         assert!(!is_due(&dirty(100, 1), &at_most, 5_000, None));
         assert!(is_due(&dirty(100, 1), &at_most, 5_001, None));
         assert!(!is_due(&dirty(100, 0), &at_most, 5_001, None));
+        let ahead = Cleanliness { oldest_dirty_ms: 1 << 40, ..dirty(100, 1) };
+        assert!(is_due(&ahead, &at_most, 5_000, None) && !is_due(&ahead, &settings(), 5_000, None));
         let no_time = Cleanliness { oldest_dirty_ms: -1, ..dirty(100, 1) };
         assert!(!is_due(&no_time, &at_most, 5_001, None), "a record without a time is not old");
     }

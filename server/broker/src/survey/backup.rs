@@ -1,5 +1,6 @@
 //! The state of the backup for health checks, metrics and the HTTP API. It never waits for the object store.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use crate::backup::policy;
@@ -49,6 +50,18 @@ pub fn backup(broker: &Broker) -> Backup {
 
 /// How this node's flags differ from the cluster's policy.
 fn disagreement(broker: &Broker) -> Option<String> {
+    let directory = broker
+        .store
+        .as_ref()
+        .and_then(|store| Some(PathBuf::from(store.url().strip_prefix("file://")?)));
+    if directory
+        .zip(std::path::absolute(&broker.config.data).ok())
+        .is_some_and(|(store, data)| store.starts_with(data))
+    {
+        return Some(
+            "its object store is inside its data directory, and would be lost with it".to_owned(),
+        );
+    }
     let stored = {
         let image = broker.controller.image();
         image.backup.policy.clone().map(|policy| (policy, image.backup.flags))

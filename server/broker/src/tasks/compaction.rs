@@ -26,6 +26,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_engine::clock::monotonic_ms;
 use jangbu_engine::rules::cleaning::{self, BUILD_PARTS, Pass, SMALL_STEP_BYTES, next_bytes};
 use jangbu_engine::{CleanRules, Error as EngineError, KeyIndex, Offset, PartitionId};
 use tokio::time::Instant;
@@ -33,6 +34,7 @@ use tokio::time::Instant;
 use self::ages::Ages;
 use self::pace::Work;
 use self::uncleaned::{Roll, UncleanedEnd};
+use super::aging::{Aging, is_misdated};
 use crate::state::choice::{Dirt, due};
 use crate::topics::is_internal;
 use crate::{Broker, now_ms};
@@ -73,6 +75,9 @@ fn priority(is_internal: bool, otherwise: Priority) -> Priority {
 #[derive(Default)]
 struct Tracked {
     uncleaned: UncleanedEnd,
+    /// Below this offset, the records have been committed for the minimum lag that it is paired with.
+    lagged: (i64, Offset),
+    aging: Aging,
     /// Its last complete pass.
     pass: Option<Pass>,
     /// Its current pass waits for disk space.
@@ -307,7 +312,17 @@ async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result
     let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, time).await?;
     let end = if is_pressed(broker) { end } else { partition.holds.limit_cleaning(end) };
     // Bounded by the last stable offset, and by how far committed transactions are indexed.
-    let (until, cleanliness) = partition.dirt(end, settings.min_compaction_lag_ms, now_ms).await?;
+    let lag_ms = settings.min_compaction_lag_ms;
+    if let Some(offset) = tracked.aging.pass(monotonic_ms(), high_watermark, lag_ms) {
+        tracked.lagged = (lag_ms, offset);
+    }
+    let (mut until, mut cleanliness) = partition.dirt(end, lag_ms, now_ms).await?;
+    if tracked.lagged.0 >= lag_ms
+        && until < tracked.lagged.1.min(end)
+        && is_misdated(&partition, &settings, until).await?
+    {
+        (until, cleanliness) = partition.dirt(tracked.lagged.1.min(end), 0, now_ms).await?;
+    }
     let cleanliness = cleaning::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
     let is_urgent = tracked.is_paused || (is_full && cleaning::may_free_space(&cleanliness));
     let (name, last_ms) = (one.name.clone(), broker.compaction.last_ms(partition.id()));

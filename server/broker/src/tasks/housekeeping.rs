@@ -4,14 +4,19 @@
 //!
 //! Not here: when a pass is due and how much is kept (the engine's `rules.rs`), which buckets can go (its `space.rs`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jangbu_base::config::kafka::TopicSettings;
 use jangbu_boxed::boxed;
+use jangbu_engine::clock::monotonic_ms;
 use jangbu_engine::rules::schedule::Schedule;
 use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
+use jangbu_panics::sync::Mutex;
 use tokio::task::JoinSet;
 
+use super::aging::{Aging, is_misdated};
 use crate::{Broker, now_ms};
 use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::resources::background;
@@ -52,6 +57,7 @@ async fn run_passes(broker: &Arc<Broker>) {
     let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
     let mut schedule = Schedule::new(period, erase_deadline);
     let (mut has_more, mut remote_expiry) = (true, JoinSet::new());
+    let agings = Arc::new(Agings::default());
     let nice = || background::make_way(background::STORAGE_NICE);
     let reclaimer = Pool::new("reclaimer", 1, |pool| pool.on_thread_start(nice)).ok();
     tokio::time::sleep(period.min(TICK)).await;
@@ -65,10 +71,12 @@ async fn run_passes(broker: &Arc<Broker>) {
             // These may wait for the object store, which must not delay the others.
             remote_expiry.try_join_next();
             if remote_expiry.is_empty() && !remote.is_empty() {
-                let broker = Arc::clone(broker);
-                remote_expiry.spawn(platform::task(async move { expire(&broker, remote).await }));
+                let (broker, agings) = (Arc::clone(broker), Arc::clone(&agings));
+                remote_expiry
+                    .spawn(platform::task(async move { expire(&broker, remote, &agings).await }));
             }
-            expire(broker, local).await;
+            expire(broker, local, &agings).await;
+            agings.lock().retain(|id, _| broker.replicas.get(*id).is_some_and(|one| one.leads()));
             if let Err(error) = broker.controller.trim_log().await {
                 jangbu_log::debug!(%error, "metadata log purge failed; retrying at the next pass");
             }
@@ -91,8 +99,11 @@ async fn run_passes(broker: &Arc<Broker>) {
     }
 }
 
+/// By led partition.
+type Agings = Mutex<BTreeMap<PartitionId, Aging>>;
+
 /// Moves the log start of those `partitions` that hold more than they may.
-async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>) {
+async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>, agings: &Agings) {
     let pressed = broker.disk.is_pressed();
     let mut tasks = JoinSet::new();
     for partition in partitions {
@@ -103,20 +114,43 @@ async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>) {
         let limits = retention::limits(&topic.retention_at(now_ms()), now_ms());
         let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
         let slack_ms = retention::slack_ms(&topic.settings, &topic.extra);
+        let aged = limits.expired_before_ms.and_then(|_| {
+            let (end, age_ms) = (partition.bounds().high_watermark, topic.settings.retention_ms);
+            agings.lock().entry(partition.id()).or_default().pass(monotonic_ms(), end, age_ms)
+        });
         if tasks.len() >= PARALLEL_MAX {
             tasks.join_next().await;
         }
         tasks.spawn(platform::task(async move {
-            expire_partition(&partition, limits, slack_ms, pressed).await
+            expire_partition(
+                &partition,
+                (limits, slack_ms),
+                aged.zip(Some(&topic.settings)),
+                pressed,
+            )
+            .await
         }));
     }
     tasks.join_all().await;
 }
 
-async fn expire_partition(partition: &Partition, limits: Limits, slack_ms: i64, pressed: bool) {
+/// Below `aged`, the records have been committed for the retention time.
+async fn expire_partition(
+    partition: &Partition,
+    (limits, slack_ms): (Limits, i64),
+    aged: Option<(Offset, &TopicSettings)>,
+    pressed: bool,
+) {
     let allowed = |start| if pressed { start } else { partition.holds.limit_retention(start) };
     let moved: Result<Option<Offset>, _> = async {
-        match partition.expired(limits, slack_ms).await? {
+        let mut start = partition.expired(limits, slack_ms).await?;
+        let kept = start.unwrap_or_else(|| partition.bounds().log_start);
+        if let Some((aged, settings)) = aged.filter(|(aged, _)| *aged > kept)
+            && is_misdated(partition, settings, kept).await?
+        {
+            start = Some(aged);
+        }
+        match start {
             Some(start) => partition.set_log_start(allowed(start)).await.map(Some),
             None => Ok(None),
         }

@@ -20,7 +20,10 @@ pub fn flags(broker: &Broker) -> Option<BackupPolicy> {
 
 /// The cluster's window, or this node's until the cluster has one.
 pub fn window(broker: &Broker) -> Window {
-    let stored = broker.controller.image().backup.policy.as_ref().and_then(|policy| policy.window);
+    let stored = {
+        let backup = &broker.controller.image().backup;
+        backup.policy.as_ref().and_then(|policy| policy.window).or(backup.inherited)
+    };
     stored.unwrap_or_else(|| own_window(broker))
 }
 
