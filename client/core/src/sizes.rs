@@ -75,6 +75,18 @@ pub struct LogDirectory {
     pub partitions: BTreeMap<TopicPartition, u64>,
 }
 
+/// A broker's replicas and the file systems that hold them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerStorage {
+    /// The size of the file systems of its log directories; `None` from brokers before Kafka 3.3.
+    pub total_bytes: Option<u64>,
+    /// The free space on them; `None` likewise.
+    pub free_bytes: Option<u64>,
+    /// Each replica, before and after compression at rest.
+    pub partitions: BTreeMap<TopicPartition, TopicStorage>,
+}
+
 /// What a broker has of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReplicaSize {
@@ -166,6 +178,37 @@ impl Client {
             .await?;
         Error::check(answer.error_code, None, place)?;
         answer.results.into_iter().map(|dir| directory(dir, place)).collect()
+    }
+
+    /// The space that each of a broker's replicas takes, and the space that is left (DescribeLogDirs). An offline log directory is left out.
+    ///
+    /// # Errors
+    /// Those of the connection, and the code of a broker that refuses.
+    pub async fn storage_of_broker(&self, broker: BrokerId) -> Result<BrokerStorage> {
+        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let place = || format!("log directories of broker {}", broker.0);
+        let response = self
+            .retry(place, async || self.cluster().connection(broker).await?.call(&request).await)
+            .await?;
+        Error::check(response.error_code, None, place)?;
+        let online = || response.results.iter().filter(|dir| dir.error_code == 0);
+        let sum = |bytes: fn(&DescribeLogDirsResult) -> i64| {
+            online().try_fold(0_u64, |sum, dir| sum.checked_add(bytes(dir).try_into().ok()?))
+        };
+        let mut partitions = BTreeMap::new();
+        for topic in online().flat_map(|dir| &dir.topics) {
+            let name: Arc<str> = Arc::from(topic.name.as_str());
+            for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                let mut storage = TopicStorage::default();
+                storage.add(partition);
+                partitions.insert(
+                    TopicPartition::new(Arc::clone(&name), partition.partition_index),
+                    storage,
+                );
+            }
+        }
+        let (total_bytes, free_bytes) = (sum(|dir| dir.total_bytes), sum(|dir| dir.usable_bytes));
+        Ok(BrokerStorage { total_bytes, free_bytes, partitions })
     }
 
     /// What a broker has of each partition of these topics.

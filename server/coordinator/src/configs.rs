@@ -15,8 +15,8 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use jangbu_base::config::kafka::{
-    Change, DRAINING, Invalid, InvalidSubscription, Rejected, Scope, change_subscription,
-    check_group, group_contradictions,
+    AUTO_BALANCE, Change, DRAINING, Invalid, InvalidSubscription, Rejected, Scope,
+    change_subscription, check_group, group_contradictions,
 };
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::Operation;
@@ -126,6 +126,11 @@ async fn change_broker(
             return Err(Refusal::new(ResponseError::InvalidRequest, text));
         }
         "" => None,
+        _ if wish.names(AUTO_BALANCE) => {
+            let text =
+                format!("{AUTO_BALANCE} must be set for every broker, not on a specific one");
+            return Err(Refusal::new(ResponseError::InvalidRequest, text));
+        }
         name if wish.is_only(DRAINING) => Some(any_id(broker, name)?),
         name => Some(own_id(broker, name, "Node id", ",")?),
     };

@@ -110,15 +110,24 @@ pub struct TopicRestoreArgs {
     /// Use the point with this id, from `jangbu backup list --long`
     #[arg(long, value_name = "ID", conflicts_with = "to")]
     pub point: Option<u64>,
-    /// Leave out the records whose objects are lost, and name their offsets; reads the objects twice
+    /// Leave out the records that the point lacks, and name their offsets; reads the objects twice
     #[arg(long)]
     pub allow_gaps: bool,
     /// Name of the restored topic, which must not exist [default: the original name]
     #[arg(long = "as", value_name = "NEW")]
     pub new_name: Option<String>,
-    /// Exempt the restored topic from time-based retention and compaction for this long, so that old records do not go at once
+    /// Exempt the restored topic from compaction and retention, except its own retention.bytes, for this long
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration_ms)]
     pub pause_retention: u64,
+    /// Also set the groups and queues to their positions in the point. They must have no members
+    #[arg(long)]
+    pub positions: bool,
+    /// Only set the positions, in a topic that is restored already
+    #[arg(long, conflicts_with_all = ["positions", "allow_gaps", "cancel"])]
+    pub only_positions: bool,
+    /// Limit --positions or --only-positions to this group or queue; may be repeated
+    #[arg(long = "group", value_name = "GROUP")]
+    pub groups: Vec<String>,
     /// Abandon an unfinished restore. Interrupting the command leaves it running
     #[arg(long)]
     pub cancel: bool,

@@ -18,28 +18,35 @@ Examples:
   jangbu cluster remove 2       (permanently remove a stopped broker)
   jangbu cluster rebalance")]
 pub enum ClusterCommand {
-    /// List brokers with their replica and leader counts, reassignments and partition health.
+    /// List brokers with their replicas, leaders and bytes, the imbalance, reassignments and partition health.
     #[command(after_help = "Examples:\n  jangbu cluster status\n  jangbu cluster status --json")]
     Status(Brokers),
     /// Check whether the cluster is healthy, or whether a broker can be stopped; exit with 0 only if so.
     Health(HealthArgs),
-    /// Reassign a share of the replicas to a broker that has joined, cancelling any drain of it.
+    /// Reassign a share of every topic to brokers that have joined, cancelling any drain of them.
     #[command(after_help = "\
 Examples:
   jangbu serve --join 10.0.0.1:9093 --peer-listen 10.0.0.4:9093 --listen 10.0.0.4:9092     (on the new machine)
-  jangbu cluster add 4")]
-    Add(BrokerArgs),
-    /// Move all replicas off a broker and assign it no new ones, so that it can be stopped and removed.
-    #[command(
-        after_help = "Examples:\n  jangbu cluster drain 2\n  jangbu cluster drain 2 --cancel"
-    )]
+  jangbu cluster add 4
+  jangbu cluster add 4 5 6 --dry-run")]
+    Add(AddArgs),
+    /// Move all replicas off brokers and assign them no new ones, so that they can be stopped and removed.
+    #[command(after_help = "\
+Examples:
+  jangbu cluster drain 2
+  jangbu cluster drain 5 6 --dry-run
+  jangbu cluster drain 2 --cancel")]
     Drain(DrainArgs),
     /// Permanently remove a stopped broker. Any replicas it still holds are first re-replicated to other brokers.
     #[command(after_help = "Examples:\n  jangbu cluster remove 2")]
     Remove(BrokerArgs),
-    /// Balance replica counts across brokers and elect preferred leaders.
-    #[command(after_help = "Examples:\n  jangbu cluster rebalance")]
-    Rebalance(Brokers),
+    /// Spread replicas over racks and off full disks, even out topics, bytes and replicas, and elect preferred leaders.
+    #[command(after_help = "\
+Examples:
+  jangbu cluster rebalance --dry-run
+  jangbu cluster rebalance
+  jangbu config set broker every jangbu.auto.balance.enable=true     (the cluster balances itself)")]
+    Rebalance(MoveArgs),
     /// Finish an upgrade that `serve --hold-version` has held. Earlier releases are refused from then on.
     #[command(
         after_help = "Examples:\n  jangbu cluster finalize\n  jangbu cluster finalize --json"
@@ -104,13 +111,36 @@ pub struct BrokerArgs {
     pub brokers: Brokers,
 }
 
-/// A broker to be emptied.
+/// What the commands that reassign partitions share.
+#[derive(Debug, Default, Args)]
+pub struct MoveArgs {
+    /// Print the moves, and each broker's replicas, leaders and bytes before and after; change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
+/// Brokers that are to get replicas.
+#[derive(Debug, Args)]
+pub struct AddArgs {
+    /// Broker ids
+    #[arg(value_name = "ID", required = true, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    pub ids: Vec<i32>,
+    #[command(flatten)]
+    pub moves: MoveArgs,
+}
+
+/// Brokers to be emptied.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
+    /// Broker ids; naming several at once copies less than draining them in turn
+    #[arg(value_name = "ID", required = true, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    pub ids: Vec<i32>,
     #[command(flatten)]
-    pub broker: BrokerArgs,
+    pub moves: MoveArgs,
     /// Cancel the drain: the broker can hold replicas and lead again; replicas already moved are not moved back
-    #[arg(long)]
+    #[arg(long, conflicts_with = "dry_run")]
     pub cancel: bool,
 }
 

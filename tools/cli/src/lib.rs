@@ -41,7 +41,8 @@ use clap::{Args, Parser, Subcommand};
 
 pub use bench::{BenchCommand, EngineArgs, EnginePayload, LoadArgs, PayloadKind, Preset, Workload};
 pub use cluster::{
-    BrokerArgs, ClusterCommand, ClusterImportArgs, ConflictsArgs, DiscardArgs, DrainArgs,
+    AddArgs, BrokerArgs, ClusterCommand, ClusterImportArgs, ConflictsArgs, DiscardArgs, DrainArgs,
+    MoveArgs,
 };
 pub use consume::{ConsumeArgs, IsolationLevel, MemberProtocol, OutputFormat};
 pub use get::GetArgs;

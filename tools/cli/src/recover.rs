@@ -13,7 +13,9 @@ Examples:
     jangbu cluster recover --data /var/lib/jangbu
   Several survive. Stop them all, export a survey on each, copy the files to every survivor, then recover each:
     jangbu cluster recover --data /var/lib/jangbu --export 1.survey
-    jangbu cluster recover --data /var/lib/jangbu --survey 1.survey 2.survey")]
+    jangbu cluster recover --data /var/lib/jangbu --survey 1.survey 2.survey
+  A recovery that was a mistake has stopped this broker. Stop the recovered brokers, then:
+    jangbu cluster recover --data /var/lib/jangbu --unfence")]
 pub struct RecoverArgs {
     /// Data directory of a stopped surviving broker
     #[arg(long, env = "JANGBU_DATA", value_name = "DIR")]
@@ -24,6 +26,9 @@ pub struct RecoverArgs {
     /// Surveys of all survivors, including this one [default: this broker is the only survivor]
     #[arg(long = "survey", value_name = "FILE", num_args = 1..)]
     pub surveys: Vec<PathBuf>,
+    /// Let a broker start again that a recovered cluster has stopped; stop that cluster first
+    #[arg(long, conflicts_with_all = ["export", "surveys", "dry_run"])]
+    pub unfence: bool,
     /// Print what survives and what may be lost, and change nothing
     #[arg(long)]
     pub dry_run: bool,

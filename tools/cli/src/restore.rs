@@ -51,7 +51,7 @@ pub struct RestoreArgs {
     /// Object store of the new cluster, which may be the same; tiered records are copied there instead of to the disk
     #[arg(long, value_name = "URL")]
     pub object_store: Option<String>,
-    /// Exempt the restored topics from time-based retention and compaction for this long, so that old records do not go at once
+    /// Exempt the restored topics from compaction and retention, except their own retention.bytes, for this long
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration_ms)]
     pub pause_retention: u64,
     /// Disk space to keep free [default: as for `jangbu serve`]

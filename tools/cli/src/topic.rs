@@ -88,6 +88,9 @@ pub struct AlterArgs {
     /// New number of replicas per partition; 3 tolerates one broker failure, 2 tolerates none
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub replication_factor: u16,
+    /// Print the moves, and each broker's replicas, leaders and bytes before and after; change nothing
+    #[arg(long)]
+    pub dry_run: bool,
     #[command(flatten)]
     pub brokers: Brokers,
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Records commit in one transaction with the offset after their letters, so no run repeats or skips one. Records for one
-//!   group are requeued before that commit, so an interrupted run can repeat them.
+//!   group are requeued before that commit, and the group remembers them until then.
 //! - Anyone who may write to the dead-letter topic can forge a letter. So a record goes only to a topic of the group, and a copy is
 //!   sent only if its original is gone, unless the letters are trusted.
 //! - It stops at the end offsets of its start, so a record that fails again is not sent twice by one run.

@@ -4,7 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use jangbu_wire::messages::{Field, RequeueRecordsRequest, RequeueRecordsResponse, RequeuedRecord};
+use jangbu_wire::messages::{
+    Field, REQUEUE_FORGET, REQUEUE_ONCE, RequeueRecordsRequest, RequeueRecordsResponse,
+    RequeuedRecord,
+};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition as AlteredPartition,
     AlterShareGroupOffsetsRequestTopic as AlteredTopic,
@@ -117,12 +120,54 @@ impl Client {
         at: &TopicPartition,
         records: &[(i64, u16)],
     ) -> Result<()> {
+        self.requeue_in(0, group, at, records).await
+    }
+
+    /// As [`Client::requeue`], but skips the records of earlier calls until [`Client::forget_requeued`].
+    ///
+    /// # Errors
+    /// As [`Client::requeue`].
+    #[doc(hidden)]
+    pub async fn requeue_once(
+        &self,
+        group: &str,
+        at: &TopicPartition,
+        records: &[(i64, u16)],
+    ) -> Result<()> {
+        self.requeue_in(REQUEUE_ONCE, group, at, records).await
+    }
+
+    /// Lets [`Client::requeue_once`] take these records again.
+    ///
+    /// # Errors
+    /// As [`Client::requeue`].
+    #[doc(hidden)]
+    pub async fn forget_requeued(
+        &self,
+        group: &str,
+        at: &TopicPartition,
+        records: &[(i64, u16)],
+    ) -> Result<()> {
+        // Release 0.4.0 does not know the mode, and ignores negative offsets.
+        let records: Vec<_> =
+            records.iter().map(|&(offset, redrives)| (!offset, redrives)).collect();
+        self.requeue_in(REQUEUE_FORGET, group, at, &records).await
+    }
+
+    async fn requeue_in(
+        &self,
+        mode: i8,
+        group: &str,
+        at: &TopicPartition,
+        records: &[(i64, u16)],
+    ) -> Result<()> {
         let records = records.iter().map(|&(offset, redrives)| RequeuedRecord { offset, redrives });
         let request = RequeueRecordsRequest {
             group_id: group.to_owned(),
             topic: at.topic.to_string(),
             partition: at.partition,
             records: records.collect(),
+            mode,
         };
         let (body, about) =
             (request.encode(0), || about("requeue", group).place(&at.topic, at.partition));

@@ -19,8 +19,8 @@ use super::{Limits, Now};
 
 /// Tombstones that are stored together.
 const TOGETHER_MAX: usize = 1_000;
-/// The groups that hold the progress of `jangbu group redrive`. If it expired, the next run would repeat every record.
-const REDRIVE_PREFIX: &str = "jangbu-redrive-";
+/// The groups that hold the progress of `jangbu group redrive` and `jangbu cluster conflicts --append`. If it expired, the next run would repeat every record.
+const PROGRESS_PREFIXES: [&str; 2] = ["jangbu-redrive-", "jangbu-conflict-"];
 
 /// Decides whether the retention time of an offset is over.
 pub(super) struct Retention {
@@ -88,7 +88,9 @@ impl Group {
     /// the group may still need it.
     fn has_expired(&self, topic: &str, offset: &Committed, retention: &Retention) -> bool {
         let base = match (&self.protocol_type, self.state) {
-            (None, _) if self.id.starts_with(REDRIVE_PREFIX) => return false,
+            (None, _) if PROGRESS_PREFIXES.iter().any(|prefix| self.id.starts_with(prefix)) => {
+                return false;
+            }
             (None, _) => offset.committed_ms,
             (Some(_), State::Empty) if self.since_ms >= 0 => self.since_ms,
             (Some(_), State::Empty) => offset.committed_ms,

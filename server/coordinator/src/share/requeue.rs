@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
-use jangbu_wire::messages::RequeuedRecord;
+use jangbu_wire::messages::{REQUEUE_FORGET, REQUEUE_ONCE, RequeuedRecord};
 use kafka_protocol::ResponseError;
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -28,8 +28,11 @@ impl Deliveries {
         group: &str,
         (topic, partition): (Uuid, i32),
         records: &[RequeuedRecord],
+        mode: i8,
     ) -> Result<(), (ResponseError, String)> {
         versions::require(&self.broker, version::SHARE_RECOVERY, "redrives to one group").await?;
+        let remembers =
+            self.broker.controller.image().metadata_version >= version::RESUMED_REDRIVES;
         let explain = |code| {
             let text = match code {
                 ResponseError::GroupIdNotFound => "the group has no offsets in this partition",
@@ -55,7 +58,11 @@ impl Deliveries {
         loaded.unwrap_or(Err(ResponseError::RequestTimedOut)).map_err(explain)?;
         let ticket = {
             let mut inner = share.inner.lock();
-            let version = share.update(&mut inner, |window, _| window.requeue(records));
+            let version = share.update(&mut inner, |window, _| match mode {
+                REQUEUE_FORGET => Ok(window.forget_requeued(records)),
+                REQUEUE_ONCE if remembers => window.requeue_once(records),
+                _ => window.requeue(records),
+            });
             let version = version.unwrap_or(Err(ResponseError::NotLeaderOrFollower));
             Ticket { version: version.map_err(explain)?, ..inner.stored }
         };

@@ -15,10 +15,12 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_base::protocol::proto::share::Cause;
+use jangbu_base::protocol::proto::share::Requeued;
 use jangbu_wire::messages::RequeuedRecord;
 use kafka_protocol::ResponseError;
 
@@ -27,6 +29,8 @@ pub use acknowledge::Acknowledgement;
 
 /// Requeuing stops at this many unfinished records, well below the most ranges that a state can store.
 pub(super) const UNFINISHED_MAX: u64 = 10_000;
+/// A redrive commits after at most 1,000 records.
+const REQUEUED_MAX: usize = 2000;
 
 /// The group configs that a window follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,6 +141,8 @@ pub(super) struct Window {
     unfinished: u64,
     /// Offsets that were deleted before they were finished.
     overtaken: u64,
+    /// What a redrive has requeued but not committed yet, oldest first.
+    requeued: Vec<Requeued>,
     /// Rises with each change that must be stored.
     version: u64,
     /// Events that the owner has not collected yet.
@@ -244,6 +250,34 @@ impl Window {
         }
         self.version += 1;
         Ok(self.version)
+    }
+
+    /// As [`Self::requeue`], without the records that an interrupted redrive has requeued already.
+    pub(super) fn requeue_once(
+        &mut self,
+        records: &[RequeuedRecord],
+    ) -> Result<u64, ResponseError> {
+        let known: BTreeSet<_> = self.requeued.iter().map(|it| (it.offset, it.redrives)).collect();
+        let new: Vec<_> = records
+            .iter()
+            .filter(|it| !known.contains(&(it.offset, it.redrives.into())))
+            .cloned()
+            .collect();
+        let version = self.requeue(&new)?;
+        self.requeued.extend(
+            new.iter().map(|it| Requeued { offset: it.offset, redrives: it.redrives.into() }),
+        );
+        self.requeued.drain(..self.requeued.len().saturating_sub(REQUEUED_MAX));
+        Ok(version)
+    }
+
+    /// Their offsets are complemented. Returns the version that must be stored.
+    pub(super) fn forget_requeued(&mut self, records: &[RequeuedRecord]) -> u64 {
+        let done: BTreeSet<_> =
+            records.iter().map(|it| (!it.offset, u32::from(it.redrives))).collect();
+        self.requeued.retain(|it| !done.contains(&(it.offset, it.redrives)));
+        self.version += 1;
+        self.version
     }
 
     fn span_of(&self, offset: i64) -> Option<&Span> {

@@ -32,7 +32,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
 async fn requeue(
     broker: &Broker,
     call: &Call,
-    RequeueRecordsRequest { group_id, topic, partition, records }: &RequeueRecordsRequest,
+    RequeueRecordsRequest { group_id, topic, partition, records, mode }: &RequeueRecordsRequest,
 ) -> Result<(), (ResponseError, String)> {
     let access = call.access();
     let allowed = access.check(Operation::Read, Resource::Group(group_id));
@@ -46,7 +46,10 @@ async fn requeue(
             "the group id is empty or too long".to_owned(),
         ));
     }
-    call.shares().requeue(group_id, (found.id, *partition), records).await?;
+    call.shares().requeue(group_id, (found.id, *partition), records, *mode).await?;
+    if *mode == jangbu_wire::messages::REQUEUE_FORGET {
+        return Ok(());
+    }
     let detail = format!("topic={topic}, partition={partition}, records={}", records.len());
     access.changed("requeue_records", group_id, &detail);
     Ok(())

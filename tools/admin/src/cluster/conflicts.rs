@@ -1,10 +1,11 @@
 //! `jangbu cluster conflicts`: lists the records that brokers have set aside, and prints, appends or discards them.
 
+mod append;
+
 use anyhow::{Context, bail, ensure};
 use jangbu_cli::ConflictsArgs;
-use jangbu_client::{Client, ClusterHealth, Config, Conflict, ConflictReader, ProducerConfig};
+use jangbu_client::{Client, ClusterHealth, Config, Conflict, ConflictReader};
 use jangbu_connection::clusters;
-use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::{confirm, output};
 use serde_json::{Value, json};
 
@@ -45,9 +46,10 @@ pub(super) async fn run(args: &ConflictsArgs, json: bool) -> anyhow::Result<()> 
     let topic = client.topic(&conflict.topic).await;
     topic.with_context(|| format!("cannot append to {name}; create the topic if it is missing"))?;
     let reader = health.read_conflict(conflict, &config, &security).await?;
-    let count = append(&client, conflict, reader).await?;
+    let count = append::run(&client, conflict, reader).await?;
     let discarded = health.discard_conflict(conflict, &config, &security).await;
     discarded.context("the records were appended, but their copy remains; use --discard")?;
+    append::forget(&client, conflict).await;
     let value =
         json!({ "status": "appended", "records": count, "conflict": conflict_json(conflict) });
     output::say(json, &format!("appended {} to {name}", output::counted(count, "record")), value)
@@ -89,31 +91,6 @@ async fn print(mut reader: ConflictReader) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Returns the number of records, all of them acknowledged.
-async fn append(
-    client: &Client,
-    conflict: &Conflict,
-    mut reader: ConflictReader,
-) -> anyhow::Result<usize> {
-    let producer = client.producer(ProducerConfig::default());
-    let (mut progress, mut count) = (Progress::new(conflict.bytes, Unit::Bytes), 0);
-    let appending = async {
-        while let Some(received) = reader.next().await? {
-            let records: Vec<_> = received.into_iter().map(|it| it.record).collect();
-            producer.send_batch(&conflict.topic, Some(conflict.partition), &records).await?.await?;
-            count += records.len();
-            progress.show(reader.position(), count as u64);
-        }
-        jangbu_client::Result::Ok(())
-    };
-    let appended = appending.await;
-    progress.finish();
-    appended.with_context(|| {
-        format!("failed after {count} records; the conflict remains, and --append starts over")
-    })?;
-    Ok(count)
 }
 
 fn conflict_json(conflict: &Conflict) -> Value {

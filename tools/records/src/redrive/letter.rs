@@ -73,7 +73,10 @@ pub(super) struct Seen {
 impl Seen {
     /// As [`Self::insert`], but a letter without a copy counts as one with a copy of `original`.
     pub(super) fn insert_found(&mut self, source: &Source, original: &Record) -> bool {
+        // The letters of an earlier run were inserted without their originals.
+        let without_copy = Source { content: content_hash(&Record::default()), ..source.clone() };
         !self.all.contains(source)
+            && !self.all.contains(&without_copy)
             && self.insert(&Source { content: content_hash(original), ..source.clone() })
     }
 

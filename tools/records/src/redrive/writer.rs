@@ -80,8 +80,9 @@ impl Writer {
 
     /// Commits what was sent for the letters of `place` below `next`.
     pub(super) async fn commit(&mut self, place: &TopicPartition, next: i64) -> anyhow::Result<()> {
-        for (to, records) in std::mem::take(&mut self.requeued) {
-            self.client.requeue(&self.group, &to, &records).await?;
+        let requeued = std::mem::take(&mut self.requeued);
+        for (to, records) in &requeued {
+            self.client.requeue_once(&self.group, to, records).await?;
         }
         let group = GroupMetadata::new(&self.id);
         let Some(producer) = self.open().await? else { return Ok(()) };
@@ -89,6 +90,9 @@ impl Writer {
         producer.send_offsets(&offsets, &group).await.map_err(cause)?;
         producer.commit().await.map_err(cause)?;
         (self.open_since, self.committed) = (None, self.sent);
+        for (to, records) in &requeued {
+            self.client.forget_requeued(&self.group, to, records).await?;
+        }
         Ok(())
     }
 

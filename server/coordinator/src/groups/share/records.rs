@@ -6,7 +6,7 @@
 //! | 11 | | The group epoch, as in Kafka |
 //! | 14 | member id | The member epoch and assignment, as in Kafka |
 //! | 19000 | topic name | [`Origin`] |
-//! | 19001 | topic id, partition | [`State`], in varints, each range relative to the one before. The overtaken count and the redrives follow if they are not 0 |
+//! | 19001 | topic id, partition | [`State`], in varints, each range relative to the one before. The overtaken count and the redrives follow if they are not 0, then the records of an unfinished redrive |
 //!
 //! The target assignment is not stored: a new coordinator derives it from the members' assignments.
 
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use jangbu_base::protocol::proto::share::{Range, State};
+use jangbu_base::protocol::proto::share::{Range, Requeued, State};
 use jangbu_wire::varint::put_zigzag;
 use uuid::Uuid;
 
@@ -83,7 +83,7 @@ impl Origin {
 
 /// The delivery state of a partition.
 #[derive(Debug, Clone, PartialEq)]
-pub struct StateValue(pub(super) Arc<State>);
+pub struct StateValue(pub(in crate::groups) Arc<State>);
 
 // It holds only integers.
 impl Eq for StateValue {}
@@ -237,12 +237,17 @@ fn put_state(to: &mut BytesMut, state: &State) {
         put_zigzag(to, range.archiving.unwrap_or(-1).into());
         (offset, time_ms) = (range.last, range.not_before_ms);
     }
-    let is_redriven = state.unfinished.iter().any(|range| range.redrives > 0);
+    let is_redriven =
+        !state.requeued.is_empty() || state.unfinished.iter().any(|range| range.redrives > 0);
     if is_redriven || state.overtaken > 0 {
         put_zigzag(to, state.overtaken.cast_signed());
     }
     for range in state.unfinished.iter().filter(|_| is_redriven) {
         put_varint(to, range.redrives.into());
+    }
+    for record in &state.requeued {
+        put_zigzag(to, record.offset);
+        put_varint(to, record.redrives.into());
     }
 }
 
@@ -268,6 +273,9 @@ fn state(from: &mut Reader<'_>) -> Option<StateValue> {
     }
     let overtaken = from.zigzag().unwrap_or(0).cast_unsigned();
     unfinished.iter_mut().for_each(|range| range.redrives = from.varint().unwrap_or(0));
+    let requeued =
+        std::iter::from_fn(|| Some(Requeued { offset: from.zigzag()?, redrives: from.varint()? }))
+            .collect();
     Some(StateValue(Arc::new(State {
         next,
         unfinished,
@@ -276,6 +284,7 @@ fn state(from: &mut Reader<'_>) -> Option<StateValue> {
         sequence,
         written_epoch,
         overtaken,
+        requeued,
     })))
 }
 

@@ -30,8 +30,17 @@ impl Window {
         let unfinished = spans.iter().map(|span| length(&span.offsets)).sum();
         // A new or reset state is written once, so that it has an epoch by which lost records can be told.
         let version = u64::from(next != state.next || state.written_epoch == 0);
-        let overtaken = state.overtaken;
-        Self { rules, spans, next, unfinished, overtaken, version, stats: Stats::default() }
+        let (overtaken, requeued) = (state.overtaken, state.requeued.clone());
+        Self {
+            rules,
+            spans,
+            next,
+            unfinished,
+            overtaken,
+            requeued,
+            version,
+            stats: Stats::default(),
+        }
     }
 
     /// Without the fields that fence writes.
@@ -44,7 +53,13 @@ impl Window {
             }
             is_continued
         });
-        State { next: self.next, unfinished, overtaken: self.overtaken, ..State::default() }
+        State {
+            next: self.next,
+            unfinished,
+            overtaken: self.overtaken,
+            requeued: self.requeued.clone(),
+            ..State::default()
+        }
     }
 
     /// The records that wait to become dead letters.
