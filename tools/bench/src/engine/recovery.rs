@@ -1,6 +1,6 @@
 //! The workload `recovery`: a second process appends until it is killed, and this one opens its store from a cold page cache.
 //!
-//! The writer prints how many appends a reader can see, one number a line. The power cut tests run it too.
+//! The writer prints how many appends a reader can see without a gap, one number a line. The power cut tests run it too.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -37,7 +37,7 @@ pub(super) fn run(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Vec<Pass>> {
     evict(dir, true)?;
     let began = Instant::now();
     let bench = Bench::open(plan, dir, LogOptions::new())?;
-    let (start_ms, count) = (began.elapsed().as_secs_f64() * 1e3, bench.count());
+    let (start_ms, count) = (began.elapsed().as_secs_f64() * 1e3, bench.first_missing());
     let mut meter = Meter::start()?;
     let verified = progress::during("verifying", || bench.scan(count, &mut meter, || true))?;
     let lost = acknowledged.saturating_sub(verified);
@@ -98,13 +98,16 @@ fn command(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Command> {
 /// Verifies what the store in `dir` holds, and appends to it until the process is killed or its output is closed.
 pub(super) fn write_until_killed(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<()> {
     let bench = Bench::open(plan, dir, LogOptions::new())?;
-    output::line(&bench.scan(bench.count(), &mut Meter::start()?, || true)?.to_string())?;
+    let kept = bench.first_missing();
+    bench.level()?;
+    bench.scan(bench.count(), &mut Meter::start()?, || true)?;
+    output::line(&kept.to_string())?;
     let (pace, mut meter) = (plan.pace(Limit { appends: None, time: None }), Meter::start()?);
     let write =
         || output::quietly(|| bench.write(pace, &mut meter, |number, _| bench.send(number)));
     let report = |goes_on: &dyn Fn() -> bool| {
         while goes_on() {
-            if output::line(&bench.count().to_string()).is_err() {
+            if output::line(&bench.first_missing().to_string()).is_err() {
                 return Ok(bench.store.close()?);
             }
             std::thread::sleep(REPORT_INTERVAL);

@@ -94,6 +94,24 @@ impl<'a> Bench<'a> {
         self.logs.iter().map(Log::end).sum::<u64>() / self.plan.records
     }
 
+    /// The number of the first append that is not synced. Later ones to other logs may be: logs are synced in no particular order.
+    pub(super) fn first_missing(&self) -> u64 {
+        self.next_numbers().min().unwrap_or(0)
+    }
+
+    /// For each log, the number of its next append.
+    fn next_numbers(&self) -> impl Iterator<Item = u64> {
+        (0..).zip(&self.logs).map(|(at, log)| log.end() / self.plan.records * self.plan.logs + at)
+    }
+
+    /// Repeats the appends that a crash has taken from some logs while later ones survived in others.
+    pub(super) fn level(&self) -> anyhow::Result<()> {
+        while self.first_missing() < self.count() {
+            self.send(self.first_missing()).wait()?;
+        }
+        Ok(())
+    }
+
     /// The log that gets the append with this number, and the offset of its first record.
     pub(super) fn place(&self, number: u64) -> (usize, u64) {
         let log =
