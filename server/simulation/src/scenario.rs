@@ -30,6 +30,9 @@ pub(crate) fn has_backup(seed: u64) -> bool {
 /// The first seed with a streams group, and with renewals, resets and backups of share groups.
 pub(crate) const STREAMS_FROM: u64 = 7000;
 
+/// Lower seeds have neither automatic balancing nor copies of the cluster.
+pub(crate) const COPIES_FROM: u64 = 8000;
+
 /// What an operator does to the cluster, beside the random faults. Each has a module in `workload/incidents`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Incident {
@@ -45,6 +48,10 @@ pub(crate) enum Incident {
     JointLoss,
     /// Mistakes with a backup. It replaces all other workloads and faults.
     Careless,
+    /// As do these.
+    Balancing,
+    Staging,
+    Rehearsal,
 }
 
 impl Incident {
@@ -62,8 +69,19 @@ impl Incident {
             17 => Self::PausedLeader,
             19 => Self::JointLoss,
             27 | 30 if seed >= CARELESS_FROM => Self::Careless,
+            29 if seed >= COPIES_FROM => match seed % 128 {
+                29 => Self::Balancing,
+                61 => Self::Staging,
+                93 => Self::Rehearsal,
+                _ => return None,
+            },
             _ => return None,
         })
+    }
+
+    /// Whether it brings its own workload and faults.
+    pub(crate) fn is_alone(self) -> bool {
+        matches!(self, Self::Careless | Self::Balancing | Self::Staging | Self::Rehearsal)
     }
 }
 

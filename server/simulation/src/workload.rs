@@ -75,8 +75,8 @@ pub(crate) async fn run(context: Context) -> Result<Summary, Failure> {
 }
 
 async fn phases(run: &Rc<Run>) -> Checked {
-    if Incident::of(run.context.seed) == Some(Incident::Careless) {
-        return incidents::careless::run(run).await;
+    if let Some(incident) = Incident::of(run.context.seed).filter(|incident| incident.is_alone()) {
+        return incidents::run_alone(run, incident).await;
     }
     let has_backup = scenario::has_backup(run.context.seed);
     let mut drawn: Vec<_> =

@@ -21,7 +21,7 @@ pub(crate) use self::machine::{
     Power, applied_entries, has_process, has_unsynced, queued_bytes, replicas,
 };
 use self::nemesis::Nemesis;
-pub(crate) use self::operations::{EXTRA_HOST, Operation};
+pub(crate) use self::operations::{EXTRA_HOST, Operation, copy_host};
 use self::runtime::Runtime;
 use crate::context::{Context, Failure, Phase, Restore, Signal, Summary};
 use crate::network::{self, CLIENTS, Network};

@@ -111,3 +111,20 @@ fn careless_seeds_pass_and_fail_without_the_fence_or_the_findings() {
         assert_eq!(code, Some(0), "{runs:?}");
     }
 }
+
+#[test]
+fn copy_and_balance_seeds_find_their_injected_bugs() {
+    for (mutation, first, checks) in [
+        ("hasty-balancer", 8093, &["safety/balance"][..]),
+        ("dial-former-addresses", 8125, &["safety/copy", "liveness/copy", "node/"]),
+        ("ignore-outdated", 8157, &["node/"]),
+    ] {
+        let is_caught = (first..).step_by(128).take(30).any(|seed: u64| {
+            let (_, runs) = simulate_mutant(mutation, &[&seed.to_string()]);
+            runs[0]["failure"]
+                .as_str()
+                .is_some_and(|text| checks.iter().any(|check| text.starts_with(check)))
+        });
+        assert!(is_caught, "no seed finds {mutation}");
+    }
+}

@@ -2,8 +2,10 @@
 //!
 //! An incident that needs a quiet cluster to be judged runs during the setup. The others run beside the random faults.
 
-pub(super) mod careless;
+mod balancing;
+mod careless;
 mod clone;
+mod copies;
 mod fork;
 mod joint_loss;
 mod lost_disks;
@@ -33,6 +35,16 @@ use crate::world::{self, Fault, Operation, Power};
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// For what an incident waits for in a cluster without faults.
 const DEADLINE: Duration = Duration::from_secs(40);
+
+/// Runs an incident that replaces all workloads.
+pub(super) async fn run_alone(run: &Rc<Run>, incident: Incident) -> Checked {
+    match incident {
+        Incident::Balancing => Box::pin(balancing::run(run)).await,
+        Incident::Staging => in_time(run, copies::staging(run)).await,
+        Incident::Rehearsal => in_time(run, copies::rehearsal(run)).await,
+        _ => careless::run(run).await,
+    }
+}
 
 /// Runs the incidents that other workloads cannot be judged beside.
 pub(super) async fn before_setup(run: &Rc<Run>, incident: Incident) -> Checked {
@@ -164,8 +176,15 @@ async fn write(actor: &mut Actor, partition: &Partition) -> (i64, Value) {
 
 /// The acknowledged records that are not served.
 async fn missing(run: &Rc<Run>, partition: &Partition, acknowledged: &[Value]) -> Vec<Value> {
-    let (mut actor, mut served) = (writer(run, partition), BTreeMap::new());
-    let (end, _) = write(&mut actor, partition).await;
+    missing_from(&mut writer(run, partition), partition, acknowledged).await
+}
+
+async fn missing_from(
+    actor: &mut Actor,
+    partition: &Partition,
+    acknowledged: &[Value],
+) -> Vec<Value> {
+    let ((end, _), mut served) = (write(actor, partition).await, BTreeMap::new());
     while served.last_key_value().is_none_or(|(last, _)| *last < end) {
         let position = served.last_key_value().map_or(0, |(last, _)| last + 1);
         let fetched = actor.client.fetch(partition, position, Isolation::Uncommitted).await;

@@ -157,7 +157,7 @@ async fn until_applied_everywhere(run: &Run) {
     tokio::time::sleep(2 * run.context.round_trip + std::time::Duration::from_millis(100)).await;
 }
 
-pub(super) async fn configure_brokers(run: &Rc<Run>, configs: &[(&str, usize)]) {
+pub(super) async fn configure_brokers(run: &Rc<Run>, configs: &[(&str, impl ToString)]) {
     configure(run, BROKER, "", configs).await;
 }
 

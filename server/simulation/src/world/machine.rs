@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use jangbu_engine::{PartitionId, Stepper};
+use jangbu_server::recover::Recovery;
 use jangbu_server::simulation::{self, ReplicaState};
 use jangbu_server::{Node, Settings, restore};
 use tokio::sync::oneshot;
@@ -119,6 +120,8 @@ pub(super) struct Machine {
     pub disk: Disk,
     pub exit: Exit,
     pub settings: Settings,
+    /// Whether `jangbu cluster recover` precedes the next start.
+    pub recovers: bool,
     /// Each process runs it before the node.
     restore: Option<Restore>,
     condition: Condition,
@@ -134,6 +137,7 @@ impl Machine {
             exit: Exit::Forbidden,
             metadata: None,
             settings,
+            recovers: false,
             restore,
             condition: Condition::default(),
             process: None,
@@ -213,7 +217,14 @@ impl Machine {
         let (stop, stopped) = oneshot::channel();
         let _entered = Entered::new(&host, self.condition.skew_ms);
         let (id, settings, pending) = (self.id, self.settings.clone(), self.restore.clone());
+        let recovers = std::mem::take(&mut self.recovers);
         let runtime = Runtime::start(Box::pin(async move {
+            if recovers {
+                let recovered = Recovery::plan(&settings.node.data, &[])
+                    .and_then(|plan| plan.map(Recovery::apply).transpose());
+                recovered
+                    .map_err(|error| Failure::new("node/recover", format!("node {id}: {error}")))?;
+            }
             if let Some(wanted) = pending {
                 let failed = |error| Failure::new("restore/failed", format!("node {id}: {error}"));
                 run_restore(&wanted, &settings).await.map_err(failed)?;

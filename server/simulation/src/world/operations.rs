@@ -8,6 +8,11 @@ use crate::context::Phase;
 /// The host of a clone, or of a node that joins. Random faults spare it.
 pub(crate) const EXTRA_HOST: i32 = 9;
 
+/// The host of a staging copy of a node.
+pub(crate) fn copy_host(node: i32) -> i32 {
+    10 + node
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Operation {
     /// Begins faults. Ignored once the core is chosen.
@@ -30,6 +35,15 @@ pub(crate) enum Operation {
     /// Starts the only node's snapshot on [`EXTRA_HOST`], with the same settings.
     StartCopy,
     EndCopy,
+    /// Starts the node's snapshot on its [`copy_host`], after `jangbu cluster recover` if it `is_recovered`. One with the
+    /// original's `--cluster` list may exit.
+    Stage {
+        node: i32,
+        is_recovered: bool,
+        has_own_list: bool,
+    },
+    /// The node's running copy is killed, and recovered as the only survivor.
+    RecoverCopy(i32),
     /// The node next starts with this backup window, or without an object store.
     SetRetention(i32, Option<u64>),
 }
@@ -80,6 +94,24 @@ impl World {
                 self.machines.push(Machine::new(EXTRA_HOST, settings, None));
             }
             Operation::EndCopy => self.machines.pop().expect("there is a copy").destroy(),
+            Operation::Stage { node, is_recovered, has_own_list } => {
+                let (snapshot, host) =
+                    (disk::directory(node).with_extension("snapshot"), copy_host(node));
+                disk::copy(&snapshot, &disk::directory(host)).expect("it is writable");
+                let mut copy = Machine::new(
+                    host,
+                    self.nemesis.plan.copy_settings(node, host, has_own_list),
+                    None,
+                );
+                (copy.recovers, copy.exit) =
+                    (is_recovered, if has_own_list { Exit::Forbidden } else { Exit::Allowed });
+                self.machines.push(copy);
+            }
+            Operation::RecoverCopy(node) => {
+                let copy = self.machine(copy_host(node));
+                copy.kill();
+                copy.recovers = true;
+            }
             Operation::SetRetention(node, retention_ms) => {
                 let url = retention_ms.map(|_| self.store.url_for(node));
                 let store = &mut self.machine(node).settings.object_store;

@@ -124,7 +124,8 @@ impl Plan {
         self.racks.clear();
         self.round_trip_ms = self.round_trip_ms.min(100);
         // Re-replication could give a partition a majority on the lost disks.
-        self.has_short_timeouts &= self.incident != Some(Incident::LostDisks);
+        self.has_short_timeouts &=
+            !matches!(self.incident, Some(Incident::LostDisks | Incident::Balancing));
         self.schedule = Schedule::Storm { interval_ms: pick(random, &[2000, 5000, 10_000]) };
         self.kinds.extend(random.random_bool(0.4).then_some(Kind::ThinLinks));
         self.faults_ms = match self.incident {
@@ -196,6 +197,18 @@ impl Plan {
         (settings.node.node, settings.node.cluster) = (None, None);
         settings.node.join = Some(address(contact, 9093).to_string());
         settings.node.peer_listen = Some(address(host, 9093));
+        settings
+    }
+
+    /// The settings of a copy of node `id` on `host`. Its list has the hosts of the other copies, or else those of the original.
+    pub(super) fn copy_settings(&self, id: i32, host: i32, has_own_list: bool) -> Settings {
+        let mut settings = self.settings(host, None);
+        (settings.node.node, settings.node.peer_listen) = (Some(id), Some(address(host, 9093)));
+        if has_own_list {
+            let member = |other: i32| format!("{other}@{}", address(host - id + other, 9093));
+            settings.node.cluster =
+                Some(self.ids().into_iter().map(member).collect::<Vec<_>>().join(","));
+        }
         settings
     }
 

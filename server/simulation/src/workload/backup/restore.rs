@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use jangbu_remote::catalog::{Catalog, Key};
-use jangbu_remote::points::PointId;
+use jangbu_remote::findings;
+use jangbu_remote::points::{self, PointId};
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_remote::verify::{Progress, verify};
 use kafka_protocol::messages::MetadataRequest;
@@ -70,10 +71,23 @@ async fn check(
     let report = verify(&source, &[point], &Progress::default()).await.map_err(unreadable)?;
     ensure!(report.problems.is_empty(), "restore/objects", "{:?}", report.problems);
     let catalog = Catalog::load_at(&source, point.manifest).await.map_err(unreadable)?;
-    start(successor, point, objects).await;
+    let is_complete = points::load(&source, point).await.map_err(unreadable)?.lacking.is_empty();
+    let marks = catalog.head().findings.clone().unwrap_or_default().incomplete;
+    ensure!(
+        is_complete != findings::is_marked(&marks, point.manifest),
+        "backup/status",
+        "its manifest has the wrong mark"
+    );
+    start(successor, point, objects, !is_complete).await;
 
     let mut actor = Actor::new(successor, "liveness/restore", "reader".to_owned(), []);
     let mut image = Image::read(&mut actor, &catalog).await?;
+    if !is_complete {
+        let is_promised = history.promises.borrow().contains_key(&point.time_ms);
+        ensure!(!is_promised, "backup/status", "backup now has accepted an incomplete point");
+        run.count("incomplete points");
+        return image.check_logs(run, history);
+    }
     if run.context.seed >= STREAMS_FROM {
         let start = queue::start_offset(&mut actor.client).await;
         let end = history.queue_sent.get().min(image.log(&first(EVENTS)).end);
@@ -98,7 +112,7 @@ async fn check(
 }
 
 /// Restores the point and starts the nodes, with the same store. Then removes the original's objects.
-async fn start(run: &Run, point: PointId, objects: &Memory) {
+async fn start(run: &Run, point: PointId, objects: &Memory, allows_gaps: bool) {
     let (cluster_id, originals) = (store::cluster_id(objects), objects.names());
     let prefix = format!("{cluster_id}/");
     objects.set_hook(move |op, path| {
@@ -113,7 +127,7 @@ async fn start(run: &Run, point: PointId, objects: &Memory) {
         cluster_id,
         point,
         nodes: nodes.len(),
-        allows_gaps: false,
+        allows_gaps,
         plan: Arc::default(),
     });
     run.pause(1..100).await;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use super::{check_kept, create, failure, impose, isolation, others, power, until_all_serve};
 use super::{write, writer};
 use crate::oracle::Checked;
+use crate::scenario::COPIES_FROM;
 use crate::workload::run::Run;
 use crate::world::{Operation, Power};
 
@@ -27,8 +28,10 @@ pub(super) async fn run(run: &Rc<Run>) -> Checked {
             records.push(write(&mut actor, partition).await.1);
         }
     }
-    // The intact node learns and stores that the last record is committed.
-    run.pause(800..2000).await;
+    // Otherwise the intact node has not stored that the last records are committed.
+    if run.context.seed < COPIES_FROM || run.chance(50) {
+        run.pause(800..2000).await;
+    }
     let gone = match run.draw(0..3) {
         0 => isolation(run, intact),
         1 => power(&[intact], Power::Paused),
