@@ -67,6 +67,7 @@ def faults() -> list[Step]:
         part("slow disks and relaxed power cuts in a cluster", f"{CLUSTER} disk_faults"),
         part("link faults and a lost rack", f"{CLUSTER} link_faults"),
         part("300 trials of damage to one node", f"{CLUSTER} damage --trials 300"),
+        part("growth to six brokers", f'{CLIENTS}/scale_out.py "$JANGBU"'),
         part("lost records and readiness", f"{CLUSTER} lost_records"),
         part("bank transfers", again(f"{CLUSTER} bank --minutes 5"), 8),
         part("bank transfers with injected bugs", mutations, build=BUILD),

@@ -27,6 +27,9 @@ class Bucket(ThreadingHTTPServer):
         # Replaces the response to a request, unless it returns None.
         self.fault: Callable[[Request], Response | None] = lambda _: None
         self.extra_headers: dict[str, str] = {}
+        # Every response is cut off after so many bytes of its body.
+        self.body_bytes_max: int | None = None
+        self.sent_bytes = 0
 
     def handle_error(self, *_: object) -> None:
         """Clients abandon stalled requests."""
@@ -48,7 +51,11 @@ class Request(BaseHTTPRequestHandler):
         for name, value in {"Content-Length": str(len(body)), **self.sent}.items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body)
+        sent = body[: self.server.body_bytes_max]
+        self.wfile.write(sent)
+        self.close_connection |= len(sent) < len(body)
+        with self.server.lock:
+            self.server.sent_bytes += len(sent)
 
     do_GET = do_PUT = do_POST = do_DELETE = serve
 

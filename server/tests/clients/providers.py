@@ -228,6 +228,41 @@ def commands_wait_for_throttling_stalls_and_empty_pages(home: Path, store: Bucke
         assert site.ask("consume", "tiered", "--from-beginning") == f"{RECORDS}last\n"
 
 
+def downloads_resume_where_they_were_cut_off(home: Path, store: Bucket) -> None:
+    site = Site(home, "s3", store.endpoint, credentials("id"))
+    records = "".join(f"{base64.b64encode(os.urandom(30_000)).decode()}\n" for _ in range(100))
+    with site.node("data", "--backup-interval", "1h"):
+        site.ask("topic", "create", "large")
+        site.ask("produce", "large", text=records)
+        site.ask("backup", "now")
+    store.body_bytes_max, store.sent_bytes = 100_000, 0
+    site.offline("restore", "--data", "restored", "--object-store", site.url)
+    assert store.sent_bytes < 1.1 * sum(map(len, store.objects.values()))
+    with site.node("restored"):
+        assert site.ask("consume", "large", "--from-beginning") == records
+
+
+def one_unreadable_object_is_damage_but_a_refused_key_is_not(home: Path, store: Bucket) -> None:
+    site = Site(home, "s3", store.endpoint, credentials("id"))
+    with site.node("data"):
+        site.fill()
+        site.ask("topic", "create", "plain")
+        segment = next(key for key in list(store.objects) if key.endswith(".segment"))
+
+        def verify(code: str, keys: str) -> str:
+            site.ask("produce", "plain", text="record\n")
+            site.ask("backup", "now")
+            store.fault = lambda it: error(403, code) if it.command == "GET" and keys in it.key else None
+            found = site.run("backup", "verify", "--brokers", site.brokers, may_fail=True)
+            store.fault = lambda _: None
+            wait_until(lambda: "no damage" in site.ask("backup", "verify") and site.status()["healthy"], "health", 60)
+            return found
+
+        assert "archive storage class" in verify("InvalidObjectState", segment)
+        assert "only this object is refused" in verify("AccessDenied", segment)
+        assert "damaged" not in verify("AccessDenied", "/data/")
+
+
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     for test in (
@@ -238,6 +273,8 @@ def main() -> None:
         keys_change_without_a_restart,
         a_gateways_404_is_no_lost_object,
         commands_wait_for_throttling_stalls_and_empty_pages,
+        downloads_resume_where_they_were_cut_off,
+        one_unreadable_object_is_damage_but_a_refused_key_is_not,
     ):
         with tempfile.TemporaryDirectory(prefix="jangbu-providers-") as home, bucket.running() as store:
             log = Path(home, "log")

@@ -66,7 +66,7 @@ async fn the_controller_and_then_all_nodes_move() {
     let flagged = |node: usize| Config {
         peer_listen: Some(swapped[node - 1]),
         peer_advertise: Some(swapped[node - 1].to_string()),
-        ..listed(node, first)
+        ..listed(node, all_new)
     };
     let nodes = start_together([1, 2, 3].map(flagged)).await;
     registered(&nodes[0], swapped).await;

@@ -1,6 +1,7 @@
 //! Backup rounds of three nodes over an in-memory store: what a point holds, and why there is none.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use jangbu_base::protocol::proto::metadata::State;
@@ -8,6 +9,7 @@ use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::points;
 use jangbu_remote::proto::Point;
 use jangbu_remote::testing::{Fault, Memory, Op};
+use jangbu_server::restore::{Request, Restore};
 use jangbu_server::{Node, Settings};
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use prost::Message;
@@ -23,14 +25,19 @@ const EXISTS: i16 = 36;
 
 /// After the first point, rounds run only on request.
 async fn start(plan: &Plan, stores: [Option<&Memory>; 3]) -> Vec<Node> {
-    let starting = (1..).zip(stores).map(|(node, store)| {
-        let mut settings = Settings::default();
-        settings.node = plan.config(node);
-        settings.object_store.object_store = store.map(Memory::register);
-        settings.object_store.backup_interval_ms = 3_600_000;
-        tokio::spawn(Node::start_with_settings(settings, std::future::pending()))
-    });
-    join_all(starting).await.into_iter().map(|node| node.unwrap().unwrap().unwrap()).collect()
+    join_all((1..).zip(stores).map(|(node, store)| launch(plan, node, store))).await
+}
+
+async fn launch(plan: &Plan, node: usize, store: Option<&Memory>) -> Node {
+    let mut settings = Settings::default();
+    settings.node = plan.config(node);
+    settings.object_store.object_store = store.map(Memory::register);
+    settings.object_store.backup_interval_ms = 3_600_000;
+    tokio::spawn(Node::start_with_settings(settings, std::future::pending()))
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap()
 }
 
 async fn try_back_up(node: &Node) -> Result<i64, String> {
@@ -224,16 +231,42 @@ async fn a_collector_error_is_shown_but_is_no_failed_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offline_partition_is_named() {
+async fn points_go_on_without_an_offline_partition_and_say_so() {
     let (plan, memory) = (Plan::new(), Memory::new());
     let mut nodes = start(&plan, [Some(&memory); 3]).await;
-    back_up(&nodes[0]).await;
     create_with_record(&nodes, "lone", 1).await;
+    create_with_record(&nodes, "safe", 3).await;
+    let complete_ms = back_up(&nodes[0]).await;
+    produce(&nodes, "lone", "second").await;
     let holder = leader(&nodes[0], "lone", 0, &[1, 2, 3]).await;
     nodes.remove(usize::try_from(holder - 1).unwrap()).shutdown().await;
-    tokio::select! {
-        time_ms = back_up(&nodes[0]) => panic!("the point at {time_ms} lacks a partition"),
-        () = reports(&nodes[1], "partition lone-0: it has no leader") => {}
-    }
+    produce(&nodes, "safe", "second").await;
+    let lacking = "any offsets from 1 on of lone-0";
+    until("an incomplete point", async || {
+        try_back_up(&nodes[0]).await.unwrap_err().contains(lacking).then_some(())
+    })
+    .await;
+    reports(&nodes[1], lacking).await;
+    assert_eq!(status(&nodes[1]).await["newest_point_ms"], complete_ms);
+    assert_eq!(end_at(&memory, i64::MAX, "safe").await, Some(2));
+
+    let config = jangbu_client::Config::for_brokers(&nodes[0].kafka_addr().to_string());
+    let admin = jangbu_client::Client::connect(config).await.unwrap();
+    let points = admin.restore_points().await.unwrap();
+    assert!(points.iter().all(|it| (it.is_complete, it.is_restorable)
+        == (it.time_ms <= complete_ms, it.time_ms <= complete_ms)));
+    let restore_topic =
+        async |name| admin.restore_topic(name, "copy", None, Duration::ZERO, |_| ()).await;
+    let refusal = restore_topic("lone").await.unwrap_err().to_string();
+    assert!(refusal.contains(lacking) && refusal.contains("last complete point"), "{refusal}");
+    let dir = tempfile::tempdir().unwrap();
+    let request = Request::new(crate::harness::config(dir.path()), crate::restore::store(&memory));
+    assert!(Restore::prepare(request.clone()).await.unwrap_err().to_string().contains(lacking));
+    assert_eq!(Restore::prepare_with_gaps(request, &|_, _| {}).await.unwrap().gaps(), [lacking]);
+
+    nodes.push(launch(&plan, usize::try_from(holder).unwrap(), Some(&memory)).await);
+    let time_ms = back_up(&nodes[0]).await;
+    assert_eq!(end_at(&memory, time_ms, "lone").await, Some(2));
+    assert!(admin.restore_points().await.unwrap().last().unwrap().is_complete);
     stop_all(nodes).await;
 }

@@ -552,3 +552,31 @@ async fn replicas_with_different_damaged_compacted_batches_repair_each_other() {
     stop_all(nodes).await;
     assert_eq!([1, 2, 3].map(|node| super::scrub::epoch(plan.dir(node), 1)), [0; 3]);
 }
+
+#[test]
+fn compaction_goes_on_after_a_start_with_a_clock_a_year_ahead() {
+    use jangbu_engine::clock;
+    crate::own_process::in_own_process(async || {
+        let dir = tempfile::tempdir().unwrap();
+        // Only the maximum lag makes it due.
+        let configs = [
+            ("min.compaction.lag.ms", "500"),
+            ("max.compaction.lag.ms", "1000"),
+            ("min.cleanable.dirty.ratio", "1"),
+            ("delete.retention.ms", "500"),
+        ];
+        clock::step(365 * 86_400_000);
+        let (node, mut client) = started_with(dir.path(), compacted("t", &[1], &configs)).await;
+        put(&mut client, "t", "deleted", Some("secret"), clock::now_ms()).await;
+        node.shutdown().await;
+
+        clock::step(-365 * 86_400_000);
+        let node = started(start_node(config(dir.path()))).await;
+        has_offsets(&node, &[0]).await;
+        let mut client = Client::connect(&node).await;
+        put(&mut client, "t", "deleted", None, clock::now_ms()).await;
+        put(&mut client, "t", "kept", Some("v"), clock::now_ms()).await;
+        has_offsets(&node, &[2]).await;
+        node.shutdown().await;
+    });
+}

@@ -295,3 +295,35 @@ async fn below_the_reserve_records_and_topics_are_refused_and_reads_go_on() {
     assert_eq!(delete_records(&mut client, "t", 2).await, (0, 2));
     node.shutdown().await;
 }
+
+#[test]
+fn records_of_a_clock_that_was_a_year_ahead_do_not_hold_up_retention() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    in_own_process(async || {
+        let dir = tempdir().unwrap();
+        for (step_days, is_corrected) in [(365, false), (-365, true)] {
+            clock::step(step_days * 86_400_000);
+            let node = Node::start(eager(dir.path())).await.unwrap();
+            let mut client = Client::connect(&node).await;
+            if !is_corrected {
+                create_with(&mut client, "t", &[("retention.ms", "86400000")]).await;
+            }
+            let batch = timed_batch(&[(clock::now_ms(), "v")], NO_SEQUENCE, Compression::None);
+            until("a leader", async || {
+                (client.produce("t", 0, batch.clone()).await.error_code == 0).then_some(())
+            })
+            .await;
+            if is_corrected {
+                assert_eq!(earliest(&mut client, "t").await, 0);
+                let began = clock::monotonic();
+                until("retention", async || {
+                    clock::advance(DAY / 2);
+                    (earliest(&mut client, "t").await == 2).then_some(())
+                })
+                .await;
+                assert!((DAY..300 * DAY).contains(&clock::monotonic().saturating_sub(began)));
+            }
+            node.shutdown().await;
+        }
+    });
+}

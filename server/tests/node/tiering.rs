@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use jangbu_engine::Offset;
 use jangbu_remote::testing::{Fault, Memory};
+use jangbu_server::restore::Request;
 use jangbu_server::{Config, Node, Settings};
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
@@ -218,23 +219,56 @@ async fn a_tiered_topic_responds_like_its_twin_across_deletions_and_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_lookups_and_retention_descend_into_pages() {
+async fn a_lost_page_is_rebuilt_by_a_restore_and_by_the_leader() {
     let (dir, memory, random) = (tempdir().unwrap(), Memory::new(), &mut Random(7));
     let nodes = start([config(dir.path())], Some(&memory.register())).await;
-    create_both(&nodes).await;
-    alter(&nodes, "t", "segment.ms=1").await;
+    fill_a_page(&nodes, &memory, random).await;
+    back_up(&nodes[0]).await;
+    stop_all(nodes).await;
+    memory
+        .names()
+        .iter()
+        .filter(|name| name.ends_with(".page"))
+        .for_each(|name| memory.remove(name));
+
+    let restored = tempdir().unwrap();
+    crate::restore::restore(&Request::new(config(restored.path()), crate::restore::store(&memory)))
+        .await
+        .unwrap();
+    let nodes = start([config(restored.path())], None).await;
+    assert_same_records(&nodes, 0, (READ_COMMITTED, 1 << 20)).await;
+    stop_all(nodes).await;
+
+    let nodes = start([config(dir.path())], Some(&memory.register())).await;
+    back_up(&nodes[0]).await;
+    assert_same_records(&nodes, 0, (READ_COMMITTED, 1 << 20)).await;
+    stop_all(nodes).await;
+}
+
+/// Returns the end of both topics, of which `t` is all remote.
+async fn fill_a_page(nodes: &[Node], memory: &Memory, random: &mut Random) -> i64 {
+    create_both(nodes).await;
+    alter(nodes, "t", "segment.ms=1").await;
     let count = |kind| memory.names().iter().filter(|name| name.ends_with(kind)).count();
     let value = noise(1, 1000);
-    // The largest timestamp, which is deleted below.
-    let mut end = produce(&nodes, &[(5000, &value)]).await;
+    // The largest timestamp.
+    let mut end = produce(nodes, &[(5000, &value)]).await;
     while count(".page") == 0 {
         assert!(end < 200, "no page was written");
         let segments = count(".segment");
-        end = produce(&nodes, &[(random.below(1000), &value)]).await;
+        end = produce(nodes, &[(random.below(1000), &value)]).await;
         until("a segment", async || (count(".segment") > segments).then_some(())).await;
     }
-    let end = produce(&nodes, &[(0, &value)]).await;
-    reaches(&nodes, EARLIEST_LOCAL, end).await;
+    let end = produce(nodes, &[(0, &value)]).await;
+    reaches(nodes, EARLIEST_LOCAL, end).await;
+    end
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_lookups_and_retention_descend_into_pages() {
+    let (dir, memory, random) = (tempdir().unwrap(), Memory::new(), &mut Random(7));
+    let nodes = start([config(dir.path())], Some(&memory.register())).await;
+    let end = fill_a_page(&nodes, &memory, random).await;
     for name in BOTH {
         assert_eq!(delete_records(&mut connect(&nodes, name).await, name, 3).await, (0, 3));
     }

@@ -7,7 +7,8 @@ use std::process::Output;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Cli, Cluster, jangbu, until};
+use crate::harness::{Cli, Cluster, Serve, jangbu, until};
+use crate::member::Member;
 
 fn start(count: usize, store: &TempDir) -> (Cluster, String) {
     let url = format!("file://{}", store.path().display());
@@ -182,4 +183,57 @@ fn without_an_object_store_every_command_names_the_flag() {
     for line in ["backup now", "backup list", "backup status", "backup verify", "topic restore t"] {
         assert_exit(&run(&cluster, line), 1, "--object-store");
     }
+}
+
+#[test]
+fn a_topic_restore_shows_and_sets_positions_and_outlasts_a_lowered_default() {
+    let store = TempDir::new().unwrap();
+    let (cluster, _) = start(1, &store);
+    back_up(&cluster, "one");
+    assert_exit(&run(&cluster, "group reset g --topic t --to-offset 1"), 0, "");
+    let point = back_up(&cluster, "two");
+    assert_exit(&run(&cluster, "group reset g --topic t --to-offset 2"), 0, "");
+    assert_exit(&run(&cluster, "config set broker every log.retention.bytes=1"), 0, "");
+    let restore = |rest: &str| run(&cluster, &format!("topic restore t --to {point} {rest}"));
+    let committed = |topic: &str| {
+        let group: Value =
+            serde_json::from_slice(&run(&cluster, "group describe g --json").stdout).unwrap();
+        let found = group["partitions"].as_array().unwrap().iter().find(|it| it["topic"] == topic);
+        found.and_then(|it| it["committed"].as_i64())
+    };
+    assert_exit(&restore("--as u"), 0, "group g was at partition:offset 0:1");
+    assert_eq!(committed("u"), None);
+    assert_exit(&restore("--as u --only-positions --group typo"), 1, "none of typo");
+    assert_exit(&restore("--only-positions"), 1, "was not restored");
+    let member = Member::join(&cluster.brokers(), "g", "t", &[0]);
+    assert_exit(&restore("--as u --only-positions"), 1, "it has members");
+    member.leave();
+    assert_exit(&restore("--as u --only-positions"), 0, "restored");
+    assert_exit(&restore("--as v --positions"), 0, "0:1; restored");
+    assert_eq!(["t", "u", "v"].map(committed), [Some(2), Some(1), Some(1)]);
+    assert_eq!(records(&cluster, "u"), "one\ntwo\n");
+}
+
+#[test]
+fn a_restored_cluster_keeps_the_window_but_not_the_store() {
+    let (store, other, home) =
+        (TempDir::new().unwrap(), TempDir::new().unwrap(), TempDir::new().unwrap());
+    let (cluster, url) = start(1, &store);
+    back_up(&cluster, "one");
+    assert_exit(&run(&cluster, "backup configure --retention 365d --keep-hourly 30d"), 0, "");
+    drop(cluster);
+    let data = home.path().join("data");
+    assert_exit(
+        &jangbu().args(["restore", "--from", &url, "--data"]).arg(&data).output().unwrap(),
+        0,
+        "",
+    );
+    let node = Serve::new()
+        .data(&data)
+        .flags(&["--object-store", &format!("file://{}", other.path().display())])
+        .start();
+    node.ok(&["backup", "now"]);
+    let status: Value = serde_json::from_str(&node.ok(&["backup", "status", "--json"])).unwrap();
+    assert_eq!(status["retention_ms"], 365 * 86_400_000_u64, "{status}");
+    assert!(status.to_string().contains(&(30 * 86_400_000_u64).to_string()), "{status}");
 }

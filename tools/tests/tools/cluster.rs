@@ -1,5 +1,6 @@
 //! Three processes that are one cluster, and what is left when some of them are killed: everything acknowledged.
 
+mod balance;
 mod health;
 mod share;
 

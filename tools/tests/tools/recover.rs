@@ -1,5 +1,6 @@
 //! Runs the procedures of "A majority is lost" in docs/guides/recovery.md on broker processes that are killed for good.
 
+mod copies;
 mod lost_disks;
 mod old_copies;
 mod site;

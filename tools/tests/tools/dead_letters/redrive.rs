@@ -172,3 +172,38 @@ fn a_forged_letter_is_not_sent() {
     assert_eq!((counts(&summary), &summary["unverified"]), ([1, 0, 0, 0], &json!(1)));
     assert_eq!(queue.ok("consume payments --from-beginning"), "forged\n");
 }
+
+#[test]
+fn a_run_that_ends_between_a_bare_letter_and_its_copy_sends_one_record() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    queue.add_group("bare", false);
+    queue.produce("jobs", 0, &[job("a")]);
+    queue.reject("bare", 1);
+    let mut copied = queue.read("dlq.jobs", 0, 1).remove(0);
+    (copied.key, copied.value) = (job("a").key, job("a").value);
+    queue.produce("dlq.jobs", 0, &[copied]);
+    assert_eq!(counts(&redrive(&queue, "bare --limit 1")), [1, 0, 0, 0]);
+    assert_eq!(counts(&redrive(&queue, "bare")), [0, 1, 0, 0]);
+}
+
+#[test]
+fn a_job_that_an_interrupted_run_has_requeued_is_not_requeued_again() {
+    let mut queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    queue.produce("jobs", 0, &[job("a"), job("b")]);
+    queue.reject("g", 2);
+    queue.read("dlq.jobs", 0, 2);
+    // What a run does before its commit.
+    let place = jangbu_client::TopicPartition::new("jobs", 0);
+    queue.runtime.block_on(queue.client.requeue_once("g", &place, &[(0, 1)])).unwrap();
+    queue.answer("g", "jobs", 1, Acknowledgement::Accept);
+    queue.cluster.terminate(0);
+    queue.cluster.restart(0);
+    let lag = || queue.runtime.block_on(queue.client.share_offsets("g")).unwrap()[&place].lag;
+    redrive(&queue, "g --only-group");
+    assert_eq!(lag(), Some(1));
+    queue.ok("group reset jangbu-redrive-g --topic dlq.jobs --to-earliest");
+    redrive(&queue, "g --only-group");
+    assert_eq!(lag(), Some(2), "a reset repeats both");
+}

@@ -134,7 +134,10 @@ fn records_of_a_second_history_are_kept_until_the_operator_appends_or_discards_t
     assert!((1..=3).any(|machine| site.log(machine).contains("discard_conflict")), "it is audited");
     site.kill(&[1]);
     site.serve(&[1]);
-    assert_eq!(site.json(&format!("cluster conflicts --append {t}")).unwrap()["records"], 20);
+    // As if an interrupted run had appended the first five, which had the offsets from 10 on.
+    site.produce("t", 15..20);
+    site.ok(&format!("group reset jangbu-conflict-{t} --topic t --to-offset 15"));
+    assert_eq!(site.json(&format!("cluster conflicts --append {t}")).unwrap()["records"], 15);
     site.assert_holds("t", 35);
     assert_eq!(conflicts(&site), [Value::Null; 0]);
 }

@@ -1,0 +1,69 @@
+//! `jangbu cluster add`, `drain` and `rebalance`, and automatic balancing, beside the 50 partitions of a group's offsets.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::harness::{Cli, Cluster, until, until_within};
+
+/// Three brokers with the topic `t` and a group, and a fourth without replicas.
+fn grown(home: &TempDir) -> Cluster {
+    let mut cluster =
+        Cluster::stopped(3, (1..=4).map(|id| home.path().join(id.to_string())).collect());
+    cluster.start_together(&[0, 1, 2]);
+    cluster.ok(&["cluster", "health", "--wait", "1m"]);
+    cluster.ok(&["topic", "create", "t", "--partitions", "12"]);
+    cluster.ok(&["group", "reset", "g", "--topic", "t", "--to-earliest"]);
+    cluster.restart(3);
+    until("four brokers", || {
+        (json(&cluster, "cluster status")["brokers"].as_array()?.len() == 4).then_some(())
+    });
+    cluster
+}
+
+fn json(cluster: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&cluster.ok(&line.split(' ').chain(["--json"]).collect::<Vec<_>>()))
+        .unwrap()
+}
+
+/// The replicas of `t` on each broker, and the partitions of which it is the preferred leader.
+fn shares(cluster: &Cluster) -> [(usize, usize); 4] {
+    let topic = json(cluster, "topic describe t");
+    let all = || {
+        topic["partitions"].as_array().unwrap().iter().map(|it| it["replicas"].as_array().unwrap())
+    };
+    [1, 2, 3, 4].map(|id| {
+        (all().filter(|it| it.contains(&id.into())).count(), all().filter(|it| it[0] == id).count())
+    })
+}
+
+#[test]
+fn an_added_broker_gets_its_share_of_each_topic_and_a_dry_run_changes_nothing() {
+    let home = TempDir::new().unwrap();
+    let cluster = grown(&home);
+    assert_eq!(json(&cluster, "cluster status")["balance"]["balanced"], false);
+    let plan = json(&cluster, "cluster add 4 --dry-run");
+    assert_eq!(plan["brokers"][3]["before"]["replicas"], 0);
+    assert_eq!(shares(&cluster)[3], (0, 0));
+    assert_eq!(
+        json(&cluster, "cluster add 4")["brokers"][3]["after"]["replicas"],
+        plan["brokers"][3]["after"]["replicas"]
+    );
+    until("an even topic", || (shares(&cluster) == [(9, 3); 4]).then_some(()));
+    until("an empty plan", || {
+        (json(&cluster, "cluster rebalance --dry-run")["moves"] == Value::Array(Vec::new()))
+            .then_some(())
+    });
+    assert_eq!(json(&cluster, "cluster status")["balance"]["balanced"], true);
+}
+
+#[test]
+fn the_controller_fills_a_new_broker_once_it_is_told_to() {
+    let home = TempDir::new().unwrap();
+    let cluster = grown(&home);
+    cluster.ok(&["config", "set", "broker", "every", "jangbu.auto.balance.enable=true"]);
+    until_within(Duration::from_secs(180), "an even topic", || {
+        (shares(&cluster) == [(9, 3); 4]).then_some(())
+    });
+}
