@@ -121,7 +121,7 @@ def measure(binary: str, home: Path, mebibytes: int) -> list[dict[str, Any]]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="example: scale_out.py target/release/jangbu")
     parser.add_argument("jangbu", help="the binary")
-    parser.add_argument("--mebibytes", type=int, default=2048, help="the records of all topics, before replication")
+    parser.add_argument("--mebibytes", type=int, default=1024, help="the records of all topics, before replication")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="jangbu-scale-out-") as home:
         steps = measure(os.path.abspath(arguments.jangbu), Path(home), arguments.mebibytes)
