@@ -86,6 +86,8 @@ pub(super) async fn run(run: &Rc<Run>) -> Checked {
     for (name, count) in TOPICS {
         partitions.extend(topics::create(run, topics::placed(run, name, count)).await);
     }
+    // These can move while another node is down. The others all have a replica on it.
+    topics::create(run, topics::placed(run, "single", 12).with_replication_factor(1)).await;
     let (placement, written) = (RefCell::new(Placement::default()), RefCell::new(BTreeMap::new()));
     tokio::select! {
         biased;
@@ -127,8 +129,9 @@ async fn operate(run: &Rc<Run>, placement: &RefCell<Placement>) -> Checked {
     let down = impose(run, failure(run, &others(run, &[])[..1]));
     topics::configure_brokers(run, &[("jangbu.auto.balance.enable", "true")]).await;
     sleep(REST).await;
+    let is_empty = world::replicas(EXTRA_HOST).iter().all(|it| it.partition.is_none());
     ensure!(
-        placement.borrow().changes == 0,
+        is_empty && placement.borrow().changes == 0,
         "safety/balance",
         "replicas have moved while a node was down"
     );
