@@ -88,6 +88,9 @@ impl link::Connector for Connector {
 
 impl Source {
     async fn registry(&self) -> Result<Option<&Registry>> {
+        if let Some(fault) = &self.access.registry_fault {
+            return Err(fault.clone());
+        }
         let (urls, security) = match &self.access.registry {
             Some((urls, security)) => (Some(urls.as_str()), security),
             None => (None, &self.access.security),

@@ -146,7 +146,7 @@ pub use record::{Header, Received, Record};
 pub use security::Sasl;
 pub use security::Security;
 #[cfg(feature = "tls")]
-pub use security::TlsConfig;
+pub use security::{HostNameCheck, TlsConfig};
 #[cfg(feature = "oauth")]
 pub use security::{OAuthClientAuthentication, OAuthConfig};
 #[cfg(feature = "share")]

@@ -138,6 +138,24 @@ impl Properties {
         self.entries.iter().find(|entry| entry.name == name).map(|entry| entry.value.as_str())
     }
 
+    /// The names and values, in the order in which they were set.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.entries.iter().map(|entry| (entry.name.as_str(), entry.value.as_str()))
+    }
+
+    /// The class and the options of `sasl.jaas.config`, if it is set. For the `jangbu` binary; not part of the stable API.
+    ///
+    /// # Errors
+    /// If the value is not a single login module.
+    #[doc(hidden)]
+    pub fn login_module(&self) -> Result<Option<(String, Self)>, PropertiesError> {
+        let text = self.get(jaas::NAME).filter(|text| !text.trim().is_empty());
+        match text.map(jaas::parse).transpose() {
+            Ok(module) => Ok(module.map(|it| (it.class, it.options.into_iter().collect()))),
+            Err(fault) => PropertiesError::check(vec![fault.of(jaas::NAME)]).map(|()| None),
+        }
+    }
+
     /// Removes a property and returns its value, for example one that the application handles itself.
     pub fn remove(&mut self, name: &str) -> Option<String> {
         let index = self.entries.iter().position(|entry| entry.name == name)?;

@@ -21,7 +21,7 @@ pub use oauth::{OAuthClientAuthentication, OAuthConfig};
 #[cfg(feature = "sasl")]
 pub use sasl::Sasl;
 #[cfg(feature = "tls")]
-pub use tls::TlsConfig;
+pub use tls::{HostNameCheck, TlsConfig};
 
 /// The TLS and SASL settings of a client. The default is neither, which Kafka calls `PLAINTEXT`. Clones are cheap.
 ///
@@ -46,7 +46,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// The same over TLS 1.2 or 1.3. A broker's certificate must be valid for the host name or IP address that is dialed.
+    /// The same over TLS 1.2 or 1.3. A broker's certificate must be trusted, and pass the [`HostNameCheck`].
     ///
     /// # Errors
     /// [`crate::Error::Invalid`] if a file cannot be read or decrypted, or the key does not match the certificate.

@@ -37,6 +37,8 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
     frame-ancestors 'none'";
 /// Keeps stored bytes from running as a page of this origin.
 const DATA_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbox";
+/// Lets a client check whose registry this is before it sends credentials.
+const CLUSTER_ID_HEADER: &str = "jangbu-cluster-id";
 
 /// Lets a request's panic close its connection instead of ending the process.
 pub(super) async fn contain_panic(request: Request, next: Next) -> Response {
@@ -71,6 +73,13 @@ pub(super) async fn guard(
         challenge(r#"Basic realm="jangbu", charset="UTF-8""#);
         if shared.status.security().config.oauth_jwks.is_some() {
             challenge(r#"Bearer realm="jangbu""#);
+        }
+    }
+    if response.status() == StatusCode::UNAUTHORIZED && rule == Rule::Subjects {
+        let broker = shared.status.broker();
+        let id = broker.and_then(|it| it.controller.image().cluster_id.parse().ok());
+        if let Some(id) = id {
+            response.headers_mut().insert(CLUSTER_ID_HEADER, id);
         }
     }
     protect(response.headers_mut(), rule);

@@ -96,7 +96,7 @@ pub struct ClusterImportArgs {
     /// HTTP addresses of jangbu nodes, for `jangbu top`
     #[arg(long, value_name = "HOST:PORT,...")]
     pub http: Option<String>,
-    /// Schema registry URLs, which get the same credentials as the brokers
+    /// Schema registry URLs [default: the file's schema.registry.url]
     #[arg(long, value_name = "URL")]
     pub registry: Option<String>,
 }

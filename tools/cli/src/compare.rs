@@ -25,7 +25,7 @@ pub struct CompareArgs {
     /// Kafka client.properties file with the TLS and SASL settings of the target
     #[arg(long, value_name = "FILE")]
     pub target_config: Option<PathBuf>,
-    /// URLs of the source's schema registry [default: that of the named cluster, otherwise the one that the brokers serve]
+    /// URLs of the source's schema registry [default: that of the named cluster or the file, otherwise the one that the brokers serve]
     #[arg(long, value_name = "URL")]
     pub source_registry: Option<String>,
     /// URLs of the target's schema registry [default: as for the source]

@@ -27,20 +27,20 @@ pub struct ClientSecurityArgs {
     /// Connect with TLS; implied by --tls-ca and --tls-cert [env: JANGBU_CLIENT_TLS=]
     #[arg(id = "client_tls", long = "tls", help_heading = HEADING)]
     pub tls: bool,
-    /// PEM or PKCS#12 file with the certificates to trust [env: JANGBU_CLIENT_TLS_CA=] [default: the system's]
+    /// PEM, PKCS#12 or JKS file with the certificates to trust [env: JANGBU_CLIENT_TLS_CA=] [default: the system's]
     #[arg(id = "client_tls_ca", long = "tls-ca", value_name = "FILE", help_heading = HEADING)]
     pub tls_ca: Option<PathBuf>,
-    /// File with the password of a PKCS#12 trust store [default: the value of JANGBU_CLIENT_TLS_CA_PASSWORD]
+    /// File with the password of a trust store [default: the value of JANGBU_CLIENT_TLS_CA_PASSWORD]
     #[arg(id = "client_tls_ca_password_file", long = "tls-ca-password-file", value_name = "FILE")]
     #[arg(help_heading = HEADING)]
     pub tls_ca_password_file: Option<PathBuf>,
-    /// PEM or PKCS#12 file with the client's certificate chain [env: JANGBU_CLIENT_TLS_CERT=]
+    /// PEM, PKCS#12 or JKS file with the client's certificate chain [env: JANGBU_CLIENT_TLS_CERT=]
     #[arg(id = "client_tls_cert", long = "tls-cert", value_name = "FILE", help_heading = HEADING)]
     pub tls_cert: Option<PathBuf>,
     /// File with the client's private key [env: JANGBU_CLIENT_TLS_KEY=] [default: the certificate's file]
     #[arg(id = "client_tls_key", long = "tls-key", value_name = "FILE", help_heading = HEADING)]
     pub tls_key: Option<PathBuf>,
-    /// File with the password of the key or PKCS#12 key store [default: the value of JANGBU_CLIENT_TLS_KEY_PASSWORD]
+    /// File with the password of the key or key store [default: the value of JANGBU_CLIENT_TLS_KEY_PASSWORD]
     #[arg(
         id = "client_tls_key_password_file",
         long = "tls-key-password-file",

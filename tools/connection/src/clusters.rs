@@ -6,14 +6,14 @@
 //! from a flag or a variable.
 
 pub mod import;
-mod jaas;
 pub mod link;
 mod properties;
+pub(crate) mod separate;
 mod settings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use jangbu_cli::{Brokers, LoadArgs, SaslMechanism};
@@ -23,7 +23,8 @@ use jangbu_terminal::secret::variable;
 use serde::Deserialize;
 
 use self::properties::Properties;
-use self::settings::{Settings, Source};
+use self::separate::Named;
+use self::settings::{Provider, Settings, Source};
 
 /// Where a node without arguments listens.
 const LOCAL: &str = "127.0.0.1:9092";
@@ -39,25 +40,46 @@ pub struct Cluster {
     /// The URLs of its schema registry, separated by commas.
     pub registry: Option<String>,
     settings: Settings,
+    /// For `registry`. Without them, it gets `settings`.
+    registry_settings: Option<Settings>,
 }
 
-/// An entry of the cluster file.
+/// An entry of the cluster file, or without its addresses, the settings for another server within one.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Profile {
-    brokers: String,
+    brokers: Option<String>,
     http: Option<String>,
     registry: Option<String>,
+    registry_security: Option<Box<Profile>>,
     tls: Option<bool>,
     tls_ca: Option<PathBuf>,
     tls_ca_password_file: Option<PathBuf>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_key_password_file: Option<PathBuf>,
+    tls_key_entry_password_file: Option<PathBuf>,
+    tls_verify_host_name: Option<bool>,
     user: Option<String>,
     password_file: Option<PathBuf>,
     sasl_mechanism: Option<String>,
     token_file: Option<PathBuf>,
+    oauth: Option<OAuth>,
+    #[serde(default)]
+    sasl_extensions: BTreeMap<String, String>,
+}
+
+/// The client credentials of an entry.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OAuth {
+    token_url: String,
+    client_id: String,
+    client_secret_file: PathBuf,
+    scope: Option<String>,
+    #[serde(default)]
+    url_encode: bool,
+    security: Option<Box<Profile>>,
 }
 
 /// The cluster file.
@@ -72,10 +94,34 @@ struct Clusters {
 
 impl Cluster {
     fn at(brokers: String) -> Self {
-        Self { brokers, http: Vec::new(), registry: None, settings: Settings::default() }
+        let settings = Settings::default();
+        Self { brokers, http: Vec::new(), registry: None, settings, registry_settings: None }
     }
 
-    /// The credentials for its brokers, HTTP addresses and registry. It may prompt for a password.
+    /// The same with the settings of a file, and with its registry if there is none yet.
+    fn with_file(self, file: Option<Properties>) -> Self {
+        let Some(file) = file else { return self };
+        let registry = self.registry.or_else(|| file.registry_of(&self.brokers));
+        let own = registry.as_ref().map(|urls| file.registry.settings_for(urls));
+        let registry_settings = match self.registry_settings {
+            Some(stored) if own.as_ref().is_none_or(|it| *it == Settings::default()) => {
+                Some(stored)
+            }
+            _ => own,
+        };
+        Self { registry, registry_settings, settings: file.settings, ..self }
+    }
+
+    /// The registry that it names. `place` ends a password prompt.
+    pub(crate) fn named_registry(&self, place: &str) -> anyhow::Result<Option<Named>> {
+        let named = self.registry.as_ref().map(|urls| match &self.registry_settings {
+            Some(own) => Named::beside(urls, own, &self.settings, place),
+            None => Ok(Named::with(urls, self.settings.security(place)?)),
+        });
+        named.transpose()
+    }
+
+    /// The credentials for its brokers, and the HTTP ports of its nodes. It may prompt for a password.
     ///
     /// # Errors
     /// If the settings are incomplete, or a file that they name is invalid.
@@ -86,14 +132,40 @@ impl Cluster {
 
 impl Profile {
     /// `dir` holds the cluster file.
-    fn cluster(self, dir: &Path) -> anyhow::Result<Cluster> {
-        let file = |path: Option<PathBuf>| {
-            let path = path?;
-            Some(Source::File(match (path.strip_prefix("~"), variable("HOME")) {
+    fn cluster(mut self, dir: &Path) -> anyhow::Result<Cluster> {
+        let (brokers, registry) =
+            (self.brokers.take().context("brokers is missing")?, self.registry.take());
+        let http = self.http.take().unwrap_or_default();
+        let http =
+            http.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect();
+        let registry_settings = self.registry_security.take().map(|it| it.settings(dir));
+        let registry_settings = registry_settings.transpose().context("in registry_security")?;
+        Ok(Cluster { brokers, http, registry, settings: self.settings(dir)?, registry_settings })
+    }
+
+    fn settings(self, dir: &Path) -> anyhow::Result<Settings> {
+        ensure!(
+            self.brokers.or(self.http).or(self.registry).is_none()
+                && self.registry_security.is_none(),
+            "only TLS and login keys are allowed here"
+        );
+        let located = |path: PathBuf| {
+            Source::File(match (path.strip_prefix("~"), variable("HOME")) {
                 (Ok(rest), Some(home)) => Path::new(&home).join(rest),
                 _ => dir.join(&path),
-            }))
+            })
         };
+        let file = |path: Option<PathBuf>| path.map(located);
+        let provider = self.oauth.map(|oauth| {
+            anyhow::Ok(Box::new(Provider {
+                url: oauth.token_url,
+                client_id: oauth.client_id,
+                client_secret: located(oauth.client_secret_file),
+                scope: oauth.scope,
+                is_encoded: oauth.url_encode,
+                tls: oauth.security.map(|it| it.settings(dir)).transpose()?.unwrap_or_default(),
+            }))
+        });
         let settings = Settings {
             tls: self.tls == Some(true),
             tls_ca: file(self.tls_ca),
@@ -101,10 +173,15 @@ impl Profile {
             tls_cert: file(self.tls_cert),
             tls_key: file(self.tls_key),
             tls_key_password: file(self.tls_key_password_file),
+            tls_key_entry_password: file(self.tls_key_entry_password_file),
+            skips_host_name: self.tls_verify_host_name == Some(false),
             user: self.user,
             password: file(self.password_file),
             mechanism: self.sasl_mechanism.as_deref().map(SaslMechanism::parse).transpose()?,
             token: file(self.token_file),
+            provider: provider.transpose()?,
+            extensions: self.sasl_extensions,
+            ..Settings::default()
         };
         ensure!(
             self.tls != Some(false) || !settings.uses_tls(),
@@ -114,9 +191,11 @@ impl Profile {
             settings.user.is_none() || settings.token.is_none(),
             "user and token_file cannot be used together"
         );
-        let http = self.http.iter().flat_map(|list| list.split(',')).map(str::trim);
-        let http = http.filter(|address| !address.is_empty()).map(str::to_owned).collect();
-        Ok(Cluster { brokers: self.brokers, http, registry: self.registry, settings })
+        ensure!(
+            settings.provider.is_none() || (settings.user.is_none() && settings.token.is_none()),
+            "oauth cannot be used together with user or token_file"
+        );
+        Ok(settings)
     }
 }
 
@@ -143,8 +222,8 @@ pub fn meant(flags: &Brokers) -> anyhow::Result<Cluster> {
         )),
         None => stored(flags.cluster.as_deref())?,
     };
-    let base = properties.map_or(cluster.settings, |properties| properties.settings);
-    Ok(Cluster { settings: overridden(base, flags)?, ..cluster })
+    let cluster = cluster.with_file(properties);
+    Ok(Cluster { settings: overridden(cluster.settings, flags)?, ..cluster })
 }
 
 /// The credentials for a URL or an HTTP address from a flag or a variable: those of the flags and variables, and of
@@ -157,13 +236,32 @@ pub fn security_for_given_address(
     command_config: Option<&Path>,
 ) -> anyhow::Result<Security> {
     let base = command_config.map(read_properties).transpose()?.unwrap_or_default().settings;
+    for_given_address(base, flags)?.security("")
+}
+
+fn for_given_address(base: Settings, flags: &Brokers) -> anyhow::Result<Settings> {
     let mut settings = overridden(base, flags)?;
     // Without a user, a certificate or a token, the other flags complete a named cluster.
-    if settings.user.is_none() && settings.token.is_none() {
+    if !settings.has_login() {
         (settings.password, settings.mechanism) = (None, None);
     }
     settings.tls_key = settings.tls_key.filter(|_| settings.tls_cert.is_some());
-    settings.security("")
+    Ok(settings)
+}
+
+/// The registry at a URL from a flag or a variable. A login from a flag is meant for it, but that of the brokers in
+/// `command_config` is not.
+pub(crate) fn given_registry(
+    urls: &str,
+    flags: &Brokers,
+    command_config: Option<&Path>,
+) -> anyhow::Result<Named> {
+    let has_login = flags.security.user.is_some() || flags.security.token_file.is_some();
+    let Some(file) = command_config.filter(|_| !has_login).map(read_properties).transpose()? else {
+        return Ok(Named::with(urls, security_for_given_address(flags, command_config)?));
+    };
+    let own = file.registry.settings_for(urls);
+    Named::beside(urls, &own, &for_given_address(file.settings, flags)?, "")
 }
 
 /// The brokers and credentials of a benchmark's second cluster, which takes none from the first or from the environment.
@@ -192,19 +290,29 @@ pub fn second(args: &LoadArgs) -> anyhow::Result<Option<(String, Security)>> {
 /// # Errors
 /// As [`meant`] and [`Cluster::security`].
 pub fn compared(name: &str, config: Option<&Path>) -> anyhow::Result<(String, Security)> {
-    let cluster =
-        if name.contains(':') { Cluster::at(name.to_owned()) } else { stored(Some(name))? };
-    let settings =
-        config.map(read_properties).transpose()?.map_or(cluster.settings, |it| it.settings);
-    Ok((cluster.brokers, settings.security(&format!(" on {name}"))?))
+    let cluster = side(name, config)?;
+    Ok((cluster.brokers, cluster.settings.security(&format!(" on {name}"))?))
 }
 
-/// The registry of one side of a comparison, if its named cluster has one.
-///
-/// # Errors
-/// As [`meant`].
-pub fn compared_registry(name: &str) -> anyhow::Result<Option<String>> {
-    if name.contains(':') { Ok(None) } else { Ok(stored(Some(name))?.registry) }
+/// The registry of one side of a comparison, if `given`, its named cluster or its file names one. `given` gets only what
+/// the file has for it.
+pub(crate) fn compared_registry(
+    name: &str,
+    config: Option<&Path>,
+    given: Option<&str>,
+) -> anyhow::Result<Option<Named>> {
+    let Some(urls) = given else {
+        return side(name, config)?.named_registry(&format!(" on {name}"));
+    };
+    let file = config.map(read_properties).transpose()?.unwrap_or_default();
+    let settings = separate::completed(urls, &file.registry.settings_for(urls), &file.settings);
+    Ok(Some(Named::with(urls, settings.security("")?)))
+}
+
+fn side(name: &str, config: Option<&Path>) -> anyhow::Result<Cluster> {
+    let cluster =
+        if name.contains(':') { Cluster::at(name.to_owned()) } else { stored(Some(name))? };
+    Ok(cluster.with_file(config.map(read_properties).transpose()?))
 }
 
 /// `base` under the flags, and under the variables unless a flag chose it.
@@ -216,11 +324,11 @@ fn overridden(mut base: Settings, flags: &Brokers) -> anyhow::Result<Settings> {
 }
 
 fn read_properties(path: &Path) -> anyhow::Result<Properties> {
-    static WARNED: Once = Once::new();
+    static WARNED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let properties = properties::read(path)?;
-    if !properties.warnings.is_empty() {
-        WARNED
-            .call_once(|| tracing::warn!(target: "jangbu::clusters", "{}: {}", path.display(), properties.warnings.join("; ")));
+    let is_new = WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned());
+    if is_new && !properties.warnings.is_empty() {
+        tracing::warn!(target: "jangbu::clusters", "{}: {}", path.display(), properties.warnings.join("; "));
     }
     Ok(properties)
 }

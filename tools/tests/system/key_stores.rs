@@ -12,6 +12,11 @@ fn key_stores_and_encrypted_keys_serve_the_node_and_its_clients() {
     let keytool = "keytool -J-XX:TieredStopAtLevel=1 -storepass changeit -noprompt";
     site.ok(&format!("{keytool} -genkeypair -keyalg EC -dname CN=app -keystore app.jks"));
     site.ok(&format!("{keytool} -importcert -file ca.pem -keystore trust.jks"));
+    site.ok(&format!("{keytool} -importcert -file ca.pem -keystore old-trust.jks -storetype JKS"));
+    site.ok(&format!(
+        "{keytool} -importkeystore -srckeystore app.jks -srcstorepass changeit -srcalias mykey \
+         -destkeystore old-app.jks -deststoretype JKS -destkeypass another"
+    ));
     let export = "openssl pkcs12 -export -passout file:password";
     site.ok(&format!("{export} -legacy -in node-1/tls.pem -inkey node-1/tls.key -out node.p12"));
     site.ok("openssl pkcs12 -in app.jks -passin pass:changeit -passout pass:changeit -out app.pem");
@@ -31,6 +36,12 @@ fn key_stores_and_encrypted_keys_serve_the_node_and_its_clients() {
         (
             "java",
             format!("{store} ssl.truststore.location=trust.jks ssl.truststore.password=changeit"),
+        ),
+        (
+            "jks",
+            "ssl.keystore.location=old-app.jks ssl.keystore.password=changeit \
+             ssl.key.password=another ssl.truststore.location=old-trust.jks"
+                .to_owned(),
         ),
         ("librdkafka", format!("{key} ssl.ca.location=ca.pem ssl.certificate.location=old.pem")),
     ] {

@@ -11,7 +11,7 @@ use jangbu_client::{
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::harness::{Broker, Cli, PATIENCE, jangbu};
+use crate::harness::{Broker, Cli, PATIENCE, free_addresses, jangbu};
 
 struct Side {
     broker: Broker,
@@ -246,4 +246,27 @@ async fn queues_and_quotas_are_compared_and_what_is_skipped_is_named() {
     let output = source.command(&target, "--skip quotas").output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&report["agree"], &report["skipped"][0]), (&true.into(), &"quotas".into()));
+}
+
+#[tokio::test]
+async fn an_unreachable_registry_is_a_difference() {
+    let (source, target) = pair("delete", "", "").await;
+    let [closed] = free_addresses();
+    let flags = format!("--source-registry http://{closed}");
+    source.differs(&target, &flags, &["not checked: on the source: cannot reach"]);
+    source.agrees(&target, &format!("{flags} --skip schemas"));
+}
+
+#[tokio::test]
+async fn the_log_start_equals_no_position_for_a_group_that_the_source_has() {
+    let (source, target) = pair("delete", "a=1", "a=1").await;
+    for side in [&source, &target] {
+        side.create("u", "delete", &records("a=1")).await;
+        let offsets = BTreeMap::from([(TopicPartition::new("u", 0), 1)]);
+        side.client.commit_offsets("g", &offsets).await.unwrap();
+    }
+    target.commit("g", 0).await;
+    source.agrees(&target, "");
+    target.commit("g", 1).await;
+    source.differs(&target, "", &["only the target has a committed offset"]);
 }

@@ -2,6 +2,7 @@
 //! credentials do not go.
 
 mod compare;
+mod registry;
 mod site;
 
 use std::fs;

@@ -20,7 +20,11 @@ const REFRESH: &str =
 const CRITICAL: &[Rule] = &[
     ("enable.ssl.certificate.verification", "true", VERIFIED),
     ("ssl.endpoint.identification.algorithm", "https", VERIFIED),
-    ("ssl.keystore.type ssl.truststore.type", "PEM PKCS12 JKS", "stores must be PEM or PKCS#12"),
+    (
+        "ssl.keystore.type ssl.truststore.type",
+        "PEM PKCS12 JKS",
+        "stores must be PEM, PKCS#12 or JKS",
+    ),
     ("ssl.crl.location", "-", "certificate revocation lists are not supported"),
     ("ssl.cipher.suites ssl.curves.list ssl.sigalgs.list ssl.provider ssl.providers", "-", RUSTLS),
     ("ssl.engine.location ssl.engine.factory.class ssl.secure.random.implementation", "-", RUSTLS),

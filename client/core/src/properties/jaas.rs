@@ -91,3 +91,51 @@ fn escaped(letters: &mut Peekable<Chars<'_>>) -> Option<char> {
         other => other,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::proptest;
+
+    use super::{NAME, parse};
+
+    fn password(options: &str) -> String {
+        parse(&format!("a.b.Module required {options}")).ok().unwrap().options["password"].clone()
+    }
+
+    #[test]
+    fn values_are_quoted_escaped_or_bare() {
+        assert_eq!(password(r#"username="u" password="a; b='c'";"#), "a; b='c'");
+        assert_eq!(password(r#"password = 'a"b\'\\\t\101\477' ;"#), "a\"b'\\\tA'7");
+        assert_eq!(password("password=a-b_c username=u"), "a-b_c");
+        assert!(parse("Module REQUIRED;").ok().unwrap().options.is_empty());
+    }
+
+    #[test]
+    fn errors_do_not_quote_the_text() {
+        for bad in [
+            "",
+            "hunter2",
+            "M hunter2;",
+            "M password=hunter2;",
+            "M required password=\"hunter2;",
+            "M required password=a hunter2;",
+            "M required password=hunter2; N required;",
+        ] {
+            let error = parse(bad).err().unwrap().of(NAME).to_string();
+            assert!(!error.contains("hunter2"), "{bad}: {error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_value_survives_quoting(value: String) {
+            let escaped = value.replace('\\', "\\\\").replace('"', "\\\"");
+            assert_eq!(password(&format!("password=\"{escaped}\";")), value);
+        }
+
+        #[test]
+        fn any_text_is_parsed_or_refused(text in r#"M required [a0-7=;"'\\ é]{0,30}"#) {
+            assert!(parse(&text).ok().is_none_or(|module| module.class == "M"));
+        }
+    }
+}

@@ -170,7 +170,8 @@ impl<'a> Tls<'a> {
     #[cfg(feature = "tls")]
     pub(super) fn config(&self) -> crate::TlsConfig {
         let value = |found: Option<Found<Source<'a>>>| found.map(|found| found.value);
-        let mut config = crate::TlsConfig::default();
+        let mut config = crate::TlsConfig::default()
+            .with_host_name_check(crate::HostNameCheck::AlternativeOrCommonName);
         config = match value(self.ca) {
             Some(Source::File(path)) => config.with_ca_file(path),
             Some(Source::Pem(pem)) => config.with_ca_pem(pem),

@@ -1,7 +1,11 @@
 //! TLS settings: which certificates are trusted, the client's own, and what a failed handshake means.
 //!
-//! Invariant: a server's certificate and name are always verified.
+//! Invariant: a server's certificate chain is always verified, and its name unless [`HostNameCheck::Off`] is set.
 
+mod der;
+#[cfg(feature = "keystore")]
+mod jks;
+mod legacy;
 mod verifier;
 
 use std::fs::File;
@@ -13,7 +17,7 @@ use std::{error, fmt};
 use jangbu_wire::keystore;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{
     AlertDescription as Alert, CertificateError, ClientConfig, SignatureScheme,
@@ -26,8 +30,8 @@ use crate::{Error, Result, logging};
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
-/// The certificates of a TLS client, in PEM, DER or PKCS#12. By default it has none of its own, and trusts the system's, or those in
-/// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+/// The certificates of a TLS client, in PEM, DER, PKCS#12 or JKS. By default it has none of its own, and trusts the system's, or
+/// those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 #[derive(Debug, Clone, Default)]
 pub struct TlsConfig {
     ca: Option<Source>,
@@ -35,8 +39,24 @@ pub struct TlsConfig {
     key: Option<Source>,
     ca_password: Password,
     key_password: Password,
+    key_entry_password: Password,
+    has_system_roots: bool,
+    host_name_check: HostNameCheck,
     /// The only protocol version to offer; both if `None`.
     version: Option<&'static SupportedProtocolVersion>,
+}
+
+/// How a server's certificate must name the host that is dialed. Its chain is verified in any case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum HostNameCheck {
+    /// As a subject alternative name.
+    #[default]
+    AlternativeName,
+    /// Or, if no alternative name is a DNS name, as the common name. The Java client and librdkafka do this.
+    AlternativeOrCommonName,
+    /// Not at all, so whoever has a certificate of a trusted CA can pose as the server.
+    Off,
 }
 
 #[derive(Clone, Default)]
@@ -49,7 +69,7 @@ enum Source {
 }
 
 impl TlsConfig {
-    /// Trusts only the certificates in this file. A server's own self-signed certificate may be one of them.
+    /// Trusts only the certificates in this file or directory. A server's own certificate may be one of them.
     #[must_use]
     pub fn with_ca_file(self, path: impl Into<PathBuf>) -> Self {
         Self { ca: Some(Source::File(path.into())), ..self }
@@ -86,13 +106,31 @@ impl TlsConfig {
         Self { key: Some(Source::Text(pem.into().into())), ..self }
     }
 
-    /// The password of an encrypted private key or a PKCS#12 key store.
+    /// The password of an encrypted private key or a key store.
     #[must_use]
     pub fn with_key_password(self, password: impl Into<String>) -> Self {
         Self { key_password: Password(Some(password.into().into())), ..self }
     }
 
-    /// The password of a PKCS#12 trust store.
+    /// The password of the key within a JKS key store, if it is not that of the store.
+    #[must_use]
+    pub fn with_key_entry_password(self, password: impl Into<String>) -> Self {
+        Self { key_entry_password: Password(Some(password.into().into())), ..self }
+    }
+
+    /// Whether the system's certificates are trusted in addition to those of [`TlsConfig::with_ca_file`]. Default: false.
+    #[must_use]
+    pub fn with_system_roots(self, has_system_roots: bool) -> Self {
+        Self { has_system_roots, ..self }
+    }
+
+    /// How a server's name is checked. Default: [`HostNameCheck::AlternativeName`].
+    #[must_use]
+    pub fn with_host_name_check(self, host_name_check: HostNameCheck) -> Self {
+        Self { host_name_check, ..self }
+    }
+
+    /// The password of a trust store. Without it, a JKS store is read without its integrity check, as in Java.
     #[must_use]
     pub fn with_ca_password(self, password: impl Into<String>) -> Self {
         Self { ca_password: Password(Some(password.into().into())), ..self }
@@ -108,16 +146,14 @@ impl TlsConfig {
 
     fn build(&self) -> std::result::Result<ClientConfig, String> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let verifier = match &self.ca {
-            Some(ca) => {
-                let all = keystore::certificates(&ca.read()?, self.ca_password.expose());
-                let all = all.map_err(|reason| format!("{ca}: {reason}"))?;
-                let verifier =
-                    Verifier::trusting(all.into_iter().map(Into::into).collect(), &provider);
-                verifier.map_err(|reason| format!("{ca}: {reason}"))?
-            }
-            None => Verifier::system(&provider)?,
-        };
+        let mut verifier = Verifier::new(&provider, self.host_name_check);
+        if let Some(ca) = &self.ca {
+            let all = trusted_certificates(ca, self.ca_password.expose())?;
+            verifier.trust(all).map_err(|reason| format!("{ca}: {reason}"))?;
+        }
+        if self.ca.is_none() || self.has_system_roots {
+            verifier.trust_system()?;
+        }
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(
                 self.version.as_ref().map_or(rustls::DEFAULT_VERSIONS, std::slice::from_ref),
@@ -128,7 +164,8 @@ impl TlsConfig {
         let mut config = match (self.cert.clone(), self.key.clone()) {
             (Some(cert), key) => {
                 let (password, last) = (self.key_password.clone(), Mutex::default());
-                let identity = Identity { cert, key, password, provider, last };
+                let entry_password = self.key_entry_password.clone();
+                let identity = Identity { cert, key, password, entry_password, provider, last };
                 identity.refresh()?;
                 builder.with_client_cert_resolver(Arc::new(identity))
             }
@@ -139,6 +176,23 @@ impl TlsConfig {
         config.resumption = Resumption::disabled();
         Ok(config)
     }
+}
+
+fn trusted_certificates(
+    ca: &Source,
+    password: Option<&str>,
+) -> std::result::Result<Vec<CertificateDer<'static>>, String> {
+    if let Source::File(path) = ca
+        && path.is_dir()
+    {
+        return Ok(rustls_native_certs::load_certs_from_paths(None, Some(path)).certs);
+    }
+    let all = match &ca.read()? {
+        #[cfg(feature = "keystore")]
+        file if jks::is_store(file) => jks::Store::open(file, password).map(|it| it.trusted()),
+        file => keystore::certificates(file, password),
+    };
+    Ok(all.map_err(|reason| format!("{ca}: {reason}"))?.into_iter().map(Into::into).collect())
 }
 
 impl Password {
@@ -195,6 +249,8 @@ struct Identity {
     cert: Source,
     key: Option<Source>,
     password: Password,
+    #[cfg_attr(not(feature = "keystore"), expect(dead_code, reason = "only JKS has one"))]
+    entry_password: Password,
     provider: Arc<CryptoProvider>,
     last: Mutex<Option<Loaded>>,
 }
@@ -249,8 +305,19 @@ impl Identity {
     ) -> std::result::Result<CertifiedKey, String> {
         let (cert, key) = (&self.cert, self.key.as_ref().unwrap_or(&self.cert));
         let in_cert = |reason| format!("{cert}: {reason}");
-        let all = keystore::certificates(cert_file, self.password.expose()).map_err(in_cert)?;
-        let der = keystore::private_key(key_file, self.password.expose());
+        let password = self.password.expose();
+        let all = match cert_file {
+            #[cfg(feature = "keystore")]
+            file if jks::is_store(file) => jks::Store::open(file, password).map(|it| it.chains()),
+            file => keystore::certificates(file, password),
+        };
+        let all = all.map_err(in_cert)?;
+        let der = match key_file {
+            #[cfg(feature = "keystore")]
+            file if jks::is_store(file) => jks::Store::open(file, password)
+                .and_then(|store| store.private_key(self.entry_password.expose().or(password))),
+            file => keystore::private_key(file, password),
+        };
         let der = der.map_err(|reason| format!("{key}: {reason}"))?;
         let signer = (PrivateKeyDer::try_from(der.as_slice()).ok())
             .and_then(|der| self.provider.key_provider.load_private_key(der.clone_key()).ok())

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - The entry is appended, so the rest of the cluster file and its comments stay. Nothing is overwritten.
 //! - Secrets go to files of their own, which only the owner can read. They are removed if the import fails.
+//! - An entry with a registry has `registry_security`, even if it is empty, so the registry does not get the brokers' login.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
@@ -15,8 +16,8 @@ use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::{output, secret};
 use serde_json::json;
 
-use super::properties;
-use super::settings::{Settings, Source};
+use super::properties::{self, Properties};
+use super::settings::{Provider, Settings, Source};
 
 const NAME_BYTES_MAX: usize = 64;
 
@@ -25,6 +26,22 @@ struct Import {
     entry: String,
     /// Files beside the cluster file, with their contents.
     secrets: Vec<(PathBuf, String)>,
+}
+
+/// The keys of a table, in the order in which they are written.
+#[derive(Default)]
+struct Keys(Vec<(String, toml::Value)>);
+
+impl Keys {
+    fn set(&mut self, key: &str, value: Option<impl Into<toml::Value>>) {
+        self.0.extend(value.map(|value| (key.to_owned(), value.into())));
+    }
+}
+
+impl From<Keys> for toml::Value {
+    fn from(keys: Keys) -> Self {
+        Self::Table(keys.0.into_iter().collect())
+    }
 }
 
 /// Runs `jangbu cluster import`.
@@ -36,13 +53,17 @@ pub fn run(args: &ClusterImportArgs, json: bool) -> anyhow::Result<()> {
             "a cluster name has 1 to 64 ASCII letters, digits, hyphens and underscores"
         ));
     }
-    let properties = properties::read(&args.file)?;
+    let mut properties = properties::read(&args.file)?;
+    if args.registry.as_ref().is_some_and(|urls| !properties.registry.is_for(urls)) {
+        let warning = "--registry is not the file's schema.registry.url, so it does not get that registry's login and certificates";
+        properties.warnings.push(warning.to_owned());
+    }
     let Some(brokers) = args.brokers.as_ref().or(properties.brokers.as_ref()) else {
         bail!(BadUsage("the file has no bootstrap.servers; specify --brokers HOST:PORT"));
     };
     let file = super::file()?;
     let dir = file.parent().unwrap_or(Path::new(""));
-    let import = Import::plan(args, brokers, &properties.settings, dir)?;
+    let import = Import::plan(args, brokers, &properties, dir)?;
     import.write(name, &file, dir)?;
     for warning in &properties.warnings {
         output::note(&match json {
@@ -67,17 +88,40 @@ impl Import {
     fn plan(
         args: &ClusterImportArgs,
         brokers: &str,
-        settings: &Settings,
+        file: &Properties,
         dir: &Path,
     ) -> anyhow::Result<Self> {
         let name = &args.name;
         let mut import = Self { entry: format!("[clusters.{name}]\n"), secrets: Vec::new() };
-        import.set("brokers", Some(brokers));
-        import.set("http", args.http.as_deref());
-        import.set("registry", args.registry.as_deref());
-        import.set("tls", settings.uses_tls().then_some(true));
-        import.set("user", settings.user.as_deref());
-        import.set("sasl_mechanism", settings.mechanism.map(|mechanism| mechanism.name()));
+        let registry = args.registry.clone().or_else(|| file.registry_of(brokers));
+        let mut keys = Keys::default();
+        keys.set("brokers", Some(brokers));
+        keys.set("http", args.http.as_deref());
+        keys.set("registry", registry.as_deref());
+        keys.0.extend(import.keys(&file.settings, name, dir)?.0);
+        if let Some(urls) = registry {
+            let own =
+                import.keys(&file.registry.settings_for(&urls), &format!("{name}.registry"), dir);
+            keys.set(
+                "registry_security",
+                Some(own.context("cannot import the settings of the schema registry")?),
+            );
+        }
+        import.entry.extend(keys.0.iter().map(|(key, value)| format!("{key} = {value}\n")));
+        Ok(import)
+    }
+
+    /// The keys for `settings`. The names of the files for its secrets begin with `stem`.
+    fn keys(&mut self, settings: &Settings, stem: &str, dir: &Path) -> anyhow::Result<Keys> {
+        if let Some(reason) = &settings.refusal {
+            bail!("{reason}");
+        }
+        let mut keys = Keys::default();
+        keys.set("tls", settings.uses_tls().then_some(true));
+        keys.set("tls_verify_host_name", settings.skips_host_name.then_some(false));
+        keys.set("user", settings.user.as_deref());
+        keys.set("sasl_mechanism", settings.mechanism.map(|mechanism| mechanism.name()));
+        keys.set("sasl_extensions", Some(settings.extensions.clone()).filter(|it| !it.is_empty()));
         for (key, source, extension) in [
             ("password_file", &settings.password, "password"),
             ("token_file", &settings.token, "token"),
@@ -86,36 +130,60 @@ impl Import {
             ("tls_cert", &settings.tls_cert, "cert.pem"),
             ("tls_key", &settings.tls_key, "key.pem"),
             ("tls_key_password_file", &settings.tls_key_password, "key.password"),
+            ("tls_key_entry_password_file", &settings.tls_key_entry_password, "key-entry.password"),
         ] {
-            match source {
-                Some(Source::File(path)) => {
-                    // A token may be issued later.
-                    ensure!(
-                        key == "token_file" || path.exists(),
-                        "{} does not exist",
-                        path.display()
-                    );
-                    let path = std::path::absolute(path)?;
-                    import.set(key, Some(path.to_str().context("a path is not valid UTF-8")?));
-                }
-                Some(Source::Text(text)) => {
-                    ensure!(
-                        !key.ends_with("password_file") || !text.contains(['\r', '\n', '\0']),
-                        "a password file cannot hold a password with a line break"
-                    );
-                    let file_name = format!("{name}.{extension}");
-                    import.secrets.push((dir.join(&file_name), format!("{text}\n")));
-                    import.set(key, Some(file_name));
-                }
-                None => {}
-            }
+            let path =
+                source.as_ref().map(|it| self.path(key, it, format!("{stem}.{extension}"), dir));
+            keys.set(key, path.transpose()?);
         }
-        Ok(import)
+        let oauth =
+            settings.provider.as_ref().map(|it| self.oauth(it, &format!("{stem}.oauth"), dir));
+        keys.set("oauth", oauth.transpose()?);
+        Ok(keys)
     }
 
-    fn set(&mut self, key: &str, value: Option<impl Into<toml::Value>>) {
-        if let Some(value) = value {
-            self.entry += &format!("{key} = {}\n", value.into());
+    fn oauth(&mut self, provider: &Provider, stem: &str, dir: &Path) -> anyhow::Result<Keys> {
+        let (mut keys, key) = (Keys::default(), "client_secret_file");
+        keys.set("token_url", Some(provider.url.as_str()));
+        keys.set("client_id", Some(provider.client_id.as_str()));
+        keys.set(
+            key,
+            Some(self.path(key, &provider.client_secret, format!("{stem}.secret"), dir)?),
+        );
+        keys.set("scope", provider.scope.as_deref());
+        keys.set("url_encode", provider.is_encoded.then_some(true));
+        keys.set(
+            "security",
+            Some(self.keys(&provider.tls, stem, dir)?).filter(|it| !it.0.is_empty()),
+        );
+        Ok(keys)
+    }
+
+    /// The value of `key`. Text is to be written to the file `name`.
+    fn path(
+        &mut self,
+        key: &str,
+        source: &Source,
+        name: String,
+        dir: &Path,
+    ) -> anyhow::Result<String> {
+        match source {
+            Source::File(path) => {
+                // A token may be issued later.
+                ensure!(key == "token_file" || path.exists(), "{} does not exist", path.display());
+                Ok(std::path::absolute(path)?
+                    .to_str()
+                    .context("a path is not valid UTF-8")?
+                    .to_owned())
+            }
+            Source::Text(text) => {
+                ensure!(
+                    !key.ends_with("password_file") || !text.contains(['\r', '\n', '\0']),
+                    "a password file cannot hold a password with a line break"
+                );
+                self.secrets.push((dir.join(&name), format!("{text}\n")));
+                Ok(name)
+            }
         }
     }
 

@@ -6,12 +6,11 @@
 
 use std::path::Path;
 
-use anyhow::{Context, ensure};
-use jangbu_cli::SaslMechanism;
+use anyhow::ensure;
 use jangbu_client::Security;
 
 use super::properties::{self, Properties};
-use super::settings::{Settings, Source};
+use super::separate::completed;
 
 /// How to connect to a source.
 #[expect(missing_debug_implementations, reason = "a URL can hold a password")]
@@ -20,60 +19,50 @@ pub struct Access {
     pub security: Security,
     /// The URLs and credentials of a separate registry.
     pub registry: Option<(String, Security)>,
+    /// Why the file's settings for that registry are unusable, so that `registry` lacks them. The brokers are not affected.
+    pub registry_fault: Option<String>,
+    /// Settings of the file that do not take effect, or that weaken security.
+    pub warnings: Vec<String>,
 }
 
-/// `source` and `registry` are those of the link. Paths in the file are relative to its directory.
+/// `source` and `registry` are those of the link. Paths in the file are relative to its directory, and a file that does
+/// not exist is looked up there by its name.
 ///
 /// # Errors
 /// If the file is unreadable or incomplete, or is for other addresses.
 pub fn access(source: &str, registry: &str, file: Option<&Path>) -> anyhow::Result<Access> {
-    let Properties { brokers, mut settings, registry: own_registry, registry_login, .. } =
+    let Properties { brokers, mut settings, registry: mut separate, warnings } =
         file.map(properties::read).transpose()?.unwrap_or_default();
-    let is_within = |given: &str, allowed: &Option<String>| {
-        let is_allowed = |one: &str| {
-            allowed.iter().flat_map(|all| all.split(',')).any(|it| it.trim() == one.trim())
-        };
-        allowed.is_none() || given.is_empty() || given.split(',').all(is_allowed)
-    };
+    let is_allowed =
+        |one: &str| brokers.as_ref().is_none_or(|all| all.split(',').any(|it| it == one.trim()));
     ensure!(
-        is_within(source, &brokers),
+        source.is_empty() || source.split(',').all(is_allowed),
         "the source is not among the bootstrap.servers of the credentials file"
     );
     ensure!(
-        is_within(registry, &own_registry),
+        registry.is_empty() || separate.is_for(registry),
         "the registry is not the schema.registry.url of the credentials file"
     );
     ensure!(
-        settings.user.is_none() || settings.password.is_some(),
+        settings.user.is_none() || settings.password.is_some() || settings.refusal.is_some(),
         "the credentials file has no password"
     );
     let dir = file.and_then(Path::parent).unwrap_or(Path::new(""));
-    for source in
-        [&mut settings.tls_ca, &mut settings.tls_cert, &mut settings.tls_key, &mut settings.token]
+    let locate = |path: &Path| {
+        let (named, beside) = (dir.join(path), dir.join(path.file_name().unwrap_or_default()));
+        if !named.exists() && beside.is_file() { beside } else { named }
+    };
+    settings.relocate(&locate);
+    separate.settings.relocate(&locate);
+    let security = settings.security("")?;
+    let mut access = Access { security, registry: None, registry_fault: None, warnings };
+    if let Some(urls) = Some(registry.to_owned()).filter(|urls| !urls.is_empty()).or(separate.urls)
     {
-        if let Some(Source::File(path)) = source {
-            *path = dir.join(&path);
-        }
+        let security = completed(&urls, &separate.settings, &settings).security("");
+        access.registry_fault = (security.as_ref().err())
+            .map(|error| format!("cannot use the settings of the schema registry: {error:#}"));
+        access.warnings.extend(access.registry_fault.clone());
+        access.registry = Some((urls, security.unwrap_or_default()));
     }
-    let urls = Some(registry.to_owned()).filter(|urls| !urls.is_empty()).or(own_registry);
-    let registry = urls.map(|urls| {
-        for_registry(&urls, &settings, registry_login).map(|security| (urls, security))
-    });
-    Ok(Access { security: settings.security("")?, registry: registry.transpose()? })
-}
-
-/// The brokers' certificates, but not their login.
-fn for_registry(urls: &str, brokers: &Settings, login: Option<Source>) -> anyhow::Result<Security> {
-    let mut settings =
-        if urls.starts_with("https://") { brokers.clone() } else { Settings::default() };
-    (settings.user, settings.password, settings.mechanism, settings.token) =
-        (None, None, None, None);
-    if let Some(Source::Text(login)) = login {
-        let (user, password) =
-            login.split_once(':').context("basic.auth.user.info must be USER:PASSWORD")?;
-        (settings.user, settings.password) =
-            (Some(user.to_owned()), Some(Source::Text(password.to_owned())));
-        settings.mechanism = Some(SaslMechanism::Plain);
-    }
-    settings.security("")
+    Ok(access)
 }

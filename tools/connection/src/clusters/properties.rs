@@ -1,17 +1,20 @@
-//! Reads the brokers and the TLS and SASL settings of a Kafka `client.properties`, with Java's or librdkafka's names.
+//! Reads how to reach the brokers and the registry from a Kafka `client.properties`, with Java's or librdkafka's names.
 //!
 //! Invariants:
 //! - `security.protocol` alone decides whether TLS and SASL are used, as in Kafka.
 //! - No error or note quotes a secret.
+//!
+//! Not here: the syntax of the file and of `sasl.jaas.config` (`jangbu_client::Properties`).
 
-use std::collections::HashMap;
+mod registry;
+mod sasl;
+
 use std::path::Path;
 
-use anyhow::{Context, anyhow, bail, ensure};
-use jangbu_cli::SaslMechanism;
+use anyhow::{Context, bail, ensure};
 use jangbu_terminal::secret;
 
-use super::jaas;
+use super::separate::Separate;
 use super::settings::{Settings, Source};
 
 /// What a file says about connecting. Its other properties are ignored.
@@ -19,35 +22,39 @@ use super::settings::{Settings, Source};
 pub(super) struct Properties {
     pub brokers: Option<String>,
     pub settings: Settings,
-    pub registry: Option<String>,
-    /// `USER:PASSWORD` for the registry.
-    pub registry_login: Option<Source>,
-    /// Settings that do not take effect.
-    pub warnings: Vec<&'static str>,
+    pub registry: Separate,
+    /// Settings that do not take effect, or that weaken security.
+    pub warnings: Vec<String>,
 }
 
-struct Values(HashMap<String, String>);
+/// Properties, or the options of a login module.
+#[derive(Default)]
+struct Values(jangbu_client::Properties);
 
 /// Relative paths in it are relative to the working directory, as in Kafka.
 pub(super) fn read(path: &Path) -> anyhow::Result<Properties> {
     parse(&secret::read_text(path)?).with_context(|| format!("in {}", path.display()))
 }
 
+impl Properties {
+    /// The file's registry, unless the file is for other brokers than these.
+    pub(super) fn registry_of(&self, brokers: &str) -> Option<String> {
+        let has =
+            |own: &String| brokers.split(',').any(|it| own.split(',').any(|own| own == it.trim()));
+        self.registry.urls.clone().filter(|_| self.brokers.as_ref().is_none_or(has))
+    }
+}
+
 fn parse(text: &str) -> anyhow::Result<Properties> {
-    // The byte order mark selects UTF-8, and the line feed ends a last line that is continued.
-    let values =
-        java_properties::read(format!("\u{feff}{text}\n").as_bytes()).map_err(|error| {
-            anyhow!("invalid \\u escape in line {}", error.line_number().unwrap_or_default())
-        })?;
-    let values = Values(values);
+    let values = Values(text.parse()?);
     let brokers = values.any(&["bootstrap.servers", "metadata.broker.list"]).map(addresses);
-    let registry = values.get("schema.registry.url").map(str::to_owned);
-    let registry_login =
-        values.text(&["basic.auth.user.info", "schema.registry.basic.auth.user.info"]);
-    let mut properties = Properties { brokers, registry, registry_login, ..Properties::default() };
     let protocol = values.get("security.protocol").map(str::to_ascii_uppercase);
     let (has_tls, has_sasl) = match protocol.as_deref() {
-        None if values.0.keys().any(|key| key.starts_with("sasl.") || key.starts_with("ssl.")) => {
+        None if values
+            .0
+            .iter()
+            .any(|(key, _)| key.starts_with("sasl.") || key.starts_with("ssl.")) =>
+        {
             bail!(
                 "security.protocol is missing; set it to SSL, SASL_SSL, SASL_PLAINTEXT or PLAINTEXT"
             )
@@ -58,23 +65,16 @@ fn parse(text: &str) -> anyhow::Result<Properties> {
         Some("SASL_SSL") => (true, true),
         Some(_) => bail!("security.protocol must be SSL, SASL_SSL, SASL_PLAINTEXT or PLAINTEXT"),
     };
-    if values.get("config.providers").is_some() {
-        let is_used =
-            |key: &str| ["bootstrap.", "sasl.", "ssl."].iter().any(|it| key.starts_with(it));
-        let has_reference =
-            values.0.iter().any(|(key, value)| is_used(key) && value.contains("${"));
-        ensure!(
-            !has_reference,
-            "config providers are not supported; replace each ${{...}} with its value"
-        );
-    }
+    values.check_references(&["bootstrap.", "sasl.", "ssl."])?;
+    let (mut settings, mut warnings) = (Settings::default(), Vec::new());
     if has_tls {
-        add_tls(&values, &mut properties);
+        settings = Settings { tls: true, ..tls(&values, "the brokers", &mut warnings) };
     }
     if has_sasl {
-        add_sasl(&values, &mut properties)?;
+        settings = settings.with_login_of(&sasl::login(&values, &mut warnings)?);
     }
-    Ok(properties)
+    let registry = registry::read(&values, &settings, &mut warnings);
+    Ok(Properties { brokers, settings, registry, warnings })
 }
 
 /// Without listener names such as `SASL_SSL://`.
@@ -84,9 +84,12 @@ fn addresses(list: &str) -> String {
     bare.collect::<Vec<_>>().join(",")
 }
 
-fn add_tls(values: &Values, properties: &mut Properties) {
-    let settings = &mut properties.settings;
-    settings.tls = true;
+/// The `ssl.*` properties. Warnings name `server`. The content of a store decides its type.
+fn tls(values: &Values, server: &str, warnings: &mut Vec<String>) -> Settings {
+    let algorithm = values.0.get("ssl.endpoint.identification.algorithm").map(str::trim);
+    let skips_host_name =
+        algorithm.is_some_and(|it| it.is_empty() || it.eq_ignore_ascii_case("none"));
+    let mut settings = Settings { skips_host_name, ..Settings::default() };
     settings.tls_ca = values
         .file("ssl.truststore.location")
         .or_else(|| values.text(&["ssl.truststore.certificates", "ssl.ca.pem"]))
@@ -106,52 +109,42 @@ fn add_tls(values: &Values, properties: &mut Properties) {
         Some(_) if !is_pem => values.text(&["ssl.keystore.password", "ssl.key.password"]),
         _ => values.text(&["ssl.key.password"]),
     };
-    let algorithm = values.0.get("ssl.endpoint.identification.algorithm");
-    if algorithm.is_some_and(|algorithm| !algorithm.trim().eq_ignore_ascii_case("https"))
-        || values.get("enable.ssl.certificate.verification") == Some("false")
-    {
-        properties
-            .warnings
-            .push("certificates and host names are always verified; the file turns that off");
+    settings.tls_key_entry_password = values
+        .text(&["ssl.key.password"])
+        .filter(|it| settings.tls_key_password.as_ref() != Some(it));
+    if skips_host_name {
+        warnings.push(format!(
+            "ssl.endpoint.identification.algorithm turns off the host name check for {server}; \
+             any certificate of a trusted CA is accepted"
+        ));
     }
-}
-
-fn add_sasl(values: &Values, properties: &mut Properties) -> anyhow::Result<()> {
-    let module = values.get("sasl.jaas.config").map(jaas::parse).transpose();
-    let module = module.context("invalid sasl.jaas.config")?;
-    let class = module.as_ref().and_then(|module| module.class.rsplit('.').next());
-    let mechanism = match (values.any(&["sasl.mechanism", "sasl.mechanisms"]), class) {
-        (Some(name), _) => SaslMechanism::parse(name)?,
-        (None, Some("PlainLoginModule")) => SaslMechanism::Plain,
-        (None, Some("OAuthBearerLoginModule")) => SaslMechanism::OAuthBearer,
-        (None, _) => bail!("sasl.mechanism is missing, and its default GSSAPI is not supported"),
-    };
-    let settings = &mut properties.settings;
-    settings.mechanism = Some(mechanism);
-    if mechanism == SaslMechanism::OAuthBearer {
-        let url = values.get("sasl.oauthbearer.token.endpoint.url");
-        let path = url.and_then(|url| url.strip_prefix("file://").or(url.strip_prefix("file:")));
-        settings.token = path.map(|path| Source::File(path.into()));
-        if url.is_some() && path.is_none() {
-            properties.warnings.push(
-                "tokens are not requested from an endpoint; use --token-file or JANGBU_TOKEN",
-            );
-        }
-        return Ok(());
+    let verification = values.get("enable.ssl.certificate.verification");
+    if verification.is_some_and(|it| ["false", "f", "0"].contains(&&*it.to_ascii_lowercase())) {
+        warnings.push(format!(
+            "enable.ssl.certificate.verification=false is ignored; the certificates of {server} are always verified"
+        ));
     }
-    let option = |name: &str| module.as_ref()?.options.get(name).map(String::as_str);
-    let is_delegation = option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    ensure!(!is_delegation, "delegation tokens are not supported");
-    settings.user = option("username").or(values.get("sasl.username")).map(str::to_owned);
-    let password = option("password").or(values.get("sasl.password")).filter(|it| !it.is_empty());
-    settings.password = password.map(|password| Source::Text(password.to_owned()));
-    Ok(())
+    for key in ["ssl.crl.location", "ssl.engine.factory.class", "ssl.engine.location"] {
+        warnings.extend(values.get(key).map(|_| format!("{key} is not supported, and is ignored")));
+    }
+    settings
 }
 
 impl Values {
     /// Trimmed, as Kafka does; `None` if empty.
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+        self.0.get(key).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    /// Fails if a property with one of these prefixes refers to a config provider.
+    fn check_references(&self, prefixes: &[&str]) -> anyhow::Result<()> {
+        for (key, value) in self.0.iter().filter(|_| self.get("config.providers").is_some()) {
+            ensure!(
+                !value.contains("${") || !prefixes.iter().any(|it| key.starts_with(it)),
+                "config providers are not supported; replace each ${{...}} in {key} with its value"
+            );
+        }
+        Ok(())
     }
 
     fn any(&self, keys: &[&str]) -> Option<&str> {
@@ -171,7 +164,9 @@ impl Values {
 mod tests {
     use proptest::proptest;
 
-    use super::{SaslMechanism, Settings, Source, parse};
+    use jangbu_cli::SaslMechanism;
+
+    use super::{Settings, Source, parse};
 
     const JAVA: &str = "\
 # A comment
@@ -230,9 +225,84 @@ ssl.ca.location=certs/ca.pem
     }
 
     #[test]
+    fn only_the_host_name_check_can_be_turned_off() {
+        for (line, skips, warns) in [
+            ("ssl.endpoint.identification.algorithm=", true, true),
+            ("ssl.endpoint.identification.algorithm=None", true, true),
+            ("ssl.endpoint.identification.algorithm=HTTPS", false, false),
+            ("enable.ssl.certificate.verification=False", false, true),
+        ] {
+            let properties = parse(&format!("{LIBRDKAFKA}{line}")).unwrap();
+            assert_eq!(properties.settings.skips_host_name, skips, "{line}");
+            assert_eq!(properties.warnings.len(), usize::from(warns), "{line}");
+            assert!(!properties.registry.settings.skips_host_name);
+        }
+    }
+
+    const OAUTH: &str = "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
+        sasl.oauthbearer.token.endpoint.url=https://idp/token\n";
+
+    #[test]
+    fn client_credentials_have_three_spellings() {
+        let [first, second, third] = [
+            "sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler\n\
+             sasl.jaas.config=M required clientId=a clientSecret=b scope=c extension_pool=d ssl.truststore.location=idp.pem;",
+            "sasl.oauthbearer.client.credentials.client.id=a\nsasl.oauthbearer.client.credentials.client.secret=b\n\
+             sasl.oauthbearer.scope=c\nsasl.jaas.config=M required extension_pool=d ssl.truststore.location=idp.pem;",
+            "sasl.oauthbearer.method=oidc\nsasl.oauthbearer.client.id=a\nsasl.oauthbearer.client.secret=b\n\
+             sasl.oauthbearer.scope=c\nsasl.oauthbearer.extensions=pool=d\nhttps.ca.location=idp.pem",
+        ]
+        .map(|lines| parse(&format!("{OAUTH}{lines}")).unwrap().settings);
+        assert!(first.provider.is_some() && first.extensions["pool"] == "d");
+        assert_eq!((&first, &first), (&second, &third));
+    }
+
+    #[test]
+    fn a_login_that_needs_a_plugin_is_refused_by_name() {
+        for (key, value) in [
+            (
+                "sasl.login.callback.handler.class",
+                "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler",
+            ),
+            (
+                "sasl.oauthbearer.jwt.retriever.class",
+                "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever",
+            ),
+            ("sasl.oauthbearer.metadata.authentication.type", "azure_imds"),
+        ] {
+            let refusal =
+                parse(&format!("{OAUTH}{key}={value}")).unwrap().settings.refusal.unwrap();
+            assert!(refusal.contains(key) && refusal.contains(value), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn the_registry_has_a_login_of_its_own() {
+        let login = |lines: &str| {
+            let properties = parse(&format!("{LIBRDKAFKA}{lines}")).unwrap();
+            assert_eq!(properties.settings, parse(LIBRDKAFKA).unwrap().settings);
+            assert!(!format!("{:?}", properties.registry).contains('@'));
+            properties.registry.settings
+        };
+        assert!(!login("schema.registry.url=https://r").has_login());
+        for lines in [
+            "basic.auth.user.info=key:a:b",
+            "schema.registry.basic.auth.credentials.source=USER_INFO\nschema.registry.basic.auth.user.info=key:a:b",
+            "schema.registry.url=https://key:a%3Ab@r",
+        ] {
+            let Settings { user, password, .. } = login(lines);
+            assert_eq!((user, password), (Some("key".into()), Some(Source::Text("a:b".into()))));
+        }
+        assert_eq!(login("basic.auth.credentials.source=SASL_INHERIT").user.unwrap(), "ada");
+        assert!(login("bearer.auth.token=t").token.is_some());
+        assert!(login("bearer.auth.credentials.source=CUSTOM").refusal.unwrap().contains("CUSTOM"));
+    }
+
+    #[test]
     fn what_is_not_supported_is_refused_without_quoting_the_password() {
         for (from, to, cause) in [
             ("SCRAM-SHA-256", "GSSAPI", "unsupported SASL mechanism"),
+            ("SCRAM-SHA-256", "AWS_MSK_IAM", "AWS_MSK_IAM"),
             ("sasl.mechanism", "#", "sasl.mechanism is missing"),
             ("security.protocol", "#", "security.protocol is missing"),
             ("sasl_ssl", "TLS", "security.protocol must be"),

@@ -4,12 +4,15 @@
 //! - A stored password is used only for the user that it is stored with, and a stored key only with its certificate.
 //! - The environment's password is used only if `JANGBU_USER` is unset or names the same user.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use jangbu_cli::{ClientSecurityArgs, SaslMechanism};
-use jangbu_client::{Sasl, Security, TlsConfig};
+use jangbu_client::{
+    HostNameCheck, OAuthClientAuthentication, OAuthConfig, Sasl, Security, TlsConfig,
+};
 use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::secret::{self, variable};
 
@@ -29,10 +32,50 @@ pub(super) struct Settings {
     pub tls_cert: Option<Source>,
     pub tls_key: Option<Source>,
     pub tls_key_password: Option<Source>,
+    /// Of the key within a JKS store.
+    pub tls_key_entry_password: Option<Source>,
+    /// The system's CAs are trusted in addition to `tls_ca`.
+    pub has_system_roots: bool,
+    pub skips_host_name: bool,
     pub user: Option<String>,
     pub password: Option<Source>,
     pub mechanism: Option<SaslMechanism>,
     pub token: Option<Source>,
+    pub provider: Option<Box<Provider>>,
+    /// Of `OAUTHBEARER` (KIP-342).
+    pub extensions: BTreeMap<String, String>,
+    /// Why the login that a file asks for is not supported. Another login may replace it.
+    pub refusal: Option<String>,
+}
+
+/// An OAuth token endpoint, and the client credentials for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Provider {
+    pub url: String,
+    pub client_id: String,
+    pub client_secret: Source,
+    pub scope: Option<String>,
+    /// Whether the id and the secret are form-encoded within the `Authorization` header.
+    pub is_encoded: bool,
+    /// Only its TLS settings count.
+    pub tls: Settings,
+}
+
+impl Provider {
+    fn sasl(&self) -> anyhow::Result<Sasl> {
+        let authentication = match self.is_encoded || self.client_id.contains(':') {
+            true => OAuthClientAuthentication::Basic,
+            false => OAuthClientAuthentication::BasicUnencoded,
+        };
+        let mut config = OAuthConfig::new(&self.url, &self.client_id, self.client_secret.read()?)
+            .with_client_authentication(authentication)
+            .with_tls(self.tls.tls_config()?)
+            .with_insecure_http(true);
+        if let Some(scope) = &self.scope {
+            config = config.with_scope(scope);
+        }
+        Ok(Sasl::oauth_client_credentials(config)?)
+    }
 }
 
 impl fmt::Debug for Source {
@@ -67,6 +110,7 @@ impl Settings {
             password: file(&flags.password_file),
             mechanism: flags.sasl_mechanism,
             token: file(&flags.token_file),
+            ..Self::default()
         }
     }
 
@@ -93,10 +137,13 @@ impl Settings {
     /// These settings, completed by those of `base`.
     pub(super) fn over(self, mut base: Self) -> Self {
         if self.tls_cert.is_some() {
-            (base.tls_key, base.tls_key_password) = (None, None);
+            (base.tls_key, base.tls_key_password, base.tls_key_entry_password) = (None, None, None);
         }
         if self.tls_ca.is_some() {
             base.tls_ca_password = None;
+        }
+        if self.token.is_some() || self.user.is_some() {
+            (base.provider, base.refusal) = (None, None);
         }
         if self.token.is_some() {
             (base.user, base.password, base.mechanism) = (None, None, None);
@@ -116,6 +163,33 @@ impl Settings {
             password: self.password.or(base.password),
             mechanism: self.mechanism.or(base.mechanism),
             token: self.token.or(base.token),
+            ..base
+        }
+    }
+
+    /// The TLS settings of `self` with the login of `other`.
+    pub(super) fn with_login_of(self, other: &Self) -> Self {
+        let Self { user, password, mechanism, token, provider, extensions, refusal, .. } =
+            other.clone();
+        Self { user, password, mechanism, token, provider, extensions, refusal, ..self }
+    }
+
+    pub(super) fn has_login(&self) -> bool {
+        self.user.is_some()
+            || self.token.is_some()
+            || self.provider.is_some()
+            || self.refusal.is_some()
+    }
+
+    /// Changes the path of every certificate, key and token.
+    pub(super) fn relocate(&mut self, locate: &dyn Fn(&Path) -> PathBuf) {
+        for source in [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key, &mut self.token] {
+            if let Some(Source::File(path)) = source {
+                *path = locate(path);
+            }
+        }
+        if let Some(provider) = &mut self.provider {
+            provider.tls.relocate(locate);
         }
     }
 
@@ -127,7 +201,7 @@ impl Settings {
         self.tls_key_password =
             self.tls_key_password.or_else(|| text("JANGBU_CLIENT_TLS_KEY_PASSWORD"));
         let is_for_user = |user: &String| variable("JANGBU_USER").is_none_or(|it| it == *user);
-        if self.mechanism == Some(SaslMechanism::OAuthBearer) {
+        if self.mechanism == Some(SaslMechanism::OAuthBearer) && self.provider.is_none() {
             self.token = self.token.or_else(|| variable("JANGBU_TOKEN").map(Source::Text));
         } else if self.user.as_ref().is_some_and(is_for_user) {
             self.password = self.password.or_else(|| variable("JANGBU_PASSWORD").map(Source::Text));
@@ -152,7 +226,16 @@ impl Settings {
     }
 
     fn tls_config(&self) -> anyhow::Result<TlsConfig> {
-        let mut config = TlsConfig::default();
+        let check = match self.skips_host_name {
+            true => HostNameCheck::Off,
+            false => HostNameCheck::AlternativeOrCommonName,
+        };
+        let mut config = TlsConfig::default()
+            .with_host_name_check(check)
+            .with_system_roots(self.has_system_roots);
+        if let Some(password) = &self.tls_key_entry_password {
+            config = config.with_key_entry_password(password.read()?);
+        }
         if let Some(password) = &self.tls_ca_password {
             config = config.with_ca_password(password.read()?);
         }
@@ -177,8 +260,13 @@ impl Settings {
     }
 
     fn sasl(&self, place: &str) -> anyhow::Result<Option<Sasl>> {
+        if let (Some(reason), None, None) = (&self.refusal, &self.token, &self.password) {
+            bail!("{reason}");
+        }
         let login: fn(String, String) -> Sasl = match self.mechanism {
-            None if self.token.is_some() => return self.oauth_bearer().map(Some),
+            None if self.token.is_some() || self.provider.is_some() => {
+                return self.oauth_bearer().map(Some);
+            }
             None if self.user.is_none() && self.password.is_none() => return Ok(None),
             Some(SaslMechanism::OAuthBearer) => return self.oauth_bearer().map(Some),
             Some(SaslMechanism::Plain) => Sasl::plain,
@@ -198,12 +286,19 @@ impl Settings {
     }
 
     fn oauth_bearer(&self) -> anyhow::Result<Sasl> {
-        let Some(source) = self.token.clone() else {
-            bail!(BadUsage("OAUTHBEARER needs a token; use --token-file or JANGBU_TOKEN"));
+        let sasl = match (self.token.clone(), &self.provider) {
+            (Some(source), _) => {
+                // Fails now, and not as an unreachable broker.
+                source.read()?;
+                Sasl::oauth_bearer(move || std::future::ready(source.read()))
+            }
+            (None, Some(provider)) => provider.sasl()?,
+            (None, None) => {
+                bail!(BadUsage("OAUTHBEARER needs a token; use --token-file or JANGBU_TOKEN"))
+            }
         };
-        // Fails now, and not as an unreachable broker.
-        source.read()?;
-        Ok(Sasl::oauth_bearer(move || std::future::ready(source.read())))
+        let mut extensions = self.extensions.iter();
+        Ok(extensions.try_fold(sasl, |sasl, (name, value)| sasl.with_extension(name, value))?)
     }
 }
 

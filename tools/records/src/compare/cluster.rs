@@ -12,10 +12,10 @@ use jangbu_client::{
     Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResourceType, Error, ErrorCode,
     Security,
 };
-use jangbu_connection::{clusters, registry};
+use jangbu_connection::registry;
 
 use super::report::Kind;
-use super::selection::is_denied;
+use super::selection::{Selection, hidden_subjects, is_denied};
 use super::{Comparison, SIDES, SOURCE};
 
 /// Counts the source's versions in the selected subjects, and lists each resource that differs with its difference. The binary
@@ -149,10 +149,16 @@ impl Comparison<'_> {
                     "schemas (the {side} serves no registry; name one with --{side}-registry)"
                 ));
             }
+            // Access to the brokers does not imply access to the HTTP port that they advertise.
+            Err(error) if error.chain().any(is_unreachable) => {
+                return self.report.skipped.push(format!("schemas ({error:#})"));
+            }
             Err(error) => return self.unreadable("schemas", "schemas", &error),
         };
         let is_whole = self.is_whole();
-        let is_named = self.args.source_registry.is_some() || self.args.target_registry.is_some();
+        if is_whole && let Err(error) = self.check_subjects(&registries).await {
+            return self.unreadable("schemas", "schemas", &error);
+        }
         let selects = |subject: &str| {
             let topic = subject.strip_suffix("-key").or(subject.strip_suffix("-value"));
             is_whole || topics.iter().any(|(name, _)| topic == Some(name))
@@ -167,31 +173,42 @@ impl Comparison<'_> {
                     .skipped
                     .extend((!is_whole).then(|| "the schemas of other subjects".to_owned()));
             }
-            // Access to the brokers does not imply access to the HTTP port that they advertise.
-            Err(error) if !is_named && error.chain().any(is_unreachable) => {
-                self.report.skipped.push(format!("schemas ({error:#})"));
-            }
             Err(error) => self.unreadable("schemas", "schemas", &error),
         }
     }
 
-    /// A URL from a flag gets no credentials of the cluster, only those that it holds.
-    async fn registry(&self, side: usize, security: &Security) -> anyhow::Result<Option<Registry>> {
-        let (args, client) = (self.args, &self.clients[side]);
-        let (name, given) =
-            [(&args.source, &args.source_registry), (&args.target, &args.target_registry)][side];
-        let found = match given {
-            Some(urls) => registry::of_cluster(client, Some(urls), &Security::default()).await,
-            None => {
-                registry::of_cluster(
-                    client,
-                    clusters::compared_registry(name)?.as_deref(),
-                    security,
-                )
-                .await
+    /// Reports the subjects that a registry's listing may omit.
+    async fn check_subjects(&mut self, registries: &[Registry; 2]) -> anyhow::Result<()> {
+        for (side, registry) in registries.iter().enumerate() {
+            let name = SIDES[side];
+            let found = hidden_subjects(&self.clients[side], registry).await;
+            let selection = Selection { include: &[], exclude: &self.args.exclude_topic };
+            let found = found.with_context(|| format!("on the {name}"))?.into_iter();
+            let (patterns, excluded): (Vec<_>, Vec<_>) = found.partition(|it| selection.has(it));
+            if !excluded.is_empty() {
+                self.report
+                    .skipped
+                    .push(format!("the {name}'s schemas of {}", excluded.join(", ")));
             }
-        };
-        found.with_context(|| format!("on the {}", SIDES[side]))
+            if !patterns.is_empty() {
+                self.report.unchecked(
+                    format!("schemas of {}", patterns.join(", ")),
+                    format!("Read is denied on the {name}, which hides their subjects; --skip schemas leaves them out"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn registry(&self, side: usize, security: &Security) -> anyhow::Result<Option<Registry>> {
+        let args = self.args;
+        let (name, config, given) = [
+            (&args.source, &args.source_config, &args.source_registry),
+            (&args.target, &args.target_config, &args.target_registry),
+        ][side];
+        let cluster = (name.as_str(), config.as_deref());
+        let found = registry::of_compared(&self.clients[side], cluster, given.as_deref(), security);
+        found.await.with_context(|| format!("on the {}", SIDES[side]))
     }
 }
 

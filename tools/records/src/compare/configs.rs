@@ -8,12 +8,18 @@ use jangbu_base::config::kafka::{elements, is_same_list, is_throttle};
 use jangbu_cli::compare::Check;
 use jangbu_client::{ConfigEntry, ConfigResource, ConfigSource, Error, TopicPartition};
 
-use super::Comparison;
 use super::records::Rules;
 use super::report::Kind;
 use super::selection::Selection;
+use super::{Comparison, SIDES};
 
 type Configs = [Vec<ConfigEntry>; 2];
+
+/// Kafka 3.6 replaced this limit with one for each direction (KIP-937).
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] =
+    ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+const NO_LIMIT: &str = "9223372036854775807";
 
 impl Comparison<'_> {
     /// Returns the partitions whose records can be compared.
@@ -40,19 +46,22 @@ impl Comparison<'_> {
             return Ok(());
         }
         let listed = self.both(async |client| match client.configured_groups().await {
-            Err(Error::Unsupported { .. }) => Ok(Vec::new()),
-            listed => Ok(listed?),
+            Err(Error::Unsupported { .. }) => Ok(None),
+            listed => Ok(Some(listed?)),
         });
         let listed = listed.await.unwrap_or_else(|error| {
             self.report.unchecked(
                 "group configs",
                 format!("{error:#}; --skip group-configs leaves them out"),
             );
-            Default::default()
+            [Some(Vec::new()), Some(Vec::new())]
         });
+        for (_, side) in listed.iter().zip(SIDES).filter(|(names, _)| names.is_none()) {
+            self.report.skipped.push(format!("the {side}'s group configs (it cannot list them)"));
+        }
         let selection = self.group_selection();
         let names: BTreeSet<_> =
-            listed.into_iter().flatten().filter(|it| selection.has(it)).collect();
+            listed.into_iter().flatten().flatten().filter(|it| selection.has(it)).collect();
         let resources: Vec<_> = names.iter().cloned().map(ConfigResource::Group).collect();
         for (name, configs) in names.iter().zip(self.read_configs(&resources).await?) {
             self.compare_configs(&format!("group {name}"), configs.map(overridden));
@@ -85,6 +94,7 @@ impl Comparison<'_> {
             let agrees = match values {
                 // Throttles name the brokers of one cluster.
                 _ if is_throttle(name) => true,
+                _ if is_timestamp_limit(name) && have_same_limits(name, [&source, &target]) => true,
                 [Some(a), Some(b)] => is_same_list(a, b),
                 // Each broker version has configs that others lack.
                 [a, b] => a == b || entry.source == ConfigSource::Default,
@@ -133,4 +143,50 @@ fn overridden([mut source, target]: Configs) -> Configs {
 
 fn value<'a>(configs: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
     configs.iter().find(|entry| entry.name == name)?.value.as_deref()
+}
+
+fn is_timestamp_limit(name: &str) -> bool {
+    name == TIMESTAMP_DIFFERENCE || TIMESTAMP_LIMITS.contains(&name)
+}
+
+/// Whether both sides accept the same timestamps in the directions that the config `name` limits.
+fn have_same_limits(name: &str, sides: [&[ConfigEntry]; 2]) -> bool {
+    let mut directions =
+        TIMESTAMP_LIMITS.iter().filter(|it| name == TIMESTAMP_DIFFERENCE || name == **it);
+    directions.all(|direction| {
+        let [a, b] = sides.map(|configs| {
+            let own = value(configs, direction).filter(|it| *it != NO_LIMIT);
+            own.or(value(configs, TIMESTAMP_DIFFERENCE)).unwrap_or(NO_LIMIT)
+        });
+        a == b
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn configs(pairs: &[(&str, &str)]) -> Vec<ConfigEntry> {
+        let entry = |(name, value): &(&str, &str)| ConfigEntry {
+            name: format!("message.timestamp.{name}.max.ms"),
+            value: Some((*value).to_owned()),
+            source: ConfigSource::Own,
+            is_read_only: false,
+        };
+        pairs.iter().map(entry).collect()
+    }
+
+    #[test]
+    fn the_old_timestamp_limit_equals_one_for_each_direction() {
+        let target = configs(&[("before", "5"), ("after", "5")]);
+        for (source, expected) in [
+            (&[("difference", "5")][..], true),
+            (&[("difference", "5"), ("before", NO_LIMIT), ("after", NO_LIMIT)], true),
+            (&[("difference", "5"), ("after", "6")], false),
+            (&[("difference", "6")], false),
+        ] {
+            let agrees = have_same_limits(TIMESTAMP_DIFFERENCE, [&configs(source), &target]);
+            assert_eq!(agrees, expected, "{source:?}");
+        }
+    }
 }

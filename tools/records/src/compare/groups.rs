@@ -2,7 +2,7 @@
 //!
 //! A partition whose records differ has no translation. It is already reported, so its positions are not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use jangbu_client::{Client, TopicPartition};
@@ -40,9 +40,16 @@ impl Comparison<'_> {
         translations: &BTreeMap<TopicPartition, Translation>,
     ) -> anyhow::Result<()> {
         let mut wanted = BTreeMap::<&str, BTreeMap<_, _>>::new();
+        let on_source = commits.values().flatten().filter(|(_, [source, _])| source.is_some());
+        let on_source: BTreeSet<_> = on_source.map(|(group, _)| group).collect();
         for (place, translation) in translations {
-            for (group, offsets @ [source, _]) in commits.get(place).into_iter().flatten() {
+            for (group, offsets @ [source, target]) in commits.get(place).into_iter().flatten() {
                 self.report.positions += 1;
+                // A link sets this offset, so that the group skips nothing. Neither side has consumed a record.
+                let is_at_start = target.is_some_and(|it| translation.is_target_start(it));
+                if source.is_none() && is_at_start && on_source.contains(group) {
+                    continue;
+                }
                 let Some(message) = difference(*offsets, translation) else { continue };
                 match source.and_then(|offset| translation.translate(offset)) {
                     Some(offset) if self.args.sync_groups => {

@@ -49,6 +49,12 @@ impl Translation {
             || (source > a.end && target > b.end)
     }
 
+    /// Whether a consumer at this target offset would read every record.
+    pub(super) fn is_target_start(&self, target: i64) -> bool {
+        let [_, log] = &self.logs;
+        target <= self.sections.iter().map(|(start, _)| *start).fold(log.end, i64::min)
+    }
+
     /// The equivalent that skips no record.
     pub(super) fn translate(&self, position: i64) -> Option<i64> {
         let ([source, _], mut all) = (&self.logs, self.equivalents(position));

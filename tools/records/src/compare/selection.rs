@@ -1,4 +1,4 @@
-//! Which topics and groups are compared, and whether ACLs hide any of them.
+//! Which topics and groups are compared, and whether ACLs hide any of them or of the subjects.
 //!
 //! A listing silently omits what the principal may not describe, but a request by name is denied even if nothing has that
 //! name. So one name is requested for each pattern of the selection and of the ACLs.
@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
+use jangbu_client::schema::{self, Registry};
 use jangbu_client::{
-    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, GroupListing, Position,
+    Acl, AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, GroupListing, Position,
     SecurityFailure, Topic, TopicPartition,
 };
 use jangbu_terminal::explain::NotFound;
@@ -208,13 +209,7 @@ async fn hidden(
     match client.describe_acls(&AclFilter::default()).await {
         // Describe on the cluster, which this took, also lists every group.
         Ok(_) if kind == AclResourceType::Group => patterns.clear(),
-        Ok(acls) => {
-            let resources = acls.into_iter().map(|acl| acl.resource).filter(|it| it.kind == kind);
-            patterns.extend(
-                resources
-                    .map(|it| it.name + if it.pattern == AclPattern::Prefixed { "*" } else { "" }),
-            );
-        }
+        Ok(acls) => patterns.extend(patterns_of(acls, kind)),
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => patterns.clear(),
         Err(error) if is_denied(&error) => {
             is_complete = !patterns.iter().any(|it| it.ends_with('*'))
@@ -224,9 +219,7 @@ async fn hidden(
     patterns.retain(|pattern| selection.has(pattern) && !listed.contains(pattern));
     let patterns = Vec::from_iter(patterns);
     let denied = read_each(&patterns, "permissions checked", async |pattern| {
-        let name = pattern
-            .strip_suffix('*')
-            .map_or_else(|| pattern.clone(), |it| format!("{it}-jangbu-compare"));
+        let name = sample(pattern);
         let error = match kind {
             AclResourceType::Topic => client.topic(&name).await.err(),
             _ => client.committed(&name).await.err(),
@@ -237,4 +230,38 @@ async fn hidden(
         }
     });
     Ok(Hidden { patterns: denied.await?.into_iter().flatten().collect(), is_complete })
+}
+
+/// The topic patterns whose subjects the principal may not read.
+pub(super) async fn hidden_subjects(
+    client: &Client,
+    registry: &Registry,
+) -> anyhow::Result<Vec<String>> {
+    // The listing of topics has already reported ACLs that cannot be read.
+    let acls = client.describe_acls(&AclFilter::default()).await.unwrap_or_default();
+    let patterns = patterns_of(acls, AclResourceType::Topic).chain(["*".to_owned()]);
+    let patterns = Vec::from_iter(BTreeSet::from_iter(patterns));
+    let denied = read_each(&patterns, "permissions checked", async |pattern| {
+        match registry.version(&format!("{}-value", sample(pattern)), None).await {
+            Err(schema::Error::Rejected { status: 403, .. }) => Ok(Some(pattern.clone())),
+            Ok(_)
+            | Err(
+                schema::Error::Rejected { status: 404, .. } | schema::Error::BadResponse { .. },
+            ) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    });
+    Ok(denied.await?.into_iter().flatten().collect())
+}
+
+fn patterns_of(acls: Vec<Acl>, kind: AclResourceType) -> impl Iterator<Item = String> {
+    let resources = acls.into_iter().map(|acl| acl.resource).filter(move |it| it.kind == kind);
+    resources.map(|it| it.name + if it.pattern == AclPattern::Prefixed { "*" } else { "" })
+}
+
+/// A name that the pattern matches.
+fn sample(pattern: &str) -> String {
+    pattern
+        .strip_suffix('*')
+        .map_or_else(|| pattern.to_owned(), |it| format!("{it}-jangbu-compare"))
 }

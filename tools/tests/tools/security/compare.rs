@@ -31,3 +31,24 @@ fn nothing_that_the_principal_may_not_read_passes_a_comparison() {
     compare("--exclude-topic sec*").prints("agree on 1 topic,");
     compare("--exclude-topic sec*").prints("not compared: topics sec*; schemas (");
 }
+
+#[test]
+fn subjects_that_the_principal_may_not_read_do_not_pass_a_comparison() {
+    let site = Site::start();
+    site.write_profile();
+    site.run("user create reader --new-password-file password").prints("");
+    let allow =
+        |rule: &str| site.run(&format!("acl add --allow-principal reader {rule}")).prints("");
+    allow(
+        "--topic * --group * --cluster-resource --operation describe --operation describe-configs",
+    );
+    let entry = format!(
+        "[clusters.reader]\nbrokers = '{}'\ntls_ca = '../ca.pem'\nuser = 'reader'\npassword_file = '../password'",
+        site.address("SASL_SSL")
+    );
+    let stored = std::fs::read_to_string(site.path("config/clusters.toml")).unwrap();
+    site.write("config/clusters.toml", &format!("{stored}\n{entry}"));
+    site.run("compare reader secure").ends(1, "schemas of *: not checked");
+    allow("--topic * --operation read");
+    site.run("compare reader secure").prints("agree");
+}

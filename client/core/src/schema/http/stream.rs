@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, USER_AGENT};
+use hyper::{HeaderMap, Request};
 
 use super::{Error, Http, RegistryConfig, Result, unreachable};
 use crate::Security;
@@ -18,6 +18,7 @@ pub struct HttpPorts(Http);
 pub struct Streamed {
     url: String,
     status: u16,
+    headers: HeaderMap,
     body: Incoming,
 }
 
@@ -28,6 +29,14 @@ impl HttpPorts {
     /// [`Error::InvalidArgument`] for an invalid URL.
     pub fn new(urls: &str, security: Security) -> Result<Self> {
         Http::new(RegistryConfig::for_urls(urls), security).map(Self)
+    }
+
+    /// The same with the certificates of `security`, but without its login.
+    ///
+    /// # Errors
+    /// As [`HttpPorts::new`].
+    pub fn anonymous(urls: &str, security: Security) -> Result<Self> {
+        Self::new(urls, Security { sasl: None, ..security })
     }
 
     /// The base URLs, without credentials. There is at least one.
@@ -60,7 +69,8 @@ impl HttpPorts {
             .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
         let response =
             self.0.client.request(request).await.map_err(|error| unreachable(&url, &error))?;
-        Ok(Streamed { url, status: response.status().as_u16(), body: response.into_body() })
+        let (head, body) = response.into_parts();
+        Ok(Streamed { url, status: head.status.as_u16(), headers: head.headers, body })
     }
 }
 
@@ -68,6 +78,11 @@ impl Streamed {
     /// The HTTP status.
     pub fn status(&self) -> u16 {
         self.status
+    }
+
+    /// The first value of a header, if it is text.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
     }
 
     /// The next bytes of the body; `None` at its end. Cancel safe.

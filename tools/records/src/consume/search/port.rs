@@ -67,17 +67,14 @@ impl Fault {
 pub(super) struct Port {
     ports: HttpPorts,
     index: usize,
-    /// Of the brokers. A registry URL may name another cluster, which can have a topic of the same name.
-    cluster_id: String,
 }
 
 impl Port {
     pub(super) async fn find(client: &Client, args: &ConsumeArgs) -> anyhow::Result<Self> {
-        let (urls, security) = registry::http_ports(&args.registry, &args.brokers).await.context(
+        let (urls, security) = registry::http_ports(client, &args.registry, &args.brokers).await.context(
             "--where needs the HTTP port of a jangbu broker (specify it with --registry URL/registry)",
         )?;
-        let cluster_id = client.describe_cluster().await?.cluster_id;
-        Ok(Self { ports: HttpPorts::new(&urls, security)?, index: 0, cluster_id })
+        Ok(Self { ports: HttpPorts::new(&urls, security)?, index: 0 })
     }
 
     pub(super) fn url(&self) -> &str {
@@ -92,29 +89,18 @@ impl Port {
     /// Turns to the first node that accepts `path`.
     ///
     /// # Errors
-    /// If one refuses it or belongs to another cluster, or none can be reached.
+    /// If one refuses it, or none can be reached.
     pub(super) async fn check(&mut self, path: &str) -> anyhow::Result<()> {
         let mut last = String::new();
         for _ in 0..self.ports.urls().count() {
-            match self.check_one(path).await {
-                Ok(()) => return Ok(()),
+            match self.open(path, None).await {
+                Ok(_) => return Ok(()),
                 Err(Fault::Fatal(error)) => return Err(error),
                 Err(Fault::Transient(reason)) => last = reason,
             }
             self.rotate();
         }
         bail!(last)
-    }
-
-    async fn check_one(&self, path: &str) -> Result<(), Fault> {
-        let mut response = self.cluster().await?;
-        let cluster: Value =
-            serde_json::from_slice(&self.body(&mut response).await?).unwrap_or_default();
-        if cluster["cluster_id"].as_str().is_some_and(|id| id != self.cluster_id) {
-            let url = self.url();
-            return Err(anyhow!("{url} belongs to another cluster than the brokers").into());
-        }
-        self.open(path, None).await.map(drop)
     }
 
     /// The description of the cluster. Another node may have the API if this one lacks it.
