@@ -19,6 +19,7 @@ def migrate(site: Site) -> None:
     assert "not found on the target" in site.jangbu("compare old new", code=1)
     site.follow("Mirror")
     wait_until(lambda: read(site.new, "trimmed"), "the link copies", SECONDS, pause=1)
+    site.jangbu("consume orders --from-beginning --count 1 --group trial-billing --cluster new")
     workload.write(int(time.time() * 1000))
     workload.trim(200)
     workload.register("late-value", scale=3)
@@ -31,7 +32,7 @@ def migrate(site: Site) -> None:
 
 
 def check_copy(site: Site, workload: Workload, positions: list[tuple[str, int, str]]) -> None:
-    print(site.jangbu("compare old new --allow-trimmed"), end="")
+    print(site.jangbu("compare old new --allow-trimmed --exclude-group trial-*"), end="")
     orders = [read(site.new, "orders", partition) for partition in range(3)]
     assert orders == [read(site.old, "orders", partition) for partition in range(3)]
     assert sum(map(len, orders)) == workload.committed and orders[0][0][3] == MONTH_AGO_MS

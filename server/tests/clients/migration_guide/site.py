@@ -69,7 +69,9 @@ class Site:
 
     def jangbu(self, line: str, code: int = 0) -> str:
         command = ["jangbu", *line.split()]
-        done = subprocess.run(command, cwd=self.home, env=self.env, capture_output=True, text=True, timeout=SECONDS)
+        done = subprocess.run(
+            command, cwd=self.home, env=self.env, capture_output=True, text=True, errors="replace", timeout=SECONDS
+        )
         assert done.returncode == code, done
         return done.stdout + done.stderr
 
@@ -105,10 +107,13 @@ class Site:
         self.kafka = subprocess.check_output([script, "start", directory, *settings], env=env, text=True).strip()
         self.secured = address
         self.old = {"bootstrap.servers": self.kafka}
+        store = "-keystore kafka.truststore.jks -storetype JKS -storepass changeit"
+        keytool = ["keytool", "-importcert", "-noprompt", "-file", pki.path("ca.pem"), *store.split()]
+        subprocess.run(keytool, cwd=self.home, check=True, capture_output=True)
         (self.home / "kafka.properties").write_text(
             f"bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"
             f'sasl.jaas.config={SCRAM} username="reader" password="{PASSWORD}";\n'
-            f"ssl.truststore.type=PEM\nssl.truststore.location={pki.path('ca.pem')}"
+            "ssl.truststore.location=kafka.truststore.jks\nssl.truststore.password=changeit\n"
         )
 
     def start_jangbu(self) -> None:
@@ -125,7 +130,8 @@ class Site:
         for path in configs.values():
             credentials = self.home / tomllib.loads((self.home / path).read_text())["data"] / "link-credentials"
             credentials.mkdir()
-            shutil.copy(self.home / "kafka.properties", credentials)
+            for name in ("kafka.properties", "kafka.truststore.jks"):
+                shutil.copy(self.home / name, credentials)
         self.registry = f"http://{registry.http}/registry"
         self.http, address = f"127.0.0.1:{ports['http-port'][0]}", f"127.0.0.1:{ports['port'][0]}"
         self.new = login(address, secure / "ca.pem", "admin", (secure / "admin.password").read_text().strip())
