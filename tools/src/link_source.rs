@@ -238,13 +238,16 @@ impl link::Source for Source {
         tokio::task::spawn_blocking(move || {
             let copying = async {
                 tokio::select! {
-                    copied = copy::follow(&source, &target) => drop(sender.send(copied.map_err(chain))),
+                    copied = copy::follow(&source, &target, &|_| true) => drop(sender.send(copied.map_err(chain))),
                     () = sender.closed() => {}
                 }
             };
             output::quietly(|| runtime.block_on(copying));
         });
-        copied.await.map_err(|_| "the node is stopping")?
+        let copied = copied.await.map_err(|_| "the node is stopping")??;
+        let skipped: Vec<_> =
+            copied.skipped.iter().map(|(name, reason)| format!("{name:?}: {reason}")).collect();
+        if skipped.is_empty() { Ok(copied.has_schemas) } else { Err(skipped.join("; ")) }
     }
 }
 

@@ -13,6 +13,7 @@ mod authorize;
 mod cache;
 mod changes;
 mod contract;
+mod copies;
 mod enforce;
 mod error;
 mod leader;

@@ -28,6 +28,7 @@ mod everyday;
 mod healing;
 mod init;
 mod link;
+mod link_schemas;
 mod missing_features;
 mod node;
 mod recover;

@@ -40,6 +40,20 @@ impl Registry {
         Ok(all.into_iter().map(|usage| (usage.subject, usage.version)).collect())
     }
 
+    /// The highest id that the registry has assigned or skipped, if it reports that. `known` is the id of any schema.
+    ///
+    /// # Errors
+    /// `SCHEMA_NOT_FOUND`.
+    pub async fn last_id(&self, known: i32) -> Result<Option<i32>> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Body {
+            max_id: Option<i32>,
+        }
+        let body: Body = self.http().get(&format!("/schemas/ids/{known}?fetchMaxId=true")).await?;
+        Ok(body.max_id)
+    }
+
     /// Checks a schema against one version of a subject. For `None` it is checked as a registration would be.
     ///
     /// # Errors

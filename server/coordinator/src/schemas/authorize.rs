@@ -15,6 +15,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::Registry;
+use super::copies::held_for;
 use super::error::{Code, Error};
 use super::model::{Config, Mode};
 use super::request::{Candidate, Change, Listing, Query, Request, Visibility};
@@ -298,9 +299,9 @@ fn require(access: &Access, operation: Operation, subject: &str) -> Result<(), E
     })
 }
 
-/// Producers read schemas too, to find their ids.
+/// Producers read schemas too, to find their ids. A holding subject is as readable as the subject that it holds for.
 fn is_readable(access: &Access, subject: &str) -> bool {
-    let topic = topic_of(subject);
+    let topic = topic_of(held_for(subject).filter(|it| !it.is_empty()).unwrap_or(subject));
     access.allows(Operation::Read, Resource::Topic(topic))
         || access.allows(Operation::Write, Resource::Topic(topic))
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::copies::has_same_meaning;
 use super::error::{Code, Error};
 use super::records::Record;
 use super::table::Table;
@@ -158,7 +159,10 @@ impl Store {
 }
 
 fn replaces_schema(table: &Table, records: &[Record]) -> bool {
-    records.iter().any(|it| matches!(it, Record::Schema(id, Some(_)) if table.schema(*id).is_ok()))
+    records.iter().any(|record| {
+        let Record::Schema(id, Some(new)) = record else { return false };
+        table.schema(*id).is_ok_and(|old| !has_same_meaning(table, old, new))
+    })
 }
 
 fn grows(table: &Table, records: &[Record]) -> bool {

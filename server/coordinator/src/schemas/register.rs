@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::changes::Plan;
 use super::contract::{CONTRACT_BYTES_MAX, Contract};
+use super::copies;
 use super::error::{Code, Error};
 use super::machine::Store;
 use super::model::{Mode, Policy, Stored, Version};
@@ -156,6 +157,9 @@ pub(super) fn plan(
     older: Option<i32>,
     link: Option<&str>,
 ) -> Result<Plan, Error> {
+    if let Some(plan) = store.read(|table| Ok(copies::reserve(table, subject, candidate)))? {
+        return Ok(plan);
+    }
     let mode = store.read(|table| Ok(mode_for(table, subject, candidate)))?;
     let visibility = if mode == Mode::Import { Visibility::All } else { Visibility::Live };
     let submission = Submission::new(store, subject, candidate, visibility)?;
@@ -181,7 +185,13 @@ pub(super) fn plan(
         return Err(Error::not_upgraded(&format!("This schema ({error})"), broker));
     }
     let mut records = Vec::new();
-    let (id, stored) = match identify(store, &submission, &contract, imported)? {
+    let reattached = match imported.filter(|_| candidate.is_copy) {
+        Some(id) => copies::reattach(store, &submission, id)?.map(|stored| (id, Some(stored))),
+        None => None,
+    };
+    records.extend(reattached.clone().map(|(id, stored)| Record::Schema(id, stored)));
+    let identity = reattached.map_or_else(|| identify(store, &submission, &contract, imported), Ok);
+    let (id, stored) = match identity? {
         (id, Some(stored)) => (id, stored),
         (id, None) => {
             let guid = imported.and(candidate.guid);
@@ -191,9 +201,12 @@ pub(super) fn plan(
             (id, stored)
         }
     };
-    let entry = Entry { number, version: Version { id, deleted: false }, stored };
+    let deleted = candidate.is_copy && copies::held_for(subject).is_some();
+    let entry = Entry { number, version: Version { id, deleted }, stored };
     records.push(Record::Version(subject.to_owned(), number, Some(entry.version)));
-    Ok(Plan { batches: vec![records], response: registered(&entry, candidate, &submission) })
+    let mut batches = copies::detach(store, subject, candidate, &submission)?;
+    batches.push(records);
+    Ok(Plan { batches, response: registered(&entry, candidate, &submission) })
 }
 
 fn mode_for(table: &Table, subject: &str, candidate: &Candidate) -> Mode {
@@ -237,7 +250,11 @@ fn registered(entry: &Entry, candidate: &Candidate, submission: &Submission) -> 
     response
 }
 
-fn stored(submission: &Submission, contract: &Contract, guid: Uuid) -> Result<Stored, Error> {
+pub(super) fn stored(
+    submission: &Submission,
+    contract: &Contract,
+    guid: Uuid,
+) -> Result<Stored, Error> {
     let raw = |name: &str, part: &Value| match to_raw_value(part) {
         Ok(json) if json.get().len() <= CONTRACT_BYTES_MAX => Ok((!part.is_null()).then_some(json)),
         _ => Err(Code::InvalidSchema.error(format!(
@@ -325,6 +342,7 @@ fn next_number(table: &Table, subject: &str, candidate: &Candidate) -> Result<i3
         (Mode::Import, Some(id)) => {
             let number = candidate.version.map_or(next, Ok)?;
             match table.version(subject, Selector::Number(number), Visibility::All) {
+                Ok(_) if copies::holder(table, subject, candidate).is_some() => Ok(number),
                 Ok((_, Version { id: other, .. })) if other != id => refuse(format!(
                     "Version {number} of subject {subject} already exists with id {other}"
                 )),

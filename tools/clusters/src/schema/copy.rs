@@ -1,38 +1,56 @@
 //! One registry as the copy of another: what a cluster link does to keep it so, and what `jangbu compare` finds.
 
+mod catalog;
+mod round;
+mod side;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use futures_util::future::LocalBoxFuture;
 use jangbu_client::schema::Registry;
 
-use super::import::take;
-use super::plan::{Plan, covers, describe, is_same};
+use self::catalog::{Catalog, Meanings, is_holding, refers_to_holding};
+use self::side::Side;
+use super::plan::{covers, describe, is_same};
+use super::refusals;
 use super::snapshot::{Entry, Snapshot};
-use super::{counted, refusals};
 
-/// Adds what `target` lacks, or nothing if anything conflicts. `target` must import in any mode. Returns whether the source has
-/// any schema.
+/// The result of one round of [`follow`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Copied {
+    /// The source has any schema.
+    pub has_schemas: bool,
+    /// Each subject that is not wholly copied, in order, with a reason and a remedy. The text is stable between rounds.
+    /// `(global)` stands for the registry's own settings and its last id.
+    pub skipped: Vec<(String, String)>,
+    /// The target's subjects that the source does not own and that are not copies of the source's: only on the target, or in
+    /// conflict. Holding subjects are left out.
+    pub own: Vec<String>,
+}
+
+/// Makes `target`, which must be a link's own registry, follow `source`. No id stops resolving or changes its meaning.
+///
+/// `source_owns` is asked about the subjects that the target has. Those that it owns are replaced and soft-deleted as the
+/// source's are, even if the source has no such subject. The others are never changed.
+///
+/// # Errors
+/// If a registry cannot list its subjects, or is too large.
 pub fn follow<'a>(
     source: &'a Registry,
     target: &'a Registry,
-) -> LocalBoxFuture<'a, anyhow::Result<bool>> {
+    source_owns: &'a dyn Fn(&str) -> bool,
+) -> LocalBoxFuture<'a, anyhow::Result<Copied>> {
     Box::pin(async move {
-        source.clear_cache();
-        let snapshot =
-            Snapshot::fetch(source).await.context("cannot read the source's registry")?;
-        let plan = Plan::new(&snapshot, target, true).await?;
-        if let Some(first) = plan.conflicts.first() {
-            bail!("{}, such as: {first}", counted(plan.conflicts.len(), "conflict"));
-        }
-        for step in &plan.steps {
-            take(step, target).await?;
-        }
-        Ok(snapshot.entries().next().is_some())
+        // The target first, so that a subject which another node has just copied does not look like its own.
+        let target = Side::list(target, "target").await?;
+        round::run(Side::list(source, "source").await?, target, source_owns).await
     })
 }
 
 /// How many versions the source has in the selected subjects, and each resource that differs, with the difference.
+///
+/// What a link keeps so that ids resolve is no difference: holding subjects, and soft-deleted versions that only the target has.
 pub fn differences<'a>(
     registries: &'a [Registry; 2],
     selects: &'a dyn Fn(&str) -> bool,
@@ -43,6 +61,7 @@ pub fn differences<'a>(
             Snapshot::fetch(source).await.context("on the source")?,
             Snapshot::fetch(target).await.context("on the target")?,
         ];
+        let selects = &|subject: &str| selects(subject) && !is_holding(subject);
         let mut versions = BTreeMap::<_, [Option<&Entry>; 2]>::new();
         for (side, snapshot) in snapshots.iter().enumerate() {
             for entry in snapshot.entries().filter(|it| selects(&it.stored.subject)) {
@@ -50,7 +69,17 @@ pub fn differences<'a>(
             }
         }
         let mut found = settings(&snapshots, selects);
+        let [ours, theirs] = snapshots.each_ref().map(|it| Catalog::new(&it.subjects));
+        let meanings = Meanings::default();
         for (name, sides) in &versions {
+            if let [Some(a), Some(b)] = sides
+                && (a.stored.id, a.deleted) == (b.stored.id, b.deleted)
+                && let pair = [&a.stored.definition, &b.stored.definition]
+                && pair.into_iter().any(refers_to_holding)
+                && meanings.are_same([&ours, &theirs], pair)
+            {
+                continue;
+            }
             found
                 .extend(difference(target, *sides).await?.map(|it| [format!("schema {name}"), it]));
         }
@@ -67,6 +96,7 @@ async fn difference(
             Ok(()) => "not found on the target".to_owned(),
             Err(reason) => format!("not found on the target: {reason}"),
         },
+        [None, Some(b)] if b.deleted => return Ok(None),
         [None, _] => "not found on the source".to_owned(),
         [Some(a), Some(b)] if a.stored.id != b.stored.id => {
             format!("its id is {} on the source and {} on the target", a.stored.id, b.stored.id)

@@ -94,7 +94,7 @@ impl<'a> Plan<'a> {
             existing.iter().flat_map(|subject| &subject.versions).map(|it| (key(it), it)).collect();
         let referenced: HashSet<_> = source.entries().flat_map(references).collect();
         let mut deferred = Vec::new();
-        for entry in ordered(source) {
+        for entry in ordered(source.entries()) {
             let (stored, has) = (&entry.stored, existing.get(&key(entry)));
             match has {
                 None => self.steps.push(Step::Add(stored)),
@@ -139,8 +139,8 @@ pub(super) fn covers(has: &Settings, wanted: &Settings) -> bool {
 }
 
 /// The versions in depth-first post-order. A cycle is broken anywhere; `refusals.rs` then reports the reference.
-fn ordered(source: &Snapshot) -> Vec<&Entry> {
-    let all: BTreeMap<_, _> = source.entries().map(|entry| (key(entry), entry)).collect();
+pub(super) fn ordered<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<&'a Entry> {
+    let all: BTreeMap<_, _> = entries.map(|entry| (key(entry), entry)).collect();
     let (mut order, mut seen) = (Vec::new(), HashSet::new());
     let mut stack: Vec<_> = all.values().rev().map(|entry| (*entry, false)).collect();
     while let Some((entry, is_expanded)) = stack.pop() {

@@ -20,7 +20,7 @@ use super::{BadInput, connect, context, counted, found, read_each, text};
 
 pub(crate) const FORMAT: &str = "jangbu-schemas/1";
 /// The schema text in a snapshot, which is held in memory.
-const SCHEMA_BYTES_MAX: usize = 512 << 20;
+pub(super) const SCHEMA_BYTES_MAX: usize = 512 << 20;
 /// The size of its file.
 const FILE_BYTES_MAX: usize = 2 * SCHEMA_BYTES_MAX;
 

@@ -1,0 +1,86 @@
+//! Reads one registry of a link subject by subject, so that a subject that fails holds up only itself.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, ensure};
+use jangbu_client::schema::{Error, Registry};
+
+use super::catalog::Catalog;
+use crate::schema::read_each;
+use crate::schema::snapshot::{Entry, SCHEMA_BYTES_MAX, Subject};
+
+/// One registry at the start of a round.
+pub(super) struct Side<'a> {
+    pub registry: &'a Registry,
+    /// "source" or "target".
+    role: &'static str,
+    /// The subjects that have versions, soft-deleted ones included.
+    pub listed: BTreeSet<String>,
+    pub subjects: BTreeMap<String, Subject>,
+    /// The subjects that could not be read, with the error.
+    pub unread: BTreeMap<String, String>,
+}
+
+impl<'a> Side<'a> {
+    pub(super) async fn list(registry: &'a Registry, role: &'static str) -> anyhow::Result<Self> {
+        registry.clear_cache();
+        let listed = names(registry, role).await?.into_iter().collect();
+        Ok(Self { registry, role, listed, subjects: BTreeMap::new(), unread: BTreeMap::new() })
+    }
+
+    pub(super) async fn read(&mut self, names: Vec<String>) -> anyhow::Result<()> {
+        let bytes = Cell::new(0);
+        let read = read_each(&names, "subjects read", async |name| {
+            let subject = self.contain(Subject::fetch(self.registry, name).await).await?;
+            let versions = subject.iter().flat_map(|it| &it.versions);
+            bytes.update(|sum| versions.fold(sum, |n, it| n + it.stored.definition.schema.len()));
+            ensure!(
+                bytes.get() <= SCHEMA_BYTES_MAX,
+                "the {}'s registry holds more than {SCHEMA_BYTES_MAX} bytes of schemas",
+                self.role
+            );
+            Ok(subject)
+        });
+        let read = read.await?;
+        for (name, subject) in names.into_iter().zip(read) {
+            match subject {
+                Ok(subject) => drop(self.subjects.insert(name, subject)),
+                Err(reason) => drop(self.unread.insert(name, reason)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns the error of one request into text, unless the registry no longer responds at all.
+    pub(super) async fn contain<T>(
+        &self,
+        result: anyhow::Result<T>,
+    ) -> anyhow::Result<Result<T, String>> {
+        if let Err(error) = &result
+            && error.downcast_ref::<Error>().is_some_and(Error::is_retriable)
+        {
+            names(self.registry, self.role).await?;
+        }
+        Ok(result.map_err(|error| format!("{error:#}")))
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.subjects.values().flat_map(|subject| &subject.versions)
+    }
+
+    pub(super) fn catalog(&self) -> Catalog {
+        Catalog::new(self.subjects.values())
+    }
+
+    /// The subject, if its versions are known. An alias hides them, and a listed subject without any was deleted meanwhile.
+    pub(super) fn complete(&self, name: &str) -> Option<&Subject> {
+        let subject = self.subjects.get(name)?;
+        let has_vanished = subject.versions.is_empty() && self.listed.contains(name);
+        (subject.scope.alias().is_none() && !has_vanished).then_some(subject)
+    }
+}
+
+async fn names(registry: &Registry, role: &str) -> anyhow::Result<Vec<String>> {
+    registry.subjects(true).await.with_context(|| format!("cannot read the {role}'s registry"))
+}
