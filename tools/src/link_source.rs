@@ -1,16 +1,16 @@
 //! The source of a cluster link, read through the client crate, which the server may not depend on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_client::in_process::{self, Halves, InProcess, Reply};
-use jangbu_client::schema::{Registry, RegistryConfig};
+use jangbu_client::schema::{self, Registry, RegistryConfig};
 use jangbu_client::{
-    AclFilter, BrokerId, Client, Config, ConfigEntry, ConfigResource, ConfigSource, Error,
-    ErrorCode, SecurityFailure, links,
+    AclFilter, BrokerId, Client, Committed, Config, ConfigEntry, ConfigResource, ConfigSource,
+    Error, ErrorCode, SecurityFailure, TopicPartition, links,
 };
 use jangbu_clusters::schema::copy;
 use jangbu_connection::clusters::link::{Access, access};
@@ -18,11 +18,12 @@ use jangbu_connection::{queues, registry};
 use jangbu_server::link_source::{
     self as link, Acl, Codes, FetchRequest, FetchResponse, Group, ListOffsetsRequest,
     ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochRequest,
-    OffsetForLeaderEpochResponse, Positions, Result, Spec, async_trait,
+    OffsetForLeaderEpochResponse, Place, Positions, Presence, Result, Schemas, Spec, Tag,
+    async_trait,
 };
 use jangbu_terminal::output;
 use tokio::runtime::Handle;
-use tokio::sync::{OnceCell, oneshot};
+use tokio::sync::{Mutex, oneshot};
 
 /// Lets the nodes of this process run links.
 pub(crate) fn install() {
@@ -35,7 +36,8 @@ struct Source {
     client: Client,
     access: Access,
     skips_schemas: bool,
-    registry: OnceCell<Option<Registry>>,
+    /// As it was last found.
+    registry: Mutex<Option<Option<Registry>>>,
 }
 
 struct Connection(links::Fetching);
@@ -81,13 +83,13 @@ impl link::Connector for Connector {
             client,
             access,
             skips_schemas: spec.skips_schemas,
-            registry: OnceCell::new(),
+            registry: Mutex::default(),
         }))
     }
 }
 
 impl Source {
-    async fn registry(&self) -> Result<Option<&Registry>> {
+    async fn registry(&self) -> Result<Option<Registry>> {
         if let Some(fault) = &self.access.registry_fault {
             return Err(fault.clone());
         }
@@ -95,9 +97,12 @@ impl Source {
             Some((urls, security)) => (Some(urls.as_str()), security),
             None => (None, &self.access.security),
         };
-        let found =
-            self.registry.get_or_try_init(|| registry::of_cluster(&self.client, urls, security));
-        Ok(found.await.map_err(chain)?.as_ref())
+        let mut known = self.registry.lock().await;
+        if let Some(registry) = &*known {
+            return Ok(registry.clone());
+        }
+        let found = registry::of_cluster(&self.client, urls, security).await.map_err(chain)?;
+        Ok(known.insert(found).clone())
     }
 
     async fn configs(&self, of: &[ConfigResource]) -> Result<Vec<Result<Vec<link::Config>>>> {
@@ -113,8 +118,12 @@ impl Source {
 
 #[async_trait]
 impl link::Source for Source {
-    async fn metadata(&self, topic: Option<&str>) -> Result<MetadataResponse> {
-        links::metadata(&self.client, topic).await.map_err(explain)
+    fn warnings(&self) -> Vec<String> {
+        self.access.warnings.clone()
+    }
+
+    async fn metadata(&self, broker: Option<i32>, topic: Option<&str>) -> Result<MetadataResponse> {
+        links::metadata(&self.client, broker.map(BrokerId), topic).await.map_err(explain)
     }
 
     async fn list_offsets(
@@ -152,7 +161,7 @@ impl link::Source for Source {
         Ok(groups.collect())
     }
 
-    async fn positions(&self, group: &Group, is_final: bool) -> Result<Positions> {
+    async fn positions(&self, group: &Group) -> Result<Positions> {
         if group.is_share {
             let found =
                 queues::finished(&self.client, &group.id).await.map_err(explain)?.into_iter();
@@ -160,11 +169,31 @@ impl link::Source for Source {
                 .map(|(at, it)| ((at.topic.to_string(), at.partition), (it, String::new())))
                 .collect());
         }
-        let found =
-            links::committed(&self.client, &group.id, is_final).await.map_err(explain)?.into_iter();
-        Ok(found
-            .map(|(at, it)| ((at.topic.to_string(), at.partition), (it.offset, it.metadata)))
-            .collect())
+        self.client.committed(&group.id).await.map(positions).map_err(explain)
+    }
+
+    async fn stable_positions(&self, group: &Group, places: &[Place]) -> Result<Positions> {
+        let partition = |(topic, index): &Place| TopicPartition::new(topic.clone(), *index);
+        let partitions: Vec<_> = places.iter().map(partition).collect();
+        links::stable_commits(&self.client, &group.id, &partitions)
+            .await
+            .map(positions)
+            .map_err(explain)
+    }
+
+    async fn assignment(&self, group: &Group) -> Result<Vec<Place>> {
+        let members = self.client.describe_group(&group.id).await.map_err(explain)?.members;
+        let assigned = members.into_iter().flat_map(|member| member.assigned);
+        Ok(assigned.map(|at| (at.topic.to_string(), at.partition)).collect())
+    }
+
+    async fn hides_group(&self, group: &str) -> Result<bool> {
+        match self.client.committed(group).await {
+            Err(error) if error.security_failure() == Some(SecurityFailure::Authorization) => {
+                Ok(true)
+            }
+            found => found.map(|_| false).map_err(explain),
+        }
     }
 
     async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
@@ -225,30 +254,83 @@ impl link::Source for Source {
         }
     }
 
-    async fn copy_schemas(&self, target: Arc<dyn link::Registry>) -> Result<bool> {
-        let Some(source) = self.registry().await?.cloned() else { return Ok(false) };
-        let security = in_process::security(Arc::new(Own(target)));
-        let target = Registry::with_security(
-            RegistryConfig::for_urls("http://localhost/registry"),
-            security,
-        );
-        let target = target.map_err(|error| error.to_string())?;
+    async fn has_registry(&self) -> Result<bool> {
+        Ok(self.registry().await?.is_some())
+    }
+
+    async fn copy_schemas(
+        &self,
+        target: Arc<dyn link::Registry>,
+        kept: Option<BTreeSet<String>>,
+    ) -> Result<Schemas> {
+        // Its address may have passed to another cluster, so each round finds it again.
+        self.registry
+            .lock()
+            .await
+            .take_if(|found| found.is_some() && self.access.registry.is_none());
+        let Some(source) = self.registry().await? else { return Ok(Schemas::default()) };
+        let target = own_registry(target)?;
         let ((mut sender, copied), runtime) = (oneshot::channel(), Handle::current());
         // The future parses schemas and is not `Send`, so it gets a thread, until the caller stops waiting.
         tokio::task::spawn_blocking(move || {
             let copying = async {
                 tokio::select! {
-                    copied = copy::follow(&source, &target, &|_| true) => drop(sender.send(copied.map_err(chain))),
+                    copied = follow(&source, &target, kept) => drop(sender.send(copied.map_err(chain))),
                     () = sender.closed() => {}
                 }
             };
             output::quietly(|| runtime.block_on(copying));
         });
-        let copied = copied.await.map_err(|_| "the node is stopping")??;
-        let skipped: Vec<_> =
-            copied.skipped.iter().map(|(name, reason)| format!("{name:?}: {reason}")).collect();
-        if skipped.is_empty() { Ok(copied.has_schemas) } else { Err(skipped.join("; ")) }
+        let copy::Copied { has_schemas, skipped, own } =
+            copied.await.map_err(|_| "the node is stopping")??;
+        Ok(Schemas { has_schemas, skipped, own })
     }
+
+    async fn find_schema(&self, target: Arc<dyn link::Registry>, tag: Tag) -> Result<Presence> {
+        let tag = match tag {
+            Tag::Id(id) => schema::Tag::Id(id),
+            Tag::Guid(guid) => schema::Tag::Guid(guid),
+        };
+        let has = async |registry: &Registry| match registry.schema(tag).await {
+            Err(error) if error.is_not_found() => Ok(false),
+            found => found.map(|_| true).map_err(|error| error.to_string()),
+        };
+        Ok(match self.registry().await? {
+            Some(_) if has(&own_registry(target)?).await? => Presence::Here,
+            Some(source) if has(&source).await? => Presence::OnSource,
+            _ => Presence::Nowhere,
+        })
+    }
+}
+
+/// Without a record of the kept subjects, the source owns those in which the target only lags.
+async fn follow(
+    source: &Registry,
+    target: &Registry,
+    kept: Option<BTreeSet<String>>,
+) -> anyhow::Result<copy::Copied> {
+    let source_owns = |subject: &str| kept.as_ref().is_some_and(|kept| !kept.contains(subject));
+    let copied = copy::follow(source, target, &source_owns).await?;
+    let skipped: BTreeSet<_> = copied.skipped.iter().map(|(subject, _)| &**subject).collect();
+    let own: BTreeSet<_> = copied.own.iter().map(String::as_str).collect();
+    if kept.is_some() || skipped.is_subset(&own) {
+        return Ok(copied);
+    }
+    copy::follow(source, target, &|subject| skipped.contains(subject) && !own.contains(subject))
+        .await
+}
+
+fn own_registry(registry: Arc<dyn link::Registry>) -> Result<Registry> {
+    let security = in_process::security(Arc::new(Own(registry)));
+    let config = RegistryConfig::for_urls("http://localhost/registry");
+    Registry::with_security(config, security).map_err(|error| error.to_string())
+}
+
+fn positions(committed: BTreeMap<TopicPartition, Committed>) -> Positions {
+    let position = |(at, it): (TopicPartition, Committed)| {
+        ((at.topic.to_string(), at.partition), (it.offset, it.metadata))
+    };
+    committed.into_iter().map(position).collect()
 }
 
 #[async_trait]

@@ -366,9 +366,17 @@ impl Cluster {
         if matches!(scope, Scope::OrCreate(_) | Scope::Existing(_)) { outcome } else { Ok(()) }
     }
 
-    /// A broker's response as it is. Only its addresses are remembered.
-    pub(crate) async fn raw_metadata(&self, scope: Scope<'_>) -> Result<MetadataResponse> {
-        let mut response = self.any().await?.call(&metadata_request(scope)).await?;
+    /// The response of `broker`, or of any, as it is. Only its addresses are remembered, if it has any.
+    pub(crate) async fn raw_metadata(
+        &self,
+        broker: Option<BrokerId>,
+        scope: Scope<'_>,
+    ) -> Result<MetadataResponse> {
+        let connection = broker.map_or_else(|| self.any(), |id| self.connection(id)).await?;
+        let mut response = connection.call(&metadata_request(scope)).await?;
+        if response.brokers.is_empty() {
+            return Ok(response);
+        }
         let topics = std::mem::take(&mut response.topics);
         self.remember(response.clone(), Scope::Ids(&[]))?;
         let mut state = self.state();

@@ -21,6 +21,19 @@ const KEY: i16 = 10_005;
 const NAME: &str = "ManageLinks";
 /// Links, topics, partitions, transactions and texts in a response.
 const ELEMENTS_MAX: usize = 1 << 20;
+const REPEATED: [&[u32]; 11] = [
+    &[3],
+    &[4],
+    &[5],
+    &[6, 1],
+    &[6, 3],
+    &[3, 6],
+    &[3, 7],
+    &[3, 8],
+    &[3, 9],
+    &[3, 7, 8],
+    &[3, 7, 8, 8, 4],
+];
 /// The first version of Fetch that names topics by id, so that a new topic is not taken for a deleted one.
 const FETCH_BY_ID: i16 = 13;
 
@@ -41,8 +54,7 @@ pub fn manage<'a>(
         let connection = client.cluster().any().await?;
         let body = connection.call_own(KEY, NAME, &request.encode_to_vec()).await?;
         let malformed = |reason: String| Error::malformed("the ManageLinks response", reason);
-        let paths: [&[u32]; 6] = [&[3], &[4], &[3, 6], &[3, 7], &[3, 7, 8], &[3, 7, 8, 8, 4]];
-        if protobuf::count(&body, &paths).is_none_or(|count| count > ELEMENTS_MAX) {
+        if protobuf::count(&body, &REPEATED).is_none_or(|count| count > ELEMENTS_MAX) {
             return Err(malformed("invalid message, or too many elements".to_owned()));
         }
         let response =
@@ -59,15 +71,16 @@ pub fn manage<'a>(
     })
 }
 
-/// The metadata of all topics or of one, without retries.
+/// The metadata of all topics or of one, from `broker` or any, without retries.
 ///
 /// # Errors
 /// Those of the connection.
 pub fn metadata<'a>(
     client: &'a Client,
+    broker: Option<BrokerId>,
     topic: Option<&'a str>,
 ) -> BoxFuture<'a, Result<MetadataResponse>> {
-    Box::pin(client.cluster().raw_metadata(topic.map_or(Scope::All, Scope::Existing)))
+    Box::pin(client.cluster().raw_metadata(broker, topic.map_or(Scope::All, Scope::Existing)))
 }
 
 /// Sends ListOffsets once.
@@ -94,16 +107,16 @@ pub fn epoch_ends<'a>(
     Box::pin(async move { client.cluster().connection(broker).await?.call(request).await })
 }
 
-/// As [`Client::committed`]. With `is_stable`, it fails while a transaction has offsets pending.
+/// As [`Client::committed`] for these partitions, but it fails while a transaction has an offset pending for one of them.
 ///
 /// # Errors
 /// As [`Client::committed`].
-pub fn committed<'a>(
+pub fn stable_commits<'a>(
     client: &'a Client,
     group: &'a str,
-    is_stable: bool,
+    partitions: &'a [TopicPartition],
 ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, Committed>>> {
-    Box::pin(client.committed_with(group, is_stable))
+    Box::pin(client.committed_with(group, Some(partitions)))
 }
 
 /// An unshared connection for Fetch.

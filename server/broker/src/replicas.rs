@@ -332,7 +332,7 @@ impl Replicas {
         let partition = Partition::start(wanted.replica, log, &self.shared).await;
         let partition = partition.map_err(failed)?;
         if let Some((topic, _)) = self.controller.image().partition(id) {
-            partition.set_topic(topic.id.as_bytes());
+            partition.set_topic(topic.first_id());
         }
         partition.set_durability(wanted.durability);
         partition.set_compression(wanted.at_rest_level);

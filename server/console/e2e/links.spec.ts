@@ -31,6 +31,7 @@ test('a link is created, paused, promoted and deleted', async ({ page, cluster }
     await checkPage(page, 'links');
     await button(page, 'Fail over').click();
     await expect(page.getByRole('dialog')).toContainText('The last known lag is 2 records');
+    await expect(page.getByRole('dialog')).toContainText('is paused, and lags by 2 records');
     await button(page, 'Cancel').click();
     await button(page, 'Resume').click();
     await expect(cells).toContainText(['mirrored', 'Mirroring']);

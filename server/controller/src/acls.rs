@@ -111,7 +111,7 @@ fn text_bytes(acl: &Acl) -> usize {
     codes.name.len() + codes.principal.len() + codes.host.len()
 }
 
-fn to_proto(acl: &Acl) -> proto::Acl {
+pub(super) fn to_proto(acl: &Acl) -> proto::Acl {
     let codes = acl.codes();
     proto::Acl {
         resource_type: codes.resource_type.into(),

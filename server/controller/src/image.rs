@@ -489,6 +489,17 @@ impl Data {
         self.topics.insert(topic.name.clone(), Arc::new(topic));
     }
 
+    /// Replaces a topic with one that has the same partitions under another name and id.
+    pub(super) fn rename(&mut self, id: Uuid, renamed: Topic) {
+        if let Some(old) = self.names.remove(&id).and_then(|name| self.topics.remove(&name)) {
+            self.topic_changes.push(id);
+            self.deletions += 1;
+            self.dotted.remove(&(old.name.replace('.', "_"), old.name.clone()));
+            self.topics.insert(renamed.name.clone(), old);
+            self.insert(renamed);
+        }
+    }
+
     /// Removes a topic whose partitions were led in terms up to `last_term`, as far as who deletes it knows; whether it was there.
     pub(super) fn remove(&mut self, id: Uuid, last_term: Term) -> bool {
         let Some(topic) = self.names.remove(&id).and_then(|name| self.topics.remove(&name)) else {

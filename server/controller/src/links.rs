@@ -2,24 +2,28 @@
 //!
 //! Invariants:
 //! - A mirror that is not promoted belongs to a link that exists.
-//! - A link deletes only ACLs that it has created.
+//! - A link deletes only ACLs that it has created or taken over.
 //!
 //! Not here: what a mirror's state may become (`server/links`).
+
+mod kept;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jangbu_base::protocol::proto::links::State;
 pub use jangbu_base::protocol::proto::metadata::change_link::{
-    AddMirror, CopyAcls, Create, SetMirrors, Step, set_mirrors::One,
+    AddMirror, CopyAcls, Create, SetAside, SetMirrors, Step, set_mirrors::One,
 };
-pub use jangbu_base::protocol::proto::metadata::{Link, Mirror};
+pub use jangbu_base::protocol::proto::metadata::{Hold, Link, LinkCheckpoint, Mirror, Tail};
 use jangbu_base::protocol::version;
 use jangbu_base::security::acl::Acl;
 use jangbu_boxed::boxed;
 use jangbu_engine::Term;
+use prost::Message;
 use uuid::Uuid;
 
+pub use self::kept::{Item, keep, kept};
 use super::{Command, Controller, Data, Error, Topic, acls, machine, outcome, proto};
 
 pub const LINKS_MAX: usize = 32;
@@ -38,6 +42,12 @@ impl Topic {
     /// Its leaders have later terms than this.
     pub fn term_floor(&self) -> Term {
         Term(self.mirror.as_ref().map_or(0, |mirror| mirror.term))
+    }
+
+    /// The id under which its replicas were created.
+    pub fn first_id(&self) -> &[u8] {
+        let first = self.mirror.as_ref().map(|mirror| &mirror.first_id[..]);
+        first.filter(|id| !id.is_empty()).unwrap_or(self.id.as_bytes())
     }
 }
 
@@ -58,9 +68,24 @@ impl Data {
     }
 }
 
-/// The ACLs that a link has created.
+/// The ACLs that a link has created or taken over.
 pub fn owned_acls(link: &Link) -> BTreeSet<Acl> {
     link.acls.iter().filter_map(acls::from_proto).collect()
+}
+
+/// ACLs as [`Link::acls`] holds them.
+pub fn stored_acls(acls: &[&Acl]) -> Vec<proto::Acl> {
+    acls::list(acls).acls
+}
+
+/// ACLs as a link hands them over.
+pub fn encode_acls(acls: &[&Acl]) -> Vec<Vec<u8>> {
+    stored_acls(acls).iter().map(Message::encode_to_vec).collect()
+}
+
+/// The reverse of [`encode_acls`], without what is no ACL.
+pub fn decode_acls(encoded: &[Vec<u8>]) -> BTreeSet<Acl> {
+    encoded.iter().filter_map(|one| acls::from_proto(&proto::Acl::decode(&one[..]).ok()?)).collect()
 }
 
 /// The step that creates and deletes these ACLs.
@@ -76,15 +101,27 @@ impl Controller {
     /// [`Error::MetadataVersion`], [`Error::Consensus`].
     #[boxed]
     pub async fn change_link(&self, name: &str, id: u64, step: Step) -> Result<(), Error> {
-        self.wait_for_version(version::LINKS).await?;
+        self.wait_for_version(first_version(&step)).await?;
         let command = proto::ChangeLink { name: name.to_owned(), id, step: Some(step) };
         self.submit(Command::ChangeLink(command)).await.map(drop)
     }
 }
 
+fn first_version(step: &Step) -> u32 {
+    let is_later = match step {
+        Step::Keep(_) | Step::Checkpoint(_) | Step::SetAside(_) => true,
+        Step::Define(spec) => spec.retention_min_ms > 0,
+        Step::Create(Create { link, .. }) => {
+            link.iter().flat_map(|link| &link.spec).any(|spec| spec.retention_min_ms > 0)
+        }
+        _ => false,
+    };
+    if is_later { version::LINK_OWNERS } else { version::LINKS }
+}
+
 pub(super) fn apply(data: &mut Data, command: proto::ChangeLink) -> Result<(), outcome::Error> {
     let proto::ChangeLink { name, id, step } = command;
-    let step = step.filter(|_| data.metadata_version >= version::LINKS);
+    let step = step.filter(|step| data.metadata_version >= first_version(step));
     match (step.ok_or(outcome::Error::Stale)?, data.links.get_mut(&name)) {
         (Step::Create(new), None) => return create(data, name, new),
         (_, None) => return Err(outcome::Error::Stale),
@@ -94,10 +131,13 @@ pub(super) fn apply(data: &mut Data, command: proto::ChangeLink) -> Result<(), o
         (Step::Pause(is_paused), Some(link)) => link.is_paused = is_paused,
         (Step::End(_), Some(link)) => link.is_ended = true,
         (Step::HasSchemas(_), Some(link)) => link.has_schemas = true,
+        (Step::Keep(change), Some(link)) => kept::change(link, change),
+        (Step::Checkpoint(checkpoint), Some(link)) => link.checkpoint = Some(checkpoint),
         (Step::Delete(_), Some(_)) => return delete(data, &name),
         (Step::SetMirrors(set), Some(_)) => return set_mirrors(data, set),
         (_, Some(link)) if link.is_ended => return Err(outcome::Error::Stale),
         (Step::AddMirror(new), Some(_)) => return add_mirror(data, new),
+        (Step::SetAside(change), Some(_)) => return set_aside(data, change),
         (Step::CopyAcls(change), Some(_)) => return change_acls(data, &name, change),
     }
     Ok(())
@@ -139,6 +179,57 @@ fn add_mirror(
         return Err(outcome::Error::TopicExists);
     }
     machine::create_topic(data, new, Some(Arc::new(mirror)))
+}
+
+/// The topic is fenced and has failed. Renamed, it keeps its replicas, and neither retention nor compaction changes it.
+fn set_aside(data: &mut Data, change: SetAside) -> Result<(), outcome::Error> {
+    let parse = |id: &[u8]| Uuid::from_slice(id).map_err(|_| outcome::Error::Stale);
+    let (new, id) = (change.mirror.ok_or(outcome::Error::Stale)?, parse(&change.id)?);
+    let old_id = parse(new.topic.as_ref().map_or(&[], |topic| &topic.id))?;
+    let old = data
+        .topic_by_id(old_id)
+        .filter(|old| old.mirror.as_ref().is_some_and(|it| it.state() == State::Failed));
+    let old = Topic::clone(old.ok_or(outcome::Error::Stale)?);
+    if data.colliding_topic(&change.name).or(data.topic_by_id(id)).is_some()
+        || data.restores.reserves(&change.name)
+    {
+        return Err(outcome::Error::TopicExists);
+    }
+    let mirror = Mirror {
+        state: State::Promoted.into(),
+        link: String::new(),
+        first_id: old.first_id().to_vec(),
+        tail: change.tail,
+        reason: String::new(),
+        has_diverged: false,
+        ..Mirror::clone(&old.mirror.clone().unwrap_or_default())
+    };
+    let mut renamed = Topic {
+        name: change.name,
+        id,
+        mirror: Some(Arc::new(mirror)),
+        retention_paused_until_ms: i64::MAX,
+        traffic: Arc::default(),
+        ..old.clone()
+    };
+    let unlimited =
+        ["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned()));
+    renamed.configs.extend(unlimited);
+    data.rename(old_id, renamed);
+    add_mirror(data, new).inspect_err(|_| data.rename(id, old))
+}
+
+/// Call before a topic is removed. Its link would otherwise copy a promoted one again.
+pub(super) fn note_deletion(data: &mut Data, id: Uuid) {
+    let Some(topic) = data.topic_by_id(id).cloned() else { return };
+    let is_promoted = |it: &&Arc<Mirror>| matches!(it.state(), State::Promoting | State::Promoted);
+    let Some(mirror) = topic.mirror.as_ref().filter(is_promoted) else { return };
+    if data.metadata_version >= version::LINK_OWNERS
+        && let Some(link) = data.links.get_mut(&mirror.link)
+    {
+        let id = if mirror.has_source_id { id } else { Uuid::nil() };
+        kept::change(link, keep(&[Item::DeletedTopic(topic.name.clone(), id)], &[]));
+    }
 }
 
 fn set_mirrors(data: &mut Data, set: SetMirrors) -> Result<(), outcome::Error> {
@@ -217,6 +308,53 @@ mod tests {
         step(&mut data, promote(mirror(State::Mirroring))).unwrap();
         step(&mut data, Step::Delete(true)).unwrap();
         assert!(data.links.is_empty() && !data.topic("a.b").unwrap().is_mirror());
+    }
+
+    #[test]
+    fn a_link_remembers_a_deleted_topic_only_if_it_was_promoted_and_the_upgrade_is_final() {
+        let remembered = |state, metadata_version| {
+            let (mut data, id) = (linked(), Uuid::from_bytes([9; 16]));
+            data.metadata_version = metadata_version;
+            step(&mut data, add("a", 9)).unwrap();
+            let seen = mirror(State::Mirroring);
+            let one = One { id: vec![9; 16], partitions: 1, seen, mirror: mirror(state) };
+            step(&mut data, Step::SetMirrors(SetMirrors { topics: vec![one] })).unwrap();
+            note_deletion(&mut data, id);
+            kept(&Data::decode(&data.encode()).unwrap().links["old"]).len()
+        };
+        assert_eq!(remembered(State::Promoted, version::LINK_OWNERS), 1);
+        assert_eq!(remembered(State::Failed, version::LINK_OWNERS), 0);
+        assert_eq!(remembered(State::Promoted, version::LINKS), 0);
+    }
+
+    #[test]
+    fn a_topic_that_is_set_aside_keeps_its_replicas_and_a_mirror_takes_its_place() {
+        let mut data = linked();
+        let Step::AddMirror(new) = add("a.b", 9) else { unreachable!() };
+        machine::create_topic(
+            &mut data,
+            new.topic.clone().unwrap(),
+            mirror(State::Failed).map(Arc::new),
+        )
+        .unwrap();
+        let group = data.topic("a.b").unwrap().partitions[0].group;
+        let change = |new| {
+            let (name, id) = ("a.b.diverged-1".to_owned(), vec![5; 16]);
+            Step::SetAside(SetAside { mirror: Some(new), name, id, tail: Some(Tail::default()) })
+        };
+        assert_eq!(step(&mut data, change(new.clone())), Err(outcome::Error::Stale));
+        data.metadata_version = version::LINK_OWNERS;
+        let before = data.encode();
+        let incomplete = AddMirror { mirror: None, ..new.clone() };
+        assert_eq!(step(&mut data, change(incomplete)), Err(outcome::Error::Stale));
+        assert_eq!(data.encode(), before, "a refused step changes nothing");
+        step(&mut data, change(new)).unwrap();
+        for data in [&data, &Data::decode(&data.encode()).unwrap()] {
+            let (tail, mirror) = (data.partition(group).unwrap().0, data.topic("a.b").unwrap());
+            assert_eq!((&*tail.name, tail.first_id()), ("a.b.diverged-1", &[9; 16][..]));
+            assert!(!tail.is_mirror() && mirror.is_mirror());
+            assert_ne!(mirror.partitions[0].group, group);
+        }
     }
 
     #[test]

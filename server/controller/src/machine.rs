@@ -229,6 +229,7 @@ pub(super) fn create_topic(
 
 fn delete_topic(data: &mut Data, command: &proto::DeleteTopic) -> Result<(), outcome::Error> {
     let id = Uuid::from_slice(&command.id).map_err(|_| outcome::Error::UnknownTopic)?;
+    super::links::note_deletion(data, id);
     let removed = data.remove(id, Term(command.last_term));
     removed.then_some(()).ok_or(outcome::Error::UnknownTopic)
 }
@@ -265,8 +266,18 @@ fn set_topic_configs(
         && (data.metadata_version < version::BACKUP_POLICY
             || ["min.compaction.lag.ms", "max.compaction.lag.ms"].into_iter().all(is_kept));
     let retention_paused_until_ms = if keeps_pause { topic.retention_paused_until_ms } else { 0 };
-    let topic =
-        Topic { configs: command.configs, retention_paused_until_ms, ..Topic::clone(topic) };
+    let mut mirror = topic.mirror.clone();
+    if !(is_kept("retention.ms") && is_kept("retention.bytes"))
+        && let Some(mirror) = mirror.as_mut().filter(|it| it.hold.is_some() && !topic.is_mirror())
+    {
+        Arc::make_mut(mirror).hold = None;
+    }
+    let topic = Topic {
+        configs: command.configs,
+        retention_paused_until_ms,
+        mirror,
+        ..Topic::clone(topic)
+    };
     data.insert(topic);
     Ok(())
 }

@@ -4,6 +4,8 @@
 
 mod create;
 mod promote;
+mod reverse;
+mod review;
 
 use std::sync::Arc;
 
@@ -15,7 +17,7 @@ use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_controller::Error;
-use jangbu_controller::links::{Mirror, Step};
+use jangbu_controller::links::{Item, Mirror, Step};
 use jangbu_wire::protobuf;
 use kafka_protocol::ResponseError;
 use prost::Message;
@@ -31,8 +33,8 @@ const ELEMENTS_MAX: usize = 500_000;
 /// # Errors
 /// Why it is malformed.
 pub fn decode_request(body: &Bytes) -> Result<Request, String> {
-    let paths: [&[u32]; 8] =
-        [&[3, 3], &[3, 4], &[3, 5], &[3, 6], &[4], &[5], &[5, 8], &[5, 8, 8, 4]];
+    let paths: [&[u32]; 10] =
+        [&[3, 3], &[3, 4], &[3, 5], &[3, 6], &[4], &[5], &[5, 8], &[5, 8, 8, 4], &[9, 1], &[9, 3]];
     match protobuf::count(body, &paths) {
         Some(count) if count <= ELEMENTS_MAX => {
             Request::decode(body.clone()).map_err(|it| it.to_string())
@@ -80,7 +82,7 @@ impl Links {
         action: Action,
         request: &Request,
     ) -> Result<Response, Refusal> {
-        let (name, mut warnings) = (&request.name, Vec::new());
+        let (name, mut warnings, mut handover) = (&request.name, Vec::new(), None);
         let audit = |action| access.changed(action, name, &request.topics.join(","));
         match action {
             Action::Describe if name.is_empty() => {
@@ -98,7 +100,7 @@ impl Links {
                 audit("pause_link");
             }
             Action::Resume => {
-                resume(&*self.find(name)?).await?;
+                resume(&*self.find(name)?, &request.topics).await?;
                 audit("resume_link");
             }
             Action::Delete => {
@@ -110,6 +112,11 @@ impl Links {
                 let runner = self.find(name)?;
                 warnings =
                     Box::pin(runner.promote(&request.topics, || audit("promote_link"))).await?;
+                handover = request.topics.is_empty().then(|| runner.handover());
+            }
+            Action::CheckPromote | Action::CheckFailOver => {
+                let (runner, is_promotion) = (self.find(name)?, action == Action::CheckPromote);
+                return Box::pin(runner.dry_run(&request.topics, is_promotion)).await;
             }
             Action::FailOver => {
                 let runner = self.find(name)?;
@@ -118,7 +125,7 @@ impl Links {
             }
         }
         let links = vec![self.find(name)?.status(&request.topics).await];
-        Ok(Response { links, warnings, ..Response::default() })
+        Ok(Response { links, warnings, handover, ..Response::default() })
     }
 
     fn find(&self, name: &str) -> Result<Arc<Runner>, Refusal> {
@@ -132,8 +139,12 @@ impl Links {
     }
 }
 
-/// Also retries the failed mirrors whose records still agree with the source's.
-async fn resume(runner: &Runner) -> Result<(), Refusal> {
+/// Also retries the failed mirrors whose records still agree with the source's, and copies the deleted topics in `names` again.
+async fn resume(runner: &Runner, names: &[String]) -> Result<(), Refusal> {
+    let is_named =
+        |item: &Item| matches!(item, Item::DeletedTopic(name, _) if names.contains(name));
+    let deleted: Vec<_> = runner.kept().into_iter().filter(is_named).collect();
+    runner.keep(&[], &deleted).await.map_err(not_yet)?;
     runner.change(Step::Pause(false)).await.map_err(of_controller)?;
     let retry = |mirror: &mut Mirror| {
         (mirror.state() == State::Failed && !mirror.has_diverged).then(|| {

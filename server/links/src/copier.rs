@@ -7,11 +7,14 @@
 //! Not here: sharing a connection (`fetcher.rs`), what a batch means (`batches.rs`), writing it (`copier/append.rs`).
 
 mod append;
+mod prefix;
+mod schemas;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::protocol::proto::links::State;
+use jangbu_broker::now_ms;
 use jangbu_controller::Topic;
 use jangbu_engine::Offset;
 use jangbu_engine::batch::Header;
@@ -23,7 +26,9 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::schemas::SchemaGate;
 use crate::fetcher::{Fetched, Slot, Target};
 use crate::layout::{self, Bound, Layout, Leader, Place, topic_name};
 use crate::progress::Progress;
@@ -90,7 +95,11 @@ impl Copier {
     pub(crate) async fn run(self) {
         let (mut backoff, mut shorter_since) = (BACKOFF_MIN, None);
         loop {
-            let Err(stop) = self.copy().await;
+            let deposed = CancellationToken::new();
+            let stop = match deposed.run_until_cancelled(self.copy(&deposed)).await {
+                Some(Err(stop)) => stop,
+                None => Stop::Retry("the partition has a new leader on the source".to_owned()),
+            };
             if self.progress.lock().is_verified() {
                 (backoff, shorter_since) = (BACKOFF_MIN, None);
             }
@@ -117,13 +126,18 @@ impl Copier {
         }
     }
 
-    async fn copy(&self) -> Result<std::convert::Infallible, Stop> {
+    async fn copy(&self, deposed: &CancellationToken) -> Result<std::convert::Infallible, Stop> {
         let (name, index) = &self.place;
         let layout = self.runner.layout(Instant::now()).await?;
         let missing = || format!("the source does not have topic {name} with this id");
         let id = layout.source_of(&self.topic).ok_or_else(missing)?.id;
         let leader = layout.leader(name, *index)?;
+        self.progress.lock().attempt = Some((leader.epoch, deposed.clone()));
         let mut cursor = self.resume(leader).await?;
+        if self.copy_prefix(&layout, &mut cursor).await? {
+            cursor = self.resume(leader).await?;
+        }
+        let checks_schemas = self.runner.checks_schemas().await;
         let target =
             Target { name: topic_name(name), id, index: *index, leader_epoch: leader.epoch };
         let mut slot = Slot::new(self.runner.fetcher(leader.broker).await?, target);
@@ -141,8 +155,14 @@ impl Copier {
                 continue;
             }
             layout::check(fetched.error_code, &self.place)?;
-            self.progress.lock().observe(fetched.high_watermark, Instant::now());
-            let appending = timeout(3 * COMMIT_TIMEOUT, self.append(&mut cursor, &mut fetched));
+            self.progress.lock().fetched(fetched.high_watermark, Instant::now());
+            self.progress.lock().source_start = Some(fetched.log_start);
+            let batches = self.split(&mut fetched, cursor.position)?;
+            if checks_schemas {
+                self.runner.await_schemas(self.topic.id, &batches).await?;
+            }
+            let appending = self.append(&mut cursor, batches, fetched.high_watermark);
+            let appending = timeout(3 * COMMIT_TIMEOUT, appending);
             appending.await.map_err(|_| partition::Error::Timeout)??;
             let mut progress = self.progress.lock();
             if !cursor.is_probing() {
@@ -167,8 +187,8 @@ impl Copier {
         let Some(log_start) = fetched.map(|it| Offset(it.log_start).min(end)) else {
             return Ok(());
         };
-        if log_start > self.partition.bounds().log_start && self.progress.lock().is_verified() {
-            self.partition.delete_before(Some(log_start)).await?;
+        if self.progress.lock().is_verified() {
+            follow_start(&self.runner, &self.partition, log_start).await?;
         }
         self.progress.lock().advance(end.0);
         Ok(())
@@ -255,4 +275,20 @@ impl Copier {
         }
         Ok(())
     }
+}
+
+/// Moves a mirror's log start to the source's, as far as the link's minimum retention allows.
+pub(crate) async fn follow_start(
+    runner: &Runner,
+    partition: &Partition,
+    mut start: Offset,
+) -> Result<(), partition::Error> {
+    let (own, kept_ms) = (partition.bounds().log_start, runner.link.spec.retention_min_ms);
+    if start > own && kept_ms > 0 {
+        start = start.min(partition.first_younger(kept_ms, now_ms()).await?);
+    }
+    if start > own {
+        partition.delete_before(Some(start)).await?;
+    }
+    Ok(())
 }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use self::session::{Key, Session};
-use crate::progress::Contact;
+use crate::progress::{self, Contact};
 use crate::source::{Connection, Result, Source};
 
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -144,7 +144,8 @@ impl Drop for Slot {
 
 impl Fetcher {
     pub(crate) fn new() -> Self {
-        let contact = Arc::new(Mutex::new(Instant::now()));
+        let contact =
+            Arc::new(Mutex::new(progress::Session { at: Instant::now(), is_throttled: false }));
         Self { state: Mutex::default(), wanted: Notify::new(), contact }
     }
 
@@ -179,7 +180,10 @@ impl Fetcher {
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
                 return Err(format!("the source ended the fetch session with {error}"));
             }
-            *self.contact.lock() = Instant::now();
+            // Kafka responds without partitions to a fetch that would exceed a quota.
+            let is_throttled = response.throttle_time_ms > 0 && response.responses.is_empty();
+            let at = if is_throttled { self.contact.lock().at } else { Instant::now() };
+            *self.contact.lock() = progress::Session { at, is_throttled };
             let replies = session.read(response);
             let bytes = replies.iter().map(|(.., fetched)| fetched.records.len()).sum();
             let memory = budget.take(bytes).await;

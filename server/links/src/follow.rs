@@ -1,152 +1,265 @@
-//! The periodic work of a link beside copying records. Each part runs at its own pace, and keeps its last error.
+//! The periodic work of a link beside copying records. Each part runs at its own pace, and keeps its last outcome.
 //!
 //! The controller follows topics, configs, ACLs and schemas, and completes transitions. Every node follows the groups that it
-//! coordinates, and the source's ends of the partitions that it leads without fetching them.
+//! coordinates, and the source's ends of the partitions that it leads.
+//!
+//! Invariant: a round that fails leaves the findings of the last one that succeeded.
 
-mod acls;
+pub(crate) mod acls;
 mod configs;
+mod ends;
 mod groups;
+mod schemas;
+mod selection;
 pub(crate) mod topics;
 mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use jangbu_controller::links::Step;
+use jangbu_base::protocol::link_status::{finding, part_name};
+pub(crate) use jangbu_base::protocol::proto::links::Part;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Check, Finding, Status};
+use jangbu_base::protocol::proto::metadata::link_checkpoint::Findings;
 use jangbu_panics::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::layout::Bound;
-use crate::runner::Runner;
-use crate::source::Result;
+pub(crate) use self::selection::unmatched;
+use crate::runner::{Runner, ago, millis};
+use crate::source::{Result, Source};
 
 /// The pause between two rounds of a part, unless the first took long.
-const INTERVAL: Duration = Duration::from_secs(3);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(3);
 /// A part takes at most one in this many seconds, up to [`INTERVAL_MAX`].
 const COST_FACTOR: u32 = 20;
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// A round that has run for this long is listed.
+const OVERDUE: Duration = Duration::from_secs(60);
+/// Findings of one part that are listed, and stored in a checkpoint.
+const FINDINGS_MAX: usize = 1000;
+const STORED_MAX: usize = 50;
+/// Obstacles of one part that count as problems.
+const PROBLEMS_MAX: usize = 5;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
-    Topics,
-    Configs,
-    Acls,
-    Schemas,
-    Groups,
-    Ends,
-}
+const OF_CONTROLLER: [Part; 4] = [Part::Topics, Part::Configs, Part::Acls, Part::Schemas];
 
 #[derive(Debug, Default)]
+struct Outcome {
+    /// Why the last round failed.
+    problem: Option<String>,
+    /// Of the last round that succeeded, with its start.
+    found: Option<(Instant, Vec<Finding>)>,
+    running_since: Option<Instant>,
+}
+
+#[derive(Default)]
 pub(crate) struct Following {
-    problems: Mutex<BTreeMap<Part, String>>,
+    outcomes: Mutex<BTreeMap<Part, Outcome>>,
     /// Held while positions are copied, so that older ones do not replace newer ones.
-    groups: tokio::sync::Mutex<()>,
+    groups: tokio::sync::Mutex<groups::Memory>,
+    /// When the positions were read that this node's groups have.
+    positions_at: Mutex<Option<Instant>>,
+    /// Held while ACLs are copied, for the same reason.
+    acls: tokio::sync::Mutex<()>,
+    /// The last round of schemas, with its start.
+    schemas: tokio::sync::Mutex<Option<(Instant, Vec<Finding>)>>,
     /// Since when the source has lacked each topic.
     missing: Mutex<BTreeMap<uuid::Uuid, Instant>>,
+    /// What rights may hide, as of some time.
+    hidden: Mutex<BTreeMap<Part, (Instant, Vec<Finding>)>>,
 }
 
 impl Following {
-    pub(crate) fn problems(&self) -> Vec<String> {
-        let distinct: BTreeSet<_> = self.problems.lock().values().cloned().collect();
-        distinct.into_iter().collect()
+    /// Whether this node has completed a round of topics.
+    pub(crate) fn has_topics(&self) -> bool {
+        self.outcomes.lock().get(&Part::Topics).is_some_and(|it| it.found.is_some())
     }
+}
+
+/// The pause after work that began then.
+pub(crate) fn pause_after(begun: Instant) -> Duration {
+    (begun.elapsed() * COST_FACTOR).clamp(INTERVAL, INTERVAL_MAX)
 }
 
 impl Runner {
     pub(crate) async fn follow(&self) {
-        let parts =
-            [Part::Topics, Part::Configs, Part::Acls, Part::Schemas, Part::Groups, Part::Ends];
+        let parts = OF_CONTROLLER.into_iter().chain([Part::Groups, Part::Ends]);
         tokio::join!(join_all(parts.map(|part| self.repeat(part))), self.complete_transitions());
     }
 
     async fn repeat(&self, part: Part) {
         loop {
-            let begun = Instant::now();
-            let problem = if self.is_due(part) { self.follow_part(part).await.err() } else { None };
-            let pause = if problem.is_some() { INTERVAL } else { begun.elapsed() * COST_FACTOR };
-            self.note(part, problem);
-            sleep(pause.clamp(INTERVAL, INTERVAL_MAX)).await;
+            let (begun, mut pause) = (Instant::now(), INTERVAL);
+            if OF_CONTROLLER.contains(&part) && !self.broker().controller.leads() {
+                self.following.outcomes.lock().remove(&part);
+            } else if self.is_due(part) {
+                self.outcome(part, |outcome| outcome.running_since = Some(begun));
+                // The rounds of these parts mostly wait, and their pace bounds what a failover repeats.
+                let is_paced = !matches!(part, Part::Groups | Part::Ends) && !self.is_ended();
+                if self.follow_part(part).await.is_ok() && is_paced {
+                    pause = pause_after(begun);
+                }
+                self.outcome(part, |outcome| outcome.running_since = None);
+            } else {
+                self.outcome(part, |outcome| outcome.problem = None);
+            }
+            sleep(pause).await;
         }
+    }
+
+    fn outcome<T>(&self, part: Part, change: impl FnOnce(&mut Outcome) -> T) -> T {
+        change(self.following.outcomes.lock().entry(part).or_default())
     }
 
     fn is_due(&self, part: Part) -> bool {
         match part {
-            Part::Ends => true,
-            Part::Groups => !self.is_paused(),
-            _ => !self.is_paused() && self.broker().controller.leads(),
+            Part::Ends | Part::Groups => true,
+            Part::Topics => !self.is_paused() || self.is_ended(),
+            Part::Configs | Part::Acls | Part::Schemas => !self.is_paused() && !self.is_ended(),
         }
     }
 
-    fn note(&self, part: Part, problem: Option<String>) {
-        let mut problems = self.following.problems.lock();
-        let Some(problem) = problem.map(|problem| format!("{problem:.1000}")) else {
-            problems.remove(&part);
-            return;
+    /// One round, whose outcome is noted.
+    pub(crate) fn follow_part(&self, part: Part) -> BoxFuture<'_, Result<Vec<Finding>>> {
+        let begun = Instant::now();
+        let round: BoxFuture<'_, _> = match part {
+            Part::Topics => Box::pin(self.follow_topics()),
+            Part::Configs => Box::pin(self.follow_configs()),
+            Part::Acls => Box::pin(self.follow_acls()),
+            Part::Schemas => Box::pin(self.follow_schemas(begun)),
+            Part::Groups => Box::pin(self.follow_groups()),
+            Part::Ends => Box::pin(self.follow_ends()),
         };
-        if !problems.contains_key(&part) && !problems.values().any(|known| *known == problem) {
+        Box::pin(async move {
+            let outcome = round.await;
+            self.note(part, begun, &outcome);
+            outcome
+        })
+    }
+
+    fn note(&self, part: Part, begun: Instant, outcome: &Result<Vec<Finding>>) {
+        let mut outcomes = self.following.outcomes.lock();
+        let problem = outcome.as_ref().err().map(|problem| format!("{problem:.1000}"));
+        let is_known = outcomes
+            .iter()
+            .any(|(of, it)| it.problem.is_some() && (*of == part || it.problem == problem));
+        if let Some(reason) = problem.as_ref().filter(|_| !is_known) {
             jangbu_log::warn!(
                 link = self.link.name,
-                reason = problem,
+                reason,
                 "the link cannot follow its source; retrying"
             );
         }
-        problems.insert(part, problem);
+        let noted = outcomes.entry(part).or_default();
+        noted.problem = problem;
+        if let Ok(findings) = outcome {
+            noted.found = Some((begun, bounded(findings, FINDINGS_MAX)));
+        }
     }
 
-    /// One round.
-    pub(crate) fn follow_part(&self, part: Part) -> BoxFuture<'_, Result<()>> {
+    /// A part's last findings, or those from before this node became the controller.
+    fn findings_of(&self, part: Part) -> Vec<Finding> {
+        let found = self.following.outcomes.lock().get(&part).and_then(|it| it.found.clone());
+        found.map(|(_, findings)| findings).unwrap_or_else(|| {
+            let stored = self.broker().controller.leads().then(|| self.checkpoint().parts);
+            stored
+                .into_iter()
+                .flatten()
+                .filter(|it| it.part() == part)
+                .flat_map(|it| it.findings)
+                .collect()
+        })
+    }
+
+    pub(crate) fn findings_to_store(&self) -> Vec<Findings> {
+        let of = |part: Part| Findings {
+            part: part.into(),
+            findings: bounded(&self.findings_of(part), STORED_MAX),
+        };
+        OF_CONTROLLER.into_iter().map(of).filter(|it| !it.findings.is_empty()).collect()
+    }
+
+    /// The problems, findings and checks of this node's parts.
+    pub(crate) fn report_parts(&self) -> Status {
+        let (mut status, mut problems) = (Status::default(), BTreeSet::new());
+        let is_failover =
+            || self.topics(&[]).iter().flat_map(|it| &it.mirror).any(|it| it.is_failover);
+        for part in OF_CONTROLLER.into_iter().chain([Part::Groups]) {
+            let findings = self.findings_of(part);
+            if self.is_ended() {
+                // What a failover has left behind stays listed. A round that began earlier may still wait for a lost source.
+                if part == Part::Topics
+                    || (matches!(part, Part::Acls | Part::Schemas) && is_failover())
+                {
+                    status.findings.extend(findings);
+                }
+                continue;
+            }
+            let (problem, checked) = self.outcome(part, |it| {
+                let is_overdue = it.running_since.is_some_and(|since| since.elapsed() >= OVERDUE);
+                let overdue = || {
+                    format!(
+                        "the link has not completed a check of {} for a minute",
+                        part_name(part)
+                    )
+                };
+                (
+                    it.problem.clone().or_else(|| is_overdue.then(overdue)),
+                    it.found.as_ref().map(|(at, _)| *at),
+                )
+            });
+            status
+                .findings
+                .extend(problem.iter().map(|it| finding(Kind::Source, Severity::Warning, "", it)));
+            let obstacles = findings.iter().filter(|it| it.severity() == Severity::Obstacle);
+            problems
+                .extend(obstacles.take(PROBLEMS_MAX).map(|it| it.detail.clone()).chain(problem));
+            status.findings.extend(findings);
+            let checked =
+                if part == Part::Groups { *self.following.positions_at.lock() } else { checked };
+            if !self.skips(part) {
+                status.checks.push(Check {
+                    part: part.into(),
+                    age_ms: checked.map(|at| millis(at.elapsed())),
+                });
+            }
+        }
+        status.findings.extend(self.findings_of(Part::Ends));
+        Status { problems: problems.into_iter().collect(), ..status }
+    }
+
+    fn skips(&self, part: Part) -> bool {
         match part {
-            Part::Topics => Box::pin(async { topics::describe(&self.follow_topics().await?) }),
-            Part::Configs => Box::pin(async { self.follow_configs().await.map(drop) }),
-            Part::Acls => Box::pin(self.follow_acls()),
-            Part::Schemas => Box::pin(self.follow_schemas()),
-            Part::Groups => Box::pin(self.follow_groups()),
-            Part::Ends => Box::pin(self.follow_ends()),
+            Part::Acls => self.link.spec.skips_acls,
+            Part::Schemas => self.link.spec.skips_schemas,
+            Part::Groups => self.link.spec.skips_groups,
+            Part::Topics | Part::Configs | Part::Ends => false,
         }
     }
 
     /// The source, if it responded a moment ago. So all parts report an outage in the same words.
-    async fn checked_source(&self) -> Result<std::sync::Arc<dyn crate::source::Source>> {
-        let now = Instant::now();
-        self.layout(now.checked_sub(INTERVAL).unwrap_or(now)).await?;
+    async fn checked_source(&self) -> Result<Arc<dyn Source>> {
+        self.layout(ago(INTERVAL)).await?;
         self.source().await
     }
+}
 
-    async fn follow_schemas(&self) -> Result<()> {
-        if self.link.spec.skips_schemas || self.is_ended() {
-            return Ok(());
-        }
-        let copied = self.checked_source().await?.copy_schemas(self.node.registry.clone()).await;
-        let has_schemas = copied.map_err(|reason| format!("cannot copy schemas: {reason}"))?;
-        if has_schemas && self.read(|link| link.has_schemas) == Some(false) {
-            self.change(Step::HasSchemas(true)).await.map_err(|error| error.to_string())?;
-        }
-        Ok(())
+/// At most `count_max` findings, obstacles first, and one that counts the others.
+fn bounded(findings: &[Finding], count_max: usize) -> Vec<Finding> {
+    let mut findings = findings.to_vec();
+    findings
+        .sort_by_key(|it| (it.severity() != Severity::Obstacle, it.severity() == Severity::Notice));
+    if let Some(first) = findings.get(count_max).cloned() {
+        let detail = format!(
+            "{} more are not listed, among them: {}",
+            findings.len() - count_max,
+            first.detail
+        );
+        findings.truncate(count_max);
+        findings.push(finding(first.kind(), first.severity(), "", &detail));
     }
-
-    /// Keeps the lag of paused mirrors current, and notices a source that grows after a promotion.
-    async fn follow_ends(&self) -> Result<()> {
-        let idle: Vec<_> = (self.led.lock().values().filter(|led| led.copier.is_none()))
-            .map(|led| (led.topic.clone(), led.index, led.progress.clone()))
-            .collect();
-        if idle.is_empty() {
-            return Ok(());
-        }
-        // The source of a promoted topic is expected to go away.
-        let (Ok(layout), Ok(source)) =
-            (self.layout(Instant::now()).await, self.checked_source().await)
-        else {
-            return Ok(());
-        };
-        let known = idle.iter().filter(|(topic, ..)| layout.source_of(topic).is_some());
-        let places: Vec<_> = known.map(|(topic, index, _)| (topic.name.clone(), *index)).collect();
-        let (ends, now) = (layout.offsets(&*source, &places, Bound::End).await, Instant::now());
-        for (topic, index, progress) in idle {
-            if let Some(Ok(end)) = ends.get(&(topic.name.clone(), index)) {
-                progress.lock().observe(*end, now);
-            }
-        }
-        Ok(())
-    }
+    findings
 }

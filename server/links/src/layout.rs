@@ -1,19 +1,22 @@
 //! The source's topics and their leaders at one moment, and the offsets of their partitions.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{ListOffsetsRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use tokio::time::timeout;
 use uuid::Uuid;
 
+pub(crate) use crate::source::Place;
 use crate::source::{Result, Source};
 use jangbu_controller::Topic;
 
-/// A topic's name and a partition's index.
-pub(crate) type Place = (String, i32);
+/// A broker that takes longer does not delay the offsets of the others.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
@@ -82,6 +85,16 @@ impl Layout {
         self.topics.get(&mirror.name).filter(|topic| topic.is_source_of(mirror))
     }
 
+    /// Whether it has a later leader epoch than `other` for any partition.
+    pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
+        self.topics.iter().any(|(name, topic)| {
+            let same = other.topics.get(name).filter(|it| it.id == topic.id);
+            same.is_some_and(|it| {
+                topic.leaders.iter().zip(&it.leaders).any(|(a, b)| a.epoch > b.epoch)
+            })
+        })
+    }
+
     pub(crate) fn leader(&self, topic: &str, index: i32) -> Result<Leader> {
         let found = self.topics.get(topic).zip(usize::try_from(index).ok());
         let leader = found.and_then(|(topic, index)| topic.leaders.get(index).copied());
@@ -123,7 +136,9 @@ impl Layout {
                 .with_replica_id((-1).into())
                 .with_isolation_level((bound == Bound::Stable).into())
                 .with_topics(topics.collect());
-            (source.list_offsets(broker, &request).await, request)
+            let response = timeout(OFFSETS_TIMEOUT, source.list_offsets(broker, &request)).await;
+            let silent = |_| Err(format!("broker {broker} of the source does not respond"));
+            (response.unwrap_or_else(silent), request)
         });
         for (response, request) in join_all(calls).await {
             match response {
@@ -149,6 +164,14 @@ impl Layout {
         }
         found
     }
+}
+
+/// A broker with ZooKeeper knows no brokers and no topics until its controller has told it.
+pub(crate) fn informed(response: MetadataResponse) -> Result<MetadataResponse> {
+    let is_informed = !response.brokers.is_empty();
+    is_informed
+        .then_some(response)
+        .ok_or_else(|| "the source's broker is still starting".to_owned())
 }
 
 pub(crate) fn topic_name(name: &str) -> TopicName {

@@ -14,11 +14,13 @@
 
 mod admin;
 mod batches;
+mod checkpoint;
 mod copier;
 mod fences;
 mod fetcher;
 mod follow;
 mod layout;
+mod leaders;
 mod peer;
 mod progress;
 mod runner;
@@ -33,6 +35,7 @@ use jangbu_broker::Broker;
 use jangbu_broker::survey::LinkSummaries;
 use jangbu_coordinator::Coordinators;
 use jangbu_panics::sync::Mutex;
+use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 use tokio_util::task::TaskTracker;
 
@@ -53,6 +56,7 @@ struct Node {
     coordinators: Arc<Coordinators>,
     registry: Arc<dyn source::Registry>,
     tasks: TaskTracker,
+    started: Instant,
 }
 
 impl std::fmt::Debug for Links {
@@ -70,7 +74,8 @@ impl Links {
         tasks: &TaskTracker,
     ) -> Arc<Self> {
         let (broker, coordinators) = (Arc::clone(broker), Arc::clone(coordinators));
-        let node = Node { broker, coordinators, registry, tasks: tasks.clone() };
+        let node =
+            Node { broker, coordinators, registry, tasks: tasks.clone(), started: Instant::now() };
         let links = Arc::new(Self { node, runners: Mutex::default() });
         let summaries: Weak<Self> = Arc::downgrade(&links);
         links.node.broker.surveys.links.get_or_init(|| summaries as Weak<dyn LinkSummaries>);

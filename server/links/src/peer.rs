@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
-use jangbu_base::protocol::proto::links::{PeerRequest, PeerResponse, Spec};
+use jangbu_base::protocol::proto::links::request::Action;
+use jangbu_base::protocol::proto::links::{Part, PeerRequest, PeerResponse, Spec};
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_replication::peer;
@@ -14,7 +15,7 @@ use prost::Message;
 use tokio::time::timeout;
 
 use crate::Links;
-use crate::layout::Layout;
+use crate::layout::{Layout, informed};
 use crate::source::{self, Result, Source};
 
 /// Enough for the status of 200,000 partitions.
@@ -31,6 +32,18 @@ impl Links {
             Kind::Report(asked) => runner(&asked.name)?.report(&asked.topics),
             Kind::Check(spec) => {
                 check(&self.node.broker, spec).await.map(|_| PeerResponse::default())?
+            }
+            Kind::SettleGroups(asked) => {
+                self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
+                let is_failover = asked.action() == Action::FailOver;
+                runner(&asked.name)?.settle_positions(&asked.topics, is_failover).await?
+            }
+            Kind::FollowGroups(asked) => {
+                self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
+                runner(&asked.name)?
+                    .follow_part(Part::Groups)
+                    .await
+                    .map(|_| PeerResponse::default())?
             }
             Kind::CopyGroups(asked) => {
                 runner(&asked.name)?.copy_final_positions(&asked.topics).await?
@@ -65,7 +78,7 @@ pub(crate) async fn call_others(
 pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<(Arc<dyn Source>, Layout)> {
     let checking = async {
         let source = source::connect(broker, spec).await?;
-        let layout = Layout::from(source.metadata(None).await?);
+        let layout = Layout::from(informed(source.metadata(None, None).await?)?);
         let opened = join_all(layout.brokers.iter().map(|id| source.open(*id))).await;
         for (id, opened) in layout.brokers.iter().zip(opened) {
             opened.map_err(|reason| {

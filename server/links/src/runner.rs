@@ -1,33 +1,36 @@
 //! One link on one node: its connections to the source, and a copier for each mirrored partition that the node leads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::platform;
 use jangbu_base::protocol::proto::links::{Spec, State};
+use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
-use jangbu_controller::links::{Link, Mirror, One, SetMirrors, Step};
+use jangbu_controller::links::{self, Item, Link, Mirror, One, SetMirrors, Step};
 use jangbu_controller::{Error, Topic};
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use jangbu_replication::partition::Partition;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::Node;
-use crate::copier::Copier;
+use crate::copier::{Copier, SchemaGate};
 use crate::fetcher::{Budget, Fetcher};
 use crate::follow::Following;
-use crate::layout::Layout;
+use crate::leaders::Leaders;
 use crate::progress::Progress;
 use crate::source::{self, Result, Source};
 
-/// The least time between two requests for the source's metadata, and between two scans of the mirrors.
+/// The least time between two scans of the mirrors.
 const SPACING: Duration = Duration::from_millis(100);
 /// A leadership can end without a new term.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 const CHANGE_ATTEMPTS: usize = 8;
+/// Items in one command.
+const KEPT_TOGETHER_MAX: usize = 1000;
 
 /// What a runner is started for.
 #[derive(Debug, Clone, PartialEq)]
@@ -62,9 +65,9 @@ pub(crate) struct Runner {
     pub(crate) budget: Budget,
     pub(crate) led: Mutex<BTreeMap<PartitionId, Led>>,
     pub(crate) following: Following,
+    pub(crate) leaders: Leaders,
+    pub(crate) schemas: SchemaGate,
     source: tokio::sync::Mutex<Option<Arc<dyn Source>>>,
-    /// With the time at which it was requested.
-    layout: tokio::sync::Mutex<Option<(Instant, Result<Arc<Layout>>)>>,
     fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
     stop: CancellationToken,
 }
@@ -85,12 +88,13 @@ impl Runner {
             led: Mutex::default(),
             following: Following::default(),
             source: Default::default(),
-            layout: Default::default(),
+            leaders: Leaders::default(),
+            schemas: SchemaGate::default(),
             fetchers: Mutex::default(),
         });
         let running = Arc::clone(&runner);
         runner.spawn(runner.stop.clone(), async move {
-            tokio::join!(running.keep_copiers(), running.follow());
+            tokio::join!(running.keep_copiers(), running.follow(), running.keep_checkpoint());
         });
         let guard = runner.stop.clone().drop_guard();
         (runner, guard)
@@ -119,6 +123,27 @@ impl Runner {
         self.read(|link| link.is_ended).unwrap_or(true)
     }
 
+    /// Whether the metadata can record what this cluster keeps, and the link's progress.
+    pub(crate) fn has_records(&self) -> bool {
+        self.broker().controller.image().metadata_version >= version::LINK_OWNERS
+    }
+
+    /// What the link does not make equal to its source.
+    pub(crate) fn kept(&self) -> BTreeSet<Item> {
+        self.read(links::kept).unwrap_or_default()
+    }
+
+    /// Changes that record. Before an upgrade is finalized, nothing is recorded.
+    pub(crate) async fn keep(&self, add: &[Item], remove: &[Item]) -> Result<()> {
+        let added = add.chunks(KEPT_TOGETHER_MAX).map(|some| links::keep(some, &[]));
+        let removed = remove.chunks(KEPT_TOGETHER_MAX).map(|some| links::keep(&[], some));
+        let changes: Vec<_> = added.chain(removed).filter(|_| self.has_records()).collect();
+        for change in changes {
+            self.change(Step::Keep(change)).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
     /// The link's topics in any of these states; all of them without any.
     pub(crate) fn topics(&self, states: &[State]) -> Vec<Arc<Topic>> {
         let image = self.broker().controller.image();
@@ -135,36 +160,9 @@ impl Runner {
         Ok(Arc::clone(source.insert(source::connect(self.broker(), &self.link.spec).await?)))
     }
 
-    /// The source's layout as of `since` or later.
-    pub(crate) async fn layout(&self, since: Instant) -> Result<Arc<Layout>> {
-        let layout = self.layout_of_any_cluster(since).await?;
-        self.check_cluster(&layout).map(|()| layout)
-    }
-
-    pub(crate) fn check_cluster(&self, layout: &Layout) -> Result<()> {
-        let (found, expected) = (&layout.cluster_id, &self.link.source_cluster_id);
-        if found == expected {
-            return Ok(());
-        }
-        Err(format!("{} now has cluster id {found}, not {expected}", self.link.spec.source))
-    }
-
-    /// Callers share requests and their errors.
-    pub(crate) async fn layout_of_any_cluster(&self, since: Instant) -> Result<Arc<Layout>> {
-        let mut known = self.layout.lock().await;
-        match &*known {
-            Some((at, layout)) if *at >= since => return layout.clone(),
-            Some((at, _)) => sleep_until(*at + SPACING).await,
-            None => {}
-        }
-        let at = Instant::now();
-        let layout =
-            async { Ok(Arc::new(self.source().await?.metadata(None).await?.into())) }.await;
-        if layout.is_err() {
-            // The next attempt reads the credentials again, and starts from the bootstrap brokers.
-            self.source.lock().await.take();
-        }
-        known.insert((at, layout)).1.clone()
+    /// The next attempt reads the credentials again, and starts from the bootstrap brokers.
+    pub(crate) async fn disconnect(&self) {
+        self.source.lock().await.take();
     }
 
     pub(crate) async fn fetcher(self: &Arc<Self>, broker: i32) -> Result<Arc<Fetcher>> {
@@ -210,10 +208,8 @@ impl Runner {
                     .filter(|old| Arc::ptr_eq(&old.partition, &partition));
                 let (progress, copier) = old.map_or_else(
                     || {
-                        (
-                            Arc::new(Mutex::new(Progress::new(partition.end().0, Instant::now()))),
-                            None,
-                        )
+                        let (end, lag) = (partition.end().0, self.inherited_lag(&topic));
+                        (Arc::new(Mutex::new(Progress::new(end, lag, Instant::now()))), None)
                     },
                     |old| (old.progress, old.copier),
                 );
@@ -317,4 +313,14 @@ pub(crate) fn replacement(topic: &Topic, mirror: Mirror) -> One {
         seen: topic.mirror.as_deref().cloned(),
         mirror: Some(mirror),
     }
+}
+
+/// The instant that long ago.
+pub(crate) fn ago(duration: Duration) -> Instant {
+    let now = Instant::now();
+    now.checked_sub(duration).unwrap_or(now)
+}
+
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

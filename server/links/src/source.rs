@@ -2,7 +2,7 @@
 //!
 //! An error is a text for the operator, and holds no secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +12,8 @@ use futures_util::future::BoxFuture;
 pub use jangbu_base::protocol::proto::links::Spec;
 pub use jangbu_base::security::acl::{Acl, Codes};
 use jangbu_broker::Broker;
-pub use jangbu_coordinator::groups::copies::Positions;
+pub use jangbu_coordinator::groups::copies::{Place, Positions};
+pub use jangbu_schemas::frame::Tag;
 pub use kafka_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -34,8 +35,11 @@ pub trait Connector: Send + Sync {
 /// Another cluster. Brokers are those of the last [`Source::metadata`].
 #[async_trait]
 pub trait Source: Send + Sync {
-    /// Of all topics, or of one, which is not created.
-    async fn metadata(&self, topic: Option<&str>) -> Result<MetadataResponse>;
+    /// What is weak about the connection's settings.
+    fn warnings(&self) -> Vec<String>;
+
+    /// According to `broker`, or to any. Of all topics, or of one, which is not created.
+    async fn metadata(&self, broker: Option<i32>, topic: Option<&str>) -> Result<MetadataResponse>;
 
     async fn list_offsets(
         &self,
@@ -56,8 +60,17 @@ pub trait Source: Send + Sync {
 
     async fn groups(&self) -> Result<Vec<Group>>;
 
-    /// Committed offsets, or the start offsets of a share group. With `is_final`, it fails while a transaction has some pending.
-    async fn positions(&self, group: &Group, is_final: bool) -> Result<Positions>;
+    /// Committed offsets, or the start offsets of a share group.
+    async fn positions(&self, group: &Group) -> Result<Positions>;
+
+    /// The committed offsets of these partitions. It fails while a transaction has one of them pending.
+    async fn stable_positions(&self, group: &Group, places: &[Place]) -> Result<Positions>;
+
+    /// The partitions that a group's members are reading.
+    async fn assignment(&self, group: &Group) -> Result<Vec<Place>>;
+
+    /// Whether the link's user may not describe a group of this name.
+    async fn hides_group(&self, group: &str) -> Result<bool>;
 
     /// What is set for groups, by group.
     async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>>;
@@ -71,8 +84,36 @@ pub trait Source: Send + Sync {
     /// Checks that its registry responds, if it has one.
     async fn check_registry(&self) -> Result<()>;
 
-    /// Adds what `target` lacks of its registry, or nothing if anything conflicts. Returns whether it has any schema.
-    async fn copy_schemas(&self, target: Arc<dyn Registry>) -> Result<bool>;
+    async fn has_registry(&self) -> Result<bool>;
+
+    /// Makes `target` follow its registry, subject by subject. The subjects in `kept` are not changed; without it, none in which
+    /// `target` has something that the source lacks.
+    async fn copy_schemas(
+        &self,
+        target: Arc<dyn Registry>,
+        kept: Option<BTreeSet<String>>,
+    ) -> Result<Schemas>;
+
+    /// Where the schema is that a record seems to name.
+    async fn find_schema(&self, target: Arc<dyn Registry>, tag: Tag) -> Result<Presence>;
+}
+
+/// The result of copying a registry.
+#[derive(Debug, Default)]
+pub struct Schemas {
+    /// The source has any schema.
+    pub has_schemas: bool,
+    /// Each subject that is not wholly copied, with the reason.
+    pub skipped: Vec<(String, String)>,
+    /// This cluster's subjects that are not copies.
+    pub own: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    Here,
+    OnSource,
+    Nowhere,
 }
 
 /// A connection for Fetch, which is not opened again once it fails.

@@ -5,9 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use jangbu_base::config::links::selects_topic;
+use jangbu_base::protocol::link_status::{
+    NOTICE_LAG_MS, complete_findings, kinds, stranded_records,
+};
+use jangbu_base::protocol::proto::links::finding::{Kind as FindingKind, Severity};
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::{
-    PartitionStatus, PeerResponse, Request, State, Status, Summary, TopicStatus,
+    Check, Finding, Part, PartitionStatus, PeerResponse, Request, State, Status, Summary,
+    TopicStatus,
 };
 use jangbu_boxed::boxed;
 use jangbu_broker::survey::LinkSummaries;
@@ -16,12 +22,11 @@ use jangbu_replication::partition::Partition;
 use jangbu_wire::protobuf::links_lag as lag_records;
 use tokio::time::Instant;
 
-use crate::runner::Runner;
+use crate::runner::{Runner, millis};
 use crate::{Links, peer};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A partition's error counts as the link's problem from this lag on. A leader change causes less.
-const PROBLEM_LAG_MS: u64 = 10_000;
+const SUMMARY_FINDINGS_MAX: usize = 20;
 
 impl Runner {
     /// The link's topics with these names; all without any.
@@ -39,12 +44,7 @@ impl Runner {
             let partitions = led.map(|(index, it)| self.partition_status(&topic, index, &it));
             TopicStatus { partitions: partitions.collect(), ..topic_status(&topic) }
         });
-        let status = Status {
-            // A round that began before the end may still be waiting for a lost source.
-            problems: if self.is_ended() { Vec::new() } else { self.following.problems() },
-            topics: topics.collect(),
-            ..Status::default()
-        };
+        let status = Status { topics: topics.collect(), ..self.report_parts() };
         PeerResponse { links: vec![status], ..PeerResponse::default() }
     }
 
@@ -62,6 +62,8 @@ impl Runner {
             end: Some(partition.bounds().high_watermark.0),
             is_fenced: is_current && partition.is_mirror(),
             cut: cut.filter(|_| is_current).or_else(|| recorded_cut(topic, index)),
+            has_open_transaction: partition.last_stable() < partition.bounds().high_watermark,
+            is_unconfirmed: topic.is_mirror(),
             ..PartitionStatus::default()
         };
         if let Some(led) = self.led.lock().get(&partition.id()) {
@@ -70,10 +72,15 @@ impl Runner {
             // Its last records may be committed before its log start is.
             status.is_verified = progress.is_verified() && status.end == Some(progress.end());
             if topic.is_mirror() {
-                status.lag_ms =
-                    u64::try_from(progress.lag(Instant::now()).as_millis()).unwrap_or(u64::MAX);
-                status.error.clone_from(&progress.error);
+                status.lag_ms = millis(progress.lag(Instant::now()));
+                status.is_unconfirmed = !progress.is_confirmed(Instant::now());
+                status.has_caught_up = progress.has_caught_up;
+                progress.error().clone_into(&mut status.error);
+            } else if topic.mirror.as_ref().is_some_and(|mirror| mirror.is_failover) {
+                status.is_unconfirmed = !progress.is_confirmed(Instant::now());
             }
+        } else if topic.is_mirror() {
+            status.lag_ms = millis(self.inherited_lag(topic));
         }
         status
     }
@@ -86,8 +93,11 @@ impl Runner {
         let reports =
             others.into_iter().flatten().chain([self.report(names)]).flat_map(|it| it.links);
         let (mut problems, mut reported) = (BTreeSet::new(), BTreeMap::new());
+        let (mut findings, mut checks) = (Vec::new(), Vec::new());
         for report in reports {
             problems.extend(report.problems);
+            findings.extend(report.findings);
+            report.checks.into_iter().for_each(|check| merge(&mut checks, check));
             for topic in report.topics {
                 let key = |it: &PartitionStatus| (topic.id.clone(), topic.state, it.index);
                 reported.extend(topic.partitions.iter().map(|it| (key(it), it.clone())));
@@ -99,48 +109,99 @@ impl Runner {
                 reported.remove(&(status.id.clone(), status.state, index)).unwrap_or_else(|| {
                     let (error, cut) =
                         ("no leader has reported".to_owned(), recorded_cut(&topic, index));
-                    PartitionStatus { index, error, cut, ..PartitionStatus::default() }
+                    let lag_ms =
+                        if topic.is_mirror() { millis(self.inherited_lag(&topic)) } else { 0 };
+                    PartitionStatus { index, error, cut, lag_ms, ..PartitionStatus::default() }
                 })
             });
             TopicStatus { partitions: partitions.collect(), ..status }
         });
-        Status {
+        findings.retain(|it| concerns(it, names));
+        let problems = problems.into_iter().collect();
+        self.complete(Status {
+            problems,
+            topics: topics.collect(),
+            findings,
+            checks,
+            ..Status::default()
+        })
+    }
+
+    fn complete(&self, reported: Status) -> Status {
+        let mut status = Status {
             name: self.link.name.clone(),
             spec: Some(self.link.spec.clone()),
             source_cluster_id: self.link.source_cluster_id.clone(),
             is_paused: self.is_paused(),
             is_ended: self.is_ended(),
-            problems: problems.into_iter().collect(),
-            topics: topics.collect(),
-        }
+            ..reported
+        };
+        complete_findings(&mut status, |topic| selects_topic(&self.link.spec, topic));
+        status
     }
 
     fn summary(&self) -> Summary {
-        let status = self.report(&[]).links.pop().unwrap_or_default();
+        let mut status = self.complete(self.report(&[]).links.pop().unwrap_or_default());
+        let warnings = || status.findings.iter().filter(|it| it.severity() != Severity::Notice);
+        let count = |kind| {
+            u32::try_from(warnings().filter(|it| it.kind() == kind).count()).unwrap_or(u32::MAX)
+        };
         let mut summary = Summary {
             name: self.link.name.clone(),
-            is_paused: self.is_paused(),
-            is_ended: self.is_ended(),
+            is_paused: status.is_paused,
+            is_ended: status.is_ended,
             problem: status.problems.first().cloned().unwrap_or_default(),
             fetched_bytes: self.budget.fetched_bytes.load(Ordering::Relaxed),
+            warning_counts: kinds().map(count).collect(),
             ..Summary::default()
         };
         for topic in &status.topics {
             add(&mut summary, topic);
+            if selects_topic(&self.link.spec, &topic.name) {
+                summary.stranded_records += stranded_records(topic);
+            }
         }
-        summary
+        // The others have fields of their own.
+        let is_other = |it: &&Finding| {
+            !matches!(it.kind(), FindingKind::Lag | FindingKind::Writes | FindingKind::Source)
+        };
+        if let Some(first) =
+            warnings().find(is_other).filter(|_| summary.failed == 0 && summary.problem.is_empty())
+        {
+            keep_first(&mut summary.warning, &first.detail);
+        }
+        status.findings.truncate(SUMMARY_FINDINGS_MAX);
+        Summary { findings: status.findings, ..summary }
+    }
+}
+
+/// Whether a finding matters to the topics with these names; all do without any.
+pub(crate) fn concerns(finding: &Finding, names: &[String]) -> bool {
+    use FindingKind::{Config, Records, Topic, Writes};
+    let is_of_topic = matches!(finding.kind(), Topic | Records | Writes | Config);
+    names.is_empty() || !is_of_topic || finding.name.is_empty() || names.contains(&finding.name)
+}
+
+/// Each node has its own groups. Any node's round of another part counts.
+fn merge(checks: &mut Vec<Check>, new: Check) {
+    let Some(known) = checks.iter_mut().find(|known| known.part == new.part) else {
+        return checks.push(new);
+    };
+    let both = known.age_ms.zip(new.age_ms);
+    known.age_ms = match new.part() {
+        Part::Groups => both.map(|(a, b)| a.max(b)),
+        _ => both.map(|(a, b)| a.min(b)).or(known.age_ms).or(new.age_ms),
+    };
+}
+
+fn keep_first(first: &mut String, text: &str) {
+    if first.is_empty() {
+        text.clone_into(first);
     }
 }
 
 fn add(summary: &mut Summary, topic: &TopicStatus) {
-    let keep_first = |first: &mut String, text: &str| {
-        if first.is_empty() {
-            text.clone_into(first);
-        }
-    };
-    let records: u64 = topic.partitions.iter().filter_map(lag_records).sum();
     if topic.state() == State::Promoted {
-        summary.stranded_records += if topic.is_failover { 0 } else { records };
         return;
     }
     summary.mirrors += 1;
@@ -149,10 +210,11 @@ fn add(summary: &mut Summary, topic: &TopicStatus) {
         summary.failed += 1;
         return keep_first(&mut summary.failure, &format!("{}: {}", topic.name, topic.reason));
     }
-    summary.lag_records += records;
     for partition in &topic.partitions {
+        summary.lag_records += lag_records(partition).unwrap_or(0);
         summary.lag_ms = summary.lag_ms.max(partition.lag_ms);
-        if partition.lag_ms >= PROBLEM_LAG_MS {
+        summary.is_unconfirmed |= partition.is_unconfirmed;
+        if partition.lag_ms >= NOTICE_LAG_MS {
             keep_first(&mut summary.problem, &partition.error);
         }
     }

@@ -54,6 +54,8 @@ pub enum Mutation {
     HastyBalancer,
     /// A copy with new addresses also dials those of its original.
     DialFormerAddresses,
+    /// A link copies a group's position as soon as that partition's own mirror has reached it.
+    HastyPositions,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -71,6 +73,7 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "ignore-leader-durability" => Mutation::IgnoreLeaderDurability,
         "no-divergence-guard" => Mutation::NoDivergenceGuard,
         "hasty-balancer" => Mutation::HastyBalancer,
+        "hasty-positions" => Mutation::HastyPositions,
         "dial-former-addresses" => Mutation::DialFormerAddresses,
         "ignore-outdated" => Mutation::IgnoreOutdated,
         "renewal-needs-all-nodes" => Mutation::RenewalNeedsAllNodes,

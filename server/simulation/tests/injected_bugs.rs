@@ -113,6 +113,15 @@ fn careless_seeds_pass_and_fail_without_the_fence_or_the_findings() {
 }
 
 #[test]
+fn link_seeds_find_a_position_that_is_ahead_of_a_mirror() {
+    let is_caught = (6000..6400).any(|seed: u64| {
+        let (_, runs) = simulate_mutant("hasty-positions", &[&seed.to_string()]);
+        runs[0]["failure"].as_str().is_some_and(|text| text.starts_with("safety/committed-offset"))
+    });
+    assert!(is_caught, "no seed finds hasty-positions");
+}
+
+#[test]
 fn copy_and_balance_seeds_find_their_injected_bugs() {
     for (mutation, first, checks) in [
         ("hasty-balancer", 8093, &["safety/balance"][..]),

@@ -1,15 +1,16 @@
 //! `jangbu link`: creates, promotes and reverses cluster links. The nodes do the work, so every command can be repeated.
 
+mod reverse;
 mod show;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use futures_util::future::LocalBoxFuture;
 use jangbu_base::config::links::check;
-use jangbu_cli::link::{CreateArgs, CutArgs, LinkCommand, Named, Part, ReverseArgs};
-use jangbu_client::{Client, Config, Error, ErrorCode, links};
-use jangbu_connection::{clusters, connect};
+use jangbu_cli::link::{CreateArgs, CutArgs, LinkCommand, Named, Part};
+use jangbu_client::{Client, Error, ErrorCode, links};
+use jangbu_connection::connect;
 use jangbu_terminal::explain::{BadInput, Late, NotFound};
 use jangbu_terminal::output::{self, counted, say};
 use jangbu_wire::protobuf::links::request::Action;
@@ -33,11 +34,13 @@ async fn execute(command: &LinkCommand, json: bool) -> anyhow::Result<()> {
             let links = send(&connect(brokers).await?, &asked, PATIENCE, json).await?.links;
             Ok(show::status(&links, name.is_some(), *partitions, json)?)
         }
-        LinkCommand::Pause(link) => switch(link, Action::Pause, "paused", json).await,
-        LinkCommand::Resume(link) => switch(link, Action::Resume, "resumed", json).await,
+        LinkCommand::Pause(link) => switch(link, &[], Action::Pause, "paused", json).await,
+        LinkCommand::Resume { link, topic } => {
+            switch(link, topic, Action::Resume, "resumed", json).await
+        }
         LinkCommand::Promote(args) => cut(args, Action::Promote, json).await,
         LinkCommand::Failover(args) => cut(args, Action::FailOver, json).await,
-        LinkCommand::Reverse(args) => reverse(args, json).await,
+        LinkCommand::Reverse(args) => reverse::run(args, json).await,
         LinkCommand::Delete { link: Named { name, brokers }, force } => {
             let client = connect(brokers).await?;
             if *force {
@@ -68,14 +71,36 @@ pub async fn send(
     patience: Duration,
     json: bool,
 ) -> anyhow::Result<Response> {
+    send_to(client, "", request, patience, json).await
+}
+
+/// `side` precedes each warning, in which "here" is that cluster.
+async fn send_to(
+    client: &Client,
+    side: &str,
+    request: &Request,
+    patience: Duration,
+    json: bool,
+) -> anyhow::Result<Response> {
     let (started, mut shown) = (Instant::now(), String::new());
     loop {
         let error = match links::manage(client, request).await {
             Ok(response) => {
-                response
-                    .warnings
-                    .iter()
-                    .for_each(|it| output::labelled("warning", &output::visible(it), json));
+                // An older broker ignores the field.
+                let minimum =
+                    |spec: &Option<Spec>| spec.as_ref().map_or(0, |it| it.retention_min_ms);
+                if request.spec.is_some()
+                    && response.links.iter().any(|it| minimum(&it.spec) != minimum(&request.spec))
+                {
+                    output::labelled(
+                        "warning",
+                        "the broker is too old for a minimum retention, and the link has none",
+                        json,
+                    );
+                }
+                response.warnings.iter().for_each(|it| {
+                    output::labelled("warning", &output::visible(&format!("{side}{it}")), json)
+                });
                 return Ok(response);
             }
             Err(error) => error,
@@ -120,6 +145,7 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
         registry: args.registry.clone().unwrap_or_default(),
         rate_bytes: args.rate.unwrap_or(0) as u64,
         replication_factor: args.replication_factor.unwrap_or(0).into(),
+        retention_min_ms: args.min_retention.unwrap_or(0),
     };
     // Before it is sent, because a wrong address may hold a password.
     check(name, &spec).map_err(BadInput)?;
@@ -139,11 +165,13 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
 
 async fn switch(
     Named { name, brokers }: &Named,
+    topics: &[String],
     action: Action,
     done: &str,
     json: bool,
 ) -> anyhow::Result<()> {
-    let link = only(send(&connect(brokers).await?, &request(action, name), PATIENCE, json).await?)?;
+    let asked = Request { topics: topics.to_vec(), ..request(action, name) };
+    let link = only(send(&connect(brokers).await?, &asked, PATIENCE, json).await?)?;
     say(json, &format!("{done} link {name}"), show::json(&link))
 }
 
@@ -151,64 +179,20 @@ async fn cut(args: &CutArgs, action: Action, json: bool) -> anyhow::Result<()> {
     let asked = Request { topics: args.topic.clone(), ..request(action, &args.link.name) };
     let (client, patience) =
         (connect(&args.link.brokers).await?, Duration::from_millis(args.timeout));
-    let link = only(send(&client, &asked, patience, json).await?)?;
-    Ok(show::cuts(&link, action == Action::FailOver, json)?)
-}
-
-async fn reverse(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
-    let (name, patience) = (&args.link.name, Duration::from_millis(args.timeout));
-    let own = connect(&args.link.brokers).await?;
-    let link = only(send(&own, &request(Action::Describe, name), patience, json).await?)?;
-    let old = link.spec.unwrap_or_default();
-    let former = former_source(args, &old.source, &link.source_cluster_id)
-        .await
-        .context("on the former source")?;
-    let advertised = own.describe_cluster().await?.brokers.into_iter().map(|broker| broker.address);
-    let spec = Spec {
-        source: args.address.clone().unwrap_or_else(|| Vec::from_iter(advertised).join(",")),
-        credentials: args.credentials.clone().unwrap_or_default(),
-        registry: String::new(),
-        replication_factor: 0,
-        ..old.clone()
-    };
-    check(name, &spec).map_err(BadInput)?;
-    let mut asked =
-        Request { spec: Some(spec), validates_only: true, ..request(Action::Replace, name) };
-    // Nothing changes here unless the former source can follow.
-    send(&former, &asked, patience, json).await.context("on the former source")?;
-    asked.adoptions =
-        only(send(&own, &request(Action::Promote, name), patience, json).await?)?.topics;
-    (asked.validates_only, asked.discards_diverged) = (false, args.discard_diverged);
-    let reversed =
-        only(send(&former, &asked, patience, json).await.context("on the former source")?)?;
-    send(&own, &request(Action::Delete, name), patience, json).await?;
-    let (source, topics) = (output::visible(&old.source), counted(reversed.topics.len(), "topic"));
-    say(
-        json,
-        &format!("{source} now mirrors {topics} of this cluster, through its link {name}"),
-        show::json(&reversed),
-    )
-}
-
-async fn former_source(
-    args: &ReverseArgs,
-    source: &str,
-    cluster_id: &str,
-) -> anyhow::Result<Client> {
-    let named = args.source_cluster.as_deref().unwrap_or(source);
-    let (brokers, security) = clusters::compared(named, args.source_config.as_deref())?;
-    let client =
-        Client::connect_with(Config::for_brokers(&brokers).with_client_id("jangbu"), security)
-            .await?;
-    if client.describe_cluster().await?.cluster_id != cluster_id {
-        bail!(
-            "it is another cluster than the link's source; delete this link, and create one there"
-        );
+    if !args.dry_run {
+        let link = only(send(&client, &asked, patience, json).await?)?;
+        return Ok(show::cuts(&link, action == Action::FailOver, json)?);
     }
-    match links::manage(&client, &request(Action::Describe, "")).await {
-        Err(Error::Unsupported { .. }) => {
-            bail!("it has no links: only a link between jangbu clusters can be reversed")
-        }
-        described => Ok(described.map(|_| client)?),
-    }
+    let action =
+        if action == Action::Promote { Action::CheckPromote } else { Action::CheckFailOver };
+    let mut response =
+        send(&client, &Request { action: action.into(), ..asked }, patience, json).await?;
+    let refusals = std::mem::take(&mut response.refusals);
+    show::dry_run(&only(response)?, &refusals, json)?;
+    ensure!(
+        refusals.is_empty(),
+        "the promotion would be refused: {}",
+        output::visible(&refusals[0])
+    );
+    Ok(())
 }

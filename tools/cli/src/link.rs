@@ -26,7 +26,7 @@ Examples:
   jangbu link create old --source kafka.example:9093 --credentials kafka.properties --registry https://registry.example
   jangbu link create shop --source kafka.example:9092 --topic 'shop.*' --skip acls,schemas --rate 50MiB")]
     Create(Box<CreateArgs>),
-    /// Show the state and lag of all links, or of one link's topics.
+    /// Show the state and lag of all links, or of one link's topics, and what is not protected.
     #[command(visible_aliases = ["list", "describe"], after_help = "\
 Examples:
   jangbu link status
@@ -45,19 +45,29 @@ Examples:
     #[command(after_help = "Examples:\n  jangbu link pause old")]
     Pause(Named),
     /// Continue copying, and retry the failed mirrors that have not diverged from the source.
-    #[command(after_help = "Examples:\n  jangbu link resume old")]
-    Resume(Named),
+    #[command(
+        after_help = "Examples:\n  jangbu link resume old\n  jangbu link resume old --topic orders"
+    )]
+    Resume {
+        /// Also copy these topics again, which were deleted here after their promotion
+        #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+        topic: Vec<String>,
+        #[command(flatten)]
+        link: Named,
+    },
     /// Make mirrors writable without losing anything, or refuse with the reason. Stop the source's producers first.
     ///
     /// It can be repeated after an interruption.
     #[command(after_help = "\
 Examples:
+  jangbu link promote old --dry-run
   jangbu link promote old
   jangbu link promote old --topic orders,payments")]
     Promote(CutArgs),
     /// Make mirrors writable as they are, without the source. What was not copied yet is lost, and open transactions are aborted.
     #[command(after_help = "\
 Examples:
+  jangbu link failover primary --dry-run
   jangbu link failover primary
   jangbu link failover primary --topic orders --json")]
     Failover(CutArgs),
@@ -67,6 +77,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   jangbu link reverse primary
+  jangbu link reverse primary --set-aside
   jangbu link reverse primary --cluster standby --source-cluster main --credentials standby.properties")]
     Reverse(Box<ReverseArgs>),
     /// Delete a promoted link. Its topics stay.
@@ -122,6 +133,9 @@ pub struct CreateArgs {
     /// Replicas of each mirrored partition [default: that of new topics]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub replication_factor: Option<u16>,
+    /// Keep records until they are this old, whatever the source deletes, for example 24h [default: follow the source]
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration_ms)]
+    pub min_retention: Option<u64>,
     /// Replace the whole definition of an existing link. Its mirrors continue
     #[arg(long)]
     pub replace: bool,
@@ -148,6 +162,9 @@ pub struct CutArgs {
     /// Only these topics; the link goes on for the others [default: the whole link]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub topic: Vec<String>,
+    /// Change nothing: check the link, and list what is not protected. Producers may go on. `promote` exits with 1 if it would refuse
+    #[arg(long)]
+    pub dry_run: bool,
     /// How long to wait for mirrors that lag, or that have no leader
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = positive_duration_ms)]
     pub timeout: u64,
@@ -169,7 +186,11 @@ pub struct ReverseArgs {
     /// Name of the new link's client.properties file, in the --link-credentials-dir of the former source's nodes
     #[arg(long, value_name = "NAME")]
     pub credentials: Option<String>,
-    /// Delete the former source's topics that have records beyond their cut, and copy them again. Those records are lost
+    /// Move the records that the former source has beyond a cut to its topic TOPIC.diverged-N, and copy from the cut
+    #[arg(long)]
+    pub set_aside: bool,
+    /// Delete the former source's topics that have records beyond their cut, and copy them again. Those records are lost.
+    /// With --set-aside, only tiered topics
     #[arg(long)]
     pub discard_diverged: bool,
     /// How long to wait for mirrors that lag, or that have no leader

@@ -1,18 +1,32 @@
 //! `jangbu link` between two nodes. `server/tests/clients/links` has Kafka as the source, and the simulation has the faults.
 
+mod failover;
+mod ownership;
+mod status;
+
 use std::collections::BTreeMap;
 use std::process::Output;
+use std::time::Duration;
 
 use jangbu_client::{Client, Config, Record, TopicPartition, TransactionConfig};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Cli, Cluster, free_addresses, jangbu, until};
+use crate::harness::{Cli, Cluster, WAIT_MAX, free_addresses, jangbu, retry, until};
 
 struct Side(Cluster);
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
+}
+
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Runtime::new().unwrap().block_on(work)
+}
+
+/// Its transactions outlast a test.
+fn lasting(id: &str) -> TransactionConfig {
+    TransactionConfig::new(id).with_timeout(Duration::from_secs(600))
 }
 
 fn all_text(output: &Output) -> String {
@@ -61,9 +75,51 @@ impl Side {
         self.ok(&format!("link create old --source {}", source.0.brokers()));
     }
 
+    fn status(&self) -> Value {
+        serde_json::from_str(&self.ok("link status old --json")).unwrap()
+    }
+
+    /// Waits until the link lists something of this kind whose detail has `text`.
+    #[track_caller]
+    fn lists(&self, kind: &str, text: &str) {
+        retry(WAIT_MAX, || {
+            let list = self.status()["not_protected"].clone();
+            let is_it =
+                |it: &Value| it["kind"] == kind && it["detail"].as_str().unwrap().contains(text);
+            list.as_array().unwrap().iter().any(is_it).then_some(()).ok_or(list.to_string())
+        });
+    }
+
+    #[track_caller]
+    fn protects_everything(&self) {
+        retry(WAIT_MAX, || {
+            let status = self.status();
+            let is_clean =
+                status["not_protected"] == Value::Array(Vec::new()) && status["lag_records"] == 0;
+            is_clean.then_some(()).ok_or(status.to_string())
+        });
+    }
+
+    /// In partition 0.
+    fn position(&self, group: &str, topic: &str) -> Option<i64> {
+        let committed = block_on(async { self.client().await.committed(group).await.unwrap() });
+        committed.get(&TopicPartition::new(topic, 0)).map(|it| it.offset)
+    }
+
+    #[track_caller]
+    fn reaches(&self, group: &str, topic: &str, offset: i64) {
+        until(&format!("{group} is at {offset}"), || {
+            (self.position(group, topic) == Some(offset)).then_some(())
+        });
+    }
+
+    fn commit(&self, group: &str, topic: &str, offset: i64) {
+        let offsets = BTreeMap::from([(TopicPartition::new(topic, 0), offset)]);
+        block_on(async { self.client().await.commit_offsets(group, &offsets).await.unwrap() });
+    }
+
     fn mirror(&self, topic: &str) -> Value {
-        let status: Value = serde_json::from_str(&self.ok("link status old --json")).unwrap();
-        status["topics"]
+        self.status()["topics"]
             .as_array()
             .unwrap()
             .iter()
@@ -138,7 +194,7 @@ async fn a_failover_aborts_transactions_and_a_reversal_copies_the_difference() {
     }
     let (client, place) = (old.client().await, TopicPartition::new("clean", 0));
     client.commit_offsets("readers", &BTreeMap::from([(place.clone(), 1)])).await.unwrap();
-    let mut producer = client.transactional_producer(TransactionConfig::new("job")).await.unwrap();
+    let mut producer = client.transactional_producer(lasting("job")).await.unwrap();
     producer.begin().await.unwrap();
     producer.send_batch("open", Some(0), &[Record::new(None::<&str>, "pending")]).await.unwrap();
     producer.flush().await.unwrap();
@@ -164,6 +220,7 @@ async fn a_failover_aborts_transactions_and_a_reversal_copies_the_difference() {
         .unwrap();
 
     old.0.restart(0);
+    new.refuses("link reverse old --discard-diverged", 1, "open-0 has an open transaction");
     old.client().await.abort_transaction("job").await.unwrap();
     new.refuses("link reverse old", 1, "open-0 ends at offset 3, but was cut at 2");
     let reversed = new.put("link reverse old --discard-diverged", "");

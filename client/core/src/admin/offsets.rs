@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_commit_request as commit;
 use kafka_protocol::messages::offset_delete_request as delete;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
     ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
@@ -39,22 +40,29 @@ impl Client {
     /// # Errors
     /// Those of the connection, and the code of a coordinator that refuses.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
-        self.committed_with(group, false).await
+        self.committed_with(group, None).await
     }
 
-    /// With `is_stable`, it fails while a transaction has offsets pending, if the broker supports that.
+    /// With `stable`, only of these partitions, and it fails while a transaction has one pending, if the broker supports that.
     pub(crate) async fn committed_with(
         &self,
         group: &str,
-        is_stable: bool,
+        stable: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Committed>> {
+        let topic = |same: &[TopicPartition]| {
+            OffsetFetchRequestTopic::default()
+                .with_name(topic_name(&same[0].topic))
+                .with_partition_indexes(same.iter().map(|at| at.partition).collect())
+        };
+        let topics = stable.map(|all| all.chunk_by(|a, b| a.topic == b.topic).map(topic).collect());
         let request =
-            OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(None);
+            OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(topics);
         let what = || About::from(format!("offsets of group {group}")).group(group);
         let answer = self
             .retry(what, async || {
                 let (_, connection) = self.coordinator(group).await?;
-                let is_stable = is_stable && connection.version::<OffsetFetchRequest>()? >= 7;
+                let is_stable =
+                    stable.is_some() && connection.version::<OffsetFetchRequest>()? >= 7;
                 let answer =
                     connection.call(&request.clone().with_require_stable(is_stable)).await?;
                 Error::check(answer.error_code, None, what).map(|()| answer)

@@ -1,8 +1,9 @@
-//! The check for cluster links that lag, have failed mirrors, or whose source is written after a promotion.
+//! The check for cluster links: their lag, and what the nodes list as not protected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_wire::protobuf::links::Summary;
+use jangbu_wire::protobuf::links::finding::{Kind, Severity};
 use prost::Message;
 
 use super::HealthFinding;
@@ -11,6 +12,8 @@ use super::brokers::unchecked;
 use super::view::View;
 
 const LINKS_MAX: usize = 32;
+/// Of one link.
+const LISTED_MAX: usize = 20;
 const NOTICE_LAG_MS: u64 = 10_000;
 const WARNING_LAG_MS: u64 = 300_000;
 
@@ -28,6 +31,11 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
             sum.lag_records = sum.lag_records.saturating_add(one.lag_records);
             sum.stranded_records = sum.stranded_records.saturating_add(one.stranded_records);
             sum.lag_ms = sum.lag_ms.max(one.lag_ms);
+            sum.is_unconfirmed |= one.is_unconfirmed;
+            sum.findings.extend(one.findings);
+            if one.warning_counts.is_empty() {
+                sum.warning_counts.clear();
+            }
             if sum.problem.is_empty() {
                 sum.problem = one.problem;
             }
@@ -45,15 +53,37 @@ fn findings(link: &Summary) -> Vec<HealthFinding> {
     let mut add = |status, reason: String, remedy: &str| {
         found.push(HealthFinding::new(status, format!("link {name} {reason:.600}"), remedy, &[]));
     };
-    let lag = format!("lags by {lag_records} records and {} s", link.lag_ms / 1000);
+    let records = if link.is_unconfirmed {
+        "an unknown number of".to_owned()
+    } else {
+        lag_records.to_string()
+    };
+    let lag = format!("lags by {records} records and {} s", link.lag_ms / 1000);
     if *failed > 0 {
         add(Warning, format!("has failed for {failed} of its topics; {failure}"), &see);
     }
     if !problem.is_empty() {
         add(Warning, format!("cannot follow its source: {problem}"), &see);
     }
-    if !warning.is_empty() {
+    // Only a node that has no list.
+    if !warning.is_empty() && link.warning_counts.is_empty() {
         add(Warning, format!("is incomplete: {warning}"), &see);
+    }
+    // Each node has only its share of the lag and of the stranded records, so their sums are listed instead.
+    let others = link.findings.iter().filter(|it| {
+        it.kind() != Kind::Lag && (it.kind() != Kind::Writes || *stranded_records == 0)
+    });
+    let is_told = |detail: &str| {
+        detail == problem
+            || failure.split_once(": ").is_some_and(|(topic, reason)| {
+                detail == format!("the mirror {topic} has failed: {reason}")
+            })
+    };
+    let others: BTreeSet<_> = (others.filter(|it| !is_told(&it.detail)))
+        .map(|it| (it.severity() == Severity::Notice, &it.detail))
+        .collect();
+    for (is_notice, detail) in others.into_iter().take(LISTED_MAX) {
+        add(if is_notice { Notice } else { Warning }, format!("is incomplete: {detail}"), &see);
     }
     if *stranded_records > 0 {
         let reason =

@@ -34,6 +34,9 @@ pub struct Spec {
     /// Of new mirrors; 0 is the cluster's default.
     #[prost(uint32, tag = "12")]
     pub replication_factor: u32,
+    /// Mirrors keep records at least until they are this old, whatever the source deletes. Since version 13.
+    #[prost(uint64, tag = "13")]
+    pub retention_min_ms: u64,
 }
 /// Where a partition stopped being a mirror.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -66,7 +69,7 @@ pub struct Request {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub spec: ::core::option::Option<Spec>,
-    /// The topics to promote or fail over; without any, the whole link.
+    /// The topics to promote or fail over; without any, the whole link. For RESUME, deleted topics to copy again.
     #[prost(string, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// For a reversal: the topics that this cluster may already have, with their cuts.
@@ -78,6 +81,12 @@ pub struct Request {
     /// Checks a definition without storing it.
     #[prost(bool, tag = "7")]
     pub validates_only: bool,
+    /// Renames the topics that do not end at their cuts, and copies from the cuts. Since version 13.
+    #[prost(bool, tag = "8")]
+    pub sets_aside: bool,
+    /// For a reversal: from the response to PROMOTE.
+    #[prost(message, optional, tag = "9")]
+    pub handover: ::core::option::Option<Handover>,
 }
 /// Nested message and enum types in `Request`.
 pub mod request {
@@ -93,6 +102,9 @@ pub mod request {
         Delete = 5,
         Promote = 6,
         FailOver = 7,
+        /// Dry runs. They are actions of their own, so that a node that does not know them refuses them.
+        CheckPromote = 8,
+        CheckFailOver = 9,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -109,6 +121,8 @@ pub mod request {
                 Self::Delete => "DELETE",
                 Self::Promote => "PROMOTE",
                 Self::FailOver => "FAIL_OVER",
+                Self::CheckPromote => "CHECK_PROMOTE",
+                Self::CheckFailOver => "CHECK_FAIL_OVER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -122,10 +136,134 @@ pub mod request {
                 "DELETE" => Some(Self::Delete),
                 "PROMOTE" => Some(Self::Promote),
                 "FAIL_OVER" => Some(Self::FailOver),
+                "CHECK_PROMOTE" => Some(Self::CheckPromote),
+                "CHECK_FAIL_OVER" => Some(Self::CheckFailOver),
                 _ => None,
             }
         }
     }
+}
+/// What a promoted link tells the link that reverses it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Handover {
+    /// The source's ACLs as they were last copied, each an encoded jangbu.metadata.Acl.
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub acls: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// Whether it has copied schemas, and the subjects that were not copies.
+    #[prost(bool, tag = "2")]
+    pub has_schemas: bool,
+    #[prost(string, repeated, tag = "3")]
+    pub own_subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Something that a failover would not preserve, or that the link could not check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Finding {
+    #[prost(enumeration = "finding::Kind", tag = "1")]
+    pub kind: i32,
+    /// Of the topic, group, ACL, subject or filter; empty for the whole link.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// A sentence that names it, with the remedy.
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+    #[prost(enumeration = "finding::Severity", tag = "4")]
+    pub severity: i32,
+}
+/// Nested message and enum types in `Finding`.
+pub mod finding {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Kind {
+        Source = 0,
+        Lag = 1,
+        Topic = 2,
+        Records = 3,
+        Writes = 4,
+        Group = 5,
+        Acl = 6,
+        Subject = 7,
+        Filter = 8,
+        Rights = 9,
+        Config = 10,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Source => "SOURCE",
+                Self::Lag => "LAG",
+                Self::Topic => "TOPIC",
+                Self::Records => "RECORDS",
+                Self::Writes => "WRITES",
+                Self::Group => "GROUP",
+                Self::Acl => "ACL",
+                Self::Subject => "SUBJECT",
+                Self::Filter => "FILTER",
+                Self::Rights => "RIGHTS",
+                Self::Config => "CONFIG",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SOURCE" => Some(Self::Source),
+                "LAG" => Some(Self::Lag),
+                "TOPIC" => Some(Self::Topic),
+                "RECORDS" => Some(Self::Records),
+                "WRITES" => Some(Self::Writes),
+                "GROUP" => Some(Self::Group),
+                "ACL" => Some(Self::Acl),
+                "SUBJECT" => Some(Self::Subject),
+                "FILTER" => Some(Self::Filter),
+                "RIGHTS" => Some(Self::Rights),
+                "CONFIG" => Some(Self::Config),
+                _ => None,
+            }
+        }
+    }
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Severity {
+        Warning = 0,
+        /// It may be intended.
+        Notice = 1,
+        /// A warning for which a promotion is refused.
+        Obstacle = 2,
+    }
+    impl Severity {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Warning => "WARNING",
+                Self::Notice => "NOTICE",
+                Self::Obstacle => "OBSTACLE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "WARNING" => Some(Self::Warning),
+                "NOTICE" => Some(Self::Notice),
+                "OBSTACLE" => Some(Self::Obstacle),
+                _ => None,
+            }
+        }
+    }
+}
+/// The age of what this cluster has of one part.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Check {
+    #[prost(enumeration = "Part", tag = "1")]
+    pub part: i32,
+    /// Not set before the first complete round.
+    #[prost(uint64, optional, tag = "2")]
+    pub age_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Response {
@@ -138,6 +276,12 @@ pub struct Response {
     pub links: ::prost::alloc::vec::Vec<Status>,
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For CHECK_PROMOTE: why the promotion would be refused.
+    #[prost(string, repeated, tag = "5")]
+    pub refusals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For PROMOTE of a whole link.
+    #[prost(message, optional, tag = "6")]
+    pub handover: ::core::option::Option<Handover>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Status {
@@ -157,6 +301,11 @@ pub struct Status {
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "7")]
     pub topics: ::prost::alloc::vec::Vec<TopicStatus>,
+    /// Everything that is not protected, problems included. Between nodes, without what follows from the other fields.
+    #[prost(message, repeated, tag = "8")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+    #[prost(message, repeated, tag = "9")]
+    pub checks: ::prost::alloc::vec::Vec<Check>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicStatus {
@@ -202,9 +351,17 @@ pub struct PartitionStatus {
     pub is_fenced: bool,
     #[prost(message, optional, tag = "8")]
     pub cut: ::core::option::Option<Cut>,
+    /// The source's leader has not confirmed `source_end` recently, so the lag in records is unknown.
+    #[prost(bool, tag = "9")]
+    pub is_unconfirmed: bool,
+    /// It has reached an end of the source since its leader was elected.
+    #[prost(bool, tag = "10")]
+    pub has_caught_up: bool,
+    #[prost(bool, tag = "11")]
+    pub has_open_transaction: bool,
 }
 /// One link as one node sees it, for health and metrics. Lag covers the partitions that the node leads.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Summary {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -227,17 +384,26 @@ pub struct Summary {
     pub problem: ::prost::alloc::string::String,
     #[prost(string, tag = "10")]
     pub warning: ::prost::alloc::string::String,
-    /// Records that the source has received since their topic was promoted.
+    /// Records that the source has received since their topic was promoted or failed over.
     #[prost(uint64, tag = "11")]
     pub stranded_records: u64,
     /// Since the node started or the definition changed.
     #[prost(uint64, tag = "12")]
     pub fetched_bytes: u64,
+    /// The most severe of what this node knows not to be protected.
+    #[prost(message, repeated, tag = "13")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// How many warnings there are of each kind, in the order of the kinds. Empty before version 13.
+    #[prost(uint32, repeated, tag = "14")]
+    pub warning_counts: ::prost::alloc::vec::Vec<u32>,
+    /// The lag in records of some partition is unknown.
+    #[prost(bool, tag = "15")]
+    pub is_unconfirmed: bool,
 }
 /// Between nodes, since version 12. The response is a PeerResponse.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {
-    #[prost(oneof = "peer_request::Kind", tags = "1, 2, 3")]
+    #[prost(oneof = "peer_request::Kind", tags = "1, 2, 3, 4, 5")]
     pub kind: ::core::option::Option<peer_request::Kind>,
 }
 /// Nested message and enum types in `PeerRequest`.
@@ -253,6 +419,12 @@ pub mod peer_request {
         /// Copies the final positions of the groups that the node coordinates.
         #[prost(message, tag = "3")]
         CopyGroups(super::Request),
+        /// Since version 13: moves the positions of those groups into the mirrors' ranges, and hands over those in promoted topics.
+        #[prost(message, tag = "4")]
+        SettleGroups(super::Request),
+        /// Since version 13: runs a round for those groups.
+        #[prost(message, tag = "5")]
+        FollowGroups(super::Request),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -264,6 +436,9 @@ pub struct PeerResponse {
     pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The lowest position of any group, by the id of the partition's Raft group.
+    #[prost(btree_map = "uint32, int64", tag = "4")]
+    pub unread: ::prost::alloc::collections::BTreeMap<u32, i64>,
 }
 /// Of a mirror topic. Only a promoted one is writable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -298,6 +473,45 @@ impl State {
             "PROMOTING" => Some(Self::Promoting),
             "PROMOTED" => Some(Self::Promoted),
             "ADOPTING" => Some(Self::Adopting),
+            _ => None,
+        }
+    }
+}
+/// What a link checks in rounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Part {
+    Topics = 0,
+    Configs = 1,
+    Acls = 2,
+    Schemas = 3,
+    Groups = 4,
+    Ends = 5,
+}
+impl Part {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Topics => "TOPICS",
+            Self::Configs => "CONFIGS",
+            Self::Acls => "ACLS",
+            Self::Schemas => "SCHEMAS",
+            Self::Groups => "GROUPS",
+            Self::Ends => "ENDS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TOPICS" => Some(Self::Topics),
+            "CONFIGS" => Some(Self::Configs),
+            "ACLS" => Some(Self::Acls),
+            "SCHEMAS" => Some(Self::Schemas),
+            "GROUPS" => Some(Self::Groups),
+            "ENDS" => Some(Self::Ends),
             _ => None,
         }
     }

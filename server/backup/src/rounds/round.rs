@@ -203,7 +203,8 @@ impl<'a> Round<'a> {
                         self.was_pause_short |=
                             topic.name == TRANSACTIONS_TOPIC && !cut.stood_still(position);
                         if let Some(Ok(cached)) = self.nodes.get(&node) {
-                            let is_cached = cached.contains(&group);
+                            // A topic that a link has set aside keeps its Raft groups, but has a new chain.
+                            let is_cached = chain.is_some() && cached.contains(&group);
                             let chain = chain.filter(|_| !is_cached).cloned();
                             let (end, stable) = (position.end, position.stable);
                             targets.entry(node).or_default().push(Target {

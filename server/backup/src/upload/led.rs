@@ -71,8 +71,13 @@ impl Led {
         let partition = uploader.broker.replicas.get(id).filter(|partition| partition.leads())?;
         let (topic, number) = (uploader.broker.controller.image().partition(id))
             .map(|(topic, number)| (Arc::clone(topic), number))?;
-        let untracked = || Arc::new(Mutex::new(Tracked::new(partition.epoch())));
+        let untracked = || Arc::new(Mutex::new(Tracked::new(partition.epoch(), topic.id)));
         let tracked = Arc::clone(uploader.tracked.lock().entry(id).or_insert_with(untracked));
+        if tracked.lock().topic_id != topic.id {
+            // It was set aside. Its job is for the former id, and so may be this round.
+            uploader.tracked.lock().remove(&id);
+            return None;
+        }
         let mut known = tracked.lock();
         let fingerprint = committed.as_ref().map(chain::fingerprint);
         let is_own = known.returned.take() == fingerprint;

@@ -15,6 +15,7 @@ use super::source::Cursor;
 #[derive(Default)]
 pub(super) struct Tracked {
     pub(super) epoch: i32,
+    pub(super) topic_id: uuid::Uuid,
     pub(super) cursor: Arc<Cursor>,
     /// Kept until a chain with its result is committed.
     pub(super) job: Option<Running>,
@@ -39,8 +40,8 @@ pub(super) struct Tracked {
 }
 
 impl Tracked {
-    pub(super) fn new(epoch: i32) -> Self {
-        Self { epoch, ..Self::default() }
+    pub(super) fn new(epoch: i32, topic_id: uuid::Uuid) -> Self {
+        Self { epoch, topic_id, ..Self::default() }
     }
 
     /// Offers the segments of a committed chain for tiering, if that is the one last checked against the log.

@@ -205,7 +205,11 @@ fn candidates(broker: &Broker) -> Vec<Candidate> {
         let (roll, is_internal) = (Roll::of(topic), is_internal(&topic.name));
         let name = format!("{}-{number}", topic.name);
         let is_exempt = !is_internal && topic.is_paused_at(now_ms());
-        Some(Candidate { name, partition, settings: topic.settings, roll, is_internal, is_exempt })
+        let (mut settings, kept_ms) =
+            (topic.settings, crate::topics::mirror::retention_min_ms(&image, topic, now_ms()));
+        settings.min_compaction_lag_ms = settings.min_compaction_lag_ms.max(kept_ms);
+        settings.max_compaction_lag_ms = settings.max_compaction_lag_ms.max(kept_ms);
+        Some(Candidate { name, partition, settings, roll, is_internal, is_exempt })
     });
     found.collect()
 }

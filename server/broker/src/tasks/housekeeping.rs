@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jangbu_base::config::kafka::TopicSettings;
 use jangbu_boxed::boxed;
+use jangbu_controller::Topic;
 use jangbu_engine::clock::monotonic_ms;
 use jangbu_engine::rules::schedule::Schedule;
 use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
@@ -17,6 +17,7 @@ use jangbu_panics::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::aging::{Aging, is_misdated};
+use crate::topics::mirror;
 use crate::{Broker, now_ms};
 use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::resources::background;
@@ -107,9 +108,12 @@ async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>, agings: &Aging
     let pressed = broker.disk.is_pressed();
     let mut tasks = JoinSet::new();
     for partition in partitions {
-        let topic =
-            broker.controller.image().partition(partition.id()).map(|(topic, _)| Arc::clone(topic));
-        let Some(topic) = topic else { continue };
+        let found = broker
+            .controller
+            .image()
+            .partition(partition.id())
+            .map(|(it, at)| (Arc::clone(it), at));
+        let Some((topic, index)) = found else { continue };
         partition.set_class(retention::class(&retention::local(&topic.settings, &topic.extra)));
         let limits = retention::limits(&topic.retention_at(now_ms()), now_ms());
         let Some(limits) = limits.filter(|_| partition.leads()) else { continue };
@@ -122,13 +126,7 @@ async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>, agings: &Aging
             tasks.join_next().await;
         }
         tasks.spawn(platform::task(async move {
-            expire_partition(
-                &partition,
-                (limits, slack_ms),
-                aged.zip(Some(&topic.settings)),
-                pressed,
-            )
-            .await
+            expire_partition(&partition, (&topic, index), (limits, slack_ms), aged, pressed).await
         }));
     }
     tasks.join_all().await;
@@ -137,23 +135,24 @@ async fn expire(broker: &Broker, partitions: Vec<Arc<Partition>>, agings: &Aging
 /// Below `aged`, the records have been committed for the retention time.
 async fn expire_partition(
     partition: &Partition,
+    (topic, index): (&Topic, usize),
     (limits, slack_ms): (Limits, i64),
-    aged: Option<(Offset, &TopicSettings)>,
+    aged: Option<Offset>,
     pressed: bool,
 ) {
     let allowed = |start| if pressed { start } else { partition.holds.limit_retention(start) };
     let moved: Result<Option<Offset>, _> = async {
         let mut start = partition.expired(limits, slack_ms).await?;
         let kept = start.unwrap_or_else(|| partition.bounds().log_start);
-        if let Some((aged, settings)) = aged.filter(|(aged, _)| *aged > kept)
-            && is_misdated(partition, settings, kept).await?
+        if let Some(aged) = aged.filter(|aged| *aged > kept)
+            && is_misdated(partition, &topic.settings, kept).await?
         {
             start = Some(aged);
         }
-        match start {
-            Some(start) => partition.set_log_start(allowed(start)).await.map(Some),
-            None => Ok(None),
-        }
+        let Some(start) = start else { return Ok(None) };
+        let held = mirror::held_from(topic, index, partition, now_ms()).await?;
+        let start = held.map_or(start, |held| held.min(start));
+        partition.set_log_start(allowed(start)).await.map(Some)
     }
     .await;
     match moved {

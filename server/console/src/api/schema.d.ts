@@ -1151,6 +1151,10 @@ export interface components {
         };
         /** @description A link, according to the nodes that respond. */
         ClusterLink: {
+            /** @description For `topics`, `configs`, `acls`, `schemas` and `groups`, the age of what this cluster has; null before the first copy. */
+            checked_ms: {
+                [key: string]: number | null;
+            };
             /**
              * Format: int64
              * @description Of the partition that is furthest behind.
@@ -1158,10 +1162,12 @@ export interface components {
             lag_ms: number;
             /**
              * Format: int64
-             * @description Over the topics that are neither failed nor promoted; null while the end of a partition is unknown.
+             * @description Over the topics that are neither failed nor promoted; null while the end of a partition is unknown or not confirmed.
              */
             lag_records: number | null;
             name: string;
+            /** @description Everything that a failover would not preserve, or that could not be checked. It includes the problems. */
+            not_protected: components["schemas"]["LinkFinding"][];
             /** @description What currently cannot be copied, and why. */
             problems: string[];
             /** @description The bootstrap brokers of the source. */
@@ -1378,6 +1384,8 @@ export interface components {
         /** @description What to do with a link. */
         LinkChange: {
             action: components["schemas"]["LinkAction"];
+            /** @description Instead of promoting or failing over, checks the link, and returns what is not protected as warnings. */
+            dry_run?: boolean;
             /** @description The topics to promote or fail over. By default, the whole link. */
             topics?: string[];
         };
@@ -1385,6 +1393,16 @@ export interface components {
         LinkChanged: {
             /** @description What was not copied, or may differ from the source. */
             warnings: string[];
+        };
+        /** @description Something that a link does not protect. */
+        LinkFinding: {
+            detail: string;
+            /** @description `source`, `lag`, `topic`, `records`, `writes`, `group`, `acl`, `subject`, `filter`, `rights` or `config`. */
+            kind: string;
+            /** @description Of the topic, group, ACL, subject or filter; empty for the whole link. */
+            name: string;
+            /** @description `warning`, or `notice` for what may be intended. */
+            severity: string;
         };
         /** @description Either `user` and `password`, or `token`. */
         Login: {
@@ -2334,6 +2352,7 @@ export type LagSample = components['schemas']['LagSample'];
 export type LinkAction = components['schemas']['LinkAction'];
 export type LinkChange = components['schemas']['LinkChange'];
 export type LinkChanged = components['schemas']['LinkChanged'];
+export type LinkFinding = components['schemas']['LinkFinding'];
 export type Login = components['schemas']['Login'];
 export type Member = components['schemas']['Member'];
 export type MirrorTopic = components['schemas']['MirrorTopic'];

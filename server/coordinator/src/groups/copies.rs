@@ -1,12 +1,15 @@
-//! Group positions that a cluster link copies from its source.
+//! Reads and writes the group positions in mirrors for a cluster link.
 //!
 //! Invariants:
-//! - A copy never replaces a position that the group has reached in this cluster, and never changes a group with members.
+//! - A write applies only if the position is still what the link saw, and never changes a group with members.
 //! - A copied offset has no leader epoch and does not expire. Its expiry time is what marks it as a copy.
+//!
+//! Not here: which position a group should have (`server/links/src/follow/groups/plan.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jangbu_base::protocol::proto::share::State;
 use jangbu_boxed::boxed;
 use jangbu_broker::now_ms;
 use jangbu_controller::Topic;
@@ -21,54 +24,85 @@ const NEVER: Option<i64> = Some(i64::MAX);
 /// Offsets in one write. Each has up to 4 KiB of metadata.
 const TOGETHER_MAX: usize = 128;
 
+/// A topic's name and a partition's index.
+pub type Place = (String, i32);
 /// The topics whose positions are copied, by name.
 pub type Mirrors = BTreeMap<String, Arc<Topic>>;
-/// Offsets with their metadata, by topic and partition.
-pub type Positions = BTreeMap<(String, i32), (i64, String)>;
+/// Offsets with their metadata.
+pub type Positions = BTreeMap<Place, (i64, String)>;
 
-fn is_copy(offset: &Committed) -> bool {
+/// Who has set a position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Link,
+    /// The group, before the topic became a mirror.
+    Earlier,
+    /// The group, on the mirror. The time is 0 for a share group, and the maximum while a transaction has an offset pending.
+    Own {
+        committed_ms: i64,
+    },
+}
+
+/// A position in this cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Held {
+    pub offset: i64,
+    pub metadata: String,
+    pub origin: Origin,
+}
+
+/// A group's positions in some mirrors.
+#[derive(Debug, Clone, Default)]
+pub struct Holdings {
+    pub is_share: bool,
+    pub positions: BTreeMap<Place, Held>,
+}
+
+/// What becomes of a position.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Write {
+    Copy(i64, String),
+    /// It becomes an ordinary commit, which expires.
+    HandOver(i64, String),
+    Delete,
+}
+
+pub(super) fn is_copy(offset: &Committed) -> bool {
     offset.expires_ms == NEVER
 }
 
-/// Whether the group has committed this since the topic became a mirror.
-fn is_own(offset: &Committed, topic: &Topic) -> bool {
-    !is_copy(offset) && topic.mirror.as_ref().is_none_or(|it| offset.committed_ms >= it.since_ms)
+fn held_offset(known: &Stored, topic: &Topic, index: i32) -> Option<Held> {
+    let committed = known.offsets.get(&topic.name, index).filter(|it| it.is_of(topic.id));
+    let since_ms = topic.mirror.as_ref().map_or(0, |mirror| mirror.since_ms);
+    let origin = match committed {
+        _ if known.pending.contains(&topic.name, index) => Origin::Own { committed_ms: i64::MAX },
+        Some(offset) if is_copy(offset) => Origin::Link,
+        Some(offset) if offset.committed_ms < since_ms => Origin::Earlier,
+        offset => Origin::Own { committed_ms: offset?.committed_ms },
+    };
+    let (offset, metadata) = committed.map_or((-1, ""), |it| (it.offset, &it.metadata));
+    Some(Held { offset, metadata: metadata.to_owned(), origin })
 }
 
-/// The offsets to write, and whether the group has positions of its own in place of some.
-fn differences(
-    known: Option<&Stored>,
-    mirrors: &Mirrors,
-    wanted: &Positions,
-) -> (Vec<(String, i32, Committed)>, bool) {
-    let (mut writes, mut has_own) = (Vec::new(), false);
-    for ((name, index), (offset, metadata)) in wanted {
-        let Some(topic) = mirrors.get(name) else { continue };
-        let is_pending = known.is_some_and(|known| known.pending.contains(name, *index));
-        match known.and_then(|known| known.offsets.get(name, *index)) {
-            _ if is_pending => has_own = true,
-            Some(old) if is_own(old, topic) => has_own |= old.offset != *offset,
-            Some(old) if is_copy(old) && (old.offset, &old.metadata) == (*offset, metadata) => {}
-            _ => {
-                let copy = Committed {
-                    offset: *offset,
-                    leader_epoch: -1,
-                    metadata: metadata.clone(),
-                    committed_ms: now_ms(),
-                    expires_ms: NEVER,
-                    topic_id: topic.id,
-                };
-                writes.push((name.clone(), *index, copy));
-            }
-        }
-    }
-    (writes, has_own)
+fn held_state(state: &State, topic: &Topic) -> Held {
+    let origin = match u64::try_from(state.leader_epoch) {
+        _ if state.owner == 0 => Origin::Link,
+        // A leader of the mirror has delivered to it.
+        Ok(epoch) if epoch >= topic.term_floor().0 => Origin::Own { committed_ms: 0 },
+        _ => Origin::Earlier,
+    };
+    let offset = state.unfinished.first().map_or(state.next, |range| range.first);
+    Held { offset, metadata: String::new(), origin }
 }
 
-fn copies<'a>(known: &'a Stored, mirrors: &'a Mirrors) -> impl Iterator<Item = (&'a str, i32)> {
-    let is_mirrored = |name: &str, offset| is_copy(offset) && mirrors.contains_key(name);
-    let found = known.offsets.iter().filter(move |(name, _, offset)| is_mirrored(name, offset));
-    found.map(|(name, index, _)| (name, index))
+fn holdings(known: &Stored, mirrors: &Mirrors, ids: &BTreeMap<uuid::Uuid, &Topic>) -> Holdings {
+    let offsets = known.partitions().filter_map(|(name, index)| {
+        Some(((name.to_owned(), index), held_offset(known, mirrors.get(name)?, index)?))
+    });
+    let states = known.share_states().filter_map(|(id, index, state)| {
+        ids.get(&id).map(|topic| ((topic.name.clone(), index), held_state(state, topic)))
+    });
+    Holdings { is_share: known.share.is_some(), positions: offsets.chain(states).collect() }
 }
 
 /// A commit in flight is not in the table yet.
@@ -81,84 +115,110 @@ fn check_idle(ask: &Ask<'_>, group: &str) -> Result<(), ResponseError> {
     }
 }
 
+/// The writes whose position is still the one in `seen`.
+fn unchanged<'a>(
+    (known, mirrors): (Option<&'a Stored>, &'a Mirrors),
+    seen: &'a Holdings,
+    writes: &'a [(Place, Write)],
+) -> impl Iterator<Item = (&'a Topic, i32, &'a Write)> {
+    writes.iter().filter_map(move |(place @ (name, index), write)| {
+        let topic = mirrors.get(name)?;
+        let held = known.and_then(|known| held_offset(known, topic, *index));
+        (held.as_ref() == seen.positions.get(place)).then_some((&**topic, *index, write))
+    })
+}
+
+fn committed((topic, index, write): (&Topic, i32, &Write)) -> Option<(String, i32, Committed)> {
+    let (offset, metadata, expires_ms) = match write {
+        Write::Copy(offset, metadata) => (*offset, metadata.clone(), NEVER),
+        Write::HandOver(offset, metadata) => (*offset, metadata.clone(), None),
+        Write::Delete => return None,
+    };
+    let (committed_ms, topic_id) = (now_ms(), topic.id);
+    let value =
+        Committed { offset, leader_epoch: -1, metadata, committed_ms, expires_ms, topic_id };
+    Some((topic.name.clone(), index, value))
+}
+
 impl Coordinator {
     /// Whether this node coordinates the group.
     pub fn coordinates(&self, group: &str) -> bool {
         self.named_shard(group).is_ok_and(|shard| shard.act(|_| ()).is_ok())
     }
 
-    /// The groups of this node that have copied offsets of these topics.
-    pub fn with_copies(&self, mirrors: &Mirrors) -> Vec<String> {
+    /// The positions in these topics, for each group of this node that has any.
+    pub fn holdings(&self, mirrors: &Mirrors) -> BTreeMap<String, Holdings> {
+        let ids = mirrors.values().map(|topic| (topic.id, &**topic)).collect();
         let find = |table: &Table| {
-            let found = table.iter().filter(|(_, known)| copies(known, mirrors).next().is_some());
-            found.map(|(group, _)| group.to_owned()).collect::<Vec<_>>()
+            let all = table.iter().map(|(group, known)| (group, holdings(known, mirrors, &ids)));
+            let found = all.filter(|(_, held)| !held.positions.is_empty());
+            found.map(|(group, held)| (group.to_owned(), held)).collect::<Vec<_>>()
         };
-        self.shards()
-            .iter()
-            .flat_map(|it| it.act(|ask| find(ask.table)).unwrap_or_default())
-            .collect()
+        let shards = self.shards();
+        shards.iter().flat_map(|it| it.act(|ask| find(ask.table)).unwrap_or_default()).collect()
     }
 
-    /// Commits `wanted` for a consumer group. False if the group keeps some positions of its own.
+    /// Changes the positions of a group that had those of `seen`. False if it has members, or is of the other kind.
     ///
     /// # Errors
     /// Those of the shard.
     #[boxed]
-    pub async fn copy_offsets(
+    pub async fn write_positions(
         &self,
         group: &str,
         mirrors: &Mirrors,
-        wanted: &Positions,
+        seen: &Holdings,
+        writes: &[(Place, Write)],
     ) -> Result<bool, ResponseError> {
-        let shard = self.named_shard(group)?;
-        loop {
-            let (mut is_done, mut has_own) = (false, false);
-            let asked = shard.ask(|ask| {
-                let (mut offsets, own) = differences(ask.table.get(group), mirrors, wanted);
-                (is_done, has_own) = (offsets.len() <= TOGETHER_MAX, own);
-                if offsets.is_empty() {
-                    ask.fx.stored(ask.token, Ok(()));
-                    return Ok(());
-                }
-                check_idle(&ask, group)?;
-                offsets.truncate(TOGETHER_MAX);
-                let caller = Caller { member_id: String::new(), instance: None, generation: -1 };
-                let commit = Commit { caller, tells_epoch: true, offsets };
-                ask.machine.commit(group, commit, ask.token, ask.now, ask.fx)
-            });
-            match asked {
-                // It has members, or is a share group.
-                Err(ResponseError::UnknownMemberId | ResponseError::GroupIdNotFound) => {
-                    return Ok(false);
-                }
-                asked => stored(self.broker(), asked?).await?,
-            }
-            if is_done {
-                return Ok(!has_own);
+        for some in writes.chunks(TOGETHER_MAX) {
+            let written = match seen.is_share {
+                true => self.write_share_offsets(group, mirrors, some).await,
+                false => self.write_offsets(group, mirrors, seen, some).await,
+            };
+            match written {
+                Err(
+                    ResponseError::UnknownMemberId
+                    | ResponseError::NonEmptyGroup
+                    | ResponseError::GroupIdNotFound,
+                ) => return Ok(false),
+                written => written?,
             }
         }
+        Ok(true)
     }
 
-    /// Deletes the copied offsets that the source no longer has.
-    ///
-    /// # Errors
-    /// Those of the shard.
-    #[boxed]
-    pub async fn delete_copies(
+    async fn write_offsets(
         &self,
         group: &str,
         mirrors: &Mirrors,
-        source: &Positions,
+        seen: &Holdings,
+        writes: &[(Place, Write)],
     ) -> Result<(), ResponseError> {
-        let asked = self.named_shard(group)?.ask(|ask| {
+        let shard = self.named_shard(group)?;
+        let asked = shard.ask(|ask| {
+            let current = unchanged((ask.table.get(group), mirrors), seen, writes);
+            let offsets: Vec<_> = current.filter_map(committed).collect();
+            if offsets.is_empty() {
+                ask.fx.stored(ask.token, Ok(()));
+                return Ok(());
+            }
+            check_idle(&ask, group)?;
+            let caller = Caller { member_id: String::new(), instance: None, generation: -1 };
+            let commit = Commit { caller, tells_epoch: true, offsets };
+            ask.machine.commit(group, commit, ask.token, ask.now, ask.fx)
+        });
+        stored(self.broker(), asked?).await?;
+        if writes.iter().all(|(_, write)| *write != Write::Delete) {
+            return Ok(());
+        }
+        let asked = shard.ask(|ask| {
+            check_idle(&ask, group)?;
             let mut gone = BTreeMap::<_, BTreeSet<_>>::new();
-            for (name, index) in ask.table.get(group).into_iter().flat_map(|it| copies(it, mirrors))
-            {
-                if !source.contains_key(&(name.to_owned(), index))
-                    && check_idle(&ask, group).is_ok()
-                    && ask.machine.may_delete_offsets(group, name).is_ok()
+            for (topic, index, write) in unchanged((ask.table.get(group), mirrors), seen, writes) {
+                if *write == Write::Delete
+                    && ask.machine.may_delete_offsets(group, &topic.name).is_ok()
                 {
-                    gone.entry(name.to_owned()).or_default().insert(index);
+                    gone.entry(topic.name.clone()).or_default().insert(index);
                 }
             }
             ask.machine.delete_offsets(group, &gone, ask.table, ask.token, ask.fx);
@@ -167,40 +227,18 @@ impl Coordinator {
         stored(self.broker(), asked?).await
     }
 
-    /// Sets the start offsets of a share group. False if the group keeps some of its own.
-    ///
-    /// # Errors
-    /// Those of the shard.
-    #[boxed]
-    pub async fn copy_share_offsets(
+    async fn write_share_offsets(
         &self,
         group: &str,
         mirrors: &Mirrors,
-        wanted: &Positions,
-    ) -> Result<bool, ResponseError> {
-        let known = match self.share_states(group) {
-            Err(ResponseError::GroupIdNotFound) => Vec::new(),
-            known => known?,
-        };
-        let known: BTreeMap<_, _> =
-            known.into_iter().map(|(id, at, state)| ((id, at), state)).collect();
-        let (mut offsets, mut has_own) = (Vec::new(), false);
-        for ((name, index), (offset, _)) in wanted {
-            let Some(topic) = mirrors.get(name) else { continue };
-            let is_local = |epoch| u64::try_from(epoch).is_ok_and(|it| it >= topic.term_floor().0);
-            match known.get(&(topic.id, *index)) {
-                Some(old) if old.next == *offset && old.unfinished.is_empty() => {}
-                // A leader of the mirror has delivered to it.
-                Some(old) if old.owner != 0 && is_local(old.leader_epoch) => has_own = true,
-                _ => offsets.push((topic.id, *index, *offset)),
+        writes: &[(Place, Write)],
+    ) -> Result<(), ResponseError> {
+        let offsets = writes.iter().filter_map(|((name, index), write)| match write {
+            Write::Copy(offset, _) | Write::HandOver(offset, _) => {
+                Some((mirrors.get(name)?.id, *index, *offset))
             }
-        }
-        if offsets.is_empty() {
-            return Ok(!has_own);
-        }
-        match self.reset_share_offsets(group, offsets).await {
-            Err((ResponseError::NonEmptyGroup | ResponseError::GroupIdNotFound, _)) => Ok(false),
-            reset => reset.map(|()| !has_own).map_err(|(code, _)| code),
-        }
+            Write::Delete => None,
+        });
+        self.reset_share_offsets(group, offsets.collect()).await.map_err(|(code, _)| code)
     }
 }

@@ -221,7 +221,7 @@ impl Table {
                 partition,
                 value: exists(topic, old).then(|| Committed {
                     committed_ms: now_ms,
-                    expires_ms: None,
+                    expires_ms: old.expires_ms.filter(|_| super::copies::is_copy(old)),
                     ..old.clone()
                 }),
             }));

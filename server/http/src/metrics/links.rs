@@ -5,6 +5,7 @@ use std::fmt::Display;
 use super::Sources;
 use super::families::{Family, counter, gauge};
 use super::page::{Page, seconds};
+use jangbu_base::protocol::link_status::{kind_name, kinds};
 use jangbu_base::protocol::proto::links::Summary;
 
 pub(super) static FAMILIES: &[Family] = &[
@@ -29,7 +30,7 @@ pub(super) static FAMILIES: &[Family] = &[
     })
     .labels(&["link"]),
     gauge("jangbu_link_paused", "1 if the link is paused, otherwise 0.", |from, page| {
-        each(from, page, |link| u8::from(link.is_paused));
+        each(from, page, |link| u8::from(link.is_paused && !link.is_ended));
     })
     .labels(&["link"]),
     gauge(
@@ -40,10 +41,22 @@ pub(super) static FAMILIES: &[Family] = &[
     .labels(&["link"]),
     gauge(
         "jangbu_link_stranded_records",
-        "Offsets that the source has received since the promotion of the partitions that this node leads.",
+        "Offsets that the source has received since the promotion or failover of the partitions that this node leads.",
         |from, page| each(from, page, |link| link.stranded_records),
     )
     .labels(&["link"]),
+    gauge(
+        "jangbu_link_unprotected",
+        "Warnings that this node contributes to the link's list of what is not protected.",
+        |from, page| {
+            for link in &from.links {
+                for (kind, count) in kinds().zip(&link.warning_counts) {
+                    page.labelled(&[&link.name, &kind_name(kind)], count);
+                }
+            }
+        },
+    )
+    .labels(&["link", "kind"]),
     counter("jangbu_link_fetched_bytes_total", "Bytes of records fetched from the source.", |from, page| {
         each(from, page, |link| link.fetched_bytes);
     })

@@ -1,45 +1,33 @@
-//! Creates a link once every node can reach its source, and adopts the topics of a reversal.
+//! Creates a link once every node can reach its source.
+//!
+//! Not here: what a reversal does to the topics that this cluster has (`reverse.rs`).
 
-use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::config::links;
+use jangbu_base::protocol::proto::links::finding::Kind as FindingKind;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Cut, Request, Spec, State, TopicStatus};
+use jangbu_base::protocol::proto::links::{Finding, Request, Spec};
 use jangbu_base::protocol::version;
-use jangbu_base::resources::quotas::Client;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::access::Access;
-use jangbu_broker::now_ms;
-use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::topics::{self, Refusal, deletion};
-use jangbu_controller::links::{Create, LINKS_MAX, Link, Mirror, One, Step};
-use jangbu_controller::{Error, Topic};
-use jangbu_engine::PartitionId;
-use tokio::time::timeout;
+use jangbu_controller::Error;
+use jangbu_controller::links::{Create, LINKS_MAX, Link, Step};
 use uuid::Uuid;
 
-use super::{not_yet, of_controller, refuse};
-use crate::follow::Part;
-use crate::follow::topics::term_for;
+use super::reverse::{Reversal, is_reversal};
+use super::{of_controller, refuse};
+use crate::follow::unmatched;
 use crate::layout::Layout;
-use crate::runner::{Runner, replacement};
+use crate::runner::Runner;
+use crate::source::Source;
 use crate::{Links, peer};
 
-/// How long a request waits for the first round of following. The controller continues it.
-const FIRST_ROUND: Duration = Duration::from_secs(10);
-/// Diverged topics that a refusal names.
+/// Filters that a check of a definition names.
 const NAMED_MAX: usize = 20;
-
-/// What becomes of the topics that this cluster already has.
-#[derive(Default)]
-struct Reversal {
-    adopted: Vec<One>,
-    /// Each with how it differs.
-    diverged: Vec<(Arc<Topic>, String)>,
-}
 
 impl Links {
     /// Returns warnings.
@@ -51,35 +39,36 @@ impl Links {
         let (broker, name) = (&self.node.broker, &request.name);
         let spec = request.spec.clone().unwrap_or_default();
         links::check(name, &spec).map_err(refuse)?;
-        broker.controller.wait_for_version(version::LINKS).await?;
+        let is_later = request.sets_aside || spec.retention_min_ms > 0;
+        broker
+            .controller
+            .wait_for_version(if is_later { version::LINK_OWNERS } else { version::LINKS })
+            .await?;
         let existing = self.runner(name);
-        if let Some(existing) = &existing {
-            if request.action() == Action::Create && existing.link.spec != spec {
-                return Err(refuse(
-                    "it exists with another definition; use --replace to change it",
-                ));
-            }
-            if existing.is_ended()
-                && (request.action() == Action::Create || !request.adoptions.is_empty())
-            {
-                return Err(refuse("a promoted link has this name; delete it first"));
-            }
+        existing
+            .as_deref()
+            .map_or(Ok(()), |existing| check_replacement(existing, request, &spec))?;
+        let (source, layout) = self.check_source(&spec, existing.as_deref()).await?;
+        let reversal = Reversal::plan(broker, request, &layout).await?;
+        for diverged in &reversal.diverged {
+            deletion::authorize(access, Operation::Delete, &diverged.topic.name)
+                .map_err(Refusal::denied)?;
         }
-        let layout = self.check_source(&spec, existing.as_deref()).await?;
-        let reversal = self.plan_reversal(request, &layout).await?;
-        for (topic, _) in &reversal.diverged {
-            deletion::authorize(access, Operation::Delete, &topic.name).map_err(Refusal::denied)?;
+        let mut warnings = source.warnings();
+        let old_ms = existing.as_ref().map_or(0, |it| it.link.spec.retention_min_ms);
+        if spec.retention_min_ms < old_ms && !is_reversal(request) {
+            let (old, new) =
+                (Duration::from_millis(old_ms), Duration::from_millis(spec.retention_min_ms));
+            warnings.push(format!("the minimum retention falls from {old:?} to {new:?}"));
         }
-        let mut warnings = unmatched(&spec, &layout);
         if request.validates_only {
-            return Ok(warnings);
+            let unused = unused_filters(&spec, &*source, &layout).await.into_iter().take(NAMED_MAX);
+            return Ok(warnings.into_iter().chain(unused.map(|it| it.detail)).collect());
         }
         let detail = format!("source={}, credentials={}", spec.source, spec.credentials);
-        // Until its topics are adopted, the link would report them as conflicts.
-        let is_reversal = !request.adoptions.is_empty();
         let stored = match existing {
             Some(existing) => existing.change(Step::Define(spec)).await,
-            None => self.store(name, spec, &layout, is_reversal).await,
+            None => self.store(request, &layout, &reversal).await,
         };
         stored.map_err(|error| match error {
             Error::Exhausted => refuse(format!("a cluster can have at most {LINKS_MAX} links")),
@@ -87,19 +76,16 @@ impl Links {
         })?;
         access.changed("create_link", name, &detail);
         let runner = self.find(name)?;
-        runner.set_mirrors(reversal.adopted).await.map_err(of_controller)?;
-        for (topic, difference) in reversal.diverged {
-            let mut quota =
-                MutationQuota::new(broker, Client { user: "", id: "jangbu-link" }, false);
-            deletion::delete(broker, access, &topic, &mut quota).await?;
-            warnings
-                .push(format!("deleted topic {}, which is copied again: {difference}", topic.name));
-        }
-        if is_reversal {
+        warnings.extend(reversal.carry_out(&runner, access, request, &layout).await?);
+        if is_reversal(request) {
             runner.change(Step::Pause(false)).await.map_err(of_controller)?;
         }
-        if !runner.is_paused() {
-            let _ = timeout(FIRST_ROUND, first_round(&runner, &mut warnings)).await;
+        // Missing permissions and conflicts show at once this way.
+        if !runner.is_paused() && runner.review().await {
+            let findings = runner.status(&[]).await.findings.into_iter();
+            warnings
+                .extend(findings.filter(|it| it.kind() != FindingKind::Lag).map(|it| it.detail));
+            warnings.extend(runner.access_warnings(&[]).await);
         }
         Ok(warnings)
     }
@@ -108,12 +94,12 @@ impl Links {
         &self,
         spec: &Spec,
         existing: Option<&Runner>,
-    ) -> Result<Layout, Refusal> {
+    ) -> Result<(Arc<dyn Source>, Layout), Refusal> {
         let broker = &self.node.broker;
         let others = peer::call_others(broker, Kind::Check(spec.clone()), peer::CHECK_TIMEOUT * 2);
         let (own, others) = tokio::join!(peer::check(broker, spec), others);
         let unusable = |reason| refuse(format!("cannot use the source: {reason}"));
-        let (_, layout) = own.map_err(unusable)?;
+        let (source, layout) = own.map_err(unusable)?;
         others.into_iter().try_for_each(|checked| checked.map(drop)).map_err(unusable)?;
         if layout.cluster_id == broker.controller.image().cluster_id {
             return Err(refuse(format!("{} is this cluster", spec.source)));
@@ -122,113 +108,54 @@ impl Links {
         if spec.replication_factor > 0 {
             topics::assign(broker, spec.replication_factor as usize, &[], 1)?;
         }
-        Ok(layout)
+        Ok((source, layout))
     }
 
     async fn store(
         &self,
-        name: &str,
-        spec: Spec,
+        request: &Request,
         layout: &Layout,
-        is_paused: bool,
+        reversal: &Reversal,
     ) -> Result<(), Error> {
-        let (high, low) = Uuid::new_v4().as_u64_pair();
+        let (broker, (high, low)) = (&self.node.broker, Uuid::new_v4().as_u64_pair());
         let source_cluster_id = layout.cluster_id.clone();
-        let link =
-            Link { id: high, spec: Some(spec), source_cluster_id, is_paused, ..Link::default() };
+        let mut link =
+            Link { id: high, spec: request.spec.clone(), source_cluster_id, ..Link::default() };
+        if is_reversal(request) {
+            // Until its topics are adopted, the link would report them as conflicts.
+            link.is_paused = true;
+            let has_records = broker.controller.image().metadata_version >= version::LINK_OWNERS;
+            reversal.prepare(broker, request, &mut link, has_records);
+        }
         let producer_gap = ((16 + low % 4096) << 32).cast_signed();
         let step = Step::Create(Create { link: Some(link), producer_gap });
-        self.node.broker.controller.change_link(name, high, step).await
-    }
-
-    async fn plan_reversal(&self, request: &Request, layout: &Layout) -> Result<Reversal, Refusal> {
-        let broker = &self.node.broker;
-        let local = |asked: &TopicStatus| broker.topic_by_id(Uuid::from_slice(&asked.id).ok()?);
-        let found = request.adoptions.iter().filter_map(|asked| Some((local(asked)?, asked)));
-        let found: Vec<_> = found
-            .filter(|(topic, _)| !topic.is_mirror() && !links::is_internal(&topic.name))
-            .collect();
-        let ids: BTreeSet<_> =
-            found.iter().flat_map(|(it, _)| it.partitions.iter().map(|it| it.group)).collect();
-        let (ends, mut reversal) =
-            (broker.reported_high_watermarks(&ids).await, Reversal::default());
-        if ends.len() < ids.len() {
-            return Err(not_yet("a partition of the former source has no leader"));
-        }
-        for (topic, asked) in found {
-            let Some(source) = layout.topics.get(&topic.name).filter(|it| it.id == topic.id) else {
-                continue;
-            };
-            let cuts: Vec<_> = asked.partitions.iter().map_while(|it| it.cut.clone()).collect();
-            if let Some(difference) = difference(&topic, asked, &cuts, &ends) {
-                reversal.diverged.push((topic, difference));
-                continue;
-            }
-            let old = topic.mirror.clone().unwrap_or_default();
-            let mirror = Mirror {
-                link: request.name.clone(),
-                state: State::Adopting.into(),
-                generation: old.generation + 1,
-                term: term_for(source).map_err(refuse)?.max(old.term),
-                since_ms: now_ms(),
-                has_source_id: true,
-                cuts: cuts.iter().map(|cut| Cut { offset: cut.offset, ..Cut::default() }).collect(),
-                ..Mirror::default()
-            };
-            reversal.adopted.push(replacement(&topic, mirror));
-        }
-        if reversal.diverged.is_empty() || request.discards_diverged {
-            return Ok(reversal);
-        }
-        let named: Vec<_> =
-            reversal.diverged.iter().take(NAMED_MAX).map(|(_, how)| how.as_str()).collect();
-        Err(refuse(format!(
-            "{} of the former source's topics differ from what was mirrored: {}. Save their records, then use --discard-diverged to \
-             delete these topics there and copy them again",
-            reversal.diverged.len(),
-            named.join("; ")
-        )))
+        broker.controller.change_link(&request.name, high, step).await
     }
 }
 
-/// Why a topic is not the beginning of the one that was promoted at `cuts`.
-fn difference(
-    topic: &Topic,
-    asked: &TopicStatus,
-    cuts: &[Cut],
-    ends: &HashMap<PartitionId, i64>,
-) -> Option<String> {
-    let name = &topic.name;
-    if asked.has_diverged {
-        return Some(format!("{name} was truncated after it was mirrored"));
-    } else if cuts.len() != topic.partitions.len() {
-        return Some(format!(
-            "{name} has {} partitions, not {}",
-            topic.partitions.len(),
-            cuts.len()
+fn check_replacement(existing: &Runner, request: &Request, spec: &Spec) -> Result<(), Refusal> {
+    let is_creation = request.action() == Action::Create;
+    if is_creation && existing.link.spec != *spec {
+        Err(refuse("it exists with another definition; use --replace to change it"))
+    } else if existing.is_ended() && (is_creation || is_reversal(request)) {
+        Err(refuse("a promoted link has this name; delete it first"))
+    } else {
+        Ok(())
+    }
+}
+
+async fn unused_filters(spec: &Spec, source: &dyn Source, layout: &Layout) -> Vec<Finding> {
+    let mut findings =
+        unmatched("topic", &spec.topics, &layout.topics.keys().map(String::as_str).collect());
+    if !spec.skips_groups
+        && !spec.groups.is_empty()
+        && let Ok(groups) = source.groups().await
+    {
+        findings.extend(unmatched(
+            "group",
+            &spec.groups,
+            &groups.iter().map(|it| &*it.id).collect(),
         ));
     }
-    topic.partitions.iter().zip(cuts).enumerate().find_map(|(index, (placed, cut))| {
-        let end = ends.get(&placed.group).copied().unwrap_or(-1);
-        (end != cut.offset)
-            .then(|| format!("{name}-{index} ends at offset {end}, but was cut at {}", cut.offset))
-    })
-}
-
-fn unmatched(spec: &Spec, layout: &Layout) -> Vec<String> {
-    let is_unused =
-        |pattern: &&String| !layout.topics.keys().any(|name| links::matches(pattern, name));
-    let unused = spec.topics.iter().filter(is_unused).take(NAMED_MAX);
-    unused
-        .map(|pattern| format!("no topic that the link's user may describe matches {pattern}"))
-        .collect()
-}
-
-/// Missing permissions and conflicts show at once this way.
-async fn first_round(runner: &Runner, warnings: &mut Vec<String>) {
-    for part in [Part::Topics, Part::Acls, Part::Schemas, Part::Groups] {
-        warnings.extend(runner.follow_part(part).await.err());
-    }
-    warnings.extend(runner.follow_configs().await.unwrap_or_else(|problem| vec![problem]));
-    warnings.extend(runner.access_warnings(&[]).await);
+    findings
 }

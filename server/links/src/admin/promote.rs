@@ -8,21 +8,25 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_base::config::links::{selects_group, selects_topic};
+use jangbu_base::protocol::link_status::Lag;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
-use jangbu_base::protocol::proto::links::{Request, State};
+use jangbu_base::protocol::proto::links::request::Action;
+use jangbu_base::protocol::proto::links::{Finding, Request, State, TopicStatus, finding};
 use jangbu_base::security::principal::{Caller, Principal};
+use jangbu_broker::now_ms;
 use jangbu_broker::topics::Refusal;
 use jangbu_controller::Topic;
-use jangbu_controller::links::{Mirror, Step};
+use jangbu_controller::links::{Hold, Mirror, Step};
 use jangbu_coordinator::schemas;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::{not_yet, of_controller, refuse};
-use crate::follow::{Part, topics};
+use super::{not_yet, of_controller, refuse, review};
+use crate::follow::Part;
 use crate::layout::{Bound, Place};
 use crate::peer;
-use crate::runner::{Runner, replacement, state_of};
+use crate::runner::{Runner, millis, replacement, state_of};
 
 /// How long the source must have stood still.
 const QUIET: Duration = Duration::from_secs(2);
@@ -30,8 +34,22 @@ const QUIET: Duration = Duration::from_secs(2);
 const WAIT: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(100);
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(120);
+const LAST_LOOK: Duration = Duration::from_millis(500);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Ends = BTreeMap<Place, i64>;
+/// By the id of a partition's Raft group.
+type Unread = BTreeMap<u32, i64>;
+
+/// The first of `findings` for which a promotion of `names` is refused.
+fn check(findings: &[Finding], names: &[String]) -> Result<(), String> {
+    let mut obstacles = findings.iter().filter(|it| review::refuses(it, names));
+    match (obstacles.next(), obstacles.count()) {
+        (None, _) => Ok(()),
+        (Some(first), 0) => Err(first.detail.clone()),
+        (Some(first), more) => Err(format!("{} (--dry-run lists {more} more)", first.detail)),
+    }
+}
 
 impl Runner {
     /// `names` are topics of the link, or none for all of it. Returns warnings.
@@ -48,10 +66,25 @@ impl Runner {
         if ends_link || !is_decided {
             let checked;
             (checked, warnings) = self.prepare(names).await?;
-            self.decide(checked, ends_link, false).await?;
+            // They may still be written on the source, which the operator has accepted by excluding them.
+            let excluded = self
+                .named(names)
+                .into_iter()
+                .filter(|it| is_open(it) && !self.is_checked(it, names));
+            let excluded: Vec<_> = excluded.collect();
+            warnings.extend(excluded.iter().map(|it| {
+                format!("topic {} is excluded, and was made writable as it is", it.name)
+            }));
+            let unread = self.settle_everywhere(names, Action::Promote).await;
+            self.decide(checked, &unread, false).await?;
+            self.decide(excluded, &unread, true).await?;
+            if ends_link {
+                self.change(Step::End(true)).await.map_err(of_controller)?;
+            }
             decided();
         }
         self.wait_until_promoted(names).await?;
+        self.settle_everywhere(names, Action::Promote).await;
         Ok(warnings)
     }
 
@@ -61,30 +94,89 @@ impl Runner {
         decided: impl Fn(),
     ) -> Result<Vec<String>, Refusal> {
         self.check_names(names)?;
+        let mut warnings = review::warnings(self.status(names).await.findings);
+        warnings.extend(self.retention_warnings(names));
         let ends_link = names.is_empty() && !self.is_ended();
-        if ends_link && self.read(|link| link.has_schemas) == Some(true) {
-            let skip = schemas::Request::Change(schemas::Change::SkipIds);
-            let node = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
-            let skipped =
-                self.node.coordinators.schemas.call_as(&self.broker().access(&node), skip).await;
-            skipped
-                .map_err(|error| not_yet(format!("cannot skip schema ids: {}", error.message)))?;
+        if ends_link && !self.link.spec.skips_schemas {
+            self.skip_schema_ids().await?;
         }
         if ends_link {
             // First, so that no topic is added behind the list.
             self.change(Step::End(true)).await.map_err(of_controller)?;
         }
-        self.decide(self.named(names), false, true).await?;
+        let unread = self.settle_everywhere(names, Action::FailOver).await;
+        self.decide(self.named(names), &unread, true).await?;
         decided();
         self.wait_until_promoted(names).await?;
-        let warnings = self
-            .named(names)
-            .into_iter()
-            .filter_map(|it| Some(it.mirror.as_ref()?.warning.clone()));
-        Ok(warnings.filter(|warning| !warning.is_empty()).collect())
+        // So that the response does not vouch for the last end of a source that is lost.
+        let ends = timeout(LAST_LOOK, self.follow_part(Part::Ends));
+        let _ = tokio::join!(self.settle_everywhere(names, Action::Promote), ends);
+        Ok(warnings)
     }
 
-    fn check_names(&self, names: &[String]) -> Result<(), Refusal> {
+    /// A link without schemas only tries: its source may have assigned its first ids since the last round.
+    async fn skip_schema_ids(&self) -> Result<(), Refusal> {
+        let skip = schemas::Request::Change(schemas::Change::SkipIds);
+        let node = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
+        let access = self.broker().access(&node);
+        let skipping = self.node.coordinators.schemas.call_as(&access, skip);
+        if self.read(|link| link.has_schemas) != Some(true) {
+            let _ = timeout(QUIET, skipping).await;
+            return Ok(());
+        }
+        skipping
+            .await
+            .map(drop)
+            .map_err(|error| not_yet(format!("cannot skip schema ids: {}", error.message)))
+    }
+
+    /// The final positions in the topics with these names do not wait for the other mirrors, which may hold their output.
+    async fn lag_warning(&self, names: &[String]) -> Option<String> {
+        if names.is_empty() || self.link.spec.skips_groups {
+            return None;
+        }
+        let is_behind = |topic: &TopicStatus| {
+            topic.state() == State::Mirroring && Lag::of(&topic.partitions).ms >= millis(QUIET)
+        };
+        let name = self.status(&[]).await.topics.into_iter().find(is_behind)?.name;
+        Some(format!(
+            "the mirror {name} lags; if it has output of the promoted topics, a failover before it has caught up skips their input"
+        ))
+    }
+
+    /// Returns the lowest position in each partition. Each node repeats what fails here.
+    async fn settle_everywhere(&self, names: &[String], action: Action) -> Unread {
+        let asked = Request {
+            action: action.into(),
+            name: self.link.name.clone(),
+            topics: names.to_vec(),
+            ..Request::default()
+        };
+        let others = async {
+            match self.has_records() {
+                true => {
+                    peer::call_others(self.broker(), Kind::SettleGroups(asked), SETTLE_TIMEOUT)
+                        .await
+                }
+                false => Vec::new(),
+            }
+        };
+        let own = timeout(SETTLE_TIMEOUT, self.settle_positions(names, action == Action::FailOver));
+        let (own, others) = tokio::join!(own, others);
+        let mut unread = Unread::new();
+        for (id, offset) in others.into_iter().chain(own).flatten().flat_map(|it| it.unread) {
+            let lowest = unread.entry(id).or_insert(offset);
+            *lowest = offset.min(*lowest);
+        }
+        unread
+    }
+
+    /// Whether a promotion of `names` must find that this mirror lacks nothing.
+    fn is_checked(&self, topic: &Topic, names: &[String]) -> bool {
+        !names.is_empty() || selects_topic(&self.link.spec, &topic.name)
+    }
+
+    pub(super) fn check_names(&self, names: &[String]) -> Result<(), Refusal> {
         let is_foreign =
             |name: &&String| !self.broker().topic(name).is_some_and(|it| self.owns(&it));
         names.iter().find(is_foreign).map_or(Ok(()), |name| {
@@ -98,6 +190,7 @@ impl Runner {
         if self.is_paused() {
             return Err(refuse("the link is paused; resume it first"));
         }
+        self.forget_probes();
         let mirrors = self.current_mirrors(names).await?;
         let (ends, quiet_at) = (self.source_ends(&mirrors).await?, Instant::now() + QUIET);
         let mirrored: Vec<_> = mirrors.iter().map(|topic| topic.name.clone()).collect();
@@ -105,21 +198,26 @@ impl Runner {
         sleep_until(quiet_at).await;
         self.check_unchanged(names, &ends).await?;
         caught_up?;
-        let mut warnings = self.follow_configs().await.map_err(refuse)?;
-        let advise = |what| {
-            move |reason| {
-                refuse(format!("{reason}; resolve that, or define the link with --skip {what}"))
-            }
-        };
-        self.follow_part(Part::Acls).await.map_err(advise("acls"))?;
-        self.follow_part(Part::Schemas).await.map_err(advise("schemas"))?;
+        let mut warnings = Vec::new();
+        for (part, remedy) in [
+            (Part::Configs, ""),
+            (Part::Acls, "; resolve that, or define the link with --skip acls"),
+            (Part::Schemas, "; resolve that, or define the link with --skip schemas"),
+        ] {
+            let checked = self.follow_part(part).await.and_then(|findings| check(&findings, names));
+            checked.map_err(|reason| refuse(reason + remedy))?;
+        }
         if !mirrors.is_empty() {
             warnings.extend(self.copy_groups_everywhere(&mirrored).await.map_err(not_yet)?);
         }
         warnings.extend(self.access_warnings(&mirrored).await);
+        warnings.extend(self.lag_warning(names).await);
         let mirrors = self.check_unchanged(names, &ends).await?;
-        let own = mirrors.iter().filter_map(|topic| Some(topic.mirror.as_ref()?.warning.clone()));
-        warnings.extend(own.filter(|warning| !warning.is_empty()));
+        let mut findings = self.status(names).await.findings;
+        // The final copy has told what became of each group.
+        findings.retain(|it| it.kind() != finding::Kind::Group && !review::refuses(it, names));
+        warnings
+            .extend(review::warnings(findings).into_iter().chain(self.retention_warnings(names)));
         Ok((mirrors, warnings))
     }
 
@@ -127,11 +225,11 @@ impl Runner {
     async fn current_mirrors(&self, names: &[String]) -> Result<Vec<Arc<Topic>>, Refusal> {
         let unreachable =
             |reason| refuse(format!("{reason}; without the source, use `jangbu link failover`"));
-        let mut obstacles = self.follow_topics().await.map_err(unreachable)?;
-        obstacles.retain(|name, _| names.is_empty() || names.contains(name));
-        topics::describe(&obstacles).map_err(refuse)?;
+        check(&self.follow_part(Part::Topics).await.map_err(unreachable)?, names)
+            .map_err(refuse)?;
         self.check_names(names)?;
         let mut mirrors = self.named(names);
+        mirrors.retain(|topic| self.is_checked(topic, names));
         for topic in &mirrors {
             let (name, reason) = (&topic.name, topic.mirror.as_ref().map_or("", |it| &it.reason));
             match state_of(topic) {
@@ -151,7 +249,8 @@ impl Runner {
     }
 
     async fn source_ends(&self, mirrors: &[Arc<Topic>]) -> Result<Ends, Refusal> {
-        let layout = self.layout(Instant::now()).await.map_err(not_yet)?;
+        let layout =
+            self.confirmed_layout(Instant::now(), Instant::now()).await.map_err(not_yet)?;
         let (source, mut places) = (self.source().await.map_err(not_yet)?, Vec::new());
         for topic in mirrors {
             let missing = || not_yet(format!("the source does not have topic {}", topic.name));
@@ -219,8 +318,9 @@ impl Runner {
 
     /// Returns warnings.
     async fn copy_groups_everywhere(&self, topics: &[String]) -> Result<Vec<String>, String> {
+        let listed = self.listed_groups().await?.into_iter().map(|it| it.id);
         let mut left: BTreeSet<_> =
-            self.selected_groups().await?.into_iter().map(|it| it.id).collect();
+            listed.filter(|id| selects_group(&self.link.spec, id)).collect();
         let (deadline, mut warnings) = (Instant::now() + WAIT, BTreeSet::new());
         while let Some(group) = left.first().cloned() {
             let asked = Request {
@@ -254,7 +354,7 @@ impl Runner {
     async fn decide(
         &self,
         topics: Vec<Arc<Topic>>,
-        ends_link: bool,
+        unread: &Unread,
         is_failover: bool,
     ) -> Result<(), Refusal> {
         let undecided =
@@ -264,16 +364,21 @@ impl Runner {
             // Until its adoption is complete, nothing is known of a topic's records.
             let has_diverged = mirror.has_diverged || mirror.state() == State::Adopting;
             let state = State::Promoting.into();
+            let hold = self.has_records().then(|| Hold {
+                since_ms: now_ms(),
+                unread: topic
+                    .partitions
+                    .iter()
+                    .map(|it| unread.get(&it.group.0).copied().unwrap_or(-1))
+                    .collect(),
+                retention_min_ms: self.link.spec.retention_min_ms,
+            });
             Some(replacement(
                 topic,
-                Mirror { state, is_failover, has_diverged, cuts: Vec::new(), ..mirror },
+                Mirror { state, is_failover, has_diverged, cuts: Vec::new(), hold, ..mirror },
             ))
         });
-        self.set_mirrors(changes.collect()).await.map_err(of_controller)?;
-        if ends_link {
-            self.change(Step::End(true)).await.map_err(of_controller)?;
-        }
-        Ok(())
+        self.set_mirrors(changes.collect()).await.map_err(of_controller)
     }
 
     async fn wait_until_promoted(&self, names: &[String]) -> Result<(), Refusal> {

@@ -26,22 +26,30 @@ const SPACE_WAIT: Duration = Duration::from_secs(3);
 const LAG_USUAL_MS: i64 = 5_000;
 
 impl Copier {
+    pub(super) fn split(
+        &self,
+        fetched: &mut Fetched,
+        position: Offset,
+    ) -> Result<Vec<(Header, Bytes)>, Stop> {
+        let batches = batches::split(std::mem::take(&mut fetched.records));
+        batches.map_err(|unusable| self.refuse(unusable, position))
+    }
+
     pub(super) async fn append(
         &self,
         cursor: &mut Cursor,
-        fetched: &mut Fetched,
+        batches: Vec<(Header, Bytes)>,
+        source_end: i64,
     ) -> Result<(), Stop> {
-        let batches = batches::split(std::mem::take(&mut fetched.records));
-        let batches = batches.map_err(|unusable| self.refuse(unusable, cursor.position))?;
         let deleted = || "the mirror was deleted".to_owned();
         let topic = self.runner.broker().topic_by_id(self.topic.id).ok_or_else(deleted)?;
         let (is_probe, has_batches) = (cursor.is_probing(), !batches.is_empty());
         if cursor.position > cursor.tail.next() {
             // The source may start within its first batch.
             let first = batches.first().map(|(header, _)| header.base_offset.min(cursor.position));
-            let is_empty = fetched.high_watermark <= cursor.position.0;
+            let is_empty = source_end <= cursor.position.0;
             let Some(end) = first.or(is_empty.then_some(cursor.position)) else { return Ok(()) };
-            self.skip_deleted(cursor, end).await?;
+            self.skip_deleted(&topic, cursor, end).await?;
         }
         for (header, bytes) in batches {
             let end = cursor.tail.next();
@@ -71,9 +79,16 @@ impl Copier {
     }
 
     /// Passes the offsets below `end`, which the source has deleted.
-    async fn skip_deleted(&self, cursor: &mut Cursor, end: Offset) -> Result<(), Stop> {
+    async fn skip_deleted(
+        &self,
+        topic: &Topic,
+        cursor: &mut Cursor,
+        end: Offset,
+    ) -> Result<(), Stop> {
         let ((name, index), start) = (&self.place, cursor.tail.next());
-        if start > Offset(0) && self.partition.bounds().log_start < start {
+        // A new mirror begins wherever its source does.
+        let has_caught_up = topic.mirror.as_ref().is_some_and(|mirror| mirror.has_caught_up);
+        if start > Offset(0) || has_caught_up || self.progress.lock().has_caught_up {
             let last = cursor.position.0 - 1;
             self.warn(format!("the source deleted offsets {start} to {last} of {name}-{index} before they were copied")).await?;
         }

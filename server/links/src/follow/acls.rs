@@ -1,61 +1,76 @@
-//! Copies the source's ACLs, except the one with which an operator stops the source's producers before a promotion.
+//! Copies the source's ACLs, and hands them over in a reversal.
+//!
+//! Not here: which ACLs change (`acls/plan.rs`).
+
+mod plan;
 
 use std::collections::BTreeSet;
 
-use jangbu_base::config::links::{selects_group, selects_topic};
-use jangbu_base::protocol::proto::links::Spec;
-use jangbu_base::security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
-use jangbu_controller::links::{copy_acls, owned_acls};
+use jangbu_base::protocol::proto::links::Finding;
+use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
+use jangbu_controller::links::{Item, copy_acls, owned_acls};
 
+use self::plan::Sides;
+pub(crate) use self::plan::take_over;
 use crate::runner::Runner;
 use crate::source::Result;
 
 /// ACLs in one command.
 const TOGETHER_MAX: usize = 1000;
 
-fn stops_producers(acl: &Acl) -> bool {
-    (acl.permission, acl.operation) == (Permission::Deny, Operation::Write)
-        && acl.principal == "User:*"
-}
-
-/// A link for some topics copies only the ACLs that their applications need, and so none that administer the cluster.
-fn is_wanted(spec: &Spec, mirrors: &[String], acl: &Acl) -> bool {
-    let is_single = acl.pattern_type == PatternType::Literal && acl.name != "*";
-    match acl.resource_type {
-        _ if stops_producers(acl) => false,
-        ResourceType::Topic if is_single => selects_topic(spec, &acl.name),
-        ResourceType::Group if is_single => spec.skips_groups || selects_group(spec, &acl.name),
-        _ if spec.topics.is_empty() => true,
-        ResourceType::Topic => mirrors.iter().any(|name| acl.covers(name)),
-        ResourceType::Group | ResourceType::TransactionalId => true,
-        _ => acl.operation == Operation::IdempotentWrite,
-    }
-}
-
 impl Runner {
-    pub(super) async fn follow_acls(&self) -> Result<()> {
+    pub(super) async fn follow_acls(&self) -> Result<Vec<Finding>> {
         if self.link.spec.skips_acls || self.is_ended() {
-            return Ok(());
+            return Ok(Vec::new());
         }
+        let _turn = self.following.acls.lock().await;
         let found = self.checked_source().await?.acls().await;
         let found = found.map_err(|reason| format!("cannot read the source's ACLs: {reason}"))?;
-        let (Some(found), Some(owned)) = (found, self.read(owned_acls)) else { return Ok(()) };
-        let mirrors: Vec<_> = self.topics(&[]).iter().map(|topic| topic.name.clone()).collect();
-        let wanted: BTreeSet<_> =
-            found.into_iter().filter(|it| is_wanted(&self.link.spec, &mirrors, it)).collect();
-        let existing = self.broker().controller.image().acls.clone();
-        let mut created: Vec<_> = wanted.iter().filter(|acl| !existing.contains(acl)).collect();
-        let mut deleted: Vec<_> = owned.difference(&wanted).collect();
-        // So that no step in between allows more than the source does, before or after.
-        created.sort_by_key(|acl| acl.permission != Permission::Deny);
-        deleted.sort_by_key(|acl| acl.permission == Permission::Deny);
+        let (Some(found), Some(owned)) = (found, self.read(owned_acls)) else {
+            return Ok(Vec::new());
+        };
+        let topics = self.topics(&[]);
+        let names = |is_mirror| {
+            topics
+                .iter()
+                .filter(|it| it.is_mirror() == is_mirror)
+                .map(|it| it.name.clone())
+                .collect()
+        };
+        let local = self.broker().controller.image().acls.iter().cloned().collect();
+        let (kept, mut promoted): (_, BTreeSet<_>) = (self.kept(), names(false));
+        promoted.extend(kept.iter().filter_map(|item| match item {
+            Item::DeletedTopic(name, _) => Some(name.clone()),
+            _ => None,
+        }));
+        let sides = Sides {
+            spec: &self.link.spec,
+            source: found.into_iter().collect(),
+            local,
+            owned,
+            kept,
+            mirrors: names(true),
+            promoted,
+        };
+        let plan = sides.plan();
+        self.keep(&plan.keep, &plan.release).await?;
+        let (created, deleted) = (Vec::from_iter(&plan.create), Vec::from_iter(&plan.delete));
         let steps = created.chunks(TOGETHER_MAX).map(|some| copy_acls(some, &[]));
         let steps: Vec<_> =
             steps.chain(deleted.chunks(TOGETHER_MAX).map(|some| copy_acls(&[], some))).collect();
         for step in steps {
             self.change(step).await.map_err(|error| format!("cannot copy ACLs: {error}"))?;
         }
-        Ok(())
+        Ok(plan.findings)
+    }
+
+    /// The source's ACLs as the link last saw them.
+    pub(crate) fn copied_acls(&self) -> BTreeSet<Acl> {
+        let shared = self.kept().into_iter().filter_map(|item| match item {
+            Item::SharedAcl(acl) | Item::RevokedAcl(acl) => Some(acl),
+            _ => None,
+        });
+        self.read(owned_acls).unwrap_or_default().into_iter().chain(shared).collect()
     }
 
     /// What may keep the source's clients from working here, or lets anyone in.

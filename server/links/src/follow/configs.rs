@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use jangbu_base::config::kafka::{self as configs, Ask, Scope};
-use jangbu_base::config::links::selects_group;
-use jangbu_base::protocol::proto::links::State;
+use jangbu_base::config::links::{selects_group, selects_topic};
+use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Finding, State};
+use jangbu_broker::configs::check_tiering;
 use jangbu_broker::topics::mirror::FOLLOWED;
 use tokio::time::Instant;
 
@@ -15,43 +18,68 @@ type Values = BTreeMap<String, String>;
 
 const ALL: Ask<'_> = Ask { keys: None, synonyms: false, documentation: false };
 
+const TIERED: &str = "remote.storage.enable";
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+
 fn is_local(name: &str) -> bool {
     name.starts_with("remote.")
         || name.starts_with("local.")
         || name.ends_with(".throttled.replicas")
 }
 
+fn is_tiered(source: &[Config]) -> bool {
+    source.iter().any(|it| it.name == TIERED && it.value == "true")
+}
+
+/// The configs that mean here what the source's mean there.
+fn in_effect(source: &[Config]) -> Vec<Config> {
+    let number = |name: &str| source.iter().find(|it| it.name == name)?.value.parse::<i64>().ok();
+    let mut changed = BTreeMap::new();
+    // Before Kafka 3.6 one config limits both directions, and until 4.0 it applies to each that has no limit of its own.
+    let difference = number(TIMESTAMP_DIFFERENCE).unwrap_or(i64::MAX);
+    for name in ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"] {
+        if number(name).is_none_or(|own| own == i64::MAX && difference != own) {
+            changed.insert(name, difference);
+        }
+    }
+    let kept = source
+        .iter()
+        .filter(|it| it.name != TIMESTAMP_DIFFERENCE && !changed.contains_key(&*it.name));
+    let config = |(name, value): (&&str, &i64)| Config {
+        name: (*name).to_owned(),
+        value: value.to_string(),
+        is_own: false,
+    };
+    kept.cloned().chain(changed.iter().map(config)).collect()
+}
+
 impl Runner {
-    /// Returns a warning for each value that this cluster does not accept.
-    pub(crate) async fn follow_configs(&self) -> Result<Vec<String>> {
+    pub(super) async fn follow_configs(&self) -> Result<Vec<Finding>> {
         let topics = self.topics(&[State::Mirroring]);
         if topics.is_empty() {
             return Ok(Vec::new());
         }
-        let (source, mut warnings) = (self.checked_source().await?, Vec::new());
+        let (source, mut findings) = (self.checked_source().await?, Vec::new());
         let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
         let (found, read_at) = (source.topic_configs(&names).await?, Instant::now());
-        let mut failure = Ok(());
         for (topic, found) in topics.iter().zip(found) {
-            let merged = found.map(|found| self.merge_configs(&topic.name, &topic.configs, &found));
-            if merged.as_ref().is_ok_and(|(merged, _)| *merged == topic.configs) {
-                warnings.extend(merged?.1);
-                continue;
-            }
+            let name = &topic.name;
+            let merged = found.map(|found| self.merge_configs(name, &topic.configs, &found));
+            let is_same = merged.as_ref().is_ok_and(|(merged, _)| *merged == topic.configs);
             // The configs may be those of a new topic with this name.
-            if self.layout(read_at).await?.source_of(topic).is_none() {
+            if !is_same && self.layout(read_at).await?.source_of(topic).is_none() {
                 continue;
             }
             let changed = async {
                 let (merged, refused) = merged?;
-                warnings.extend(refused);
-                jangbu_broker::configs::check_tiering(
-                    self.broker(),
-                    &topic.name,
-                    &topic.configs,
-                    &merged,
-                )
-                .map_err(|refusal| refusal.message)?;
+                findings.extend(
+                    refused.iter().map(|it| finding(Kind::Config, Severity::Notice, name, it)),
+                );
+                if is_same {
+                    return Ok(());
+                }
+                check_tiering(self.broker(), name, &topic.configs, &merged)
+                    .map_err(|it| it.message)?;
                 let set = self.broker().controller.set_topic_configs(
                     topic.id,
                     topic.configs.clone(),
@@ -60,17 +88,36 @@ impl Runner {
                 set.await.map_err(|error| error.to_string())
             };
             let changed: Result<()> = changed.await;
-            failure =
-                failure.and(changed.map_err(|reason| {
-                    format!("cannot copy the configs of {}: {reason}", topic.name)
-                }));
+            if let Some(reason) = changed.err().filter(|_| selects_topic(&self.link.spec, name)) {
+                let detail = format!("cannot copy the configs of {name}: {reason}");
+                findings.push(finding(Kind::Config, Severity::Obstacle, name, &detail));
+            }
         }
         if !self.link.spec.skips_groups {
             for (group, found) in source.group_configs().await? {
-                warnings.extend(self.copy_group_configs(group, found).await?);
+                let refused = self.copy_group_configs(group.clone(), found).await?;
+                findings.extend(
+                    refused.iter().map(|it| finding(Kind::Group, Severity::Notice, &group, it)),
+                );
             }
         }
-        failure.map(|()| warnings)
+        Ok(findings)
+    }
+
+    /// A new mirror is tiered as its source is, if this cluster can do that. From then on tiering is local.
+    pub(super) fn first_configs(&self, topic: &str, source: &[Config]) -> Values {
+        let plain = self.merge_configs(topic, &Values::new(), source).0;
+        let mut tiered = plain.clone();
+        let is_valid = |it: &&Config| configs::validate_topic_config(&it.name, &it.value).is_ok();
+        let tiering =
+            source.iter().filter(|it| it.name == TIERED || it.name.starts_with("local.retention."));
+        tiered.extend(tiering.filter(is_valid).map(|it| (it.name.clone(), it.value.clone())));
+        let is_possible = || check_tiering(self.broker(), topic, &Values::new(), &tiered).is_ok();
+        if is_tiered(source) && is_possible() {
+            configs::normal(Scope::Topic, tiered)
+        } else {
+            plain
+        }
     }
 
     /// The configs of a mirror that has `own`, and a warning for each value of the source that cannot be taken.
@@ -86,6 +133,12 @@ impl Runner {
             &ALL,
         );
         let (mut merged, mut warnings) = (own.clone(), Vec::new());
+        if is_tiered(source) && self.broker().store.is_none() {
+            warnings.push(format!(
+                "topic {topic} is tiered on the source, but all of it is on the disks here"
+            ));
+        }
+        let source = in_effect(source);
         for Config { name, value, is_own } in source.iter().filter(|it| !is_local(&it.name)) {
             let is_default =
                 defaults.iter().any(|row| row.name == name && row.value.as_ref() == Some(value));
@@ -134,5 +187,30 @@ impl Runner {
             set.map_err(|error| format!("cannot copy group configs: {error}"))?;
         }
         Ok(warnings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(source: &[(&str, i64)], name: &str) -> Option<i64> {
+        let config = |(name, value): &(&str, i64)| Config {
+            name: (*name).to_owned(),
+            value: value.to_string(),
+            is_own: true,
+        };
+        let configs = in_effect(&Vec::from_iter(source.iter().map(config)));
+        configs.iter().find(|it| it.name == name).map(|it| it.value.parse().unwrap())
+    }
+
+    #[test]
+    fn a_mirror_accepts_the_timestamps_that_any_version_of_kafka_does() {
+        let after = "message.timestamp.after.max.ms";
+        assert_eq!(translated(&[(TIMESTAMP_DIFFERENCE, i64::MAX)], after), Some(i64::MAX));
+        assert_eq!(translated(&[(TIMESTAMP_DIFFERENCE, 5), (after, i64::MAX)], after), Some(5));
+        assert_eq!(translated(&[(TIMESTAMP_DIFFERENCE, 5), (after, 7)], after), Some(7));
+        assert_eq!(translated(&[(TIMESTAMP_DIFFERENCE, 5)], TIMESTAMP_DIFFERENCE), None);
+        assert_eq!(translated(&[], after), Some(i64::MAX));
     }
 }

@@ -1,146 +1,258 @@
 //! Copies the positions of the groups that this node coordinates.
 //!
-//! Invariant: a copied position is not beyond the mirror's end, so a consumer that moves here skips nothing.
+//! Invariant: a position applies only once every mirror has what the source had when it was read. So after a failover a job may
+//! repeat input, but never skips it.
+//!
+//! Not here: reading them (`groups/read.rs`), those ends (`groups/barrier.rs`), the rules for one group (`groups/plan.rs`),
+//! failovers (`groups/settle.rs`).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod barrier;
+mod plan;
+mod read;
+mod settle;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use jangbu_base::config::links::selects_group;
-use jangbu_base::protocol::proto::links::{PeerResponse, State};
-use jangbu_coordinator::groups::copies::{Mirrors, Positions};
-use jangbu_coordinator::groups::find_or_create;
+use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Finding, PeerResponse, State};
+use jangbu_controller::Topic;
+use jangbu_coordinator::groups::copies::{Mirrors, Place, Positions};
 use jangbu_engine::PartitionId;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
+use self::barrier::{Barrier, Ranges};
+use self::read::{Read, Reads, Seen};
+use super::unmatched;
 use crate::runner::{Runner, state_of};
 use crate::source::{Group, Result};
 
 /// Groups that are read or written at the same time.
 const PARALLEL_MAX: usize = 16;
+/// How long a round waits for the mirrors to reach the ends of new positions, and how often it looks.
+const WAIT: Duration = Duration::from_millis(1500);
+const POLL: Duration = Duration::from_millis(200);
+/// Positions that are held back for this long are listed.
+const HELD_BACK_NOTICE: Duration = Duration::from_secs(20);
+const HELD_BACK_WARNING: Duration = Duration::from_secs(300);
+
+/// What one round leaves for the next.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    seen: BTreeMap<String, Seen>,
+    pending: Option<Pending>,
+}
+
+/// Positions that wait for the mirrors.
+#[derive(Debug)]
+struct Pending {
+    read_at: Instant,
+    positions: BTreeMap<String, Positions>,
+    barrier: Barrier,
+}
 
 impl Runner {
-    pub(super) async fn follow_groups(&self) -> Result<()> {
-        self.copy_positions(&[], false).await.map(drop)
+    pub(super) async fn follow_groups(&self) -> Result<Vec<Finding>> {
+        let settled = self.settle_again().await;
+        let mut memory = self.following.groups.lock().await;
+        let (begun, mirrors) = (
+            Instant::now(),
+            by_name(self.topics(&[State::Mirroring, State::Failed, State::Adopting])),
+        );
+        if self.is_paused() {
+            return settled.map(|()| self.findings_of(super::Part::Groups));
+        } else if self.link.spec.skips_groups || self.is_ended() {
+            return settled.map(|()| Vec::new());
+        }
+        let promoted = barrier::promoted(self);
+        self.checked_source().await?;
+        let listed = self.listed_groups().await?;
+        let mut findings = Vec::new();
+        if self.broker().controller.leads() {
+            findings = unmatched(
+                "group",
+                &self.link.spec.groups,
+                &listed.iter().map(|it| &*it.id).collect(),
+            );
+            findings.extend(self.hidden_groups().await?);
+        }
+        let reads = self.read_groups(&mut memory, mirrors, listed, false).await?;
+        findings.extend(reads.failed.iter().map(|(group, reason)| failure(group, reason)));
+        findings.extend(self.copy_safe(&mut memory, &reads, begun, Barrier::new(promoted)).await?);
+        settled.map(|()| findings)
+    }
+
+    async fn copy_safe(
+        &self,
+        memory: &mut Memory,
+        reads: &Reads,
+        begun: Instant,
+        barrier: Barrier,
+    ) -> Result<Vec<Finding>> {
+        let plans: Vec<_> =
+            reads.groups.iter().map(|it| it.plan(&reads.mirrors, None, &Ranges::new())).collect();
+        let is_waiting = plans.iter().any(|plan| plan.is_waiting);
+        let pending = memory.pending.take().filter(|it| is_waiting && !it.barrier.is_void(self));
+        let mut pending = pending.unwrap_or_else(|| {
+            let waiting = reads.groups.iter().zip(&plans).filter(|(_, plan)| plan.is_waiting);
+            let positions =
+                waiting.map(|(read, _)| (read.group.id.clone(), read.source.clone())).collect();
+            Pending { read_at: begun, positions, barrier }
+        });
+        let is_idle = !is_waiting && plans.iter().all(|plan| plan.writes.is_empty());
+        let ranges = if is_idle { Ranges::new() } else { self.ranges().await };
+        // First, so that no group lacks a position while the ends are read.
+        let mut findings = self.write_groups(memory, reads, None, &ranges).await;
+        if !is_waiting {
+            *self.following.positions_at.lock() = Some(begun);
+            return Ok(findings);
+        }
+        let reached = self.await_barrier(&mut pending.barrier).await;
+        if let Ok(Ok(ranges)) = &reached {
+            findings = self.write_groups(memory, reads, Some(&pending.positions), ranges).await;
+            *self.following.positions_at.lock() = Some(pending.read_at);
+            return Ok(findings);
+        }
+        let age = memory.pending.insert(pending).read_at.elapsed();
+        if let Some(reason) = reached?.err().filter(|_| age >= HELD_BACK_NOTICE) {
+            let severity =
+                if age >= HELD_BACK_WARNING { Severity::Warning } else { Severity::Notice };
+            let detail = format!(
+                "group positions are held back, so a failover would repeat input: {reason}"
+            );
+            findings.push(finding(Kind::Group, severity, "", &detail));
+        }
+        Ok(findings)
+    }
+
+    /// The mirrors' ranges once they have reached the barrier, or else why they have not.
+    async fn await_barrier(&self, barrier: &mut Barrier) -> Result<Result<Ranges>> {
+        let deadline = Instant::now() + WAIT;
+        loop {
+            barrier.read(self).await?;
+            let ranges = self.ranges().await;
+            match barrier.obstacle(self, &ranges) {
+                None => return Ok(Ok(ranges)),
+                Some(reason) if Instant::now() >= deadline => return Ok(Err(reason)),
+                Some(_) => sleep(POLL).await,
+            }
+        }
+    }
+
+    async fn ranges(&self) -> Ranges {
+        let topics = self.topics(&[State::Mirroring, State::Failed, State::Adopting]);
+        let ids = topics.iter().flat_map(|topic| &topic.partitions).map(|placed| placed.group);
+        self.broker().reported_ranges(&ids.collect()).await
     }
 
     /// For a promotion, when the mirrors with these names have everything.
     pub(crate) async fn copy_final_positions(&self, names: &[String]) -> Result<PeerResponse> {
         self.broker().controller.linearize().await.map_err(|error| error.to_string())?;
-        self.copy_positions(names, true).await
-    }
-
-    /// The source's groups that the link copies.
-    pub(crate) async fn selected_groups(&self) -> Result<Vec<Group>> {
-        if self.link.spec.skips_groups {
-            return Ok(Vec::new());
-        }
-        let listed = self.source().await?.groups().await;
-        let mut groups =
-            listed.map_err(|reason| format!("cannot list the source's groups: {reason}"))?;
-        groups.retain(|group| selects_group(&self.link.spec, &group.id));
-        Ok(groups)
-    }
-
-    fn mirroring(&self, names: &[String]) -> Mirrors {
-        let topics = self.named(names).into_iter().filter(|it| state_of(it) == State::Mirroring);
-        topics.map(|topic| (topic.name.clone(), topic)).collect()
-    }
-
-    async fn copy_positions(&self, names: &[String], is_final: bool) -> Result<PeerResponse> {
-        let _turn = self.following.groups.lock().await;
-        let (before, mut response) = (self.mirroring(names), PeerResponse::default());
-        if before.is_empty() || self.link.spec.skips_groups {
+        let (mut memory, mut response) =
+            (self.following.groups.lock().await, PeerResponse::default());
+        let mirrors =
+            by_name(self.named(names).into_iter().filter(|it| state_of(it) == State::Mirroring));
+        if mirrors.is_empty() || self.link.spec.skips_groups {
             return Ok(response);
         }
-        let (source, groups) = (self.source().await, self.own_groups(&before).await);
-        let (source, groups) = match source.and_then(|source| Ok((source, groups?))) {
-            Ok((_, groups)) if groups.is_empty() => return Ok(response),
-            Ok(both) => both,
-            Err(reason) => return self.layout(Instant::now()).await.and(Err(reason)),
-        };
-        let read = |group: Group| async { (source.positions(&group, is_final).await, group) };
-        let found: Vec<_> = stream::iter(groups).map(read).buffered(PARALLEL_MAX).collect().await;
-        // Afterwards, because the positions may be those of a new topic with an old name.
-        let (layout, mut mirrors) = (self.layout(Instant::now()).await?, self.mirroring(names));
-        mirrors
-            .retain(|name, topic| before.contains_key(name) && layout.source_of(topic).is_some());
-        let ends = if is_final { None } else { Some(self.ends(&mirrors, &found).await) };
-        let (mirrors, ends) = (&mirrors, ends.as_ref());
-        let copy = |(positions, group): (Result<Positions>, Group)| async move {
-            (async { self.copy_group(&group, mirrors, positions?, ends).await }.await, group.id)
-        };
-        let copied: Vec<_> = stream::iter(found).map(copy).buffered(PARALLEL_MAX).collect().await;
-        for (warning, group) in copied {
-            response
-                .warnings
-                .extend(warning.map_err(|reason| format!("cannot copy group {group}: {reason}"))?);
-            response.groups.push(group);
+        memory.pending = None;
+        let reads =
+            self.read_groups(&mut memory, mirrors, self.listed_groups().await?, true).await?;
+        if let Some((group, reason)) = reads.failed.first() {
+            return Err(failure(group, reason).detail);
+        }
+        for read in &reads.groups {
+            let (id, plan) =
+                (&read.group.id, read.plan(&reads.mirrors, Some(&read.source), &Ranges::new()));
+            let writing = self.node.coordinators.groups.write_positions(
+                id,
+                &reads.mirrors,
+                &read.held,
+                &plan.writes,
+            );
+            let is_written = writing.await.map_err(|code| failure(id, &code.to_string()).detail)?;
+            if plan.is_frozen || !is_written {
+                response.warnings.push(format!(
+                    "group {id} has members or positions of its own in this cluster, which are kept"
+                ));
+            } else if read.group.has_members && !read.source.is_empty() {
+                response.warnings.push(format!(
+                    "group {id} still has members on the source; what they process from now on is delivered here again"
+                ));
+            }
+            response.groups.push(id.clone());
         }
         Ok(response)
     }
 
-    /// With those that the source no longer lists, so that their copies are deleted.
-    async fn own_groups(&self, mirrors: &Mirrors) -> Result<Vec<Group>> {
-        let (listed, coordinator) = (self.selected_groups().await?, &self.node.coordinators.groups);
-        if !listed.is_empty() {
-            find_or_create(self.broker())
-                .await
-                .map_err(|code| format!("cannot store group offsets: {code}"))?;
+    /// Returns the groups that do not follow.
+    async fn write_groups(
+        &self,
+        memory: &mut Memory,
+        reads: &Reads,
+        safe: Option<&BTreeMap<String, Positions>>,
+        ranges: &Ranges,
+    ) -> Vec<Finding> {
+        let coordinator = &self.node.coordinators.groups;
+        // The first writes of this round have changed some.
+        let mut holdings = safe.map(|_| coordinator.holdings(&reads.mirrors));
+        let mut groups = reads.groups.clone();
+        for read in &mut groups {
+            if let Some(all) = &mut holdings {
+                read.held.positions = all.remove(&read.group.id).unwrap_or_default().positions;
+            }
         }
-        let copied = coordinator
-            .with_copies(mirrors)
-            .into_iter()
-            .filter(|id| selects_group(&self.link.spec, id));
-        let all = copied.map(|id| Group { id, ..Group::default() }).chain(listed);
-        let distinct: BTreeMap<_, _> = all.map(|group| (group.id.clone(), group)).collect();
-        Ok(distinct.into_values().filter(|group| coordinator.coordinates(&group.id)).collect())
-    }
-
-    async fn ends(
-        &self,
-        mirrors: &Mirrors,
-        found: &[(Result<Positions>, Group)],
-    ) -> HashMap<PartitionId, i64> {
-        let places =
-            found.iter().flat_map(|(positions, _)| positions.iter().flat_map(Positions::keys));
-        let ids: BTreeSet<_> = places.filter_map(|place| id_of(mirrors, place)).collect();
-        self.broker().reported_high_watermarks(&ids).await
-    }
-
-    /// Without `ends`, positions are copied as they are. Returns a warning if the group needs one.
-    async fn copy_group(
-        &self,
-        group: &Group,
-        mirrors: &Mirrors,
-        found: Positions,
-        ends: Option<&HashMap<PartitionId, i64>>,
-    ) -> Result<Option<String>> {
-        let (coordinator, id) = (&self.node.coordinators.groups, &group.id);
-        let wanted: Positions = (found.iter())
-            .filter_map(|(place, (offset, metadata))| {
-                let partition = id_of(mirrors, place)?;
-                let end = ends.map_or(Some(offset), |ends| ends.get(&partition))?;
-                Some((place.clone(), (*offset.min(end), metadata.clone())))
-            })
-            .collect();
-        let is_whole = if group.is_share {
-            coordinator.copy_share_offsets(id, mirrors, &wanted).await
-        } else {
-            let deleted = coordinator.delete_copies(id, mirrors, &found).await;
-            deleted.and(coordinator.copy_offsets(id, mirrors, &wanted).await)
+        let write = |read: Read| async move {
+            let plan =
+                read.plan(&reads.mirrors, safe.and_then(|all| all.get(&read.group.id)), ranges);
+            (
+                coordinator
+                    .write_positions(&read.group.id, &reads.mirrors, &read.held, &plan.writes)
+                    .await,
+                plan,
+                read.group,
+            )
         };
-        Ok(match is_whole.map_err(|code| code.to_string())? {
-            false => Some(format!(
-                "group {id} has members or positions of its own in this cluster, which are kept"
-            )),
-            true if group.has_members && !wanted.is_empty() => Some(format!(
-                "group {id} still has members on the source; what they process from now on is delivered here again"
-            )),
-            true => None,
-        })
+        let written: Vec<_> =
+            stream::iter(groups).map(write).buffered(PARALLEL_MAX).collect().await;
+        let outcomes = written.into_iter().filter_map(|(written, plan, group)| {
+            if let Some(seen) =
+                memory.seen.get_mut(&group.id).filter(|_| !plan.is_waiting || written == Ok(false))
+            {
+                seen.activity = None;
+            }
+            match written {
+                Err(code) => Some(failure(&group.id, &code.to_string())),
+                Ok(is_written) => {
+                    (plan.is_frozen || !is_written).then(|| frozen(&group, plan.is_behind))
+                }
+            }
+        });
+        outcomes.collect()
     }
 }
 
-fn id_of(mirrors: &Mirrors, (name, index): &(String, i32)) -> Option<PartitionId> {
+fn failure(group: &str, reason: &str) -> Finding {
+    finding(Kind::Group, Severity::Obstacle, group, &format!("cannot copy group {group}: {reason}"))
+}
+
+/// A group that is used only here has probably moved.
+fn frozen(Group { id, has_members, .. }: &Group, is_behind: bool) -> Finding {
+    let severity = if *has_members || is_behind { Severity::Warning } else { Severity::Notice };
+    let detail = format!(
+        "group {id} has members or positions of its own here, which a failover keeps; unless it has moved, stop it here, \
+         and let it commit on the source or use `jangbu group delete` here"
+    );
+    finding(Kind::Group, severity, id, &detail)
+}
+
+fn by_name(topics: impl IntoIterator<Item = Arc<Topic>>) -> Mirrors {
+    topics.into_iter().map(|topic| (topic.name.clone(), topic)).collect()
+}
+
+fn id_of(mirrors: &Mirrors, (name, index): &Place) -> Option<PartitionId> {
     Some(mirrors.get(name)?.partition(*index)?.group)
 }

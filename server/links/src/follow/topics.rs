@@ -1,19 +1,23 @@
-//! Creates a mirror for each selected topic of the source, adds partitions, and fails mirrors whose topic is gone.
+//! Creates a mirror for each selected topic of the source, adds partitions, fails mirrors whose topic is gone, and lists
+//! the topics that are not mirrored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_base::config::{PARTITIONS_MAX, links::selects_topic};
-use jangbu_base::protocol::proto::links::State;
+use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_base::protocol::proto::metadata::{CreateTopic, Replicas};
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::{self, factor};
-use jangbu_controller::links::{AddMirror, Mirror, Step};
+use jangbu_controller::links::{AddMirror, Item, Mirror, Step};
 use jangbu_controller::{Error, Topic};
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::{Part, unmatched};
 use crate::layout::{Layout, SourceTopic};
 use crate::runner::Runner;
 use crate::source::{Config, Result};
@@ -22,23 +26,26 @@ use crate::source::{Config, Result};
 const EPOCH_GAP: u64 = 1 << 20;
 /// A topic must be missing for this long, because a broker's metadata may lag.
 const MISSING_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a new topic holds group positions back.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
 /// New topics whose configs are requested together.
 const TOGETHER_MAX: usize = 100;
 
-/// Why topics are not mirrored as they should be, by name.
-pub(crate) type Obstacles = BTreeMap<String, String>;
+const DELETED: &str = "the topic was deleted on the source";
 
-/// The first obstacle as an error.
-pub(crate) fn describe(obstacles: &Obstacles) -> Result<()> {
-    let Some((name, reason)) = obstacles.first_key_value() else { return Ok(()) };
-    let others: Vec<_> = obstacles.keys().skip(1).take(5).map(String::as_str).collect();
-    let more = match obstacles.len() - 1 {
-        0 => String::new(),
-        count => {
-            format!(" ({count} more topics are not mirrored, among them {})", others.join(", "))
-        }
-    };
-    Err(format!("topic {name} is not mirrored: {reason}{more}"))
+fn obstacle(name: &str, reason: &str) -> Finding {
+    finding(
+        Kind::Topic,
+        Severity::Obstacle,
+        name,
+        &format!("topic {name} is not mirrored: {reason}"),
+    )
+}
+
+/// Whether a mirror that was added to a running link has been catching up for too long to hold group positions back.
+pub(super) fn is_filling(mirror: &Mirror) -> bool {
+    let age = Duration::from_millis(now_ms().abs_diff(mirror.since_ms));
+    mirror.is_late && !mirror.has_caught_up && age >= GRACE
 }
 
 /// The term floor for a mirror of `topic`.
@@ -49,10 +56,14 @@ pub(crate) fn term_for(topic: &SourceTopic) -> Result<u64> {
 }
 
 impl Runner {
-    pub(crate) async fn follow_topics(&self) -> Result<Obstacles> {
-        let (mirrors, mut obstacles) = (self.topics(&[State::Mirroring]), Obstacles::new());
-        if mirrors.is_empty() && self.is_ended() {
-            return Ok(obstacles);
+    pub(super) async fn follow_topics(&self) -> Result<Vec<Finding>> {
+        let (mirrors, mut findings) = (self.topics(&[State::Mirroring]), Vec::new());
+        if self.is_ended() {
+            // Its source is expected to go away.
+            let layout = self.layout(Instant::now()).await;
+            return layout
+                .map(|layout| self.unmirrored(&layout).1)
+                .or_else(|_| Ok(self.findings_after_end()));
         }
         let layout = self.layout_of_any_cluster(Instant::now()).await?;
         if let Err(reason) = self.check_cluster(&layout) {
@@ -69,12 +80,134 @@ impl Runner {
                 Some(source) => self.follow_topic(topic, source).await,
                 None => self.confirm_missing(topic).await,
             };
-            obstacles.extend(followed.err().map(|reason| (topic.name.clone(), reason)));
+            let is_selected = selects_topic(&self.link.spec, &topic.name);
+            findings.extend(
+                followed.err().filter(|_| is_selected).map(|reason| obstacle(&topic.name, &reason)),
+            );
         }
-        if !self.is_ended() {
-            self.add_mirrors(&layout, &mut obstacles).await?;
+        self.resume_returned(&layout).await?;
+        self.forget_deleted(&layout).await?;
+        let (new, unmirrored) = self.unmirrored(&layout);
+        findings.extend(unmirrored);
+        findings.extend(self.add_mirrors(&layout, &new).await?);
+        findings.extend(self.local_findings(&layout));
+        let names = layout.topics.keys().map(String::as_str).collect();
+        findings.extend(unmatched("topic", &self.link.spec.topics, &names));
+        findings.extend(self.hidden_topics(&layout).await?);
+        Ok(findings)
+    }
+
+    /// What was last known about the source's topics.
+    fn findings_after_end(&self) -> Vec<Finding> {
+        let mut findings = self.findings_of(Part::Topics);
+        findings.retain(|it| matches!(it.kind(), Kind::Topic | Kind::Writes));
+        findings.retain(|it| it.severity() != Severity::Notice);
+        findings
+    }
+
+    /// A topic whose id returns was never deleted: a broker's metadata was wrong.
+    async fn resume_returned(&self, layout: &Layout) -> Result<()> {
+        let resume = |mirror: &mut Mirror| {
+            (mirror.state() == State::Failed && mirror.reason == DELETED && mirror.has_source_id)
+                .then(|| {
+                    mirror.set_state(State::Mirroring);
+                    mirror.reason.clear();
+                })
+        };
+        for topic in
+            self.topics(&[State::Failed]).iter().filter(|it| layout.source_of(it).is_some())
+        {
+            self.change_mirror(topic, resume).await?;
         }
-        Ok(obstacles)
+        Ok(())
+    }
+
+    /// Forgets the deleted topics whose name the source has given to a new one.
+    async fn forget_deleted(&self, layout: &Layout) -> Result<()> {
+        let is_replaced = |item: &Item| matches!(item, Item::DeletedTopic(name, id) if layout.topics.get(name).is_some_and(|it| it.id != *id));
+        self.keep(&[], &Vec::from_iter(self.kept().into_iter().filter(is_replaced))).await
+    }
+
+    /// The selected topics of the source that need a mirror, and those that get none.
+    fn unmirrored(&self, layout: &Layout) -> (Vec<String>, Vec<Finding>) {
+        let (kept, link) = (self.kept(), &self.link.name);
+        let (mut new, mut findings) = (Vec::new(), Vec::new());
+        for (name, source) in
+            layout.topics.iter().filter(|(name, _)| selects_topic(&self.link.spec, name))
+        {
+            let written = |how: &str| {
+                let detail = format!("topic {name} {how} on the source; move its producers here");
+                finding(Kind::Writes, Severity::Warning, name, &detail)
+            };
+            let found = match self.broker().topic(name) {
+                None if kept.contains(&Item::DeletedTopic(name.clone(), source.id)) => {
+                    let remedy = format!(
+                        "exclude it, or copy it again with `jangbu link resume {link} --topic {name}`"
+                    );
+                    let remedy = if self.is_ended() { "delete it there too" } else { &remedy };
+                    let detail = format!(
+                        "topic {name} was deleted here after its promotion, but the source still has it; {remedy}"
+                    );
+                    finding(Kind::Topic, Severity::Notice, name, &detail)
+                }
+                None if self.is_ended() => written("was never copied, and exists only"),
+                None => {
+                    new.push(name.clone());
+                    continue;
+                }
+                Some(local)
+                    if self.is_ended() && !(self.owns(&local) && source.is_source_of(&local)) =>
+                {
+                    let detail = format!(
+                        "topic {name} of the source is not the one here, and was never copied"
+                    );
+                    finding(Kind::Topic, Severity::Warning, name, &detail)
+                }
+                Some(local) if self.owns(&local) => match local.mirror.as_deref() {
+                    _ if local.is_mirror() => continue,
+                    _ if !source.is_source_of(&local) => obstacle(
+                        name,
+                        "the source has a new topic of that name; delete the one here to copy it, or exclude it",
+                    ),
+                    Some(it) if source.leaders.len() > it.cuts.len() => {
+                        written("has new partitions")
+                    }
+                    _ => continue,
+                },
+                Some(local) if local.is_mirror() => {
+                    obstacle(name, "another link mirrors it; exclude it from one")
+                }
+                Some(local) if local.id == source.id => obstacle(
+                    name,
+                    "this cluster has a writable copy of it; use `jangbu link reverse`, or exclude it",
+                ),
+                Some(_) => obstacle(
+                    name,
+                    "this cluster has its own topic of that name; delete or exclude it",
+                ),
+            };
+            findings.push(found);
+        }
+        (new, findings)
+    }
+
+    /// New mirrors, and the topics that a reversal has left on this cluster alone.
+    fn local_findings(&self, layout: &Layout) -> Vec<Finding> {
+        let is_reversal = self.read(|link| link.is_reversal) == Some(true);
+        let image = self.broker().controller.image();
+        let selected = image.topics().filter(|topic| selects_topic(&self.link.spec, &topic.name));
+        let found = selected.filter_map(|topic| {
+            let (name, mirror) = (&topic.name, topic.mirror.as_deref());
+            let detail = match mirror {
+                Some(mirror) if self.owns(topic) => (mirror.state() == State::Mirroring && is_filling(mirror))
+                    .then_some("is new and still being copied; a failover may skip input whose output it has")?,
+                _ if !is_reversal || topic.is_mirror() || layout.topics.contains_key(name) => return None,
+                Some(Mirror { tail: Some(_), .. }) => "has the records that a reversal set aside; recover them, and delete it",
+                _ => "exists only here: the source has deleted it or never had it; delete it, or a failover or reversal brings it back",
+            };
+            Some(finding(Kind::Topic, Severity::Notice, name, &format!("topic {name} {detail}")))
+        });
+        found.collect()
     }
 
     async fn follow_topic(&self, topic: &Topic, source: &SourceTopic) -> Result<()> {
@@ -99,12 +232,12 @@ impl Runner {
 
     /// A list of all topics also omits those that the link's user may not describe.
     async fn confirm_missing(&self, topic: &Topic) -> Result<()> {
-        let response = self.source().await?.metadata(Some(&topic.name)).await?;
+        let response = self.metadata(Some(&topic.name)).await?;
         let found = response.topics.first().ok_or("the source returned no metadata for it")?;
         let reason = match ResponseError::try_from_code(found.error_code) {
             None if found.topic_id == topic.id => return Ok(()),
             None => "the topic was deleted and created again on the source",
-            Some(ResponseError::UnknownTopicOrPartition) => "the topic was deleted on the source",
+            Some(ResponseError::UnknownTopicOrPartition) => DELETED,
             Some(_) => return crate::layout::check(found.error_code, &(topic.name.clone(), 0)),
         };
         let since = *self.following.missing.lock().entry(topic.id).or_insert_with(Instant::now);
@@ -115,45 +248,36 @@ impl Runner {
         Ok(())
     }
 
-    async fn add_mirrors(&self, layout: &Layout, obstacles: &mut Obstacles) -> Result<()> {
-        let mut new = Vec::new();
-        for (name, source) in
-            layout.topics.iter().filter(|(name, _)| selects_topic(&self.link.spec, name))
-        {
-            let reason = match self.broker().topic(name) {
-                None => {
-                    new.push(name.clone());
-                    continue;
-                }
-                Some(local) if self.owns(&local) => continue,
-                Some(local) if local.is_mirror() => "another link mirrors it; exclude it from one",
-                Some(local) if local.id == source.id => {
-                    "this cluster has a writable copy of it; use `jangbu link reverse`, or exclude it"
-                }
-                Some(_) => "this cluster has its own topic of that name; delete or exclude it",
-            };
-            obstacles.insert(name.clone(), reason.to_owned());
-        }
+    async fn add_mirrors(&self, layout: &Layout, new: &[String]) -> Result<Vec<Finding>> {
+        let is_late = self.checkpoint().has_topics;
+        let mut obstacles = Vec::new();
         for names in new.chunks(TOGETHER_MAX) {
             let configs = self.source().await?.topic_configs(names).await?;
             for (name, configs) in names.iter().zip(configs) {
-                let added = async { self.add_mirror(name, &layout.topics[name], &configs?).await };
+                let added =
+                    async { self.add_mirror(name, &layout.topics[name], &configs?, is_late).await };
                 if let Err(reason) = added.await
                     // Another node may have added it.
                     && !self.broker().topic(name).is_some_and(|local| self.owns(&local))
                 {
-                    obstacles.insert(name.clone(), reason);
+                    obstacles.push(obstacle(name, &reason));
                 }
             }
         }
-        Ok(())
+        Ok(obstacles)
     }
 
     pub(crate) fn owns(&self, topic: &Topic) -> bool {
         topic.mirror.as_ref().is_some_and(|mirror| mirror.link == self.link.name)
     }
 
-    async fn add_mirror(&self, name: &str, source: &SourceTopic, configs: &[Config]) -> Result<()> {
+    async fn add_mirror(
+        &self,
+        name: &str,
+        source: &SourceTopic,
+        configs: &[Config],
+        is_late: bool,
+    ) -> Result<()> {
         let broker = self.broker();
         topics::check_name(broker, name).map_err(|refusal| refusal.message)?;
         let factor = match self.link.spec.replication_factor {
@@ -161,11 +285,26 @@ impl Runner {
             given => given as usize,
         };
         let partitions = self.place(name, factor, &[], source.leaders.len())?;
+        let mut new =
+            self.new_mirror(name, source, partitions, self.first_configs(name, configs))?;
+        new.mirror.iter_mut().for_each(|mirror| mirror.is_late = is_late);
+        self.change(Step::AddMirror(new)).await.map_err(|error| error.to_string())?;
+        jangbu_log::info!(link = self.link.name, topic = name, "created a mirror");
+        Ok(())
+    }
+
+    pub(crate) fn new_mirror(
+        &self,
+        name: &str,
+        source: &SourceTopic,
+        partitions: Vec<Vec<i32>>,
+        configs: BTreeMap<String, String>,
+    ) -> Result<AddMirror> {
         let topic = CreateTopic {
             name: name.to_owned(),
             id: if source.id.is_nil() { Uuid::new_v4() } else { source.id }.as_bytes().to_vec(),
             partitions: partitions.into_iter().map(|brokers| Replicas { brokers }).collect(),
-            configs: self.merge_configs(name, &BTreeMap::new(), configs).0,
+            configs,
         };
         let mirror = Mirror {
             link: self.link.name.clone(),
@@ -175,10 +314,7 @@ impl Runner {
             has_source_id: !source.id.is_nil(),
             ..Mirror::default()
         };
-        let step = Step::AddMirror(AddMirror { topic: Some(topic), mirror: Some(mirror) });
-        self.change(step).await.map_err(|error| error.to_string())?;
-        jangbu_log::info!(link = self.link.name, topic = name, "created a mirror");
-        Ok(())
+        Ok(AddMirror { topic: Some(topic), mirror: Some(mirror) })
     }
 
     /// The replicas of the partitions that bring a topic to `count`.

@@ -1,4 +1,5 @@
-//! The controller ends a promotion once every partition is cut, and an adoption once every partition is fenced.
+//! The controller ends a promotion once every partition is cut, and an adoption once every partition is fenced and has no
+//! open transaction.
 
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ fn completed(topic: &Topic, status: &TopicStatus) -> Option<One> {
     let ends: Vec<_> = status
         .partitions
         .iter()
-        .map(|it| it.end.filter(|_| it.is_fenced))
+        .map(|it| it.end.filter(|_| it.is_fenced && !it.has_open_transaction))
         .collect::<Option<_>>()?;
     mirror.has_diverged = !std::mem::take(&mut mirror.cuts).iter().map(|cut| cut.offset).eq(ends);
     mirror.set_state(if mirror.has_diverged { State::Failed } else { State::Mirroring });

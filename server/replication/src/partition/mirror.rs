@@ -4,7 +4,8 @@
 //! begin | source epoch, batches, source epoch, batches ... | cut | abort markers | release | local batches
 //! ```
 //! Invariants:
-//! - From begin to release, no local batch or marker is proposed. After the cut, no batch of the source is.
+//! - From begin to release, no local batch is proposed, and no local marker once copying has begun. After the cut, no batch of
+//!   the source is.
 //! - A [`MirrorTail`] knows the offset of the next entry: its proposals take turns, in one round of one term.
 //!
 //! Not here: what is fetched, and when mirroring ends (`server/links`).
@@ -121,6 +122,12 @@ impl<L: Log> Partition<L> {
         self.progress.mirror.is_fenced()
     }
 
+    /// Whether the producer has a transaction open from before the fence. Its marker is appended, or a commit would be lost.
+    pub(super) fn has_own_transaction(&self, producer_id: i64) -> bool {
+        !self.progress.mirror.has_begun_copying()
+            && self.open_transactions().iter().any(|open| open.producer_id == producer_id)
+    }
+
     /// The last generation in which it was a mirror, or 0, and its cut once it is writable again.
     pub fn mirror_state(&self) -> (u32, Option<Cut>) {
         let state = self.progress.mirror.get();
@@ -167,6 +174,7 @@ impl Partition {
         if state.generation != generation || state.cut.is_some() {
             return Err(Error::Interrupted);
         }
+        self.progress.mirror.tail_generation.store(generation, Ordering::Relaxed);
         Ok(MirrorTail {
             partition: Arc::clone(self),
             generation,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use jangbu_boxed::boxed;
+use jangbu_engine::batch::Header;
 use jangbu_engine::{Cached, Entry, KeyIndex, LogSize, Offset, PartitionLog, RetentionClass};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -15,6 +16,10 @@ use jangbu_base::platform::spawn_blocking;
 
 /// How many loads of others a read waits for. They may fail, or be too short for it.
 const WAITS_MAX: usize = 2;
+
+/// How far ahead a timestamp is misdated, and how many such batches one search passes.
+const MISDATED_MS: i64 = 24 * 60 * 60 * 1000;
+const MISDATED_MAX: usize = 100;
 
 impl Partition {
     /// Says when batches that are appended from now on are acknowledged.
@@ -137,6 +142,39 @@ impl Partition {
         let log = self.log.clone();
         let reading = AbortOnDropHandle::new(self.disk.readers.spawn(move || read(log)));
         Ok(reading.await.map_err(|_| Error::Stopped)??)
+    }
+
+    /// The bytes on this replica's disk from `offset` on.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    #[boxed]
+    pub async fn bytes_from(&self, offset: Offset) -> Result<u64, Error> {
+        let offset = offset.max(self.local_start()).min(self.bounds().high_watermark);
+        self.on_disk(move |log| log.bytes_from(offset)).await
+    }
+
+    /// The first offset that is younger than `age_ms`, by the timestamps of its batch; the high watermark if there is none.
+    /// A batch from a clock that was far ahead does not count, or it would stay young until its date.
+    ///
+    /// # Errors
+    /// [`Error::Log`].
+    #[boxed]
+    pub async fn first_younger(&self, age_ms: u64, now_ms: i64) -> Result<Offset, Error> {
+        let (oldest_ms, mut from) =
+            (now_ms.saturating_sub_unsigned(age_ms), self.bounds().log_start);
+        for _ in 0..MISDATED_MAX {
+            let end = self.bounds().high_watermark;
+            let found = if from < end { self.find_timestamp(oldest_ms, from).await? } else { None };
+            match found.and_then(|batch| Header::parse_stored(&batch.payload).ok()) {
+                None => return Ok(end),
+                Some(header) if header.max_timestamp <= now_ms.saturating_add(MISDATED_MS) => {
+                    return Ok(header.base_offset);
+                }
+                Some(header) => from = Offset(header.last_offset().0 + 1),
+            }
+        }
+        Ok(from)
     }
 
     /// The first committed batch with a record at `timestamp` or later, among the one that holds `from` and those behind

@@ -113,7 +113,7 @@ impl<L: Log> Partition<L> {
         Ending { marker, is_v2, time }: Ending,
     ) -> Result<Option<Appending<L>>, Error> {
         let (order, round) = self.take_order(-1).await?;
-        if self.is_mirror() {
+        if self.is_mirror() && !self.has_own_transaction(marker.producer_id) {
             // The source ends a mirror's transactions, and a local coordinator must not wait for that.
             return if matches!(time, MarkerTime::Decided(_)) {
                 Ok(None)

@@ -4,6 +4,7 @@
 //! - Up to its cut, a mirror holds exactly what the source served: each record at its offset, and none skipped.
 //! - A mirror of a truncated log is either the new log, or has failed as a prefix of the old one.
 //! - A promotion loses nothing, and a copied position is never ahead of the source's.
+//! - After a failover, the mirrors have everything that the source had when the group reached its position.
 
 mod model;
 mod source;
@@ -45,6 +46,8 @@ struct Link {
     former: RefCell<Option<Log>>,
     /// A failover or a promotion may have begun.
     is_ending: Cell<bool>,
+    /// The ends of [`TOPIC`] when the group first committed each offset of each partition.
+    commits: RefCell<BTreeMap<(Partition, i64), Vec<i64>>>,
 }
 
 /// Not with incidents that take back acknowledged metadata, which may hold the link or its end.
@@ -66,6 +69,7 @@ pub(super) async fn start(run: &Rc<Run>) {
         model,
         former: RefCell::default(),
         is_ending: Cell::default(),
+        commits: RefCell::default(),
     });
     let spec = Spec { source: "source:9092".to_owned(), ..Spec::default() };
     let mut client = link.client("link operator");
@@ -119,7 +123,14 @@ impl Link {
             let log = model.logs.entry(partition.clone()).or_default();
             match run.draw(0..100) {
                 0..5 if has_faults => log.epoch += 1,
-                5..20 if partition.topic == TOPIC => log.committed = Some(log.end),
+                5..20 if partition.topic == TOPIC => {
+                    let commit = (partition.clone(), *log.committed.insert(log.end));
+                    let logs = model.logs.iter().filter(|(at, _)| at.topic == TOPIC);
+                    self.commits
+                        .borrow_mut()
+                        .entry(commit)
+                        .or_insert(logs.map(|(_, log)| log.end).collect());
+                }
                 20 if has_faults
                     && partition.topic == TRUNCATED
                     && self.former.borrow().is_none() =>
@@ -293,26 +304,40 @@ impl Link {
                 "{partition} has the wrong outcome for offset {offset}"
             );
         }
-        audit_position(client, topic, partition, &log, cut.offset).await
+        self.audit_position(client, topic, partition, &log).await
     }
-}
 
-async fn audit_position(
-    client: &mut Client,
-    topic: &TopicStatus,
-    partition: &Partition,
-    log: &Log,
-    cut: i64,
-) -> Checked {
-    let (copy, source) =
-        (Offset::new(GROUP, partition).read(client).await, log.committed.unwrap_or(-1));
-    let is_right = if topic.is_failover { copy <= source.min(cut) } else { copy == source };
-    ensure!(
-        is_right,
-        "safety/committed-offset",
-        "the group is at {copy} in {partition}, but at {source} on the source"
-    );
-    Ok(())
+    async fn audit_position(
+        &self,
+        client: &mut Client,
+        topic: &TopicStatus,
+        partition: &Partition,
+        log: &Log,
+    ) -> Checked {
+        let (copy, source) =
+            (Offset::new(GROUP, partition).read(client).await, log.committed.unwrap_or(-1));
+        ensure!(
+            if topic.is_failover { copy <= source } else { copy == source },
+            "safety/committed-offset",
+            "the group is at {copy} in {partition}, but at {source} on the source"
+        );
+        let ends = self
+            .commits
+            .borrow()
+            .get(&(partition.clone(), copy))
+            .cloned()
+            .filter(|_| copy > log.start);
+        let cuts: Vec<_> =
+            topic.partitions.iter().flat_map(|it| &it.cut).map(|it| it.offset).collect();
+        let is_covered =
+            |(index, end): (usize, &i64)| cuts.get(index).copied().unwrap_or(0) >= *end;
+        ensure!(
+            ends.iter().flatten().enumerate().all(is_covered),
+            "safety/committed-offset",
+            "the group is at {copy} in {partition}, which it reached at the ends {ends:?}, but the cuts are {cuts:?}"
+        );
+        Ok(())
+    }
 }
 
 async fn write_locally(client: &mut Client, partition: &Partition) -> Result<i64, Error> {

@@ -3,11 +3,15 @@
 use std::io;
 use std::time::Duration;
 
-use jangbu_base::protocol::link_status::{Lag, link_state, topic_problem, topic_state};
+use jangbu_base::protocol::link_status::{
+    Lag, kind_name, link_state, part_name, severity_name, topic_problem, topic_state,
+};
 use jangbu_terminal::output::{self, counted, grouped};
-use jangbu_wire::protobuf::links::{Cut, PartitionStatus, State, Status, TopicStatus};
+use jangbu_wire::protobuf::links::{
+    Check, Cut, Finding, PartitionStatus, State, Status, TopicStatus,
+};
 use jangbu_wire::protobuf::links_lag;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 const UNKNOWN: &str = "-";
 
@@ -31,6 +35,8 @@ pub(super) fn json(link: &Status) -> Value {
             "partitions": Vec::from_iter(topic.partitions.iter().map(partition_json)),
         })
     });
+    let finding = |it: &Finding| json!({ "kind": kind_name(it.kind()), "name": it.name, "detail": it.detail, "severity": severity_name(it) });
+    let check = |it: &Check| (part_name(it.part()), json!(it.age_ms.map(seconds)));
     let lag = Lag::of_link(link);
     json!({
         "link": link.name,
@@ -40,6 +46,8 @@ pub(super) fn json(link: &Status) -> Value {
         "lag_records": lag.records,
         "lag_seconds": seconds(lag.ms),
         "problems": link.problems,
+        "not_protected": Vec::from_iter(link.findings.iter().map(finding)),
+        "checked": Map::from_iter(link.checks.iter().map(check)),
         "topics": Vec::from_iter(topics),
     })
 }
@@ -61,7 +69,7 @@ fn partition_json(partition: &PartitionStatus) -> Value {
         "partition": partition.index,
         "end_offset": partition.end,
         "source_end_offset": partition.source_end,
-        "lag_records": links_lag(partition),
+        "lag_records": links_lag(partition).filter(|_| !partition.is_unconfirmed || partition.cut.is_some()),
         "lag_seconds": seconds(partition.lag_ms),
         "error": Some(&partition.error).filter(|error| !error.is_empty()),
         "cut": partition.cut.as_ref().map(cut),
@@ -114,8 +122,44 @@ pub(super) fn status(
         for problem in &link.problems {
             output::line(&output::visible(&format!("problem of link {}: {problem}", link.name)))?;
         }
+        for finding in link.findings.iter().filter(|it| !link.problems.contains(&it.detail)) {
+            output::line(&output::visible(&format!(
+                "not protected by link {}: {}",
+                link.name, finding.detail
+            )))?;
+        }
+        if has_topics {
+            list_checks(link)?;
+        }
     }
     Ok(())
+}
+
+fn list_checks(link: &Status) -> io::Result<()> {
+    let check = |it: &Check| {
+        let age = it.age_ms.map_or("not yet".to_owned(), |ms| format!("{} s ago", ms / 1000));
+        format!("{} {age}", part_name(it.part()))
+    };
+    match Vec::from_iter(link.checks.iter().map(check)).join(", ") {
+        checks if checks.is_empty() => Ok(()),
+        checks => output::line(&format!("last checked: {checks}")),
+    }
+}
+
+pub(super) fn dry_run(link: &Status, refusals: &[String], as_json: bool) -> io::Result<()> {
+    if as_json {
+        let mut described = json(link);
+        described["refusals"] = json!(refusals);
+        return output::json_line(&described);
+    }
+    list_topics(link)?;
+    for finding in &link.findings {
+        output::line(&output::visible(&format!("not protected: {}", finding.detail)))?;
+    }
+    list_checks(link)?;
+    let found =
+        if link.findings.is_empty() { "everything is protected up to the lag; " } else { "" };
+    output::line(&format!("dry run: {found}nothing was changed"))
 }
 
 fn list_topics(link: &Status) -> io::Result<()> {
@@ -165,7 +209,12 @@ pub(super) fn cuts(link: &Status, is_failover: bool, as_json: bool) -> io::Resul
     for (topic, partition, cut) in
         listed.filter_map(|(topic, it)| Some((topic, it, it.cut.as_ref()?)))
     {
-        let [lag, _] = lag_cells(Lag::of([partition]));
+        // The source may have had more than it last confirmed.
+        let lag = match (links_lag(partition), partition.is_unconfirmed) {
+            (Some(count), false) => grouped(count),
+            (Some(count @ 1..), true) => format!("at least {}", grouped(count)),
+            _ => "unknown".to_owned(),
+        };
         let source_end = offset_cell(partition.source_end.or(cut.source_end));
         rows.push(vec![
             topic.name.clone(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jangbu_admin::link::{request, send};
 use jangbu_base::config::links::{check, selects_topic};
-use jangbu_base::config::parse_bytes;
+use jangbu_base::config::{parse_bytes, parse_duration_ms};
 use jangbu_cli::apply::Kind;
 use jangbu_cli::link::Part;
 use jangbu_client::{Client, Error, ErrorCode, SecurityFailure, links};
@@ -19,7 +19,7 @@ use super::document::{Checked, Node};
 use super::file::ClusterFile;
 use super::review::{Action, Field, Review};
 
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "name",
     "source",
     "credentials",
@@ -31,6 +31,7 @@ const KEYS: [&str; 12] = [
     "registry",
     "rate",
     "replication_factor",
+    "min_retention",
     "paused",
 ];
 const PARTS: [Part; 3] = [Part::Groups, Part::Acls, Part::Schemas];
@@ -79,6 +80,11 @@ pub(super) fn read(node: &Node) -> Checked<Link> {
             .optional("replication_factor", |it| it.integer(1, u16::MAX))?
             .unwrap_or(0)
             .into(),
+        retention_min_ms: node
+            .optional("min_retention", |it| {
+                parse_duration_ms(it.text()?).map_err(|reason| it.wrong(reason))
+            })?
+            .unwrap_or(0),
     };
     let name = node.require("name")?;
     check(name.text()?, &spec).map_err(|reason| name.wrong(reason))?;
@@ -107,6 +113,7 @@ pub(super) fn entry(name: &str, spec: &Spec, is_paused: bool) -> Value {
         "registry": text(&spec.registry),
         "rate": Some(spec.rate_bytes).filter(|it| *it > 0),
         "replication_factor": Some(spec.replication_factor).filter(|it| *it > 0),
+        "min_retention": Some(spec.retention_min_ms).filter(|it| *it > 0).map(|ms| format!("{ms}ms")),
         "paused": is_paused.then_some(true),
     })
 }
@@ -200,6 +207,14 @@ impl Plan {
         let (name, was_paused) = (&link.name, has.is_some_and(|it| it.is_paused));
         let (old, is_paused) =
             (has.and_then(|it| it.spec.as_ref()), link.is_paused.unwrap_or(was_paused));
+        let is_shorter = old.is_some_and(|old| link.spec.retention_min_ms < old.retention_min_ms);
+        if is_shorter && !review.options.allow_shorter_retention {
+            let what = format!("link {name} would get a shorter min_retention");
+            review.conflict(
+                link.line,
+                format!("{what}; use `jangbu apply --allow-shorter-retention`"),
+            );
+        }
         if old != Some(&link.spec) {
             let define = Request { spec: Some(link.spec.clone()), ..request(Ask::Replace, name) };
             match links::manage(client, &Request { validates_only: true, ..define.clone() }).await {

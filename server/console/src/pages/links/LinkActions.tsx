@@ -6,6 +6,7 @@ import type { Need } from '../../api/permissions';
 import type { ClusterLink, LinkAction, LinkChanged } from '../../api/types';
 import { ConfirmByName, GuardedButton, InlineError, Notices } from '../../components';
 import { plural } from '../../lib/format';
+import { NotProtected } from './NotProtected';
 
 const ALTER: Need = ['alter', 'cluster'];
 
@@ -68,6 +69,7 @@ export function LinkActions({ link }: { link: ClusterLink }) {
           onClose={() => setEnding(null)}
         >
           <p>{consequence(ending, link)}</p>
+          {ending !== 'delete' && <NotProtected link={link} />}
         </ConfirmByName>
       )}
     </>

@@ -24,6 +24,7 @@ import { formatDuration, formatLabel, formatNumber, sentence } from '../../lib/f
 import { links } from '../../lib/url';
 import { CreateLink } from './CreateLink';
 import { LinkActions } from './LinkActions';
+import { NotProtected } from './NotProtected';
 
 const TONES: Record<string, Tone> = {
   mirroring: 'ok',
@@ -72,7 +73,7 @@ function LinkCard({ link }: { link: ClusterLink }) {
           <Stat label="Behind by" value={formatDuration(link.lag_ms)} />
         </Stats>
         {!useSession().read_only && <LinkActions link={link} />}
-        <Notices tone="warning" texts={link.problems} />
+        <NotProtected link={link} />
         <LocalTable
           label={`Topics of ${link.name}`}
           columns={COLUMNS}

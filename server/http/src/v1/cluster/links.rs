@@ -2,6 +2,8 @@
 //!
 //! Not here: validation and audit events, which the Kafka port shares (`server/links/src/admin.rs`).
 
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -11,9 +13,11 @@ use crate::Shared;
 use crate::v1::context::{Context, require, starting};
 use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path};
-use jangbu_base::protocol::link_status::{Lag, link_state, topic_problem, topic_state};
+use jangbu_base::protocol::link_status::{
+    Lag, kind_name, link_state, part_name, severity_name, topic_problem, topic_state,
+};
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Request, Spec, Status};
+use jangbu_base::protocol::proto::links::{Finding, Request, Spec, Status};
 use jangbu_base::security::acl::{Operation, Resource};
 
 /// The cluster's links.
@@ -30,14 +34,30 @@ struct ClusterLink {
     source: String,
     /// `mirroring`, `paused`, `promoting` or `promoted`.
     state: &'static str,
-    /// Over the topics that are neither failed nor promoted; null while the end of a partition is unknown.
+    /// Over the topics that are neither failed nor promoted; null while the end of a partition is unknown or not confirmed.
     #[schema(required)]
     lag_records: Option<u64>,
     /// Of the partition that is furthest behind.
     lag_ms: u64,
     /// What currently cannot be copied, and why.
     problems: Vec<String>,
+    /// Everything that a failover would not preserve, or that could not be checked. It includes the problems.
+    not_protected: Vec<LinkFinding>,
+    /// For `topics`, `configs`, `acls`, `schemas` and `groups`, the age of what this cluster has; null before the first copy.
+    checked_ms: BTreeMap<String, Option<u64>>,
     topics: Vec<MirrorTopic>,
+}
+
+/// Something that a link does not protect.
+#[derive(Debug, Serialize, ToSchema)]
+struct LinkFinding {
+    /// `source`, `lag`, `topic`, `records`, `writes`, `group`, `acl`, `subject`, `filter`, `rights` or `config`.
+    kind: String,
+    /// Of the topic, group, ACL, subject or filter; empty for the whole link.
+    name: String,
+    detail: String,
+    /// `warning`, or `notice` for what may be intended.
+    severity: &'static str,
 }
 
 /// A topic of a link.
@@ -95,6 +115,9 @@ pub(super) struct LinkChange {
     /// The topics to promote or fail over. By default, the whole link.
     #[serde(default)]
     topics: Vec<String>,
+    /// Instead of promoting or failing over, checks the link, and returns what is not protected as warnings.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// `promote` waits until nothing is lost. `failover` does not, and needs no source.
@@ -141,12 +164,17 @@ pub(super) async fn change_link(
     State(shared): State<Shared>,
     context: Context,
     Path(name): Path<String>,
-    Json(LinkChange { action, topics }): Json<LinkChange>,
+    Json(LinkChange { action, topics, dry_run }): Json<LinkChange>,
 ) -> Result<Json<LinkChanged>, ApiError> {
     let action = match action {
         LinkAction::Pause | LinkAction::Resume if !topics.is_empty() => {
             return Err(ApiError::invalid("only a whole link can be paused or resumed"));
         }
+        LinkAction::Pause | LinkAction::Resume if dry_run => {
+            return Err(ApiError::invalid("only a promotion and a failover have a dry run"));
+        }
+        LinkAction::Promote if dry_run => Action::CheckPromote,
+        LinkAction::Failover if dry_run => Action::CheckFailOver,
         LinkAction::Pause => Action::Pause,
         LinkAction::Resume => Action::Resume,
         LinkAction::Promote => Action::Promote,
@@ -179,7 +207,17 @@ async fn manage(
     require(&context.access, Operation::Alter, Resource::Cluster)?;
     let links = shared.status.links().ok_or_else(|| starting(&shared.status))?;
     request.set_action(action);
-    Ok(Json(LinkChanged { warnings: links.manage(&context.access, request).await?.warnings }))
+    let mut response = links.manage(&context.access, request).await?;
+    if matches!(action, Action::CheckPromote | Action::CheckFailOver) {
+        let findings = response.links.into_iter().flat_map(|link| link.findings);
+        response.warnings.extend(findings.map(|it| it.detail));
+    }
+    Ok(Json(LinkChanged { warnings: response.warnings }))
+}
+
+fn finding(it: &Finding) -> LinkFinding {
+    let (name, detail) = (it.name.clone(), it.detail.clone());
+    LinkFinding { kind: kind_name(it.kind()), name, detail, severity: severity_name(it) }
 }
 
 fn describe(link: &Status) -> ClusterLink {
@@ -202,6 +240,8 @@ fn describe(link: &Status) -> ClusterLink {
         lag_records: records,
         lag_ms: ms,
         problems: link.problems.clone(),
+        not_protected: link.findings.iter().map(finding).collect(),
+        checked_ms: link.checks.iter().map(|it| (part_name(it.part()), it.age_ms)).collect(),
         topics: topics.collect(),
     }
 }

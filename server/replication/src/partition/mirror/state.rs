@@ -2,7 +2,7 @@
 //!
 //! Invariant: applying the steps again, from any earlier position to the end, gives the same state.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use jangbu_base::protocol::proto::partition::mirror_step::Step;
 use jangbu_base::protocol::proto::partition::{Mirror, MirrorStep};
@@ -19,11 +19,20 @@ pub(in crate::partition) struct MirrorState {
     state: Mutex<Mirror>,
     /// Derived from `state`, so that produce requests take no lock.
     is_fenced: AtomicBool,
+    /// Of the last tail that this replica has given out. Written and read under the partition's order.
+    pub(super) tail_generation: AtomicU32,
 }
 
 impl MirrorState {
     pub(in crate::partition) fn is_fenced(&self) -> bool {
         self.is_fenced.load(Ordering::Acquire)
+    }
+
+    pub(super) fn has_begun_copying(&self) -> bool {
+        let state = self.state.lock();
+        !state.epochs.is_empty()
+            || state.cut.is_some()
+            || self.tail_generation.load(Ordering::Relaxed) == state.generation
     }
 
     pub(super) fn get(&self) -> MutexGuard<'_, Mirror> {

@@ -1,13 +1,13 @@
 //! Serves the model to the nodes as a Kafka cluster would: late, in parts, with leader epochs and fetch sessions, or not at all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_server::link_source::{
-    Acl, Config, Connection, Connector, Group, Positions, Registry, Result, Source, Spec,
-    async_trait,
+    Acl, Config, Connection, Connector, Group, Place, Positions, Presence, Registry, Result,
+    Schemas, Source, Spec, Tag, async_trait,
 };
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -95,7 +95,11 @@ impl Connector for Fake {
 
 #[async_trait]
 impl Source for Fake {
-    async fn metadata(&self, _: Option<&str>) -> Result<MetadataResponse> {
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    async fn metadata(&self, _: Option<i32>, _: Option<&str>) -> Result<MetadataResponse> {
         self.call(|model| {
             let logs = Vec::from_iter(&model.logs);
             let topics = logs.chunk_by(|one, other| one.0.topic == other.0.topic).zip(1..).map(
@@ -205,7 +209,7 @@ impl Source for Fake {
         self.call(|_| vec![Group { id: GROUP.to_owned(), ..Group::default() }]).await
     }
 
-    async fn positions(&self, _: &Group, _: bool) -> Result<Positions> {
+    async fn positions(&self, _: &Group) -> Result<Positions> {
         self.call(|model| {
             let position = |(at, log): (&Partition, &Log)| {
                 Some(((at.topic.clone(), at.index), (log.committed?, String::new())))
@@ -213,6 +217,18 @@ impl Source for Fake {
             model.logs.iter().filter_map(position).collect()
         })
         .await
+    }
+
+    async fn stable_positions(&self, group: &Group, _: &[Place]) -> Result<Positions> {
+        self.positions(group).await
+    }
+
+    async fn assignment(&self, _: &Group) -> Result<Vec<Place>> {
+        self.call(|_| Vec::new()).await
+    }
+
+    async fn hides_group(&self, _: &str) -> Result<bool> {
+        self.call(|_| false).await
     }
 
     async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
@@ -231,8 +247,20 @@ impl Source for Fake {
         self.call(|_| ()).await
     }
 
-    async fn copy_schemas(&self, _: Arc<dyn Registry>) -> Result<bool> {
-        self.call(|_| false).await
+    async fn has_registry(&self) -> Result<bool> {
+        Ok(false)
+    }
+
+    async fn copy_schemas(
+        &self,
+        _: Arc<dyn Registry>,
+        _: Option<BTreeSet<String>>,
+    ) -> Result<Schemas> {
+        self.call(|_| Schemas::default()).await
+    }
+
+    async fn find_schema(&self, _: Arc<dyn Registry>, _: Tag) -> Result<Presence> {
+        self.call(|_| Presence::Nowhere).await
     }
 }
 

@@ -1,0 +1,306 @@
+//! A reversal on the former source: what becomes of its topics, and what it takes over from the promoted link.
+//!
+//! Invariant: a record that the other cluster lacks is deleted only with `discards_diverged`.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_base::config::links::{is_internal, selects_topic};
+use jangbu_base::protocol::proto::links::{Cut, Handover, Request, Spec, State, TopicStatus};
+use jangbu_base::resources::quotas::Client;
+use jangbu_broker::access::Access;
+use jangbu_broker::topics::quota::MutationQuota;
+use jangbu_broker::topics::{Refusal, deletion};
+use jangbu_broker::{Broker, now_ms};
+use jangbu_controller::Topic;
+use jangbu_controller::links::{self, Item, Link, Mirror, One, SetAside, Step, Tail};
+use jangbu_engine::PartitionId;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::{not_yet, of_controller, refuse};
+use crate::follow::acls::take_over;
+use crate::follow::topics::term_for;
+use crate::layout::Layout;
+use crate::runner::{Runner, replacement, state_of};
+
+/// Topics that a refusal or a warning names.
+const NAMED_MAX: usize = 20;
+const FENCE_WAIT: Duration = Duration::from_secs(8);
+/// Leaves room for the suffix within the limit of a topic's name.
+const STEM_BYTES_MAX: usize = 230;
+
+/// What becomes of the topics that this cluster already has.
+#[derive(Default)]
+pub(super) struct Reversal {
+    adopted: Vec<One>,
+    pub(super) diverged: Vec<Diverged>,
+    /// The topics of the source that it lacks.
+    new: Vec<String>,
+}
+
+pub(super) struct Diverged {
+    pub(super) topic: Arc<Topic>,
+    /// How it differs.
+    difference: String,
+    tail: Tail,
+}
+
+impl Reversal {
+    pub(super) async fn plan(
+        broker: &Broker,
+        request: &Request,
+        layout: &Layout,
+    ) -> Result<Self, Refusal> {
+        let local = |asked: &TopicStatus| broker.topic_by_id(Uuid::from_slice(&asked.id).ok()?);
+        let found = request.adoptions.iter().filter_map(|asked| Some((local(asked)?, asked)));
+        // An earlier attempt may have fenced a topic that has diverged.
+        let is_fenced = |topic: &Topic| {
+            topic.mirror.as_ref().is_some_and(|it| it.link == request.name && it.has_diverged)
+        };
+        let is_open =
+            |topic: &Topic| (!topic.is_mirror() || is_fenced(topic)) && !is_internal(&topic.name);
+        let found: Vec<_> = found.filter(|(topic, _)| is_open(topic)).collect();
+        let ids: BTreeSet<_> =
+            found.iter().flat_map(|(it, _)| it.partitions.iter().map(|it| it.group)).collect();
+        let (ends, mut reversal) = (broker.reported_high_watermarks(&ids).await, Self::default());
+        if ends.len() < ids.len() {
+            return Err(not_yet("a partition of the former source has no leader"));
+        }
+        for (topic, asked) in found {
+            let Some(source) = layout.topics.get(&topic.name).filter(|it| it.id == topic.id) else {
+                continue;
+            };
+            let mut cuts: Vec<_> = asked.partitions.iter().map_while(|it| it.cut.clone()).collect();
+            let difference = difference(&topic, asked, &cuts, &ends);
+            let has_diverged = difference.is_some();
+            if let Some(difference) = difference {
+                let tail = tail(&topic, if asked.has_diverged { &[] } else { &cuts }, &ends);
+                reversal.diverged.push(Diverged { topic: Arc::clone(&topic), difference, tail });
+                if topic.is_mirror() {
+                    continue;
+                }
+                // Its adoption fences it, waits for its transactions to end, and then fails.
+                cuts.clear();
+            }
+            let old = topic.mirror.clone().unwrap_or_default();
+            let mirror = Mirror {
+                link: request.name.clone(),
+                state: State::Adopting.into(),
+                generation: old.generation + 1,
+                term: term_for(source).map_err(refuse)?.max(old.term),
+                since_ms: now_ms(),
+                has_source_id: true,
+                has_diverged,
+                cuts: cuts.iter().map(|cut| Cut { offset: cut.offset, ..Cut::default() }).collect(),
+                first_id: old.first_id.clone(),
+                ..Mirror::default()
+            };
+            reversal.adopted.push(replacement(&topic, mirror));
+        }
+        if let Some(spec) = request.spec.as_ref().filter(|_| is_reversal(request)) {
+            let is_new = |name: &&String| selects_topic(spec, name) && broker.topic(name).is_none();
+            reversal.new = layout.topics.keys().filter(is_new).cloned().collect();
+        }
+        reversal.check(request).map(|()| reversal)
+    }
+
+    fn check(&self, request: &Request) -> Result<(), Refusal> {
+        let is_tiered = |it: &&Diverged| {
+            it.topic.configs.get("remote.storage.enable").is_some_and(|it| it == "true")
+        };
+        if let Some(tiered) = self
+            .diverged
+            .iter()
+            .find(is_tiered)
+            .filter(|_| request.sets_aside && !request.discards_diverged)
+        {
+            return Err(refuse(format!(
+                "{}, and a tiered topic cannot be set aside. Save its records, then add --discard-diverged to copy it again",
+                tiered.difference
+            )));
+        } else if self.diverged.is_empty() || request.discards_diverged || request.sets_aside {
+            return Ok(());
+        }
+        let named: Vec<_> =
+            self.diverged.iter().take(NAMED_MAX).map(|it| it.difference.as_str()).collect();
+        Err(refuse(format!(
+            "{} of the former source's topics differ from what was mirrored: {}. Use --set-aside to keep their records under \
+             other names, or --discard-diverged to delete these topics there and copy them again",
+            self.diverged.len(),
+            named.join("; ")
+        )))
+    }
+
+    /// Gives a new link what the promoted one hands over.
+    pub(super) fn prepare(
+        &self,
+        broker: &Broker,
+        request: &Request,
+        link: &mut Link,
+        has_records: bool,
+    ) {
+        let (spec, handover) =
+            (link.spec.clone().unwrap_or_default(), request.handover.clone().unwrap_or_default());
+        let (owned, revoked) = acls_taken_over(broker, request, &spec, &handover);
+        link.acls = links::stored_acls(&Vec::from_iter(&owned));
+        if has_records {
+            let subjects = handover.own_subjects.into_iter().map(Item::Subject);
+            link.kept = subjects.chain(revoked).map(|item| item.to_proto()).collect();
+            link.has_kept_subjects = handover.has_schemas;
+            link.is_reversal = true;
+            link.has_removed_records = !self.diverged.is_empty();
+        }
+    }
+
+    /// Returns warnings.
+    pub(super) async fn carry_out(
+        self,
+        runner: &Runner,
+        access: &Access,
+        request: &Request,
+        layout: &Layout,
+    ) -> Result<Vec<String>, Refusal> {
+        let (broker, mut warnings) = (runner.broker(), Vec::new());
+        runner.set_mirrors(self.adopted).await.map_err(of_controller)?;
+        await_fences(broker, &self.diverged).await?;
+        for Diverged { topic, difference, tail } in self.diverged {
+            let is_tiered =
+                topic.configs.get("remote.storage.enable").is_some_and(|it| it == "true");
+            if request.sets_aside && !is_tiered {
+                let name = set_aside(runner, &topic, tail, layout).await?;
+                access.changed("set_aside_topic", &topic.name, &name);
+                warnings.push(format!("moved the records that only the former source has to its topic {name}: {difference}"));
+                continue;
+            }
+            let mut quota =
+                MutationQuota::new(broker, Client { user: "", id: "jangbu-link" }, false);
+            deletion::delete(broker, access, &topic, &mut quota).await?;
+            warnings
+                .push(format!("deleted topic {}, which is copied again: {difference}", topic.name));
+        }
+        if !self.new.is_empty() {
+            let more = self.new.len().saturating_sub(NAMED_MAX);
+            let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+            warnings.push(format!(
+                "the former source lacks these topics, and copies them; delete any that was deleted there on purpose: {}{more}",
+                self.new[..self.new.len().min(NAMED_MAX)].join(", ")
+            ));
+        }
+        Ok(warnings)
+    }
+}
+
+/// A marker is sent to a topic's name, so a transaction that is still open could commit without its records.
+async fn await_fences(broker: &Broker, diverged: &[Diverged]) -> Result<(), Refusal> {
+    let is_waiting = |it: &&Diverged| {
+        broker.topic_by_id(it.topic.id).is_some_and(|topic| state_of(&topic) == State::Adopting)
+    };
+    let mut changes = broker.controller.changes();
+    let fenced = async {
+        while diverged.iter().any(|it| is_waiting(&it)) && changes.changed().await.is_ok() {}
+    };
+    let _ = timeout(FENCE_WAIT, fenced).await;
+    diverged.iter().find(is_waiting).map_or(Ok(()), |it| {
+        Err(not_yet(format!(
+            "topic {} has an open transaction, or a partition without a leader",
+            it.topic.name
+        )))
+    })
+}
+
+pub(super) fn is_reversal(request: &Request) -> bool {
+    !request.adoptions.is_empty() || request.handover.is_some()
+}
+
+impl Runner {
+    pub(super) fn handover(&self) -> Handover {
+        let kept = self.kept_subjects();
+        Handover {
+            acls: links::encode_acls(&Vec::from_iter(&self.copied_acls())),
+            has_schemas: kept.is_some(),
+            own_subjects: kept.into_iter().flatten().collect(),
+        }
+    }
+}
+
+/// After a promotion the other cluster owns the ACLs, so only a failover can have missed a revocation.
+fn acls_taken_over(
+    broker: &Broker,
+    request: &Request,
+    spec: &Spec,
+    handover: &Handover,
+) -> (Vec<jangbu_base::security::acl::Acl>, Vec<Item>) {
+    if spec.skips_acls {
+        return Default::default();
+    }
+    let topics = request.adoptions.iter().map(|topic| topic.name.clone()).collect();
+    let local = broker.controller.image().acls.iter().cloned().collect();
+    let (owned, mut revoked) =
+        take_over(spec, &topics, &local, &links::decode_acls(&handover.acls));
+    revoked.retain(|_| request.adoptions.iter().any(|topic| topic.is_failover));
+    (owned, revoked.into_iter().map(Item::RevokedAcl).collect())
+}
+
+/// Returns the new name. The mirror gets the same replicas, so that each leader finds the records below the cut on its own disk.
+async fn set_aside(
+    runner: &Runner,
+    topic: &Topic,
+    tail: Tail,
+    layout: &Layout,
+) -> Result<String, Refusal> {
+    let is_free = |name: &String| jangbu_broker::topics::check_name(runner.broker(), name).is_ok();
+    let mut names =
+        (1..1000).map(|number| format!("{:.STEM_BYTES_MAX$}.diverged-{number}", topic.name));
+    let name = names
+        .find(is_free)
+        .ok_or_else(|| refuse(format!("delete the earlier tails of {}", topic.name)))?;
+    let source = &layout.topics[&topic.name];
+    let placed = topic.partitions.iter().take(source.leaders.len()).map(|it| it.heading().to_vec());
+    let mut mirror = runner
+        .new_mirror(&topic.name, source, placed.collect(), topic.configs.clone())
+        .map_err(refuse)?;
+    let id = Uuid::new_v4().as_bytes().to_vec();
+    mirror.mirror.iter_mut().for_each(|mirror| mirror.prefix_topic_id.clone_from(&id));
+    let step =
+        Step::SetAside(SetAside { mirror: Some(mirror), name: name.clone(), id, tail: Some(tail) });
+    runner.change(step).await.map_err(of_controller)?;
+    Ok(name)
+}
+
+/// A partition that does not reach its cut, or has none, is kept whole. So are the transactions that the failover aborted.
+fn tail(topic: &Topic, cuts: &[Cut], ends: &HashMap<PartitionId, i64>) -> Tail {
+    let bounds = topic.partitions.iter().enumerate().map(|(index, placed)| {
+        let cut = cuts.get(index).filter(|cut| ends.get(&placed.group) >= Some(&cut.offset));
+        cut.map_or((0, 0), |cut| {
+            (cut.offset, cut.aborted.iter().map(|it| it.first_offset).fold(cut.offset, i64::min))
+        })
+    });
+    let (cuts, starts) = bounds.unzip();
+    Tail { topic_id: topic.id.as_bytes().to_vec(), cuts, starts }
+}
+
+/// Why a topic is not the beginning of the one that was promoted at `cuts`.
+fn difference(
+    topic: &Topic,
+    asked: &TopicStatus,
+    cuts: &[Cut],
+    ends: &HashMap<PartitionId, i64>,
+) -> Option<String> {
+    let name = &topic.name;
+    if asked.has_diverged {
+        return Some(format!("{name} was truncated after it was mirrored"));
+    } else if cuts.len() != topic.partitions.len() {
+        return Some(format!(
+            "{name} has {} partitions, not {}",
+            topic.partitions.len(),
+            cuts.len()
+        ));
+    }
+    topic.partitions.iter().zip(cuts).enumerate().find_map(|(index, (placed, cut))| {
+        let end = ends.get(&placed.group).copied().unwrap_or(-1);
+        (end != cut.offset)
+            .then(|| format!("{name}-{index} ends at offset {end}, but was cut at {}", cut.offset))
+    })
+}

@@ -1,0 +1,116 @@
+//! Checks every part of a link at once: after its creation, and for the dry runs of a promotion and a failover.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Finding, Request, Response, peer_request};
+use jangbu_broker::topics::Refusal;
+use jangbu_controller::Topic;
+use tokio::time::timeout;
+
+use crate::follow::Part;
+use crate::peer;
+use crate::runner::Runner;
+use crate::status::concerns;
+
+/// How long a request waits for the rounds. The nodes continue them.
+const ROUNDS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Topics that get a warning each.
+const NAMED_MAX: usize = 20;
+
+/// Whether a promotion of the topics with these names, or of all, is refused because of `finding`.
+pub(super) fn refuses(finding: &Finding, names: &[String]) -> bool {
+    let is_of =
+        |name: &String| finding.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('-'));
+    let is_related = finding.kind() != Kind::Subject || names.is_empty() || names.iter().any(is_of);
+    finding.severity() == Severity::Obstacle && concerns(finding, names) && is_related
+}
+
+/// The findings that a command prints. It needs no word on an outage.
+pub(super) fn warnings(findings: Vec<Finding>) -> Vec<String> {
+    let others = findings.into_iter().filter(|it| it.kind() != Kind::Source);
+    others.map(|it| it.detail).collect()
+}
+
+impl Runner {
+    /// Runs a round of each part, so that the status is current. Returns whether all of them ended in time.
+    pub(super) async fn review(&self) -> bool {
+        let rounds = async {
+            self.forget_probes();
+            // Probes use the copied ACLs, and which ACLs are copied depends on the mirrors.
+            for part in [Part::Topics, Part::Acls] {
+                let _ = self.follow_part(part).await;
+            }
+            self.forget_probes();
+            let asked = Request { name: self.link.name.clone(), ..Request::default() };
+            let others = async {
+                if self.has_records() {
+                    peer::call_others(
+                        self.broker(),
+                        peer_request::Kind::FollowGroups(asked),
+                        ROUNDS_TIMEOUT,
+                    )
+                    .await;
+                }
+            };
+            let parts =
+                [Part::Topics, Part::Acls, Part::Configs, Part::Schemas, Part::Groups, Part::Ends];
+            tokio::join!(
+                futures_util::future::join_all(parts.map(|part| self.follow_part(part))),
+                others
+            );
+        };
+        self.is_paused() || timeout(ROUNDS_TIMEOUT, rounds).await.is_ok()
+    }
+
+    /// The mirrors among `names` that only the link's minimum retention keeps from expiring sooner.
+    pub(super) fn retention_warnings(&self, names: &[String]) -> Vec<String> {
+        let minimum = self.link.spec.retention_min_ms;
+        let is_shorter = |topic: &&Arc<Topic>| {
+            let own = u64::try_from(topic.settings.retention_ms)
+                .ok()
+                .filter(|_| topic.settings.deletes_old_records);
+            topic.is_mirror() && own.is_some_and(|own| own < minimum)
+        };
+        let describe = |topic: &Arc<Topic>| {
+            let (name, own, left) =
+                (&topic.name, topic.settings.retention_ms, Duration::from_millis(minimum));
+            format!(
+                "retention.ms={own} of topic {name} applies after {left:?}, or once you change it; raise it if it was a mistake"
+            )
+        };
+        self.named(names).iter().filter(is_shorter).take(NAMED_MAX).map(describe).collect()
+    }
+
+    /// The status after a review. A promotion's checks that need stopped producers are left out.
+    pub(super) async fn dry_run(
+        &self,
+        names: &[String],
+        is_promotion: bool,
+    ) -> Result<Response, Refusal> {
+        let is_complete = self.review().await;
+        self.check_names(names)?;
+        let (status, mut response) = (self.status(names).await, Response::default());
+        response.warnings = self.retention_warnings(names);
+        if !is_complete {
+            response
+                .warnings
+                .push(format!("the source was not checked completely within {ROUNDS_TIMEOUT:?}"));
+        }
+        if is_promotion && !self.is_ended() {
+            let is_refused = |it: &&Finding| it.kind() == Kind::Source || refuses(it, names);
+            response.refusals =
+                status.findings.iter().filter(is_refused).map(|it| it.detail.clone()).collect();
+            response
+                .refusals
+                .extend(self.is_paused().then(|| "the link is paused; resume it first".to_owned()));
+            if is_complete {
+                let mirrors: Vec<_> =
+                    status.topics.iter().map(|topic| topic.name.clone()).collect();
+                response.warnings.extend(self.access_warnings(&mirrors).await);
+            }
+        }
+        Ok(Response { links: vec![status], ..response })
+    }
+}

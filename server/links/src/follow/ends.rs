@@ -1,0 +1,140 @@
+//! Asks the source's leaders for the ends of the partitions that this node leads, and trims the topics that were set aside.
+//!
+//! A fetch session cannot confirm that a mirror is current: a throttled or deposed leader sends empty responses too.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Finding, State};
+use jangbu_engine::Offset;
+use tokio::time::{Instant, timeout};
+use uuid::Uuid;
+
+use crate::copier::follow_start;
+use crate::layout::{Bound, Layout, Place};
+use crate::runner::{Led, Runner, ago, state_of};
+use crate::source::Result;
+
+/// How long the word of two brokers on the leaders counts.
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(5);
+const TRIM_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Runner {
+    /// A failure shows as an unconfirmed lag. The source of a promoted topic is expected to go away.
+    pub(super) async fn follow_ends(&self) -> Result<Vec<Finding>> {
+        let _ = timeout(TRIM_TIMEOUT, self.trim_tails()).await;
+        let copy = |led: &Led| Led {
+            copier: None,
+            topic: led.topic.clone(),
+            partition: led.partition.clone(),
+            progress: led.progress.clone(),
+            ..*led
+        };
+        let led: Vec<_> = self.led.lock().values().map(copy).collect();
+        if !led.is_empty() {
+            let confirmed = async {
+                let layout =
+                    self.confirmed_layout(Instant::now(), ago(CONFIRMATION_AGE_MAX)).await?;
+                self.confirm_ends(&layout, &led).await?;
+                Ok(timeout(TRIM_TIMEOUT, self.follow_kept_starts(&layout, &led)).await)
+            };
+            let confirmed: Result<_> = confirmed.await;
+            if let Err(reason) = confirmed {
+                led.iter().for_each(|one| one.progress.lock().doubt(reason.clone()));
+            }
+        }
+        let mut findings: Vec<_> = led.iter().filter_map(missing_start).collect();
+        findings.dedup_by(|a, b| a.name == b.name);
+        Ok(findings)
+    }
+
+    async fn confirm_ends(&self, layout: &Layout, led: &[Led]) -> Result<()> {
+        let known: Vec<_> =
+            led.iter().filter(|one| layout.source_of(&one.topic).is_some()).collect();
+        for one in &known {
+            let epoch = layout.leader(&one.topic.name, one.index).map_or(-1, |leader| leader.epoch);
+            if let Some((_, attempt)) =
+                one.progress.lock().attempt.take_if(|(used, _)| *used < epoch)
+            {
+                attempt.cancel();
+            }
+        }
+        let (source, at) = (self.source().await?, Instant::now());
+        let places: Vec<_> = known.iter().map(|one| place(one)).collect();
+        let mut ends = layout.offsets(&*source, &places, Bound::End).await;
+        for one in led {
+            let missing =
+                || Err(format!("the source does not have topic {} with this id", one.topic.name));
+            match ends.remove(&place(one)).unwrap_or_else(missing) {
+                Ok(end) => one.progress.lock().observe(end, at),
+                Err(reason) => one.progress.lock().doubt(reason),
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes what the minimum retention has kept, once it is old enough. An idle partition gets no response that would.
+    async fn follow_kept_starts(&self, layout: &Layout, led: &[Led]) -> Result<()> {
+        let is_fetched = |one: &&Led| {
+            state_of(&one.topic) == State::Mirroring && one.progress.lock().is_verified()
+        };
+        let led: Vec<_> =
+            led.iter().filter(|_| self.link.spec.retention_min_ms > 0).filter(is_fetched).collect();
+        let places: Vec<_> = led.iter().map(|one| place(one)).collect();
+        let starts = layout.offsets(&*self.source().await?, &places, Bound::Start).await;
+        let trims = led.iter().filter_map(|one| {
+            let start = Offset(*starts.get(&place(one))?.as_ref().ok()?);
+            Some(follow_start(
+                self,
+                &one.partition,
+                start.min(one.partition.bounds().high_watermark),
+            ))
+        });
+        join_all(trims).await;
+        Ok(())
+    }
+
+    /// Deletes what a topic that was set aside has in common with its mirror, once the mirror has it.
+    async fn trim_tails(&self) {
+        let mut due = Vec::new();
+        for topic in self.topics(&[]) {
+            let id =
+                topic.mirror.as_ref().and_then(|it| Uuid::from_slice(&it.prefix_topic_id).ok());
+            let Some(aside) = id.and_then(|id| self.broker().topic_by_id(id)) else { continue };
+            let Some(tail) = aside.mirror.as_ref().and_then(|it| it.tail.as_ref()) else {
+                continue;
+            };
+            due.extend(self.led_partitions(&aside).filter_map(|(index, partition)| {
+                let at = usize::try_from(index).ok()?;
+                let (cut, start) = (*tail.cuts.get(at)?, Offset(*tail.starts.get(at)?));
+                let mirror = topic.partition(index)?.group;
+                (partition.bounds().log_start < start).then_some((partition, start, mirror, cut))
+            }));
+        }
+        let ids: BTreeSet<_> = due.iter().map(|(_, _, mirror, _)| *mirror).collect();
+        let ends = self.broker().reported_high_watermarks(&ids).await;
+        due.retain(|(_, _, mirror, cut)| ends.get(mirror).is_some_and(|end| end >= cut));
+        join_all(due.iter().map(|(partition, start, ..)| partition.delete_before(Some(*start))))
+            .await;
+    }
+}
+
+fn place(led: &Led) -> Place {
+    (led.topic.name.clone(), led.index)
+}
+
+/// A former source may have deleted records before the reversal that its new source still has.
+fn missing_start(led: &Led) -> Option<Finding> {
+    let (name, own) = (&led.topic.name, led.partition.bounds().log_start.0);
+    let start = led.progress.lock().source_start.filter(|start| (0..own).contains(start))?;
+    let detail = format!(
+        "{name}-{} lacks the source's offsets {start} to {}; delete the mirror to copy it again",
+        led.index,
+        own - 1
+    );
+    (state_of(&led.topic) == State::Mirroring)
+        .then(|| finding(Kind::Records, Severity::Notice, name, &detail))
+}

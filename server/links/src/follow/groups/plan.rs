@@ -1,0 +1,233 @@
+//! Which positions a group gets in the mirrors. Pure.
+//!
+//! Invariants:
+//! - A position moves forward only to a safe one. It moves back at once, and a missing one becomes the mirror's start.
+//! - A position that the group has committed here is replaced only after the source's group has committed anew.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use jangbu_coordinator::groups::copies::{Held, Holdings, Origin, Place, Positions, Write};
+
+/// The source's group has committed between these two times.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Activity {
+    pub(super) after_ms: i64,
+    pub(super) by_ms: i64,
+}
+
+impl Activity {
+    /// A group that moves here commits on both sides within one round, but is then ahead here.
+    fn supersedes(self, committed_ms: i64, is_ahead: bool) -> bool {
+        committed_ms < self.after_ms || (committed_ms <= self.by_ms && is_ahead)
+    }
+}
+
+/// What is known of one group.
+pub(super) struct View<'a> {
+    /// On the source, in the mirrored partitions.
+    pub(super) source: &'a Positions,
+    /// Those that its members read there without having committed.
+    pub(super) uncommitted: &'a BTreeSet<Place>,
+    /// Positions of the source whose output the mirrors have.
+    pub(super) safe: Option<&'a Positions>,
+    pub(super) held: &'a Holdings,
+    pub(super) activity: Option<Activity>,
+    /// A share group's own positions have no time, and last changed before this.
+    pub(super) changed_ms: i64,
+    /// A position that the source lacks is deleted. Members have no partitions during a rebalance, so not while there are any.
+    pub(super) deletes: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub(super) writes: Vec<(Place, Write)>,
+    /// Some position of its own differs from the source's.
+    pub(super) is_frozen: bool,
+    /// One of those is behind the source's.
+    pub(super) is_behind: bool,
+    /// Some position has yet to follow.
+    pub(super) is_waiting: bool,
+}
+
+impl View<'_> {
+    /// `range` gives a mirror's offsets, if they are known and bound its positions.
+    pub(super) fn plan(&self, range: impl Fn(&Place) -> Option<Range<i64>>) -> Plan {
+        let mut plan = Plan::default();
+        let start = |place| Write::Copy(range(place).map_or(0, |range| range.start), String::new());
+        for (place, (offset, metadata)) in self.source {
+            let held = self.held.positions.get(place);
+            let is_copied = |it: &Held| {
+                it.origin == Origin::Link && (it.offset, &it.metadata) == (*offset, metadata)
+            };
+            if let Some(own) = held.filter(|it| self.is_kept(it, *offset)) {
+                plan.is_frozen |= own.offset != *offset;
+                plan.is_behind |= own.offset < *offset;
+                continue;
+            } else if held.is_some_and(is_copied) {
+                continue;
+            }
+            let safe =
+                self.safe.and_then(|safe| safe.get(place)).filter(|(safe, _)| safe <= offset);
+            let reached =
+                held.filter(|it| !matches!(it.origin, Origin::Own { .. }) && it.offset >= *offset);
+            let write = match (reached, safe, held) {
+                (Some(_), ..) => Some(Write::Copy(*offset, metadata.clone())),
+                (_, Some((safe, metadata)), _) => Some(Write::Copy(
+                    range(place).map_or(*safe, |range| range.end.min(*safe)),
+                    metadata.clone(),
+                )),
+                (.., None | Some(Held { origin: Origin::Own { .. }, .. })) => Some(start(place)),
+                _ => None,
+            };
+            plan.is_waiting |= write != Some(Write::Copy(*offset, metadata.clone()));
+            let is_new = |write: &Write| {
+                held.is_none_or(|it| {
+                    it.origin != Origin::Link
+                        || *write != Write::Copy(it.offset, it.metadata.clone())
+                })
+            };
+            plan.writes.extend(write.filter(is_new).map(|write| (place.clone(), write)));
+        }
+        let missing =
+            self.uncommitted.iter().filter(|place| !self.held.positions.contains_key(place));
+        plan.writes.extend(missing.map(|place| (place.clone(), start(place))));
+        let is_gone = |(place, held): &(&Place, &Held)| {
+            held.origin == Origin::Link
+                && !self.source.contains_key(place)
+                && !self.uncommitted.contains(place)
+        };
+        let gone = self.held.positions.iter().filter(|_| self.deletes).filter(is_gone);
+        plan.writes.extend(gone.map(|(place, _)| (place.clone(), Write::Delete)));
+        plan
+    }
+
+    fn is_kept(&self, held: &Held, source: i64) -> bool {
+        let Origin::Own { committed_ms } = held.origin else { return false };
+        !self.activity.is_some_and(|it| {
+            it.supersedes(committed_ms.max(self.changed_ms), source > held.offset)
+        })
+    }
+}
+
+/// What a failover, a promotion or a reversal does to a position.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Settlement {
+    pub(super) range: Option<Range<i64>>,
+    /// A position outside the range would make a consumer start at the end.
+    pub(super) clamps: bool,
+    /// The output of positions from before the link was removed.
+    pub(super) distrusts_earlier: bool,
+    pub(super) hands_over: bool,
+}
+
+impl Settlement {
+    pub(super) fn of(&self, held: &Held) -> Option<Write> {
+        let (offset, metadata) = match (held.origin, &self.range) {
+            (Origin::Own { .. }, _) => return None,
+            (Origin::Earlier, range) if self.distrusts_earlier => {
+                return Some(Write::Copy(range.as_ref().map_or(0, |it| it.start), String::new()));
+            }
+            (_, Some(range)) if self.clamps => {
+                (held.offset.max(range.start).min(range.end), held.metadata.clone())
+            }
+            (_, None) if self.clamps => return None,
+            _ => (held.offset, held.metadata.clone()),
+        };
+        match self.hands_over && held.origin == Origin::Link {
+            true => Some(Write::HandOver(offset, metadata)),
+            false => (offset != held.offset).then_some(Write::Copy(offset, metadata)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(offset: i64) -> Positions {
+        [(("t".to_owned(), 0), (offset, String::new()))].into()
+    }
+
+    /// The offset that is written for a mirror with the offsets 5 to 100, and whether the group is frozen.
+    fn planned(
+        source: i64,
+        safe: Option<i64>,
+        held: Option<(i64, Origin)>,
+        activity: Option<Activity>,
+    ) -> (Option<i64>, bool) {
+        let held = held.map(|(offset, origin)| {
+            (("t".to_owned(), 0), Held { offset, metadata: String::new(), origin })
+        });
+        let held = Holdings { is_share: false, positions: held.into_iter().collect() };
+        let (source, safe, uncommitted) = (at(source), safe.map(at), BTreeSet::new());
+        let view = View {
+            source: &source,
+            uncommitted: &uncommitted,
+            safe: safe.as_ref(),
+            held: &held,
+            activity,
+            changed_ms: 0,
+            deletes: true,
+        };
+        let plan = view.plan(|_| Some(5..100));
+        let offset = |(_, write): &(Place, Write)| {
+            if let Write::Copy(offset, _) = write { *offset } else { -1 }
+        };
+        (plan.writes.first().map(offset), plan.is_frozen)
+    }
+
+    #[test]
+    fn a_position_moves_forward_only_to_a_safe_one() {
+        let copy = Some((20, Origin::Link));
+        assert_eq!(planned(50, None, None, None).0, Some(5), "never none");
+        assert_eq!(planned(50, None, copy, None).0, None);
+        assert_eq!(planned(50, Some(40), copy, None).0, Some(40));
+        assert_eq!(planned(10, None, copy, None).0, Some(10), "a reset on the source");
+        assert_eq!(
+            planned(30, Some(40), copy, None).0,
+            None,
+            "a reset after the safe position was read"
+        );
+        assert_eq!(
+            planned(500, Some(400), copy, None).0,
+            Some(100),
+            "a mirror that holds nothing back"
+        );
+    }
+
+    #[test]
+    fn an_own_position_is_replaced_only_once_the_source_has_committed_anew() {
+        let own = |committed_ms| Some((60, Origin::Own { committed_ms }));
+        let activity = Some(Activity { after_ms: 1000, by_ms: 4000 });
+        assert_eq!(planned(50, Some(50), own(500), None), (None, true));
+        assert_eq!(planned(50, Some(50), own(500), activity), (Some(50), false), "after a drill");
+        assert_eq!(planned(50, None, own(500), activity), (Some(5), false), "while a mirror lags");
+        assert_eq!(
+            planned(50, Some(50), own(2000), activity),
+            (None, true),
+            "it has just moved here"
+        );
+        assert_eq!(
+            planned(70, Some(70), own(2000), activity),
+            (Some(70), false),
+            "it has just moved away"
+        );
+        assert_eq!(planned(70, Some(70), own(5000), activity), (None, true));
+    }
+
+    #[test]
+    fn a_failover_leaves_no_position_that_makes_a_consumer_start_at_the_end() {
+        let settlement = Settlement {
+            range: Some(5..9),
+            clamps: true,
+            distrusts_earlier: true,
+            hands_over: true,
+        };
+        let settled =
+            |offset, origin| settlement.of(&Held { offset, metadata: String::new(), origin });
+        assert_eq!(settled(2, Origin::Link), Some(Write::HandOver(5, String::new())));
+        assert_eq!(settled(8, Origin::Earlier), Some(Write::Copy(5, String::new())));
+        assert_eq!(settled(2, Origin::Own { committed_ms: 1 }), None);
+    }
+}

@@ -1,0 +1,126 @@
+//! What a link was meant to select but does not see: filters that match nothing, and names that rights hide.
+//!
+//! A listing omits what the link's user may not describe, but a request by name is denied even if nothing has that name.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jangbu_base::config::links::{matches, selects_topic};
+use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::proto::links::Finding;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::security::acl::{Acl, PatternType, ResourceType};
+use kafka_protocol::ResponseError;
+use tokio::time::Instant;
+
+use super::Part;
+use crate::layout::Layout;
+use crate::runner::Runner;
+use crate::source::Result;
+
+/// The source logs each denial, so probes are rare.
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+const PROBES_MAX: usize = 200;
+/// What stands for `*` in a probe.
+const ANY: &str = "jangbu-link-probe";
+
+/// A finding for each of `patterns` that selects none of `names`. `noun` is what they name.
+pub(crate) fn unmatched(noun: &str, patterns: &[String], names: &BTreeSet<&str>) -> Vec<Finding> {
+    let is_unused = |pattern: &&String| match pattern.contains('*') {
+        true => !names.iter().any(|name| matches(pattern, name)),
+        false => !names.contains(pattern.as_str()),
+    };
+    let describe = |pattern: &String| {
+        let is_regex = pattern.contains(".*") || pattern.contains(['^', '$', '|', '[', '\\', '+']);
+        let hint = if is_regex {
+            "; a filter is not a regular expression, and * stands for any text"
+        } else {
+            ""
+        };
+        let detail = format!("no {noun} that the link's user may describe matches {pattern}{hint}");
+        finding(Kind::Filter, Severity::Warning, pattern, &detail)
+    };
+    patterns.iter().filter(is_unused).map(describe).collect()
+}
+
+fn hidden(noun: &str, pattern: &str) -> Finding {
+    let which = if pattern == "*" { format!("some {noun}s") } else { format!("{noun} {pattern}") };
+    let detail = format!(
+        "ACLs of the source may hide {which} from the link; grant its user Describe, or narrow the link with --{noun} or --exclude-{noun}"
+    );
+    finding(Kind::Rights, Severity::Warning, pattern, &detail)
+}
+
+fn or_all(patterns: &[String]) -> BTreeSet<String> {
+    patterns.iter().cloned().chain(patterns.is_empty().then(|| "*".to_owned())).collect()
+}
+
+impl Runner {
+    /// The next rounds probe again.
+    pub(crate) fn forget_probes(&self) {
+        self.following.hidden.lock().clear();
+    }
+
+    async fn probed(
+        &self,
+        part: Part,
+        probe: impl Future<Output = Result<Vec<Finding>>>,
+    ) -> Result<Vec<Finding>> {
+        let known = self.following.hidden.lock().get(&part).cloned();
+        if let Some((_, findings)) = known.filter(|(at, _)| at.elapsed() < PROBE_INTERVAL) {
+            return Ok(findings);
+        }
+        let findings = probe.await?;
+        self.following.hidden.lock().insert(part, (Instant::now(), findings.clone()));
+        Ok(findings)
+    }
+
+    /// Probes the filter's patterns, and those of the copied ACLs that cover no visible topic.
+    pub(super) async fn hidden_topics(&self, layout: &Layout) -> Result<Vec<Finding>> {
+        let probe = async {
+            let acls = self.copied_acls().into_iter();
+            let pattern = |acl: Acl| {
+                acl.name + if acl.pattern_type == PatternType::Prefixed { "*" } else { "" }
+            };
+            let named: BTreeSet<_> =
+                acls.filter(|acl| acl.resource_type == ResourceType::Topic).map(pattern).collect();
+            let selected = or_all(&self.link.spec.topics);
+            let probes = selected.iter().chain(named.difference(&selected));
+            let probes = probes.map(|pattern| (pattern, pattern.replace('*', ANY)));
+            let is_unseen = |name: &String| {
+                let is_promoted =
+                    self.broker().topic(name).is_some_and(|it| self.owns(&it) && !it.is_mirror());
+                !is_promoted
+                    && !layout.topics.contains_key(name)
+                    && selects_topic(&self.link.spec, name)
+            };
+            let probes: Vec<_> =
+                probes.filter(|(_, name)| is_unseen(name)).take(PROBES_MAX).collect();
+            let mut findings = Vec::new();
+            for (pattern, name) in probes {
+                let code = self.metadata(Some(&name)).await?.topics.first().map(|it| it.error_code);
+                if code == Some(ResponseError::TopicAuthorizationFailed.code()) {
+                    findings.push(hidden("topic", pattern));
+                }
+            }
+            Ok(findings)
+        };
+        self.probed(Part::Topics, probe).await
+    }
+
+    /// Describe on the cluster lists every group, and a link that copies ACLs has it or reports that.
+    pub(super) async fn hidden_groups(&self) -> Result<Vec<Finding>> {
+        let probe = async {
+            let (source, mut findings) = (self.source().await?, Vec::new());
+            if self.link.spec.skips_acls && source.acls().await.is_err() {
+                for pattern in or_all(&self.link.spec.groups).into_iter().take(PROBES_MAX) {
+                    if source.hides_group(&pattern.replace('*', ANY)).await? {
+                        findings.push(hidden("group", &pattern));
+                    }
+                }
+            }
+            Ok(findings)
+        };
+        self.probed(Part::Groups, probe).await
+    }
+}

@@ -1,0 +1,115 @@
+//! `jangbu link reverse`: promotes a link, and creates its reverse on the former source.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use jangbu_base::config::links::check;
+use jangbu_cli::link::ReverseArgs;
+use jangbu_client::{Client, Config, Error, Position, TopicPartition, links};
+use jangbu_connection::{clusters, connect};
+use jangbu_terminal::explain::BadInput;
+use jangbu_terminal::output::{self, counted, say};
+use jangbu_wire::protobuf::links::request::Action;
+use jangbu_wire::protobuf::links::{Request, Spec, State, Status};
+
+use super::{only, request, send, send_to, show};
+
+const FORMER: &str = "the former source reports: ";
+
+pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
+    let (name, patience) = (&args.link.name, Duration::from_millis(args.timeout));
+    let own = connect(&args.link.brokers).await?;
+    let link = only(send(&own, &request(Action::Describe, name), patience, json).await?)?;
+    let old = link.spec.clone().unwrap_or_default();
+    let former = former_source(args, &old.source, &link.source_cluster_id)
+        .await
+        .context("on the former source")?;
+    let advertised = own.describe_cluster().await?.brokers.into_iter().map(|broker| broker.address);
+    let spec = Spec {
+        source: args.address.clone().unwrap_or_else(|| Vec::from_iter(advertised).join(",")),
+        credentials: args.credentials.clone().unwrap_or_default(),
+        registry: String::new(),
+        replication_factor: 0,
+        ..old.clone()
+    };
+    check(name, &spec).map_err(BadInput)?;
+    let mut asked = Request {
+        spec: Some(spec),
+        validates_only: true,
+        sets_aside: args.set_aside,
+        ..request(Action::Replace, name)
+    };
+    // Nothing changes here unless the former source can follow.
+    send_to(&former, FORMER, &asked, patience, json).await.context("on the former source")?;
+    check_no_transaction(&former, &link).await.context("on the former source")?;
+    let mut promoted = send(&own, &request(Action::Promote, name), patience, json).await?;
+    asked.handover = promoted.handover.take();
+    asked.adoptions = only(promoted)?.topics;
+    (asked.validates_only, asked.discards_diverged) = (false, args.discard_diverged);
+    let reversed = send_to(&former, FORMER, &asked, patience, json).await;
+    let reversed = only(reversed.context("this cluster is writable, but the former source does not mirror it until the command is repeated")?)?;
+    send(&own, &request(Action::Delete, name), patience, json).await?;
+    let (source, topics) = (output::visible(&old.source), counted(reversed.topics.len(), "topic"));
+    say(
+        json,
+        &format!("{source} now mirrors {topics} of this cluster, through its link {name}"),
+        show::json(&reversed),
+    )
+}
+
+async fn former_source(
+    args: &ReverseArgs,
+    source: &str,
+    cluster_id: &str,
+) -> anyhow::Result<Client> {
+    let named = args.source_cluster.as_deref().unwrap_or(source);
+    let (brokers, security) = clusters::compared(named, args.source_config.as_deref())?;
+    let client =
+        Client::connect_with(Config::for_brokers(&brokers).with_client_id("jangbu"), security)
+            .await?;
+    if client.describe_cluster().await?.cluster_id != cluster_id {
+        bail!(
+            "it is another cluster than the link's source; delete this link, and create one there"
+        );
+    }
+    match links::manage(&client, &request(Action::Describe, "")).await {
+        Err(Error::Unsupported { .. }) => {
+            bail!("it has no links: only a link between jangbu clusters can be reversed")
+        }
+        described => Ok(described.map(|_| client)?),
+    }
+}
+
+/// The reversal would abort such a transaction, whose producer may still commit it.
+async fn check_no_transaction(former: &Client, link: &Status) -> anyhow::Result<()> {
+    let mut names: BTreeSet<_> = link.topics.iter().map(|topic| topic.name.clone()).collect();
+    // An interrupted reversal has made mirrors of some.
+    for other in links::manage(former, &request(Action::Describe, "")).await?.links {
+        other
+            .topics
+            .iter()
+            .filter(|it| it.state() != State::Promoted)
+            .for_each(|it| _ = names.remove(&it.name));
+    }
+    let topics = former.list_topics().await?;
+    let places = topics.iter().filter(|topic| names.contains(&topic.name)).flat_map(|topic| {
+        (0..)
+            .zip(&topic.partitions)
+            .map(|(index, _)| TopicPartition::new(topic.name.clone(), index))
+    });
+    let places: Vec<_> = places.collect();
+    if places.is_empty() {
+        return Ok(());
+    }
+    // In this order, records that arrive in between do not look like a transaction.
+    let ends = former.offsets(&places, Position::Latest).await?;
+    for (place, first) in former.stable_offsets(&places).await? {
+        if ends.get(&place) > Some(&first) {
+            bail!(
+                "{place} has an open transaction, from offset {first}; stop its producer, and wait until it ends or use `jangbu txn abort`"
+            );
+        }
+    }
+    Ok(())
+}

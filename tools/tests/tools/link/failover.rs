@@ -1,0 +1,209 @@
+//! What applications find after a failover, a promotion and a reversal: their positions, records and schemas.
+
+use std::collections::BTreeMap;
+
+use jangbu_client::{GroupMetadata, Record, TopicPartition};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tempfile::{NamedTempFile, TempDir};
+
+use super::{Side, lasting};
+use crate::harness::{Cli, Signal, until};
+
+/// Lines of 1,000 bytes that hardly compress.
+fn noise(lines: usize) -> String {
+    let mut random = StdRng::seed_from_u64(1);
+    let mut line = || String::from_iter((0..999).map(|_| random.random_range('a'..='z'))) + "\n";
+    (0..lines).map(|_| line()).collect()
+}
+
+#[test]
+fn a_position_waits_for_the_slowest_mirror_and_is_never_missing() {
+    let (mut old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\nb\nc\n");
+    old.ok("topic trim orders --before-offset 1");
+    old.ok("topic create idle");
+    old.ok("topic create invoices");
+    new.ok(&format!("link create old --rate 10KiB --source {}", old.0.brokers()));
+    new.shows("orders", "b\nc\n");
+    for _ in 0..3 {
+        old.put("produce invoices", &noise(900));
+    }
+    old.commit("billing", "orders", 3);
+    new.reaches("billing", "orders", 1);
+    assert!(new.put("link promote old --topic idle", "").contains("the mirror invoices lags"));
+    new.lists("group", "invoices-0 lacks records");
+    old.0.kill(0);
+    assert!(new.put("link failover old", "").contains("positions are held back"));
+    assert_eq!(new.position("billing", "orders"), Some(1));
+}
+
+#[test]
+fn a_mirror_that_is_failed_over_does_not_release_the_positions_that_it_held_back() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\nb\n");
+    old.ok("topic create invoices");
+    new.ok(&format!("link create old --rate 10KiB --source {}", old.0.brokers()));
+    new.shows("orders", "a\nb\n");
+    for _ in 0..3 {
+        old.put("produce invoices", &noise(900));
+    }
+    old.commit("billing", "orders", 2);
+    new.reaches("billing", "orders", 0);
+    old.0.node(0).signal(Signal::STOP);
+    new.ok("link failover old --topic invoices");
+    new.lists("source", "");
+    new.ok("link failover old");
+    assert_eq!(new.position("billing", "orders"), Some(0));
+}
+
+#[test]
+fn a_group_follows_again_after_a_drill_but_not_after_a_move() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\nb\nc\nd\n");
+    new.link_to(&old);
+    for group in ["drilled", "moved"] {
+        old.commit(group, "orders", 1);
+        new.reaches(group, "orders", 1);
+        new.commit(group, "orders", 4);
+        new.lists("group", group);
+    }
+    // A commit that follows the drill's within one round may be the last one before a move.
+    let mut offsets = [2, 3].into_iter().cycle();
+    until("the group follows", || {
+        old.commit("drilled", "orders", offsets.next()?);
+        (new.position("drilled", "orders") < Some(4)).then_some(())
+    });
+    assert_eq!(new.position("moved", "orders"), Some(4));
+}
+
+#[test]
+fn a_record_is_never_copied_before_its_schema() {
+    let (mut old, new) = (Side::start(&[]), Side::start(&[]));
+    old.ok("topic create orders");
+    new.link_to(&old);
+    old.put("schema register orders-value - --type avro", r#""long""#);
+    old.put("produce orders --schema orders-value", "7\n");
+    until("the record arrives", || {
+        (new.mirror("orders")["partitions"][0]["end_offset"] == 1).then_some(())
+    });
+    old.0.kill(0);
+    new.ok("link failover old");
+    assert_eq!(new.ok("consume orders --from-beginning --decode"), "7\n");
+}
+
+#[test]
+fn an_unrelated_job_holds_up_neither_positions_nor_a_promotion() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    for topic in ["orders", "clicks"] {
+        old.put(&format!("produce {topic}"), "a\nb\n");
+    }
+    new.link_to(&old);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _open = runtime.block_on(async {
+        let mut job = old.client().await.transactional_producer(lasting("job")).await.unwrap();
+        job.begin().await.unwrap();
+        job.send_batch("clicks", Some(0), &[Record::new(None::<&str>, "c")]).await.unwrap();
+        let offsets = BTreeMap::from([(TopicPartition::new("clicks", 0), 2)]);
+        job.send_offsets(&offsets, &GroupMetadata::new("sessions")).await.unwrap();
+        job.flush().await.unwrap();
+        job
+    });
+    old.commit("sessions", "clicks", 1);
+    old.commit("billing", "orders", 2);
+    new.reaches("billing", "orders", 2);
+    new.ok("link promote old --topic orders --timeout 30s");
+    new.refuses("link promote old", 1, "open transaction");
+}
+
+#[test]
+fn a_reversal_sets_the_tail_aside_and_fetches_only_the_difference() {
+    let store = TempDir::new().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let (old, new) = (Side::start(&["--object-store", &url]), Side::start(&[]));
+    let shared = noise(2000);
+    old.put("produce orders", &shared);
+    old.put("produce input", "a\nb\n");
+    new.link_to(&old);
+    new.shows("orders", &shared);
+    new.shows("input", "a\nb\n");
+    new.ok("link failover old");
+    old.put("produce orders", "stranded\n");
+    old.ok("topic grow orders --partitions 2");
+    old.put("produce orders --partition 1", "added\n");
+    old.ok("backup now");
+    old.commit("job", "input", 2);
+    new.put("produce orders", "later\n");
+    new.lists("writes", "orders");
+    new.refuses("link reverse old", 1, "--set-aside");
+
+    assert!(new.put("link reverse old --set-aside", "").contains("orders.diverged-1"));
+    old.shows("orders", &format!("{shared}later\n"));
+    let has_tail = |side: &Side| {
+        let is_tail = || {
+            matches!(&*side.read("orders.diverged-1"), "stranded\nadded\n" | "added\nstranded\n")
+        };
+        until("only the tail is set aside", || is_tail().then_some(()));
+    };
+    has_tail(&old);
+    old.ok("backup now");
+    old.ok("backup verify");
+    let fetched = old.0.node(0).metric(r#"jangbu_link_fetched_bytes_total{link="old"}"#);
+    assert!(fetched < shared.len() as u64 / 2, "{fetched} bytes were fetched");
+    assert!(old.position("job", "input") <= Some(0), "its output was set aside");
+
+    let mut old = old;
+    old.0.kill(0);
+    old.0.restart(0);
+    has_tail(&old);
+    old.lists("topic", "orders.diverged-1");
+    old.ok("topic delete orders.diverged-1");
+    old.protects_everything();
+    old.ok("link reverse old");
+    old.put("produce orders", "back\n");
+    new.shows("orders", &format!("{shared}later\nback\n"));
+}
+
+#[test]
+fn the_minimum_retention_outlasts_a_mistake_on_the_source_and_the_failover() {
+    let config = NamedTempFile::new().unwrap();
+    std::fs::write(&config, "retention_check_ms = 100").unwrap();
+    let flags = ["--config", config.path().to_str().unwrap()];
+    let (old, new) = (Side::start(&flags), Side::start(&flags));
+    old.put("produce orders", "a\nb\n");
+    new.ok(&format!("link create old --min-retention 1h --source {}", old.0.brokers()));
+    new.shows("orders", "a\nb\n");
+    old.ok("config set topic orders retention.ms=1 retention.bytes=1");
+    old.shows("orders", "");
+    until("the configs are copied", || {
+        new.ok("config describe topic orders").contains("retention.bytes").then_some(())
+    });
+    assert!(new.put("link failover old", "").contains("retention.ms=1 of topic orders"));
+    // Retention has passed over every topic once this one is empty.
+    new.ok("topic create witness --config retention.ms=1");
+    new.put("produce witness", "x\n");
+    new.shows("witness", "");
+    assert_eq!(new.read("orders"), "a\nb\n");
+    new.ok("link reverse old");
+    old.lists("records", "orders-0 lacks the source's offsets 0 to 1");
+    new.ok("config set topic orders retention.ms=2");
+    new.shows("orders", "");
+}
+
+#[test]
+fn a_promoted_topic_keeps_the_records_that_a_group_has_not_read() {
+    let config = NamedTempFile::new().unwrap();
+    std::fs::write(&config, "retention_check_ms = 100").unwrap();
+    let lazy = NamedTempFile::new().unwrap();
+    std::fs::write(&lazy, "retention_check_ms = 3600000").unwrap();
+    let [old, new] =
+        [&lazy, &config].map(|file| Side::start(&["--config", file.path().to_str().unwrap()]));
+    old.put("produce orders", "a\n");
+    old.put("produce orders", "b\nc\n");
+    old.commit("billing", "orders", 1);
+    new.link_to(&old);
+    new.shows("orders", "a\nb\nc\n");
+    old.ok("config set topic orders retention.ms=1");
+    new.ok("link promote old");
+    new.shows("orders", "b\nc\n");
+}

@@ -1,0 +1,93 @@
+//! What a link copies has one owner, which a promotion, a failover and a reversal hand over.
+
+use super::Side;
+use crate::harness::{Cli, until};
+
+const AUTHORIZE: [&str; 3] = ["--authorize", "--super-users", "User:ANONYMOUS"];
+
+fn grant(side: &Side, verb: &str, user: &str) {
+    side.ok(&format!("acl {verb} --operation read --topic salaries --allow-principal {user}"));
+}
+
+#[track_caller]
+fn allows(side: &Side, users: &[&str]) {
+    let found = || {
+        let listed = side.ok("acl list");
+        Vec::from_iter(
+            ["contractor", "intern", "payroll"].into_iter().filter(|it| listed.contains(it)),
+        )
+    };
+    until(&format!("{users:?} are allowed"), || (found() == users).then_some(()));
+}
+
+#[test]
+fn a_revoked_grant_does_not_return_with_a_reversal() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    old.ok("topic create salaries");
+    ["contractor", "intern", "payroll"].into_iter().for_each(|user| grant(&old, "add", user));
+    new.link_to(&old);
+    allows(&new, &["contractor", "intern", "payroll"]);
+    new.ok("link failover old");
+    grant(&old, "remove", "intern");
+    grant(&new, "remove", "contractor");
+    assert!(new.put("link reverse old", "").contains("was revoked here"));
+    allows(&old, &["payroll"]);
+    old.ok("link reverse old");
+    allows(&new, &["payroll"]);
+    grant(&old, "remove", "payroll");
+    allows(&new, &[]);
+}
+
+#[test]
+fn a_promoted_topic_owns_its_acls() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    old.ok("topic create salaries");
+    old.ok("topic create later");
+    ["intern", "payroll"].into_iter().for_each(|user| grant(&old, "add", user));
+    new.link_to(&old);
+    new.ok("link promote old --topic salaries");
+    grant(&old, "remove", "payroll");
+    grant(&new, "remove", "intern");
+    new.ok("link promote old");
+    allows(&new, &["payroll"]);
+}
+
+#[test]
+fn a_topic_that_was_deleted_after_its_failover_does_not_return_unannounced() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    for topic in ["early", "late", "kept"] {
+        old.put(&format!("produce {topic}"), "a\n");
+    }
+    new.link_to(&old);
+    new.ok("link failover old --topic early");
+    new.ok("topic delete early");
+    new.lists("topic", "early was deleted here");
+    assert!(!new.ok("topic list").contains("early"));
+    new.ok("link resume old --topic early");
+    new.shows("early", "a\n");
+
+    new.ok("link failover old");
+    new.ok("topic delete late");
+    assert!(new.put("link reverse old --discard-diverged", "").contains("late exists only here"));
+    assert_eq!(old.read("late"), "a\n");
+    assert!(
+        old.put("link reverse old", "")
+            .contains("copies them; delete any that was deleted there on purpose: late")
+    );
+}
+
+#[test]
+fn an_excluded_mirror_does_not_block_a_promotion() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    old.put("produce canary", "a\n");
+    new.link_to(&old);
+    old.ok("topic delete canary");
+    new.lists("topic", "the mirror canary has failed");
+    new.refuses("link promote old --dry-run", 1, "would be refused");
+    new.ok(&format!(
+        "link create old --replace --exclude-topic canary --source {}",
+        old.0.brokers()
+    ));
+    assert!(new.put("link promote old", "").contains("canary is excluded"));
+}

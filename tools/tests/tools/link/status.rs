@@ -1,0 +1,80 @@
+//! Every view of a link shows what it does not protect, and a lag that a restart does not reset.
+
+use super::{Side, all_text};
+use crate::harness::{Cli, until};
+
+#[test]
+fn status_health_metrics_and_dry_runs_share_one_list() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    old.commit("billing", "orders", 1);
+    new.link_to(&old);
+    new.protects_everything();
+    assert!(new.ok("link promote old --dry-run").contains("everything is protected"));
+
+    let entry = "no group that the link's user may describe matches .*";
+    let create = format!("link create old --replace --group .* --source {}", old.0.brokers());
+    assert!(new.put(&create, "").contains(entry));
+    new.lists("filter", entry);
+    for command in ["link status", "link promote old --dry-run", "link failover old --dry-run"] {
+        assert!(new.ok(command).contains(entry), "{command}");
+    }
+    assert!(all_text(&new.0.run(&["cluster", "health"])).contains(entry));
+    assert!(new.0.node(0).get("/api/v1/cluster/links").contains(entry));
+    assert_eq!(new.0.node(0).metric(r#"jangbu_link_unprotected{link="old",kind="filter"}"#), 1);
+    assert_eq!(new.mirror("orders")["state"], "mirroring", "a dry run changes nothing");
+}
+
+#[test]
+fn the_lag_and_the_list_survive_a_restart_without_the_source() {
+    let (mut old, mut new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    old.put("produce taken", "a\n");
+    new.ok("topic create taken");
+    new.link_to(&old);
+    new.shows("orders", "a\n");
+    old.0.kill(0);
+    let lag = |side: &Side| side.status()["lag_seconds"].as_f64().unwrap();
+    until("the lag grows", || (lag(&new) >= 12.0).then_some(()));
+    new.0.kill(0);
+    new.0.restart(0);
+    assert!(lag(&new) >= 11.0 && new.status()["lag_records"].is_null(), "{}", new.status());
+    new.lists("topic", "taken is not mirrored");
+    assert!(new.ok("link failover old").contains("unknown"));
+}
+
+#[test]
+fn records_that_an_empty_mirror_never_got_and_a_recreated_topic_are_listed() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce quiet", "a\n");
+    old.put("produce again", "a\n");
+    new.link_to(&old);
+    new.shows("quiet", "a\n");
+    old.ok("topic trim quiet --all");
+    new.shows("quiet", "");
+    new.ok("link pause old");
+    old.put("produce quiet", "b\nc\n");
+    old.ok("topic trim quiet --before-offset 2");
+    new.ok("link resume old");
+    new.lists("records", "offsets 1 to 1 of quiet-0");
+
+    new.ok("link failover old --topic again");
+    old.ok("topic delete again");
+    old.put("produce again", "b\n");
+    new.lists("topic", "the source has a new topic of that name");
+    new.refuses("link promote old", 1, "again is not mirrored");
+}
+
+#[test]
+fn rights_that_hide_topics_are_listed() {
+    let old =
+        Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);
+    let new = Side::start(&[]);
+    for topic in ["orders", "payments"] {
+        old.put(&format!("produce {topic}"), "a\n");
+    }
+    new.link_to(&old);
+    new.protects_everything();
+    old.ok("acl add --allow-principal bank --producer --topic secrets");
+    assert!(new.put("link promote old --dry-run", "").contains("may hide topic secrets"));
+}
