@@ -134,6 +134,7 @@ def system() -> list[Step]:
         script("bank transfers under faults", "cluster.sh", "bank"),
         script("cluster faults", "cluster.sh", "--faults", "hang,isolate,full,wiped"),
         script("damage to one node", "cluster.sh", "damage"),
+        script("an application fails over to a standby", "standby.sh", "--seed", "177", "--steps", "4"),
         script("power cuts", "powercut.sh", "--cuts", "8", "--memory", "32MiB"),
         script("power cuts under an embedded store", "powercut.sh", "--embedded", "--cuts", "14"),
         script("backup and tiered storage on S3", "s3.sh"),

@@ -19,6 +19,7 @@ BUILD_RELEASE = plan.cargo("build the release binary", "scripts/build", "release
 BUILD_OPTIMISED_TESTS = plan.cargo("build the optimised tests", *rust.build(["--workspace", *OPTIMISED]))
 CLUSTER = f'{CLIENTS}/cluster.sh "$JANGBU"'
 POWER_CUTS = f'{CLIENTS}/powercut.sh "$JANGBU"'
+STANDBY = f'{CLIENTS}/standby.sh "$JANGBU"'
 BENCH = 'benches/side-by-side/bench {} --jangbu "$JANGBU"'
 RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 DEPLOYMENTS = ("systemd", "compose", "kubernetes")
@@ -71,6 +72,8 @@ def faults() -> list[Step]:
         part("lost records and readiness", f"{CLUSTER} lost_records"),
         part("bank transfers", again(f"{CLUSTER} bank --minutes 5"), 8),
         part("bank transfers with injected bugs", mutations, build=BUILD),
+        part("an application and its standby", again(f"{STANDBY} --steps 20"), 5),
+        part("an application and its standby, three nodes each", again(f"{STANDBY} --steps 20 --nodes 3"), 3),
         part("disk space properties", f'{CLUSTER} space && {CLUSTER} space --minutes "$MINUTES"', 8),
         part("coordinator failover, classic protocol", f'{CLIENTS}/coordinator.sh "$JANGBU"'),
         part("coordinator failover, consumer protocol", f'{CLIENTS}/coordinator.sh "$JANGBU" 3 consumer'),
@@ -95,6 +98,7 @@ def upgrades() -> list[Step]:
         *(part(f"rolling upgrade from {each}", released(each, upgrade), 1) for each in RELEASES),
         *(part(f"rollback of one node to {each}", released(each, rollback), 1) for each in RELEASES[1:]),
         *(part(f"a store of {each} shrinks", released(each, shrink), 1) for each in RELEASES[:2]),
+        part("links that 0.4.0 stored keep running", released("0.4.0", f'{STANDBY} --released "$RELEASED"')),
     ]
 
 

@@ -54,6 +54,8 @@ def committed(side, topic, index=0):
     """What a `read_committed` consumer receives."""
     settings = {"group.id": "oracle", "enable.auto.commit": False, "enable.partition.eof": True}
     with Consumer(side.config | settings) as consumer:
+        # Without the leader, the lookup of the log start is put off for half a second.
+        consumer.list_topics(topic, SECONDS)
         consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING)])
         records = []
         while not (message := consumer.poll(SECONDS)).error():

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -33,11 +34,15 @@ class Side:
         self.program, self.address = program, address
         self.config = {"bootstrap.servers": address, "log_level": 2}
 
-    def run(self, line, code=0, text=""):
-        """Runs a `jangbu` command, and returns its output, or its error."""
+    def attempt(self, line, text=""):
+        """Runs a `jangbu` command that may fail."""
         command = [self.program, *line.split(), "--brokers", self.address]
         env = {name: value for name, value in os.environ.items() if not name.startswith("JANGBU_")}
-        done = subprocess.run(command, input=text, env=env, capture_output=True, text=True, timeout=3 * SECONDS)
+        return subprocess.run(command, input=text, env=env, capture_output=True, text=True, timeout=3 * SECONDS)
+
+    def run(self, line, code=0, text=""):
+        """Runs a `jangbu` command, and returns its output, or its error."""
+        done = self.attempt(line, text)
         assert done.returncode == code, done
         return done.stderr if code else done.stdout
 
@@ -63,10 +68,13 @@ class Jangbu(Side):
         self.cluster = Cluster(loopback_nodes(program, self.home, count, ["--json", "--memory", "256MiB", *flags]))
         stack.callback(self.cluster.kill)
         super().__init__(program, self.cluster.bootstrap)
+        plan = []
         for node in self.cluster.nodes if restore_from else []:
             command = f"restore --from {restore_from} --node {node.number} --cluster {node.members} --data".split()
-            done = subprocess.run([program, *command, node.data], capture_output=True, text=True)
+            done = subprocess.run([program, *command, node.data, *plan], capture_output=True, text=True)
             assert done.returncode == 0, done
+            if printed := re.search(r"--plan (\S+)", done.stdout + done.stderr):
+                plan = ["--plan", printed[1]]
         self.cluster.start()
         for node in self.cluster.nodes:
             node.wait_started(3 * SECONDS)

@@ -1,0 +1,1 @@
+"""An application on two linked clusters, through outages, drills, restores, failovers and reversals."""
