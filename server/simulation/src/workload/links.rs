@@ -18,8 +18,8 @@ use jangbu_base::protocol::proto::links::request::Action;
 use jangbu_base::protocol::proto::links::{Request, Spec, State, Status, TopicStatus};
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
-use rand::SeedableRng;
 use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use self::model::{Log, Model};
@@ -61,8 +61,9 @@ pub(super) async fn start(run: &Rc<Run>) {
     let partitions =
         [Partition::new(TOPIC, 0), Partition::new(TOPIC, 1), Partition::new(TRUNCATED, 0)];
     let logs = partitions.iter().map(|it| (it.clone(), Log::new(&mut random))).collect();
-    let model =
-        Arc::new(Mutex::new(Model { random, logs, is_down: false, failures: 0, written: 0 }));
+    let slow = random.random_bool(0.5).then(|| Partition::new(TOPIC, 2));
+    let model = Model { random, logs, is_down: false, failures: 0, slow, written: 0 };
+    let model = Arc::new(Mutex::new(model));
     jangbu_server::link_source::install(Box::new(Fake(Arc::clone(&model))));
     let link = Rc::new(Link {
         run: Rc::clone(run),

@@ -44,6 +44,8 @@ pub(super) struct Model {
     pub is_down: bool,
     /// The percentage of requests that fail.
     pub failures: u32,
+    /// Its fetches get nothing while requests fail, so that the other mirrors get ahead of it.
+    pub slow: Option<Partition>,
     /// Numbers the records.
     pub written: u32,
 }

@@ -290,42 +290,46 @@ impl Fetching {
     fn read(&self, is_due: bool) -> Option<FetchResponse> {
         let (mut model, mut members) = (self.source.0.lock(), self.members.lock());
         let (count, cut) = (model.random.random_range(1..12), model.random.random_range(0..61));
+        let is_slow = |at: &Partition| model.failures > 0 && model.slow.as_ref() == Some(at);
         let is_idle = |(at, it): (&Partition, &Member)| {
-            led(&model, at, self.broker, it.epoch).is_ok_and(|log| log.end == it.offset)
+            is_slow(at)
+                || led(&model, at, self.broker, it.epoch).is_ok_and(|log| log.end == it.offset)
         };
         if !is_due && members.iter().all(is_idle) {
             return None;
         }
-        let topics = members.iter_mut().filter_map(|(at, member)| {
-            let data = match led(&model, at, self.broker, member.epoch) {
-                Ok(log) if (log.start..=log.end).contains(&member.offset) => {
-                    let mut batches = log
-                        .batches
-                        .iter()
-                        .filter(|it| it.offsets.end > member.offset)
-                        .map(|it| &it.bytes[..]);
-                    let mut records = Vec::from_iter(batches.by_ref().take(count)).concat();
-                    records.extend(batches.next().map_or(&[][..], |next| &next[..cut]));
-                    if member.told.replace((log.start, log.end)) == Some((log.start, log.end))
-                        && records.is_empty()
-                        && self.has_session
-                    {
-                        return None;
+        let topics =
+            members.iter_mut().filter(|(at, _)| !is_slow(at)).filter_map(|(at, member)| {
+                let data = match led(&model, at, self.broker, member.epoch) {
+                    Ok(log) if (log.start..=log.end).contains(&member.offset) => {
+                        let mut batches = log
+                            .batches
+                            .iter()
+                            .filter(|it| it.offsets.end > member.offset)
+                            .map(|it| &it.bytes[..]);
+                        let mut records = Vec::from_iter(batches.by_ref().take(count)).concat();
+                        records.extend(batches.next().map_or(&[][..], |next| &next[..cut]));
+                        if member.told.replace((log.start, log.end)) == Some((log.start, log.end))
+                            && records.is_empty()
+                            && self.has_session
+                        {
+                            return None;
+                        }
+                        PartitionData::default()
+                            .with_high_watermark(log.end)
+                            .with_log_start_offset(log.start)
+                            .with_records(Some(records.into()))
                     }
-                    PartitionData::default()
-                        .with_high_watermark(log.end)
-                        .with_log_start_offset(log.start)
-                        .with_records(Some(records.into()))
-                }
-                led => PartitionData::default()
-                    .with_error_code(led.err().unwrap_or(ResponseError::OffsetOutOfRange.code())),
-            };
-            Some(
-                FetchableTopicResponse::default()
-                    .with_topic(text(&at.topic))
-                    .with_partitions(vec![data.with_partition_index(at.index)]),
-            )
-        });
+                    led => PartitionData::default().with_error_code(
+                        led.err().unwrap_or(ResponseError::OffsetOutOfRange.code()),
+                    ),
+                };
+                Some(
+                    FetchableTopicResponse::default()
+                        .with_topic(text(&at.topic))
+                        .with_partitions(vec![data.with_partition_index(at.index)]),
+                )
+            });
         Some(
             FetchResponse::default()
                 .with_session_id(self.has_session.into())
