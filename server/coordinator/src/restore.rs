@@ -36,12 +36,14 @@ pub fn epilogue(
 ) -> io::Result<Vec<Bytes>> {
     if topic == groups::Machine::TOPIC.name {
         let image = Data::decode(&point.metadata).map_err(io::Error::other)?;
-        let exists = |topic: &str, offset: &groups::Committed| {
-            image.topic(topic).is_some_and(|topic| offset.is_of(topic.id))
+        let committed_ms = |topic: &str, offset: &groups::Committed| {
+            let topic = image.topic(topic).filter(|topic| offset.is_of(topic.id))?;
+            // In a mirror, the time tells a link whether the group has committed since the mirror began.
+            Some(if topic.is_mirror() { offset.committed_ms } else { now_ms })
         };
         let has_topic = |id| image.topic_by_id(id).is_some();
         derive::<groups::Machine>(log, now_ms, |table| {
-            let mut records = table.after_restore(now_ms, exists, has_topic);
+            let mut records = table.after_restore(now_ms, committed_ms, has_topic);
             for (key, end) in
                 point.lacking.iter().filter_map(|one| Some((one.partition.as_ref()?, one.end)))
             {

@@ -191,11 +191,12 @@ impl Table {
     }
 
     /// Empties every group, so that none waits for the members of a restore point, and restarts the retention of its offsets.
-    /// Deletes the offsets and delivery states whose topic is not in the point.
+    /// Deletes the offsets and delivery states whose topic is not in the point. `committed_ms` gives the new time of each
+    /// offset that stays.
     pub(crate) fn after_restore(
         &self,
         now_ms: i64,
-        exists: impl Fn(&str, &Committed) -> bool,
+        committed_ms: impl Fn(&str, &Committed) -> Option<i64>,
         has_topic: impl Fn(Uuid) -> bool,
     ) -> Vec<Record> {
         let emptied = |old: &GroupValue| GroupValue {
@@ -219,8 +220,8 @@ impl Table {
                 group: group.clone(),
                 topic: topic.to_owned(),
                 partition,
-                value: exists(topic, old).then(|| Committed {
-                    committed_ms: now_ms,
+                value: committed_ms(topic, old).map(|committed_ms| Committed {
+                    committed_ms,
                     expires_ms: old.expires_ms.filter(|_| super::copies::is_copy(old)),
                     ..old.clone()
                 }),

@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::{Side, lasting};
-use crate::harness::{Cli, Signal, until};
+use crate::harness::{Cli, Cluster, Signal, jangbu, stdout, until};
 
 /// Lines of 1,000 bytes that hardly compress.
 fn noise(lines: usize) -> String {
@@ -75,6 +75,26 @@ fn a_group_follows_again_after_a_drill_but_not_after_a_move() {
         (new.position("drilled", "orders") < Some(4)).then_some(())
     });
     assert_eq!(new.position("moved", "orders"), Some(4));
+}
+
+#[test]
+fn positions_follow_on_a_former_source_that_was_restored() {
+    let dir = TempDir::new().unwrap();
+    let (url, data) = (format!("file://{}/store", dir.path().display()), dir.path().join("data"));
+    let (mut old, new) = (Side::start(&["--object-store", &url]), Side::start(&[]));
+    old.put("produce orders", "a\nb\nc\n");
+    old.commit("copied", "orders", 1);
+    new.link_to(&old);
+    new.ok("link promote old");
+    old.commit("earlier", "orders", 1);
+    new.ok("link reverse old");
+    old.ok("backup now");
+    old.0.kill(0);
+    stdout(jangbu().args(["restore", "--from", &url, "--data"]).arg(&data).output().unwrap());
+    let restored = Side(Cluster::start_in(vec![data], &[]));
+    ["copied", "earlier"].into_iter().for_each(|group| new.commit(group, "orders", 3));
+    restored.ok("link resume old");
+    ["copied", "earlier"].into_iter().for_each(|group| restored.reaches(group, "orders", 3));
 }
 
 #[test]
