@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::config::links::{selects_group, selects_topic};
-use jangbu_base::protocol::link_status::Lag;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
 use jangbu_base::protocol::proto::links::{Finding, Request, State, TopicStatus, finding};
@@ -26,7 +25,7 @@ use super::{not_yet, of_controller, refuse, review};
 use crate::follow::Part;
 use crate::layout::{Bound, Place};
 use crate::peer;
-use crate::runner::{Runner, millis, replacement, state_of};
+use crate::runner::{Runner, replacement, state_of};
 
 /// How long the source must have stood still.
 const QUIET: Duration = Duration::from_secs(2);
@@ -135,13 +134,32 @@ impl Runner {
         if names.is_empty() || self.link.spec.skips_groups {
             return None;
         }
+        let mut others = self.topics(&[State::Mirroring]);
+        others.retain(|topic| !names.contains(&topic.name));
+        let mut places = Vec::new();
+        for topic in &others {
+            places
+                .extend((0..).zip(&topic.partitions).map(|(index, _)| (topic.name.clone(), index)));
+        }
+        let (layout, source) = (self.layout(Instant::now()).await.ok()?, self.source().await.ok()?);
+        let ends = layout.offsets(&*source, &places, Bound::End).await;
         let is_behind = |topic: &TopicStatus| {
-            topic.state() == State::Mirroring && Lag::of(&topic.partitions).ms >= millis(QUIET)
+            topic.partitions.iter().any(|it| match ends.get(&(topic.name.clone(), it.index)) {
+                Some(Ok(end)) => it.end < Some(*end),
+                Some(Err(_)) => true,
+                None => false,
+            })
         };
-        let name = self.status(&[]).await.topics.into_iter().find(is_behind)?.name;
-        Some(format!(
-            "the mirror {name} lags; if it has output of the promoted topics, a failover before it has caught up skips their input"
-        ))
+        let deadline = Instant::now() + LAST_LOOK;
+        loop {
+            let name = self.status(&[]).await.topics.into_iter().find(is_behind)?.name;
+            if Instant::now() >= deadline {
+                return Some(format!(
+                    "the mirror {name} lags; if it has output of the promoted topics, a failover before it has caught up skips their input"
+                ));
+            }
+            sleep(POLL).await;
+        }
     }
 
     /// Returns the lowest position in each partition. Each node repeats what fails here.

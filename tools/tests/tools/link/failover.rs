@@ -91,7 +91,8 @@ fn positions_follow_on_a_former_source_that_was_restored() {
     old.ok("backup now");
     old.0.kill(0);
     stdout(jangbu().args(["restore", "--from", &url, "--data"]).arg(&data).output().unwrap());
-    let restored = Side(Cluster::start_in(vec![data], &[]));
+    let mut restored = Side(Cluster::stopped(0, vec![data]));
+    restored.0.start_all();
     ["copied", "earlier"].into_iter().for_each(|group| new.commit(group, "orders", 3));
     restored.ok("link resume old");
     ["copied", "earlier"].into_iter().for_each(|group| restored.reaches(group, "orders", 3));
