@@ -107,13 +107,13 @@ impl Runner {
         // First, so that no group lacks a position while the ends are read.
         let mut findings = self.write_groups(memory, reads, None, &ranges).await;
         if !is_waiting {
-            *self.following.positions_at.lock() = Some(begun);
+            self.note_positions(begun, reads, &findings);
             return Ok(findings);
         }
         let reached = self.await_barrier(&mut pending.barrier).await;
         if let Ok(Ok(ranges)) = &reached {
             findings = self.write_groups(memory, reads, Some(&pending.positions), ranges).await;
-            *self.following.positions_at.lock() = Some(pending.read_at);
+            self.note_positions(pending.read_at, reads, &findings);
             return Ok(findings);
         }
         let age = memory.pending.insert(pending).read_at.elapsed();
@@ -126,6 +126,13 @@ impl Runner {
             findings.push(finding(Kind::Group, severity, "", &detail));
         }
         Ok(findings)
+    }
+
+    /// A group that did not follow stays behind for a while after its finding is gone, so such a round does not count.
+    fn note_positions(&self, read_at: Instant, reads: &Reads, findings: &[Finding]) {
+        if reads.failed.is_empty() && findings.is_empty() {
+            *self.following.positions_at.lock() = Some(read_at);
+        }
     }
 
     /// The mirrors' ranges once they have reached the barrier, or else why they have not.
