@@ -27,6 +27,8 @@ use crate::runner::Runner;
 
 /// Topics, partitions and names in a request.
 const ELEMENTS_MAX: usize = 500_000;
+/// Topics or filters that a refusal or the warnings of one kind name.
+const NAMED_MAX: usize = 20;
 
 /// Decodes a request within a bound on its memory.
 ///

@@ -174,6 +174,11 @@ pub(crate) fn informed(response: MetadataResponse) -> Result<MetadataResponse> {
         .ok_or_else(|| "the source's broker is still starting".to_owned())
 }
 
+/// The first `count` partitions of a topic.
+pub(crate) fn places(topic: &str, count: usize) -> impl Iterator<Item = Place> {
+    (0..).take(count).map(|index| (topic.to_owned(), index))
+}
+
 pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

@@ -19,15 +19,12 @@ use jangbu_controller::links::{Create, LINKS_MAX, Link, Step};
 use uuid::Uuid;
 
 use super::reverse::{Reversal, is_reversal};
-use super::{of_controller, refuse};
+use super::{NAMED_MAX, of_controller, refuse};
 use crate::follow::unmatched;
 use crate::layout::Layout;
 use crate::runner::Runner;
 use crate::source::Source;
 use crate::{Links, peer};
-
-/// Filters that a check of a definition names.
-const NAMED_MAX: usize = 20;
 
 impl Links {
     /// Returns warnings.

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{not_yet, of_controller, refuse, review};
 use crate::follow::Part;
-use crate::layout::{Bound, Place};
+use crate::layout::{self, Bound, Place};
 use crate::peer;
 use crate::runner::{Runner, replacement, state_of};
 
@@ -138,8 +138,7 @@ impl Runner {
         others.retain(|topic| !names.contains(&topic.name));
         let mut places = Vec::new();
         for topic in &others {
-            places
-                .extend((0..).zip(&topic.partitions).map(|(index, _)| (topic.name.clone(), index)));
+            places.extend(layout::places(&topic.name, topic.partitions.len()));
         }
         let (layout, source) = (self.layout(Instant::now()).await.ok()?, self.source().await.ok()?);
         let ends = layout.offsets(&*source, &places, Bound::End).await;
@@ -273,7 +272,7 @@ impl Runner {
         for topic in mirrors {
             let missing = || not_yet(format!("the source does not have topic {}", topic.name));
             let leaders = &layout.source_of(topic).ok_or_else(missing)?.leaders;
-            places.extend((0..).zip(leaders).map(|(index, _)| (topic.name.clone(), index)));
+            places.extend(layout::places(&topic.name, leaders.len()));
         }
         let read = async |bound| {
             let offsets = layout.offsets(&*source, &places, bound).await.into_iter();

@@ -19,14 +19,12 @@ use jangbu_engine::PartitionId;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::{not_yet, of_controller, refuse};
+use super::{NAMED_MAX, not_yet, of_controller, refuse};
 use crate::follow::acls::take_over;
 use crate::follow::topics::term_for;
 use crate::layout::Layout;
 use crate::runner::{Runner, replacement, state_of};
 
-/// Topics that a refusal or a warning names.
-const NAMED_MAX: usize = 20;
 const FENCE_WAIT: Duration = Duration::from_secs(8);
 /// Leaves room for the suffix within the limit of a topic's name.
 const STEM_BYTES_MAX: usize = 230;
@@ -107,13 +105,10 @@ impl Reversal {
     }
 
     fn check(&self, request: &Request) -> Result<(), Refusal> {
-        let is_tiered = |it: &&Diverged| {
-            it.topic.configs.get("remote.storage.enable").is_some_and(|it| it == "true")
-        };
         if let Some(tiered) = self
             .diverged
             .iter()
-            .find(is_tiered)
+            .find(|it| is_tiered(&it.topic))
             .filter(|_| request.sets_aside && !request.discards_diverged)
         {
             return Err(refuse(format!(
@@ -166,9 +161,7 @@ impl Reversal {
         runner.set_mirrors(self.adopted).await.map_err(of_controller)?;
         await_fences(broker, &self.diverged).await?;
         for Diverged { topic, difference, tail } in self.diverged {
-            let is_tiered =
-                topic.configs.get("remote.storage.enable").is_some_and(|it| it == "true");
-            if request.sets_aside && !is_tiered {
+            if request.sets_aside && !is_tiered(&topic) {
                 let name = set_aside(runner, &topic, tail, layout).await?;
                 access.changed("set_aside_topic", &topic.name, &name);
                 warnings.push(format!("moved the records that only the former source has to its topic {name}: {difference}"));
@@ -208,6 +201,10 @@ async fn await_fences(broker: &Broker, diverged: &[Diverged]) -> Result<(), Refu
             it.topic.name
         )))
     })
+}
+
+fn is_tiered(topic: &Topic) -> bool {
+    topic.configs.get("remote.storage.enable").is_some_and(|it| it == "true")
 }
 
 pub(super) fn is_reversal(request: &Request) -> bool {

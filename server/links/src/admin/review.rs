@@ -9,6 +9,7 @@ use jangbu_broker::topics::Refusal;
 use jangbu_controller::Topic;
 use tokio::time::timeout;
 
+use super::NAMED_MAX;
 use crate::follow::Part;
 use crate::peer;
 use crate::runner::Runner;
@@ -16,8 +17,6 @@ use crate::status::concerns;
 
 /// How long a request waits for the rounds. The nodes continue them.
 const ROUNDS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Topics that get a warning each.
-const NAMED_MAX: usize = 20;
 
 /// Whether a promotion of the topics with these names, or of all, is refused because of `finding`.
 pub(super) fn refuses(finding: &Finding, names: &[String]) -> bool {

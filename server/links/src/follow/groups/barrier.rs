@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::follow::INTERVAL;
 use crate::follow::topics::{GRACE, is_filling};
-use crate::layout::{Bound, Place};
+use crate::layout::{self, Bound, Place};
 use crate::runner::{Runner, ago};
 use crate::source::Result;
 
@@ -85,9 +85,7 @@ impl Barrier {
         let ends = self.ends.get_or_insert_with(|| {
             let selected =
                 layout.topics.iter().filter(|(name, _)| selects_topic(&runner.link.spec, name));
-            let places = selected.flat_map(|(name, it)| {
-                (0..).zip(&it.leaders).map(|(index, _)| (name.clone(), index))
-            });
+            let places = selected.flat_map(|(name, it)| layout::places(name, it.leaders.len()));
             places.map(|place| (place, End::Unknown)).collect()
         });
         let is_exempt = runner.exemptions(begun);

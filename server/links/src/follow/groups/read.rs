@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::barrier::Ranges;
 use super::plan::{Activity, Plan, View};
 use super::{Memory, PARALLEL_MAX, id_of};
+use crate::layout;
 use crate::runner::Runner;
 use crate::source::{Group, Result, Source};
 
@@ -226,9 +227,7 @@ async fn read_group(
         };
         return Ok((positions, assigned.into_iter().collect()));
     }
-    let all = mirrors
-        .iter()
-        .flat_map(|(name, it)| (0..).zip(&it.partitions).map(|(index, _)| (name.clone(), index)));
+    let all = mirrors.iter().flat_map(|(name, it)| layout::places(name, it.partitions.len()));
     let mut places: Vec<_> = all.take(ASKED_MAX + 1).collect();
     if places.len() > ASKED_MAX {
         places = positions.keys().filter(|(name, _)| mirrors.contains_key(name)).cloned().collect();
