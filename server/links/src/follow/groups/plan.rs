@@ -1,7 +1,7 @@
 //! Which positions a group gets in the mirrors. Pure.
 //!
 //! Invariants:
-//! - A position moves forward only to a safe one. It moves back at once, and a missing one becomes the mirror's start.
+//! - A position moves forward only to a safe one. It moves back at once, and a missing one becomes the last safe one, or else the mirror's start.
 //! - A position that the group has committed here is replaced only after the source's group was active again, or at a failover.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +91,10 @@ impl View<'_> {
                     range(place).map_or(*safe, |range| range.end.min(*safe)),
                     metadata.clone(),
                 )),
-                (.., None | Some(Held { origin: Origin::Own { .. }, .. })) => Some(start(place)),
+                (.., None | Some(Held { origin: Origin::Own { .. }, .. })) => Some(Write::Copy(
+                    range(place).map_or(fallback, |range| fallback.min(range.end).max(range.start)),
+                    String::new(),
+                )),
                 _ => None,
             };
             plan.is_waiting |= write != Some(Write::Copy(*offset, metadata.clone()));
@@ -263,6 +266,30 @@ mod tests {
             "it has just moved away"
         );
         assert_eq!(planned(70, Some(70), own(5000), activity), (None, true));
+    }
+
+    #[test]
+    fn a_drilled_or_deleted_position_returns_to_the_last_safe_one_while_a_mirror_lags() {
+        let place = ("t".to_owned(), 0);
+        let origin = Origin::Own { committed_ms: 1 };
+        let drilled = (place.clone(), Held { offset: 90, metadata: String::new(), origin });
+        for positions in [[drilled].into(), BTreeMap::new()] {
+            let view = View {
+                source: &at(50),
+                uncommitted: &BTreeSet::new(),
+                safe: None,
+                held: &Holdings { is_share: false, positions },
+                fallback: &[(place.clone(), 30)].into(),
+                activity: Some(Activity { after_ms: 2, by_ms: 3 }),
+                changed_ms: 0,
+                deletes: true,
+            };
+            for (range, offset) in [(5..100, 30), (5..20, 20), (40..100, 40)] {
+                let plan = view.plan(|_| Some(range.clone()));
+                assert_eq!(plan.writes, [(place.clone(), Write::Copy(offset, String::new()))]);
+                assert!(plan.is_waiting);
+            }
+        }
     }
 
     #[test]
