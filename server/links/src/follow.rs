@@ -28,6 +28,7 @@ use jangbu_base::security::acl::Acl;
 use jangbu_panics::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::groups::ends_with_final_copy;
 pub(crate) use self::selection::unmatched;
 use crate::runner::{Runner, ago, millis};
 use crate::source::{Result, Source};

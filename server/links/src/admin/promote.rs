@@ -12,7 +12,7 @@ use jangbu_base::config::links::{selects_group, selects_topic};
 use jangbu_base::protocol::link_status;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Finding, PeerResponse, Request, State, finding};
+use jangbu_base::protocol::proto::links::{Finding, PeerResponse, Request, State};
 use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::Refusal;
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::reverse::is_reversal;
 use super::{not_yet, of_controller, refuse, review};
-use crate::follow::Part;
+use crate::follow::{Part, ends_with_final_copy};
 use crate::layout::{self, Bound, Place};
 use crate::peer;
 use crate::runner::{Runner, replacement, state_of};
@@ -213,8 +213,7 @@ impl Runner {
         warnings.extend(self.access_warnings(&mirrored).await);
         let mirrors = self.check_unchanged(names, &ends).await?;
         let mut findings = self.status(names).await.findings;
-        // The final copy has told what became of each group.
-        findings.retain(|it| it.kind() != finding::Kind::Group && !review::refuses(it, names));
+        findings.retain(|it| !ends_with_final_copy(it) && !review::refuses(it, names));
         warnings
             .extend(review::warnings(findings).into_iter().chain(self.retention_warnings(names)));
         Ok((mirrors, warnings))

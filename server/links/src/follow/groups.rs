@@ -45,6 +45,7 @@ const HELD_BACK_NOTICE: Duration = Duration::from_secs(20);
 const HELD_BACK_WARNING: Duration = Duration::from_secs(300);
 /// Partitions that a warning names.
 const NAMED_MAX: usize = 5;
+const ORPHAN_REMEDY: &str = "if you deleted it on the source, delete it here too";
 
 /// When positions were read, and the partitions of the offsets topic whose groups this node coordinated then.
 #[derive(Debug, Clone)]
@@ -135,7 +136,7 @@ impl Runner {
                     && sources.get(id).is_none_or(|of| !of.contains_key(place))
             })?;
             let detail = format!(
-                "share group {id} has a position in topic {topic} only here; if you deleted it on the source, delete it here too"
+                "share group {id} has a position in topic {topic} only here; {ORPHAN_REMEDY}"
             );
             Some(finding(Kind::Group, Severity::Notice, id, &detail))
         };
@@ -331,6 +332,11 @@ impl Runner {
         });
         outcomes.collect()
     }
+}
+
+/// Whether [`Runner::copy_final_positions`] makes `finding` obsolete. It covers only the positions that the source has.
+pub(crate) fn ends_with_final_copy(finding: &Finding) -> bool {
+    finding.kind() == Kind::Group && !finding.detail.ends_with(ORPHAN_REMEDY)
 }
 
 fn failure(group: &str, reason: &str) -> Finding {

@@ -196,4 +196,9 @@ fn a_share_group_that_the_source_has_deleted_is_listed() {
     new.lists("group", "share group workers has a position in topic jobs only here");
     new.ok("group delete workers");
     new.protects_everything();
+    block_on(async { old.client().await.reset_share_offsets("workers", &offsets).await.unwrap() });
+    new.share_reaches("workers", 2);
+    old.ok("group delete workers");
+    new.lists("group", "only here");
+    assert!(new.put("link promote old", "").contains("share group workers has a position"));
 }
