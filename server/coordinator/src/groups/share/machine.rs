@@ -147,7 +147,9 @@ impl Machine {
         token: Token,
         fx: &mut Effects,
     ) -> Result<(), Refusal> {
-        self.check_entries(id, [], offsets.iter().map(|&(topic, index, _)| (topic, index)))?;
+        let names = offsets.iter().filter_map(|&(topic, ..)| self.topics.name(topic));
+        let names: BTreeSet<_> = names.map(str::to_owned).collect();
+        self.check_entries(id, &names, offsets.iter().map(|&(topic, index, _)| (topic, index)))?;
         self.change_share(id, true, |group, topics| {
             group.reset(offsets, by, topics).map(|()| confirm(group, token, fx))
         })

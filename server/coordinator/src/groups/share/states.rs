@@ -199,8 +199,8 @@ impl Group {
                 // Kafka's "not initialized".
                 _ => self.change(Piece::State(topic, index, None)),
             }
-            // A copied group has subscribed on the source, so it must not skip a partition that is added later.
-            if let Some(name) = topics.name(topic).filter(|_| by != Resetter::Operator) {
+            // A position counts as a subscription, so that the group does not skip a partition that is added later.
+            if let Some(name) = topics.name(topic).filter(|_| next >= 0) {
                 self.record_origin(name, topics);
             }
         }

@@ -88,11 +88,14 @@ impl World {
     }
 
     pub(super) fn ask_reset(&mut self, offset: i64) -> Outcome<Token> {
+        self.ask_reset_by(Resetter::Operator, offset)
+    }
+
+    fn ask_reset_by(&mut self, by: Resetter, offset: i64) -> Outcome<Token> {
         let offsets = [(self.t(), 0, offset)];
         Ok(self
             .request(|m, token, fx| {
-                m.reset_share_offsets("g", (&offsets, Resetter::Operator), token, fx)
-                    .map_err(|it| it.code)
+                m.reset_share_offsets("g", (&offsets, by), token, fx).map_err(|it| it.code)
             })?
             .0)
     }
@@ -344,17 +347,15 @@ fn waiting_dead_letters_block_deletions_until_the_config_is_unset() {
 }
 
 #[test]
-fn a_copied_group_reads_an_added_partition_from_its_start() {
-    let mut world = with_topic(1);
-    let offsets = [(world.t(), 0, 10)];
-    let reset = |m: &mut Machine, token, fx: &mut Effects| {
-        m.reset_share_offsets("g", (&offsets, Resetter::Link), token, fx).map_err(|it| it.code)
-    };
-    world.request(reset).unwrap();
-    world.store_all();
-    world.topic("t", 2);
-    world.share_beat("a", 0, &["t"]).unwrap();
-    assert_eq!(world.ask_load(1, Load { log_start: 7, ..load(1, 1) }).unwrap().1.next, 7);
+fn a_group_that_a_reset_has_created_reads_an_added_partition_from_its_start() {
+    for by in [Resetter::Link, Resetter::Operator] {
+        let mut world = with_topic(1);
+        world.ask_reset_by(by, 10).unwrap();
+        world.store_all();
+        world.topic("t", 2);
+        world.share_beat("a", 0, &["t"]).unwrap();
+        assert_eq!(world.ask_load(1, Load { log_start: 7, ..load(1, 1) }).unwrap().1.next, 7);
+    }
 }
 
 #[test]
@@ -363,11 +364,7 @@ fn a_link_moves_a_group_back_although_dead_letters_wait() {
     world.set_rules(Rules { has_dead_letter_topic: true, ..Rules::default() });
     let unfinished = vec![Range { first: 15, last: 15, archiving: Some(0), ..Range::default() }];
     world.ask_write(State { unfinished, ..state(1, 1, 20) }).unwrap();
-    let offsets = [(world.t(), 0, 10)];
-    let reset = |m: &mut Machine, token, fx: &mut Effects| {
-        m.reset_share_offsets("g", (&offsets, Resetter::Link), token, fx).map_err(|it| it.code)
-    };
-    world.request(reset).unwrap();
+    world.ask_reset_by(Resetter::Link, 10).unwrap();
     world.store_all();
     let state = world.committed_state().unwrap();
     assert_eq!((state.next, state.unfinished.len()), (10, 0));
