@@ -17,7 +17,6 @@
 mod append;
 mod catalog;
 mod cleaner;
-mod directory;
 mod error;
 mod log;
 mod losses;

@@ -31,7 +31,7 @@ use crate::store::descriptors::{self, Budget};
 use crate::store::groups::Groups;
 use crate::store::read_error::is_damage;
 use crate::store::shared;
-use crate::store::{format, identity};
+use crate::store::{format, hard_links, identity};
 use crate::write::checkpoint::{self, Purpose};
 use crate::write::core::Core;
 use crate::write::{relaxed, writer};
@@ -68,6 +68,7 @@ impl Engine {
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
         let format = format::prepare(dir)?;
+        hard_links::separate(dir)?;
         let open = || Self::start(dir, format, &options, descriptors, Arc::clone(&on_failure));
         let (engine, repaired) =
             shared::open_repaired(dir, open, || Ballast::release_if_needed(dir, &options))?;

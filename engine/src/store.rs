@@ -11,6 +11,7 @@ pub(crate) mod descriptors;
 pub(crate) mod direct_io;
 pub(crate) mod format;
 pub(crate) mod groups;
+pub(crate) mod hard_links;
 pub(crate) mod hardware_crc;
 pub(crate) mod identity;
 pub(crate) mod journal;

@@ -10,7 +10,6 @@ use jangbu_panics::sync::Mutex;
 
 use super::append::Queue;
 use super::catalog::Catalog;
-use super::directory::check_unshared;
 use super::error::{Error, Result};
 use super::log::Log;
 use super::options::{LogOptions, StoreOptions};
@@ -100,7 +99,6 @@ impl Store {
                 None => {}
             }
         }
-        check_unshared(&dir)?;
         if !dir.join(format::EMBEDDED).exists() {
             format::set_marker(&dir, format::EMBEDDED, true).map_err(Error::of)?;
         }

@@ -51,7 +51,7 @@ use crate::store::lock::Lock;
 use crate::store::payload::recovery::{self, Recorded};
 use crate::store::read_error::is_resource_shortage;
 use crate::store::watermark::{self, Watermark};
-use crate::store::{lost, write_batch};
+use crate::store::{hard_links, lost, write_batch};
 
 /// What a repair did.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +89,7 @@ pub fn repair(dir: &Path) -> Result<Repair> {
 pub(super) fn run(dir: &Path, mode: Mode) -> Result<Repair> {
     let lacked_format = format::restore(dir)?;
     format::check_existing(dir)?;
+    hard_links::separate(dir)?;
     preflight::check_unlocked(dir)?;
     // RocksDB's lock is free between the steps.
     let _lock = Lock::take(dir)?;

@@ -22,6 +22,7 @@ use crate::encoding::usage::UsageRow;
 use crate::error::{Error, Result};
 use crate::options::{Options, RetentionClass};
 use crate::store::db::{Db, failed};
+use crate::store::hard_links;
 
 /// A bucket is small below this part of what it may hold. Age alone does not close a small bucket.
 const SMALL_PART: u64 = 64;
@@ -87,6 +88,11 @@ impl Buckets {
                 BucketState::Active => {
                     let saved = db.block_saving(id, &read_usage(db, id));
                     row.bytes = db.bucket_bytes(id) + saved.map_or(0, |saved| saved.bytes);
+                    // A copy of the store may append to the same file.
+                    if hard_links::is_linked(&db.payloads.path(id)) {
+                        row.state = BucketState::Closed;
+                        batch.put_cf(&db.meta(), keys::bucket(id), rows::bucket(&row));
+                    }
                 }
                 BucketState::Closed => {}
             }

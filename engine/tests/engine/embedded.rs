@@ -503,16 +503,35 @@ fn a_store_stops_when_its_directory_is_deleted_or_replaced() {
 }
 
 #[test]
-fn a_copy_of_hard_links_is_refused_on_both_sides_until_one_is_deleted() {
+fn a_copy_of_hard_links_and_its_original_keep_their_own_records() {
     let home = tempfile::tempdir().unwrap();
-    let [dir, copy] = ["store", "copy"].map(|name| home.path().join(name));
-    small_store(&dir).log("events").unwrap().append("first").unwrap();
-    let linked = std::process::Command::new("cp").arg("-al").args([&dir, &copy]).status();
-    assert!(linked.unwrap().success());
-    for side in [&dir, &copy] {
-        let refused = Store::open(side);
-        assert!(matches!(&refused, Err(Error::Invalid(text)) if text.contains("hard links")));
+    let dirs = ["store", "copy", "backup"].map(|name| home.path().join(name));
+    let mut random = rng(1);
+    // One record for the journal, and one for a payload file.
+    let mut write = |store: &Store, written: &mut Vec<Vec<u8>>| {
+        for bytes in [10, 200_000] {
+            let mut value = vec![0; bytes];
+            random.fill_bytes(&mut value);
+            store.log("events").unwrap().append(value.clone()).unwrap();
+            written.push(value);
+        }
+    };
+    let mut first = Vec::new();
+    write(&small_store(&dirs[0]), &mut first);
+    assert_eq!(std::fs::read_dir(dirs[0].join("payloads")).unwrap().count(), 1);
+    for copy in &dirs[1..] {
+        let linked = std::process::Command::new("cp").arg("-al").args([&dirs[0], copy]).status();
+        assert!(linked.unwrap().success());
     }
-    std::fs::remove_dir_all(copy).unwrap();
-    assert_eq!(values(&small_store(&dir).log("events").unwrap(), 0), [(0, "first".to_owned())]);
+    let mut expected = vec![first; 3];
+    let stores = [small_store(&dirs[0]), small_store(&dirs[1])];
+    for side in [0, 1, 0, 1, 1, 0] {
+        write(&stores[side], &mut expected[side]);
+    }
+    drop(stores);
+    for (dir, expected) in dirs.iter().zip(expected) {
+        let log = small_store(dir).log("events").unwrap();
+        let found = log.read(0).map(|record| record.unwrap().value().to_vec());
+        assert!(found.eq(expected), "{}", dir.display());
+    }
 }
