@@ -234,11 +234,19 @@ async fn progress<'a>(client: &Client, view: &'a View) -> Vec<Progress<'a>> {
             .iter()
             .map(|broker| Added { broker: *broker, bytes: bytes(broker).zip(whole) });
         let stalled_seconds = leader.as_ref().and_then(size).and_then(|size| size.stalled_seconds);
-        let sources = moving.removing.iter().chain(&moving.to).filter(|_| leader.is_none());
-        let dead = moving.adding.iter().chain(sources).find(|id| dead.contains(id)).copied();
+        let dead = awaited(moving, leader.is_some(), &dead);
         Progress { moving, added: added.collect(), stalled_seconds, leader, dead }
     };
     view.moving.iter().map(of).collect()
+}
+
+/// One of the `dead` brokers without which a reassignment cannot complete. Metadata can name a leader that has no majority.
+fn awaited(moving: &Moving, has_leader: bool, dead: &BTreeSet<BrokerId>) -> Option<BrokerId> {
+    let old = moving.removing.iter().chain(&moving.to).filter(|id| !moving.adding.contains(id));
+    let (down, up): (Vec<_>, Vec<_>) = old.partition(|id| dead.contains(id));
+    let is_offline = !has_leader || up.len() <= down.len();
+    let receiver = moving.adding.iter().find(|id| dead.contains(id));
+    receiver.or(down.first().copied().filter(|_| is_offline)).copied()
 }
 
 fn state(broker: &Broker) -> &'static str {
@@ -356,6 +364,17 @@ mod tests {
         assert_eq!(added(Some((u64::MAX, u64::MAX))).percent(), Some(100));
         assert!(added(Some((25, 100))).to_text().contains("(25%)"));
         assert!(added(None).to_text().contains("is unknown"));
+    }
+
+    #[test]
+    fn a_reassignment_waits_for_its_receiver_and_for_a_majority() {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let (to, adding, removing) = (ids(&[2, 3, 4]), ids(&[4]), ids(&[1]));
+        let moving = Moving { to, adding, removing, ..Moving::default() };
+        for (dead, expected) in [(&[1][..], None), (&[1, 2], Some(1)), (&[1, 4], Some(4))] {
+            let dead = ids(dead).into_iter().collect();
+            assert_eq!(awaited(&moving, true, &dead), expected.map(BrokerId));
+        }
     }
 
     #[test]
