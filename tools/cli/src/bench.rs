@@ -261,7 +261,7 @@ pub struct EngineArgs {
     #[arg(long, default_value = "16KiB", value_name = "BYTES", value_parser = batch_size)]
     pub batch: usize,
     /// Amount of data appended per round [default: 1GiB, unless --seconds is given]
-    #[arg(long, value_name = "BYTES", value_parser = jangbu_base::config::parse_bytes)]
+    #[arg(long, value_name = "BYTES", value_parser = total_size)]
     pub bytes: Option<usize>,
     /// Stop appending after this long in each round, or at --bytes if that comes first
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=LONGEST))]
@@ -307,6 +307,11 @@ fn bytes_within(text: &str, least: usize, most: usize) -> Result<usize, String> 
 /// The first bytes of a value say when it was due.
 fn value_size(text: &str) -> Result<usize, String> {
     bytes_within(text, 16, 900 << 10)
+}
+
+fn total_size(text: &str) -> Result<usize, String> {
+    let bytes = jangbu_base::config::parse_bytes(text)?;
+    (bytes > 0).then_some(bytes).ok_or_else(|| "must be above 0".to_owned())
 }
 
 fn batch_size(text: &str) -> Result<usize, String> {
