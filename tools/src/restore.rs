@@ -42,7 +42,7 @@ pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
         }
     }
     if restore.has_acls() {
-        let text = "the point has ACLs; start the nodes with --authorize and the original's security settings, or everyone has access";
+        let text = "the restore point has ACLs; start the nodes with --authorize and the original's security settings, or everyone has access";
         output::labelled("warning", text, json);
     }
     if args.dry_run {

@@ -2,6 +2,7 @@
 //!
 //! Not here: finding a broker that responds (`health/fetch.rs`), and brokers without DescribeHealth (`health/fallback.rs`).
 
+mod access;
 mod backup;
 mod brokers;
 mod certificates;
@@ -47,6 +48,7 @@ const DEAD_LETTERS: &str = "dead_letters";
 const CONFLICTS: &str = "conflicts";
 const LINKS: &str = "links";
 const GROUP_ACLS: &str = "group_acls";
+const ACCESS: &str = "access";
 
 /// The state of a cluster at one moment.
 ///
@@ -191,6 +193,7 @@ impl ClusterHealth {
             HealthCheck { name: CONFLICTS, findings: conflicts::check(view) },
             HealthCheck { name: LINKS, findings: links::check(view) },
             HealthCheck { name: GROUP_ACLS, findings: group_acls::check(view) },
+            HealthCheck { name: ACCESS, findings: access::check(view) },
         ]
     }
 
@@ -239,6 +242,7 @@ impl HealthCheck {
         CONFLICTS,
         LINKS,
         GROUP_ACLS,
+        ACCESS,
     ];
 
     /// The status of its most serious finding.

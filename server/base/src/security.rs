@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-pub use self::oauth::{AbsentClaim, oidc};
+pub use self::oauth::{AbsentClaim, KeySetFailure, oidc};
 use crate::config::security::{ClientAuth, HttpAuth, Protocol, SecurityConfig};
 
 /// How the clients of one Kafka port authenticate.
@@ -113,6 +113,11 @@ impl Security {
         let sign_on = self.oidc.as_ref().and_then(oidc::Provider::absent_groups_claim);
         let both = self.sasl.absent_groups_claim().into_iter().chain(sign_on);
         both.max_by_key(|absent| absent.meant.is_some())
+    }
+
+    /// Why the key set for bearer tokens is missing or outdated.
+    pub fn key_set_failure(&self) -> Option<KeySetFailure> {
+        self.sasl.key_set_failure()
     }
 
     /// Why changed certificates or peer credentials are not in use.

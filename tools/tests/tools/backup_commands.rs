@@ -195,7 +195,10 @@ fn a_restore_and_its_node_warn_of_acls_that_are_not_enforced() {
     assert_exit(&run(&cluster, "backup now"), 0, "");
     let restored = jangbu().args(["restore", "--from", &url, "--data"]).arg(&data).output();
     assert_exit(&restored.unwrap(), 0, "start the nodes with --authorize");
-    Serve::new().data(&data).start().await_log("this node enforces none");
+    let node = Serve::new().data(&data).start();
+    node.await_log("this node enforces none");
+    let health = node.run(&["cluster", "health"]);
+    assert!(String::from_utf8_lossy(&health.stdout).contains("stored ACLs are not enforced"));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The findings for snapshots of each kind of fault.
 
+use jangbu_wire::protobuf::health::Access;
+
 use super::HealthStatus::{Critical, Notice, Unknown, Warning};
 use super::view::{Source, View};
 use super::wire::{Damage, Node, Partition, Snapshot, Space, State, Topic, Vitals};
@@ -7,8 +9,12 @@ use super::*;
 
 /// Healthy brokers with ids from 0, and one partition with a replica on each of the first `replicas`.
 fn cluster(brokers: i32, replicas: i32) -> Snapshot {
-    let vitals =
-        Vitals { disk_free_bytes: 100 << 30, disk_reserve_bytes: 5 << 30, ..Vitals::default() };
+    let vitals = Vitals {
+        disk_free_bytes: 100 << 30,
+        disk_reserve_bytes: 5 << 30,
+        access: Some(Access::default()),
+        ..Vitals::default()
+    };
     let node = |id| Node {
         id,
         address: format!("host{id}:9092"),
@@ -438,6 +444,28 @@ fn a_group_acl_that_cannot_apply_is_a_warning_only_if_it_denies() {
         vitals(&mut snapshot, 1).group_acls = second;
         let checks = health(&snapshot).checks();
         let check = checks.iter().find(|check| check.name == GROUP_ACLS).unwrap();
+        assert_eq!(check.status(), expected, "{check:?}");
+    }
+}
+
+#[test]
+fn unenforced_acls_and_missing_keys_are_reported() {
+    let enforcing = Access { has_acls: true, enforces_acls: true, ..Access::default() };
+    let open = Access { enforces_acls: false, ..enforcing.clone() };
+    let keyless = Access { key_set_error: Some("refused".to_owned()), ..enforcing.clone() };
+    for (first, second, expected) in [
+        (&enforcing, Some(enforcing.clone()), HealthStatus::Ok),
+        (&enforcing, None, HealthStatus::Unknown),
+        (&enforcing, Some(open.clone()), Warning),
+        (&open, Some(open.clone()), Notice),
+        (&enforcing, Some(keyless.clone()), Warning),
+        (&enforcing, Some(Access { has_earlier_keys: true, ..keyless }), Notice),
+    ] {
+        let mut snapshot = cluster(2, 1);
+        vitals(&mut snapshot, 0).access = Some(first.clone());
+        vitals(&mut snapshot, 1).access = second;
+        let checks = health(&snapshot).checks();
+        let check = checks.iter().find(|check| check.name == ACCESS).unwrap();
         assert_eq!(check.status(), expected, "{check:?}");
     }
 }

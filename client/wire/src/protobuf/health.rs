@@ -157,6 +157,24 @@ pub struct Vitals {
     /// Not set by 0.4.0 and earlier, which read no groups.
     #[prost(message, optional, tag = "23")]
     pub group_acls: ::core::option::Option<GroupAcls>,
+    /// Not set by 0.4.0 and earlier.
+    #[prost(message, optional, tag = "24")]
+    pub access: ::core::option::Option<Access>,
+}
+/// Whether one node can authenticate and authorize clients as the cluster expects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Access {
+    /// The cluster has ACLs.
+    #[prost(bool, tag = "1")]
+    pub has_acls: bool,
+    #[prost(bool, tag = "2")]
+    pub enforces_acls: bool,
+    /// Why the last fetch of the key set for bearer tokens failed.
+    #[prost(string, optional, tag = "3")]
+    pub key_set_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// An earlier fetch succeeded, and its keys stay in use.
+    #[prost(bool, tag = "4")]
+    pub has_earlier_keys: bool,
 }
 /// Whether the ACLs with a `Group:` principal can apply on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -28,6 +28,7 @@ use crate::config::security::SecurityConfig;
 pub use absence::AbsentClaim;
 use identity::Mapping;
 use keys::KeySet;
+pub use refresh::KeySetFailure;
 use refresh::Refreshed;
 use source::Source;
 
@@ -77,6 +78,10 @@ impl Verifier {
 
     pub(super) async fn reload(&self) {
         self.keys.refresh().await;
+    }
+
+    pub(super) fn key_set_failure(&self) -> Option<KeySetFailure> {
+        self.keys.failure()
     }
 
     pub(super) fn absent_groups_claim(&self) -> Option<AbsentClaim> {

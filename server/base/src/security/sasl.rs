@@ -22,7 +22,7 @@ use aws_lc_rs::hmac;
 use jangbu_boxed::boxed;
 use tokio_util::sync::CancellationToken;
 
-use super::oauth::{AbsentClaim, Verifier};
+use super::oauth::{AbsentClaim, KeySetFailure, Verifier};
 use super::principal::Principal;
 use super::scram::{self, Credential, ITERATIONS_MIN, User, Users};
 use crate::config::security::SecurityConfig;
@@ -106,6 +106,10 @@ impl Authenticator {
 
     pub(super) fn absent_groups_claim(&self) -> Option<AbsentClaim> {
         self.tokens.as_ref()?.absent_groups_claim()
+    }
+
+    pub(super) fn key_set_failure(&self) -> Option<KeySetFailure> {
+        self.tokens.as_ref()?.key_set_failure()
     }
 
     pub(super) async fn reload(&self) {

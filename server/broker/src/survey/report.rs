@@ -14,7 +14,7 @@ use super::{CATCH_UP, CATCH_UP_POLL, links};
 use crate::usage::{TopicSize, largest};
 use crate::{Broker, now_ms};
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::protocol::proto::health::{GroupAcls, Report, Vitals, node::State};
+use jangbu_base::protocol::proto::health::{Access, GroupAcls, Report, Vitals, node::State};
 use jangbu_base::protocol::version;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::partition::Partition;
@@ -206,6 +206,17 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         conflicts: broker.conflicts.encode(),
         links: links.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect(),
         group_acls: Some(group_acls(broker)),
+        access: Some(access(broker)),
+    }
+}
+
+fn access(broker: &Broker) -> Access {
+    let failure = broker.security.key_set_failure();
+    Access {
+        has_acls: broker.controller.image().acls.iter().next().is_some(),
+        enforces_acls: broker.security.authorizer.is_enabled(),
+        has_earlier_keys: failure.as_ref().is_some_and(|it| it.has_earlier_keys),
+        key_set_error: failure.map(|it| format!("{:.400}", it.error)),
     }
 }
 

@@ -131,3 +131,21 @@ async fn health_warns_of_a_deny_without_a_groups_claim_or_with_a_misspelt_one() 
         stop_all(nodes).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_reports_a_key_set_that_cannot_be_refreshed() {
+    let (dir, keys, issuer) = (tempdir().unwrap(), tempdir().unwrap(), Issuer::new("a"));
+    let node = start_with(dir.path(), with_tokens(&issuer, keys.path(), None)).await;
+    let config = Config::for_brokers(&node.kafka_addr().to_string());
+    for (contents, status) in
+        [(String::new(), HealthStatus::Notice), (issuer.jwks(), HealthStatus::Ok)]
+    {
+        std::fs::write(keys.path().join("jwks.json"), contents).unwrap();
+        // An unknown key id makes the node read the file again.
+        with_bearer(&node, &token(&Issuer::new("b"), "lee", &[])).get(ACLS).await;
+        let checks = ClusterHealth::fetch(&config).await.unwrap().checks();
+        let check = checks.iter().find(|check| check.name == "access").unwrap();
+        assert_eq!(check.status(), status, "{check:?}");
+    }
+    stop_all(vec![node]).await;
+}

@@ -27,6 +27,8 @@ pub(super) struct Refreshed {
     source: Source,
     /// `None` until a URL has been fetched.
     keys: RwLock<Option<Arc<KeySet>>>,
+    /// The error of the last fetch that finished, which is logged once.
+    failure: RwLock<Option<String>>,
     /// Held during a fetch. Tokens with a known key never take it.
     fetches: Mutex<Fetches>,
 }
@@ -37,8 +39,14 @@ struct Fetches {
     begun: Option<Instant>,
     /// When the last one that finished began.
     finished: Option<Instant>,
-    /// Its error, which is logged once.
-    failure: Option<String>,
+}
+
+/// A key set that could not be fetched.
+#[derive(Debug)]
+pub struct KeySetFailure {
+    pub error: String,
+    /// The keys of an earlier fetch stay in use.
+    pub has_earlier_keys: bool,
 }
 
 impl Refreshed {
@@ -51,7 +59,12 @@ impl Refreshed {
             }
             Source::Url(..) => None,
         };
-        Ok(Self { source, keys: RwLock::new(keys), fetches: Mutex::default() })
+        Ok(Self {
+            source,
+            keys: RwLock::new(keys),
+            failure: RwLock::new(None),
+            fetches: Mutex::default(),
+        })
     }
 
     /// Never returns.
@@ -78,6 +91,12 @@ impl Refreshed {
         self.current().filter(|keys| is_fetched || keys.has(id)).ok_or(Error::Busy)
     }
 
+    /// Does not wait for a fetch in progress.
+    pub(super) fn failure(&self) -> Option<KeySetFailure> {
+        let error = self.failure.read().clone()?;
+        Some(KeySetFailure { error, has_earlier_keys: self.current().is_some() })
+    }
+
     fn current(&self) -> Option<Arc<KeySet>> {
         self.keys.read().clone()
     }
@@ -87,7 +106,7 @@ impl Refreshed {
         let asked = Instant::now();
         let mut fetches = self.fetches.lock().await;
         if fetches.finished.is_some_and(|begun| begun > asked) {
-            return fetches.failure.is_none();
+            return self.failure.read().is_none();
         }
         if let Some(begun) = fetches.begun {
             sleep_until(begun + FETCH_GAP).await;
@@ -95,7 +114,7 @@ impl Refreshed {
         fetches.begun = Some(Instant::now());
         let fetched = self.source.fetch().await;
         let failure = fetched.map(|keys| *self.keys.write() = Some(Arc::new(keys))).err();
-        if failure != fetches.failure {
+        if failure != *self.failure.read() {
             let source = self.source.to_string();
             match &failure {
                 Some(error) => {
@@ -105,7 +124,8 @@ impl Refreshed {
             }
         }
         fetches.finished = fetches.begun;
-        fetches.failure = failure;
-        fetches.failure.is_none()
+        let is_fetched = failure.is_none();
+        *self.failure.write() = failure;
+        is_fetched
     }
 }
