@@ -1,4 +1,4 @@
-//! Times plans for 200,000 partitions of skewed sizes on 100 brokers: `cargo run --release -p jangbu-planner --example scale [CASE]`.
+//! Times plans for 200,000 partitions of skewed sizes on 100 brokers: `cargo run --release -p jangbu-planner --example large_plans [CASE]`.
 
 use std::io::Write;
 use std::time::Instant;
