@@ -56,7 +56,7 @@ pub enum Error {
         reason: String,
     },
     /// The data directory was written by a version this one does not know.
-    #[error("{dir} has storage format {found}, but this version supports {known}; use the jangbu version that wrote it", dir = dir.display())]
+    #[error("{dir} has storage format {found}, but this version supports {known}; {remedy}", dir = dir.display(), remedy = format_remedy(found))]
     UnknownFormat {
         /// The data directory.
         dir: PathBuf,
@@ -121,5 +121,15 @@ impl Error {
     #[must_use]
     pub fn is_shared_file_damage(&self) -> bool {
         matches!(self, Self::Corrupt { what, .. } if what.starts_with(SHARED_BLOCK))
+    }
+}
+
+/// The format that [`Error::UnknownFormat`] states for a store without a format file.
+pub(crate) const NO_FORMAT: &str = "(no format file)";
+
+fn format_remedy(found: &str) -> &'static str {
+    match found {
+        NO_FORMAT => "if the file jangbu-format was deleted, run `jangbu inspect repair`",
+        _ => "use the jangbu version that wrote it",
     }
 }

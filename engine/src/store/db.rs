@@ -93,6 +93,8 @@ pub(crate) struct Db {
     pub(crate) suspects: Suspects,
     /// `None` unless it was opened for a node.
     opened_with: Option<crate::options::Options>,
+    /// `None` unless it was opened for a node. The last field, so that it is released last.
+    _lock: Option<crate::store::lock::Lock>,
 }
 
 /// A column family of an open RocksDB.
@@ -150,6 +152,7 @@ impl Db {
             uncompacted: Mutex::default(),
             suspects: Suspects::default(),
             opened_with: None,
+            _lock: None,
         }
     }
 

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, NO_FORMAT, Result};
 use crate::store::db::version;
 use crate::store::read_error::is_file_damage;
 
@@ -189,7 +189,7 @@ fn check(dir: &Path, text: &str) -> Result<u32> {
     if let Ok(format @ INLINE_FORMAT..=FORMAT) = number {
         return Ok(format);
     }
-    let found = if text == "none" { "(no format file)" } else { stated };
+    let found = if text == "none" { NO_FORMAT } else { stated };
     Err(Error::UnknownFormat { dir: dir.to_owned(), found: found.to_owned(), known: FORMAT })
 }
 

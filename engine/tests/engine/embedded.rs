@@ -535,3 +535,18 @@ fn a_copy_of_hard_links_and_its_original_keep_their_own_records() {
         assert!(found.eq(expected), "{}", dir.display());
     }
 }
+
+#[test]
+fn a_deleted_lock_file_admits_no_second_writer() {
+    let home = tempfile::tempdir().unwrap();
+    let [dir, alias] = ["store", "alias"].map(|name| home.path().join(name));
+    let store = small_store(&dir);
+    std::fs::remove_file(dir.join("store/LOCK")).unwrap();
+    // Within a process, RocksDB also remembers the path.
+    std::os::unix::fs::symlink(&dir, &alias).unwrap();
+    let repaired = jangbu_engine::inspect::repair(&alias);
+    assert!(matches!(repaired, Err(jangbu_engine::Error::Locked { .. })), "{repaired:?}");
+    assert!(matches!(Store::open(&alias), Err(Error::Locked(_))));
+    store.close().unwrap();
+    small_store(&alias);
+}

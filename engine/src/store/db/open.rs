@@ -111,8 +111,11 @@ impl Db {
             reason: format!("cannot start a thread: {error}"),
         })?;
         let (watermark, trash) = (Some(watermark), Some(trash));
-        let opened_with = Some(options.clone());
-        Ok((Self { watermark, trash, lost_changes, was_cut_short, opened_with, ..db }, buckets))
+        let (opened_with, _lock) = (Some(options.clone()), Some(Lock::mark_open(dir)?));
+        Ok((
+            Self { watermark, trash, lost_changes, was_cut_short, opened_with, _lock, ..db },
+            buckets,
+        ))
     }
 
     /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.

@@ -26,6 +26,7 @@ use crate::error::{Error, Result};
 use crate::options::Options;
 use crate::store::descriptors::Budget;
 use crate::store::format::{self, unusable};
+use crate::store::lock::Lock;
 use crate::store::lost;
 use crate::store::payload::Payloads;
 use crate::store::payload::recovery::{self, Recorded};
@@ -96,6 +97,7 @@ pub(crate) fn check_unlocked(dir: &Path) -> Result<()> {
     if !format::store(dir).exists() {
         return Ok(());
     }
+    Lock::check_closed(dir)?;
     let mut options = rocksdb::Options::default();
     options.set_error_if_exists(true);
     options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| ()));
