@@ -83,6 +83,9 @@ pub fn replica_id(broker: i32) -> ReplicaId {
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).
 const PRODUCER_ID_BLOCK: u32 = 1000;
+/// A process skips a random number of ids below this before its first block. It cannot know whether its metadata is from a disk
+/// snapshot, and two producers with one id would lose records as duplicates.
+const PRODUCER_ID_SKIP_MAX: u32 = 1 << 26;
 
 /// Why a change was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -431,13 +434,16 @@ impl Controller {
             if let Some(id) = self.producer_ids.lock().find(|id| *id >= floor) {
                 return Ok(id);
             }
-            let count = PRODUCER_ID_BLOCK;
+            let is_first = self.producer_ids.lock().end == 0;
+            let skipped =
+                if is_first { Uuid::new_v4().as_fields().0 % PRODUCER_ID_SKIP_MAX } else { 0 };
+            let count = skipped + PRODUCER_ID_BLOCK;
             let command = Command::AllocateProducerIds(proto::AllocateProducerIds { count });
             let first = self.submit(command).await?.first_producer_id;
             let mut block = self.producer_ids.lock();
             // A concurrent caller may have fetched a block too: ids may be skipped, never reused.
             if block.is_empty() {
-                *block = first..first + i64::from(count);
+                *block = first + i64::from(skipped)..first + i64::from(count);
             }
         }
     }
