@@ -87,6 +87,9 @@ pub struct Request {
     /// For a reversal: from the response to PROMOTE. In PROMOTE it is empty, and says that a reversal follows.
     #[prost(message, optional, tag = "9")]
     pub handover: ::core::option::Option<Handover>,
+    /// For a reversal: the cluster that the definition's source must be.
+    #[prost(string, tag = "10")]
+    pub source_cluster_id: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Request`.
 pub mod request {

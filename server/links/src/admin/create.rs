@@ -45,6 +45,12 @@ impl Links {
             .as_deref()
             .map_or(Ok(()), |existing| check_replacement(existing, request, &spec))?;
         let (source, layout) = self.check_source(&spec, existing.as_deref()).await?;
+        if !request.source_cluster_id.is_empty() && request.source_cluster_id != layout.cluster_id {
+            return Err(refuse(format!(
+                "{} is not the cluster whose link is reversed; give that one's brokers with --address",
+                spec.source
+            )));
+        }
         let reversal = Reversal::plan(broker, request, &layout).await?;
         for diverged in &reversal.diverged {
             deletion::authorize(access, Operation::Delete, &diverged.topic.name)

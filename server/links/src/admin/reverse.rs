@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{NAMED_MAX, not_yet, of_controller, refuse};
-use crate::follow::acls::take_over;
+use crate::follow::acls::{self, take_over};
 use crate::follow::topics::term_for;
 use crate::layout::Layout;
 use crate::runner::{Runner, replacement};
@@ -158,7 +158,11 @@ impl Reversal {
             let can_set_aside = !is_tiered(&topic) && has_records(broker);
             if can_set_aside && (request.sets_aside || broker.storage.delete_topic_enable) {
                 let tail = if request.sets_aside { tail } else { Tail::default() };
-                let name = set_aside(runner, &topic, tail, layout).await?;
+                let name = free_name(broker, &topic)?;
+                if request.sets_aside {
+                    warnings.extend(protect(broker, access, &topic.name, &name).await?);
+                }
+                set_aside(runner, &topic, &name, tail, layout).await?;
                 access.changed("set_aside_topic", &topic.name, &name);
                 if request.sets_aside {
                     warnings.push(format!("moved the records that only the former source has to its topic {name}: {difference}"));
@@ -256,19 +260,40 @@ fn acls_taken_over(
     (owned, revoked.into_iter().map(Item::RevokedAcl).collect())
 }
 
-/// Returns the new name. The mirror gets the same replicas, so that each leader finds the records below the cut on its own disk.
+fn free_name(broker: &Broker, topic: &Topic) -> Result<String, Refusal> {
+    let mut names =
+        (1..1000).map(|number| format!("{:.STEM_BYTES_MAX$}.diverged-{number}", topic.name));
+    names
+        .find(|name| jangbu_broker::topics::check_name(broker, name).is_ok())
+        .ok_or_else(|| refuse(format!("delete the earlier tails of {}", topic.name)))
+}
+
+/// Keeps the name `new` from giving access to the records of `old`. Returns warnings.
+async fn protect(
+    broker: &Broker,
+    access: &Access,
+    old: &str,
+    new: &str,
+) -> Result<Vec<String>, Refusal> {
+    let allows_if_no_acl = broker.security.config.allow_everyone_if_no_acl;
+    let denials =
+        acls::tail::denials(broker.controller.image().acls.iter(), (old, new), allows_if_no_acl);
+    for some in denials.chunks(acls::TOGETHER_MAX) {
+        jangbu_broker::acls::create(broker, access, &Vec::from_iter(some)).await?;
+    }
+    let describe =
+        |acl| format!("added the ACL {acl}, because the ACLs of {old} do not protect that name");
+    Ok(denials.iter().rev().take(NAMED_MAX).map(describe).collect())
+}
+
+/// The mirror gets the same replicas, so that each leader finds the records below the cut on its own disk.
 async fn set_aside(
     runner: &Runner,
     topic: &Topic,
+    name: &str,
     tail: Tail,
     layout: &Layout,
-) -> Result<String, Refusal> {
-    let is_free = |name: &String| jangbu_broker::topics::check_name(runner.broker(), name).is_ok();
-    let mut names =
-        (1..1000).map(|number| format!("{:.STEM_BYTES_MAX$}.diverged-{number}", topic.name));
-    let name = names
-        .find(is_free)
-        .ok_or_else(|| refuse(format!("delete the earlier tails of {}", topic.name)))?;
+) -> Result<(), Refusal> {
     let source = &layout.topics[&topic.name];
     let placed = topic.partitions.iter().take(source.leaders.len()).map(|it| it.heading().to_vec());
     let mut mirror = runner
@@ -278,10 +303,13 @@ async fn set_aside(
     if let Some(mirror) = &mut mirror.mirror {
         (mirror.prefix_topic_id, mirror.is_refill) = (id.clone(), true);
     }
-    let step =
-        Step::SetAside(SetAside { mirror: Some(mirror), name: name.clone(), id, tail: Some(tail) });
-    runner.change(step).await.map_err(of_controller)?;
-    Ok(name)
+    let step = Step::SetAside(SetAside {
+        mirror: Some(mirror),
+        name: name.to_owned(),
+        id,
+        tail: Some(tail),
+    });
+    runner.change(step).await.map_err(of_controller)
 }
 
 /// A partition that does not reach its cut, or has none, is kept whole. So are the transactions that the failover aborted.

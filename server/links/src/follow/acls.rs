@@ -4,6 +4,7 @@
 
 mod overlap;
 mod plan;
+pub(crate) mod tail;
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ use crate::runner::Runner;
 use crate::source::Result;
 
 /// ACLs in one command.
-const TOGETHER_MAX: usize = 1000;
+pub(crate) const TOGETHER_MAX: usize = 1000;
 
 impl Runner {
     pub(super) async fn follow_acls(&self) -> Result<Vec<Finding>> {
@@ -111,8 +112,19 @@ impl Runner {
         let detail = format!(
             "Group: ACLs, including denials, do not apply on broker {node}; set --oauth-groups-claim or --oidc-groups-claim as on the source"
         );
-        (has_groups && !security.authorizer.reads_groups())
+        let is_misnamed = security.absent_groups_claim().is_some_and(|it| it.meant.is_some());
+        (has_groups && (is_misnamed || !security.authorizer.reads_groups()))
             .then(|| finding(Kind::Acl, severity, "", &detail))
+    }
+
+    /// The entry for a node at which clients could not log in with a token after a failover.
+    pub(super) fn missing_keys(&self) -> Option<Finding> {
+        let failure = self.broker().security.key_set_failure().filter(|it| !it.has_earlier_keys)?;
+        let (node, error) = (self.broker().id(), failure.error);
+        let detail = format!(
+            "broker {node} refuses bearer tokens, because it cannot read --oauth-jwks: {error:.400}"
+        );
+        Some(finding(Kind::Acl, Severity::Warning, "", &detail))
     }
 
     /// What may keep the source's clients from working here.

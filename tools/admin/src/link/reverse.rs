@@ -35,7 +35,8 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
             true => "on the former source",
             false => "on the former source, which gets no login without --source-cluster or --source-config",
         })?;
-    let advertised = own.describe_cluster().await?.brokers.into_iter().map(|broker| broker.address);
+    let cluster = own.describe_cluster().await?;
+    let advertised = cluster.brokers.into_iter().map(|broker| broker.address);
     let spec = Spec {
         source: args.address.clone().unwrap_or_else(|| Vec::from_iter(advertised).join(",")),
         credentials: args.credentials.clone().unwrap_or_default(),
@@ -48,6 +49,7 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
         spec: Some(spec),
         validates_only: true,
         sets_aside: args.set_aside,
+        source_cluster_id: cluster.cluster_id,
         ..request(Action::Replace, name)
     };
     // Nothing changes here unless the former source can follow.
@@ -60,6 +62,12 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
     (asked.validates_only, asked.discards_diverged) = (false, args.discard_diverged);
     let reversed = send_to(&former, FORMER, &asked, patience, json).await;
     let reversed = only(reversed.context("this cluster is writable, but the former source does not mirror it until the command is repeated")?)?;
+    // Release 0.4.0 does not check this itself.
+    if reversed.source_cluster_id != asked.source_cluster_id {
+        bail!(
+            "the former source now mirrors a third cluster; fail over and delete its link {name}, review its ACLs, and repeat this with the right --address"
+        );
+    }
     send(&own, &request(Action::Delete, name), patience, json).await?;
     let (source, topics) = (output::visible(&old.source), counted(reversed.topics.len(), "topic"));
     say(
@@ -81,7 +89,7 @@ async fn former_source(
             .await?;
     if client.describe_cluster().await?.cluster_id != cluster_id {
         bail!(
-            "it is another cluster than the link's source; delete this link, and create one there"
+            "it is another cluster than the link's source; check --source-cluster, or if the source was rebuilt, delete this link, and create one there"
         );
     }
     match links::manage(&client, &request(Action::Describe, "")).await {

@@ -107,3 +107,40 @@ fn an_excluded_mirror_does_not_block_a_promotion() {
     ));
     assert!(new.put("link promote old", "").contains("canary is excluded"));
 }
+
+#[test]
+fn records_that_are_set_aside_get_no_new_readers() {
+    let flags = [&AUTHORIZE[..], &["--allow-everyone-if-no-acl"]].concat();
+    let (old, new) = (Side::start(&flags), Side::start(&flags));
+    let topics = ["denied", "literal", "near", "open", "prefixed"];
+    let write = || topics.map(|topic| old.put(&format!("produce {topic}"), "a\n"));
+    write();
+    for acl in [
+        "--allow-principal * --topic den --topic nea --topic pre --pattern prefixed",
+        "--deny-principal eve --topic denied",
+        "--allow-principal ada --topic literal",
+        "--allow-principal eve --topic near. --pattern prefixed",
+    ] {
+        old.ok(&format!("acl add --operation read {acl}"));
+    }
+    new.link_to(&old);
+    new.ok("link failover old");
+    write();
+    let said = new.put("link reverse old --set-aside", "");
+    for (user, topic) in [("eve", "denied"), ("*", "literal"), ("*", "near")] {
+        let acl = format!("Deny User:{user} from * Read on Topic:Literal:{topic}.diverged-1");
+        assert!(said.contains(&format!("added the ACL {acl}")), "{said}");
+    }
+    assert_eq!(old.ok("acl list").matches(".diverged-1").count(), 3);
+}
+
+#[test]
+fn a_reversal_refuses_the_address_of_a_third_cluster() {
+    let (old, new, third) = (Side::start(&[]), Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    new.link_to(&old);
+    let command = format!("link reverse old --address {}", third.0.brokers());
+    new.refuses(&command, 1, "is not the cluster whose link is reversed");
+    old.put("produce orders", "b\n");
+    new.shows("orders", "a\nb\n");
+}

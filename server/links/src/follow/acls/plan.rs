@@ -132,6 +132,7 @@ impl Sides<'_> {
         self.kept.iter().for_each(|item| self.review(item, &mut plan));
         self.list_missing_denials(&mut plan);
         self.list_former_denials(&mut plan);
+        self.list_own_grants(&mut plan);
         plan.create.sort_by_key(is_grant);
         plan.delete.sort_by_key(|acl| !is_grant(acl));
         plan
@@ -271,6 +272,27 @@ impl Sides<'_> {
         };
         for acl in self.local.difference(&self.source).filter(is_unshared) {
             let detail = "exists only on the former source, so it does not apply to clients; add it on the other cluster, or remove it";
+            plan.list(Severity::Notice, acl, detail);
+        }
+    }
+
+    /// An administrator's grants are left out, because that user can add any.
+    fn list_own_grants(&self, plan: &mut Plan) {
+        let administers = |acl: &&Acl| {
+            is_grant(acl)
+                && acl.resource_type == ResourceType::Cluster
+                && acl.operation.covers(Permission::Allow, Operation::Alter)
+        };
+        let administrators: BTreeSet<_> =
+            self.local.iter().filter(administers).map(|acl| &acl.principal).collect();
+        let is_own = |acl: &&Acl| {
+            is_grant(acl)
+                && covers_any(acl, &self.mirrors)
+                && !self.is_copy(acl)
+                && !administrators.contains(&acl.principal)
+        };
+        for acl in self.local.difference(&self.source).filter(is_own) {
+            let detail = "exists only here, and gives access to a mirror; a reversal copies it to the source. Remove it, or add it there";
             plan.list(Severity::Notice, acl, detail);
         }
     }

@@ -83,6 +83,17 @@ fn a_grant_of_both_clusters_stays_but_its_revocation_is_listed() {
     assert_eq!((round(&mut sides), sides.kept.len()), (0, 0));
 }
 
+#[test]
+fn an_own_grant_on_a_mirror_is_listed_unless_an_administrator_has_it() {
+    let spec = Spec::default();
+    let mut sides = sides(&spec, &[]);
+    sides.local.extend(["a1", "local"].map(|name| grant("eve", ResourceType::Topic, name)));
+    assert_eq!(round(&mut sides), 1);
+    let on_cluster = grant("eve", ResourceType::Cluster, "kafka-cluster");
+    sides.local.insert(Acl { operation: Operation::All, ..on_cluster });
+    assert_eq!(round(&mut sides), 0);
+}
+
 proptest! {
     /// Steps grant and revoke on the active cluster, follow, or fail over and reverse.
     #[test]
