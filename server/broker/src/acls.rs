@@ -98,7 +98,7 @@ fn keep_administrator(
         return Ok(());
     }
     let message = "the change would remove the last administrator; first allow another user Alter \
-                   on the cluster, or name one in --super-users";
+                   on the cluster, or name an existing user in --super-users";
     Err(Refusal::new(ResponseError::PolicyViolation, message))
 }
 

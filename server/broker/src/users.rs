@@ -64,7 +64,7 @@ fn endangered_in(
 /// Why one of the [`endangered`] users is not deleted.
 pub fn last_administrator() -> Refusal {
     let message = "the last administrator cannot be deleted; first allow another user Alter on \
-                   the cluster, or name one in --super-users";
+                   the cluster, or name an existing user in --super-users";
     Refusal::new(ResponseError::PolicyViolation, message)
 }
 

@@ -198,7 +198,7 @@ fn a_restore_and_its_node_warn_of_acls_that_are_not_enforced() {
     let node = Serve::new().data(&data).start();
     node.await_log("this node enforces none");
     let health = node.run(&["cluster", "health"]);
-    assert!(String::from_utf8_lossy(&health.stdout).contains("stored ACLs are not enforced"));
+    assert!(String::from_utf8_lossy(&health.stdout).contains("ACLs are not enforced"));
 }
 
 #[test]

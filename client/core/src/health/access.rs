@@ -6,16 +6,23 @@ use super::brokers::{about_vitals, unchecked};
 use super::view::View;
 
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
-    // A cluster that enforces none may be open on purpose, such as a restored copy for tests.
-    let mut reports = view.vitals().filter_map(|(_, vitals)| vitals.access.as_ref());
-    let status = if reports.any(|report| report.enforces_acls) { Warning } else { Notice };
-    let what = "the stored ACLs are not enforced";
-    let unenforced =
-        about_vitals(view, (status, what, "start every broker with --authorize"), |vitals| {
-            let report = vitals.access.as_ref()?;
-            (report.has_acls && !report.enforces_acls)
-                .then(|| "every client has full access".to_owned())
-        });
+    let reports = || view.vitals().filter_map(|(_, vitals)| vitals.access.as_ref());
+    let enforcing = || reports().filter(|report| report.enforces_acls);
+    // Otherwise the cluster may be open on purpose: it is being secured, or is a restored copy for tests.
+    let status = if enforcing().any(|report| !report.trusts_anonymous) { Warning } else { Notice };
+    let is_expected = reports().any(|report| report.has_acls || report.enforces_acls);
+    let finding = (status, "ACLs are not enforced", "start every broker with --authorize");
+    let unenforced = about_vitals(view, finding, |vitals| {
+        (is_expected && !vitals.access.as_ref()?.enforces_acls)
+            .then(|| "every client has full access".to_owned())
+    });
+    let is_closed = enforcing().any(|report| !report.allows_if_no_acl);
+    let finding =
+        (status, "resources without an ACL are open", "give every broker the same setting");
+    let wider = about_vitals(view, finding, |vitals| {
+        (is_closed && vitals.access.as_ref()?.allows_if_no_acl)
+            .then(|| "--allow-everyone-if-no-acl".to_owned())
+    });
     let remedy = "check --oauth-jwks, and that the broker can reach the provider";
     let unfetched = |status, what, has_earlier_keys| {
         about_vitals(view, (status, what, remedy), |vitals| {
@@ -26,6 +33,7 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     };
     let findings = [
         unenforced,
+        wider,
         unfetched(Warning, "bearer tokens are refused for lack of a key set", false),
         unfetched(Notice, "the key set for bearer tokens cannot be refreshed", true),
         about_vitals(view, (Unknown, "not checked", ""), |vitals| {

@@ -458,6 +458,9 @@ fn unenforced_acls_and_missing_keys_are_reported() {
         (&enforcing, None, HealthStatus::Unknown),
         (&enforcing, Some(open.clone()), Warning),
         (&open, Some(open.clone()), Notice),
+        (&Access { trusts_anonymous: true, ..enforcing.clone() }, Some(open.clone()), Notice),
+        (&Access { has_acls: false, ..enforcing.clone() }, Some(Access::default()), Warning),
+        (&enforcing, Some(Access { allows_if_no_acl: true, ..enforcing.clone() }), Warning),
         (&enforcing, Some(keyless.clone()), Warning),
         (&enforcing, Some(Access { has_earlier_keys: true, ..keyless }), Notice),
     ] {

@@ -175,6 +175,11 @@ pub struct Access {
     /// An earlier fetch succeeded, and its keys stay in use.
     #[prost(bool, tag = "4")]
     pub has_earlier_keys: bool,
+    /// Clients without a login are super users, as while a running cluster is being secured.
+    #[prost(bool, tag = "5")]
+    pub trusts_anonymous: bool,
+    #[prost(bool, tag = "6")]
+    pub allows_if_no_acl: bool,
 }
 /// Whether the ACLs with a `Group:` principal can apply on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -16,6 +16,7 @@ use crate::{Broker, now_ms};
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::health::{Access, GroupAcls, Report, Vitals, node::State};
 use jangbu_base::protocol::version;
+use jangbu_base::security::principal::Principal;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::partition::Partition;
 use jangbu_replication::peer::NO_NODE;
@@ -211,10 +212,12 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
 }
 
 fn access(broker: &Broker) -> Access {
-    let failure = broker.security.key_set_failure();
+    let (config, failure) = (&broker.security.config, broker.security.key_set_failure());
     Access {
         has_acls: broker.controller.image().acls.iter().next().is_some(),
         enforces_acls: broker.security.authorizer.is_enabled(),
+        trusts_anonymous: broker.security.authorizer.is_super_user(&Principal::anonymous()),
+        allows_if_no_acl: config.allow_everyone_if_no_acl,
         has_earlier_keys: failure.as_ref().is_some_and(|it| it.has_earlier_keys),
         key_set_error: failure.map(|it| format!("{:.400}", it.error)),
     }
