@@ -328,6 +328,7 @@ impl Node {
         router.set_budget(Arc::clone(&broker.disk), Arc::downgrade(broker));
         broker.supervisor.set_broker(broker);
         conflicts::fork::finish(broker).await.map_err(Error::Start)?;
+        conflicts::displaced::finish(broker).await.map_err(Error::Start)?;
         broker.replicas.defer_starts();
         broker.replicas.reconcile().await.map_err(Error::Start)?;
         opened.status.set_broker(Arc::clone(broker));

@@ -391,7 +391,7 @@ impl Replicas {
     async fn delete(&self, id: PartitionId) -> Result<(), String> {
         self.stop(id).await;
         self.renewals.lock().forget(id);
-        self.losses.lock().forget(id);
+        self.losses.lock().forget_log(id);
         let engine = self.engine.clone();
         let deleting = spawn_blocking(move || delete_log(&engine, id));
         let deleted = deleting.await.map_err(|e| e.to_string())?;
@@ -455,7 +455,6 @@ fn delete_log(engine: &Engine, id: PartitionId) -> jangbu_engine::Result<()> {
         engine.forget_rebuilt(id)?;
     }
     repaired::copy_checkpoint(engine, id, None)?;
-    losses::delete(engine, id)?;
     engine.delete(id)
 }
 

@@ -1,6 +1,6 @@
 //! What a sole replica does about records that it may have lost at its end: it remembers the loss, and skips their offsets.
 //!
-//! Invariant: a loss is durable before its replica continues.
+//! Invariant: a loss is durable before its replica continues, and is still reported after that replica has moved.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,6 +17,7 @@ use jangbu_replication::consensus::force;
 
 /// The start of a loss's node value, before the id of its log.
 const PREFIX: &str = "lost_end.";
+const REPORTED_MS: i64 = 7 * 86_400_000;
 
 /// A partition that has continued at `offset` since `at_ms`, and may have been longer.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +26,13 @@ pub struct SoleLoss {
     pub at_ms: i64,
 }
 
-/// At most one entry per local log in each field.
+impl SoleLoss {
+    fn is_recent(&self) -> bool {
+        self.at_ms > now_ms().saturating_sub(REPORTED_MS)
+    }
+}
+
+/// At most one entry per log in each field. A start drops the old losses of deleted logs.
 #[derive(Debug)]
 pub(super) struct Losses {
     known: BTreeMap<PartitionId, SoleLoss>,
@@ -42,33 +49,32 @@ fn decode(value: &[u8]) -> Option<SoleLoss> {
     Some(SoleLoss { offset: Offset(offset), at_ms })
 }
 
-/// Removes what is stored about a log. Blocks.
-pub(super) fn delete(engine: &Engine, id: PartitionId) -> jangbu_engine::Result<()> {
-    let stored = engine.node_value(&name(id)).ok().flatten().and_then(|value| decode(&value));
-    stored.map_or(Ok(()), |_| engine.set_node_value(&name(id), &[]))
-}
-
 impl Losses {
     pub(super) fn load(engine: &Engine) -> Self {
         let stored = engine.node_values(PREFIX).unwrap_or_default().into_iter();
         let known = stored
             .filter_map(|(id, value)| Some((PartitionId(id.parse().ok()?), decode(&value)?)))
-            .filter(|(id, _)| engine.replica(*id).is_some());
+            .filter(|(id, loss)| loss.is_recent() || engine.replica(*id).is_some());
         let losses = engine.salvage_report().unwrap_or_default().losses.into_iter();
         let ends = losses.filter(|loss| loss.end.is_none()).map(|it| (it.partition, it.start));
         Self { known: known.collect(), uncertain_ends: ends.collect() }
     }
 
-    pub(super) fn forget(&mut self, id: PartitionId) {
-        self.known.remove(&id);
+    pub(super) fn forget_log(&mut self, id: PartitionId) {
         self.uncertain_ends.remove(&id);
     }
 }
 
 impl Replicas {
-    /// The last loss of each local partition whose only replica may have lost records.
+    /// The last loss of each partition whose only replica may recently have lost records on this broker.
     pub fn sole_losses(&self) -> Vec<(PartitionId, SoleLoss)> {
-        self.losses.lock().known.iter().map(|(id, loss)| (*id, *loss)).collect()
+        self.losses
+            .lock()
+            .known
+            .iter()
+            .filter(|(_, loss)| loss.is_recent())
+            .map(|(id, loss)| (*id, *loss))
+            .collect()
     }
 
     /// Records that the only replica of a log continues at `offset`.

@@ -13,7 +13,7 @@ const RANGES_MAX: usize = 1000;
 const LOSSES_MAX: usize = 5;
 /// A disk is failing after this many incidents ...
 const FAILING_INCIDENTS: u64 = 3;
-/// ... within this time, for which the loss of a sole replica is reported too.
+/// ... within this time.
 const WINDOW_MS: u64 = 7 * 86_400_000;
 
 fn name(image: &Data, log: PartitionId) -> Option<(&str, i32)> {
@@ -30,8 +30,7 @@ pub fn damage(broker: &Broker) -> Damage {
     let incidents = stats.incidents_ms.iter().filter(|ms| **ms > since_ms).count() as u64;
     let mut faults = broker.repairs().list(&broker.engine);
     faults.sort_by_key(|fault| fault.state != FaultState::Lost);
-    let mut losses = broker.replicas.sole_losses();
-    losses.retain(|(_, loss)| loss.at_ms.unsigned_abs() > since_ms);
+    let losses = broker.replicas.sole_losses();
     let recovery_advice = broker.recovery_advice().unwrap_or_default();
     let image = broker.controller.image();
     let losses = losses.iter().filter_map(|(log, loss)| {

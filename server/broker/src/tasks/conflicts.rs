@@ -10,6 +10,7 @@
 //!
 //! Not here: noticing a conflict (`server/replication/src/consensus/divergence.rs`), one of the metadata (`conflicts/fork.rs`).
 
+pub mod displaced;
 pub mod fork;
 mod store;
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 use super::{Cluster, METADATA_EPOCH, Standing};
 use crate::node::error::Error;
 use jangbu_base::config::Role;
+use jangbu_broker::tasks::conflicts::displaced;
 use jangbu_controller::{Controller, METADATA};
 
 /// Epochs of the metadata replica per generation. An empty node cannot know which ones its predecessor has used.
@@ -64,6 +65,9 @@ impl Cluster {
         generation: u32,
     ) -> Result<(), Error> {
         let engine = &self.directory.engine;
+        if self.directory.is_outdated()? && generation > self.peers.generation().saturating_add(1) {
+            displaced::mark(engine)?;
+        }
         if generation > 0 {
             let epoch = generation.checked_mul(EPOCHS_PER_GENERATION);
             let epoch =

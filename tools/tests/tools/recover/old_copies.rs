@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use jangbu_client::{Client, Config, TopicPartition};
 use serde_json::Value;
 
 use super::site::Site;
@@ -140,4 +141,54 @@ fn records_of_a_second_history_are_kept_until_the_operator_appends_or_discards_t
     assert_eq!(site.json(&format!("cluster conflicts --append {t}")).unwrap()["records"], 15);
     site.assert_holds("t", 35);
     assert_eq!(conflicts(&site), [Value::Null; 0]);
+}
+
+#[test]
+fn a_single_broker_that_continues_from_a_snapshot_assigns_new_producer_ids() {
+    let mut site = Site::start(1);
+    site.ok("topic create t --partitions 1");
+    let copy = snapshot(&mut site, 1);
+    let new_producer = |site: &Site| {
+        site.produce("t", 0..1);
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let client = Client::connect(Config::for_brokers(&site.brokers())).await.unwrap();
+            let found = client.describe_producers(&[TopicPartition::new("t", 0)]).await.unwrap();
+            found.into_values().flatten().next().unwrap().producer_id
+        })
+    };
+    let before = new_producer(&site);
+    site.kill(&[1]);
+    site.restore(1, &copy);
+    site.serve(&[1]);
+    assert_ne!(new_producer(&site), before);
+}
+
+#[test]
+fn a_sole_replica_that_moved_off_an_older_copy_is_reported_and_set_aside_by_the_original() {
+    let mut site = Site::start(3);
+    site.create_on("sole", &[3]);
+    let (copy, original) = (snapshot(&mut site, 3), site.path("original"));
+    site.produce("sole", 0..5);
+    settle();
+    site.kill(&[3]);
+    site.copy(3, &original);
+    site.restore(3, &copy);
+    site.serve(&[3]);
+    let await_notice = |site: &Site| {
+        until("the loss is reported", || {
+            site.health().contains("sole-0 from offset 0").then_some(())
+        });
+    };
+    await_notice(&site);
+    site.await_replicas("sole", 1);
+    site.ok("cluster drain 3");
+    site.kill(&[3]);
+    site.serve(&[3]);
+    await_notice(&site);
+    site.kill(&[3]);
+    site.restore(3, &original);
+    site.serve(&[3]);
+    let conflict = until("the records are set aside", || conflicts(&site).pop());
+    let id = conflict["id"].as_str().unwrap();
+    assert_eq!(site.ok(&format!("cluster conflicts --print {id}")).lines().count(), 5);
 }

@@ -117,7 +117,7 @@ impl Site {
         )
     }
 
-    fn brokers(&self) -> String {
+    pub(super) fn brokers(&self) -> String {
         let clients = self.cluster.running.keys().map(|at| self.cluster.address(*at));
         clients.collect::<Vec<_>>().join(",")
     }

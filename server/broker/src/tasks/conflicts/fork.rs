@@ -118,7 +118,7 @@ pub async fn finish(broker: &Arc<Broker>) -> std::result::Result<(), String> {
 }
 
 /// Whether the local log would run, by itself or under a renewed replica.
-fn keeps(image: &Data, broker: &Broker, id: PartitionId) -> bool {
+pub(super) fn keeps(image: &Data, broker: &Broker, id: PartitionId) -> bool {
     image.placement(id).is_some_and(|placed| {
         let epoch = placed.replica_of(broker.id()).map(|replica| replica.epoch());
         let stored = broker.engine.replica(id);
