@@ -74,8 +74,14 @@ class Bank:
             wait_while(lambda: self.waiting(t for t in wanted if t.commits < wanted[t]), "every teller commits")
         except Failed:
             # An anomaly may be the reason, and says more.
-            require_none(self.check_so_far())
+            require_none([*self.check_so_far(), *self.check_hanging()])
             raise
+
+    def check_hanging(self) -> Iterator[str]:
+        """A transaction without its marker in the offsets topic keeps its teller from starting."""
+        listed = self.rig.command("txn", "list", "--hanging", "--topic", "__consumer_offsets", "--json")
+        if listed.returncode == 0:
+            yield from (f"{checker.STUCK}: {line}" for line in listed.stdout.splitlines())
 
     def check_so_far(self) -> Iterator[str]:
         """The checks that need no complete view."""
