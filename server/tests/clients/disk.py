@@ -86,6 +86,8 @@ class Disk:
         # A power cut may have taken the file.
         with contextlib.suppress(FileNotFoundError):
             os.unlink(f"{self.root}/ballast")
+            # Or the next power cut would bring it back.
+            run("sync", self.root)
 
     def remove(self):
         subprocess.run(["umount", "-l", self.root], capture_output=True)
