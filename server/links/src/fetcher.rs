@@ -8,7 +8,7 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +25,9 @@ use crate::progress::{self, Contact};
 use crate::source::{Connection, Result, Source};
 
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const WINDOW_BYTES_MIN: usize = 16 << 10;
+/// A fetch that takes longer shrinks the window, well before requests time out. One within a quarter of this can grow it.
+const SLOW_FETCH: Duration = Duration::from_secs(6);
 /// How long the source may hold a fetch, which is also how long a partition may wait to join it.
 const WAIT_MS: i32 = 500;
 /// The same while a partition is about to return.
@@ -62,8 +65,10 @@ pub(crate) struct Budget {
     /// Bytes per second; 0 is unlimited.
     pub(crate) rate: u64,
     /// No request is sent before this.
-    pub(crate) next_request: Mutex<Instant>,
+    next_request: Mutex<Instant>,
     pub(crate) fetched_bytes: AtomicU64,
+    /// The largest response that the network is expected to deliver in time.
+    window_bytes: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -178,9 +183,10 @@ impl Fetcher {
                 sleep_until(next_request).await;
             }
             let request = self.request(&mut session, budget);
-            let due =
-                Instant::now() + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
-            let response = connection.fetch(request).await?;
+            let (sent, asked) = (Instant::now(), request.max_bytes.unsigned_abs() as usize);
+            let due = sent + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
+            let response = connection.fetch(request).await;
+            let response = response.inspect_err(|_| budget.adapt(asked, 0, sent.elapsed()))?;
             // A later response has spent the time on its way, or while this node was stalled.
             let written = Instant::now().min(due);
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
@@ -192,6 +198,7 @@ impl Fetcher {
             *self.contact.lock() = progress::Session { at, is_throttled };
             let replies = session.read(response);
             let bytes = replies.iter().map(|(.., fetched)| fetched.records.len()).sum();
+            budget.adapt(asked, bytes, sent.elapsed());
             let memory = budget.take(bytes).await;
             let mut state = self.state.lock();
             for (key, ticket, fetched) in replies {
@@ -224,9 +231,29 @@ impl Fetcher {
 }
 
 impl Budget {
+    pub(crate) fn new(admission: Admission, rate: u64) -> Self {
+        Self {
+            admission,
+            rate,
+            next_request: Mutex::new(Instant::now()),
+            fetched_bytes: AtomicU64::new(0),
+            window_bytes: AtomicUsize::new(RESPONSE_BYTES_MAX),
+        }
+    }
+
+    /// Sizes the next responses by a fetch that has `asked` for so many bytes. On a slow network, a fixed size would always time out.
+    fn adapt(&self, asked: usize, received: usize, took: Duration) {
+        if took > SLOW_FETCH {
+            self.window_bytes.fetch_min(WINDOW_BYTES_MIN.max(asked / 16), Ordering::Relaxed);
+        } else if took < SLOW_FETCH / 4 && 2 * received >= asked {
+            self.window_bytes.fetch_max(2 * asked, Ordering::Relaxed);
+        }
+    }
+
     fn response_bytes_max(&self) -> i32 {
         let by_rate = usize::try_from(self.rate / 2).ok().filter(|_| self.rate > 0);
         let bytes = (self.admission.bytes_max() / 4).min(by_rate.unwrap_or(usize::MAX));
+        let bytes = bytes.min(self.window_bytes.load(Ordering::Relaxed));
         i32::try_from(bytes.clamp(1, RESPONSE_BYTES_MAX)).unwrap_or(i32::MAX)
     }
 
@@ -247,40 +274,52 @@ mod tests {
 
     use super::*;
 
-    const DELAY: Duration = Duration::from_millis(100);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
-    /// Its responses arrive `DELAY` after the longest wait.
-    struct Stalled;
+    /// A source with an endless backlog, behind a network with this many bytes per second.
+    struct Network(u32);
 
     #[crate::source::async_trait]
-    impl Connection for Stalled {
+    impl Connection for Network {
         async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse> {
-            let wait = Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
-            tokio::time::sleep(wait + DELAY).await;
+            let bytes = request.max_bytes.unsigned_abs();
+            let transfer = tokio::time::sleep(Duration::from_secs(1) * bytes / self.0);
+            timeout(TIMEOUT, transfer).await.map_err(|error| error.to_string())?;
+            let records = Some(vec![0; bytes as usize].into());
             let topic = FetchableTopicResponse::default()
                 .with_topic(request.topics[0].topic.clone())
-                .with_partitions(vec![PartitionData::default()]);
+                .with_partitions(vec![PartitionData::default().with_records(records)]);
             Ok(FetchResponse::default().with_responses(vec![topic]))
         }
     }
 
-    #[tokio::test]
-    async fn a_late_response_is_not_taken_for_a_recent_one() {
-        let fetcher = Arc::new(Fetcher::new());
-        let budget = Budget {
-            admission: Admission::new(1 << 20),
-            rate: 0,
-            next_request: Mutex::new(Instant::now()),
-            fetched_bytes: AtomicU64::new(0),
-        };
-        let name = TopicName("t".into());
+    /// One fetch on a new connection.
+    async fn fetch(network: Network, budget: &Budget) -> Option<Fetched> {
+        let (fetcher, name) = (Arc::new(Fetcher::new()), TopicName("t".into()));
         let target = Target { name, id: Uuid::nil(), index: 0, leader_epoch: 0 };
         let mut slot = Slot::new(Arc::clone(&fetcher), target);
         let fetched = tokio::select! {
             fetched = slot.fetch(0) => fetched.unwrap(),
-            ended = fetcher.serve(&Stalled, &budget) => panic!("{ended:?}"),
+            _ = fetcher.serve(&network, budget) => return None,
         };
-        assert!(fetched.at.unwrap().elapsed() >= DELAY);
         assert_eq!(fetched.at, Some(fetcher.contact.lock().at));
+        Some(fetched)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_response_is_not_taken_for_a_recent_one() {
+        let budget = Budget::new(Admission::new(1 << 20), 0);
+        let fetched = fetch(Network(64 << 10), &budget).await.unwrap();
+        assert!(fetched.at.unwrap().elapsed() >= Duration::from_secs(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_shrink_until_they_arrive_in_time_and_grow_again() {
+        let (budget, mut sizes) = (Budget::new(Admission::new(1 << 30), 0), Vec::new());
+        for rate in [20_000; 4].into_iter().chain([1 << 30; 9]) {
+            sizes.push(fetch(Network(rate), &budget).await.map(|it| it.records.len()));
+        }
+        assert_eq!(sizes[..4], [None, None, Some(64 << 10), Some(64 << 10)]);
+        assert_eq!(sizes.last(), Some(&Some(RESPONSE_BYTES_MAX)));
     }
 }

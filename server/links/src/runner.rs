@@ -75,12 +75,7 @@ pub(crate) struct Runner {
 
 impl Runner {
     pub(crate) fn start(node: Node, link: Definition) -> (Arc<Self>, DropGuard) {
-        let budget = Budget {
-            admission: node.broker.admission.clone(),
-            rate: link.spec.rate_bytes,
-            next_request: Mutex::new(Instant::now()),
-            fetched_bytes: Default::default(),
-        };
+        let budget = Budget::new(node.broker.admission.clone(), link.spec.rate_bytes);
         let runner = Arc::new(Self {
             stop: node.broker.draining.child_token(),
             node,
