@@ -261,8 +261,8 @@ fn acls_taken_over(
 }
 
 fn free_name(broker: &Broker, topic: &Topic) -> Result<String, Refusal> {
-    let mut names =
-        (1..1000).map(|number| format!("{:.STEM_BYTES_MAX$}.diverged-{number}", topic.name));
+    let mut names = (1..1000)
+        .map(|number| format!("{:.STEM_BYTES_MAX$}{}{number}", topic.name, acls::tail::INFIX));
     names
         .find(|name| jangbu_broker::topics::check_name(broker, name).is_ok())
         .ok_or_else(|| refuse(format!("delete the earlier tails of {}", topic.name)))

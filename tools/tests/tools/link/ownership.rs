@@ -131,6 +131,7 @@ fn records_that_are_set_aside_get_no_new_readers() {
         let acl = format!("Deny User:{user} from * Read on Topic:Literal:{topic}.diverged-1");
         assert!(said.contains(&format!("added the ACL {acl}")), "{said}");
     }
+    assert!(!said.contains("exists only on the former source, so"), "{said}");
     assert_eq!(old.ok("acl list").matches(".diverged-1").count(), 3);
 }
 

@@ -261,12 +261,13 @@ impl Sides<'_> {
         }
     }
 
-    /// After a reversal, clients use the source, which may never have got a denial.
+    /// After a reversal, clients use the source, which may never have got a denial. Records that were set aside are only here.
     fn list_former_denials(&self, plan: &mut Plan) {
         let is_unshared = |acl: &&Acl| {
             self.is_reversal
                 && !is_grant(acl)
                 && !self.owned.contains(*acl)
+                && (!acl.name.contains(super::tail::INFIX) || covers_any(acl, &self.mirrors))
                 && self.is_selected(acl)
                 && !self.is_handed_over(acl)
         };

@@ -5,6 +5,9 @@
 
 use jangbu_base::security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 
+/// What lies between a topic's name and the number of its tail.
+pub(crate) const INFIX: &str = ".diverged-";
+
 /// The denials that the topic `new` needs before it gets the records of `old`.
 pub(crate) fn denials<'a>(
     acls: impl Iterator<Item = &'a Acl>,
