@@ -129,7 +129,8 @@ impl Copier {
     async fn copy(&self, deposed: &CancellationToken) -> Result<std::convert::Infallible, Stop> {
         let (name, index) = &self.place;
         let layout = self.runner.layout(Instant::now()).await?;
-        let missing = || format!("the source does not have topic {name} with this id");
+        let missing =
+            || format!("the source does not have topic {name} with this id, or its ACLs hide it");
         let id = layout.source_of(&self.topic).ok_or_else(missing)?.id;
         let leader = layout.leader(name, *index)?;
         self.progress.lock().attempt = Some((leader.epoch, deposed.clone()));

@@ -67,8 +67,12 @@ impl Runner {
         let places: Vec<_> = known.iter().map(|one| place(one)).collect();
         let mut ends = layout.offsets(&*source, &places, Bound::End).await;
         for one in led {
-            let missing =
-                || Err(format!("the source does not have topic {} with this id", one.topic.name));
+            let missing = || {
+                Err(format!(
+                    "the source does not have topic {} with this id, or its ACLs hide it",
+                    one.topic.name
+                ))
+            };
             match ends.remove(&place(one)).unwrap_or_else(missing) {
                 Ok(end) => one.progress.lock().observe(end, at),
                 Err(reason) => one.progress.lock().doubt(reason),

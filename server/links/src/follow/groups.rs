@@ -45,7 +45,8 @@ const HELD_BACK_NOTICE: Duration = Duration::from_secs(20);
 const HELD_BACK_WARNING: Duration = Duration::from_secs(300);
 /// Partitions that a warning names.
 const NAMED_MAX: usize = 5;
-const ORPHAN_REMEDY: &str = "if you deleted it on the source, delete it here too";
+/// Marks the findings of [`Runner::orphans`].
+const ONLY_HERE: &str = " only here; if ";
 
 /// When positions were read, and the partitions of the offsets topic whose groups this node coordinated then.
 #[derive(Debug, Clone)]
@@ -122,22 +123,29 @@ impl Runner {
         settled.map(|()| findings)
     }
 
-    /// The share groups with a copied position that the source lacks. It stays, because a reset here looks the same.
+    /// The groups with a position that the source lacks, and that a failover keeps. A share group's copy looks like a reset here,
+    /// and a drill of a new group looks like an application of this cluster.
     fn orphans(&self, mut mirrors: Mirrors, reads: &Reads) -> Vec<Finding> {
         mirrors.retain(|_, topic| state_of(topic) == State::Mirroring);
         let sources: BTreeMap<_, _> =
             reads.groups.iter().map(|it| (&it.group.id, &it.source)).collect();
         let mut all = self.node.coordinators.groups.holdings(&mirrors);
-        all.retain(|id, held| held.is_share && selects_group(&self.link.spec, id));
+        all.retain(|id, _| selects_group(&self.link.spec, id));
         reads.failed.iter().for_each(|(id, _)| _ = all.remove(id));
         let orphan = |(id, held): (&String, &Holdings)| {
-            let ((topic, _), _) = held.positions.iter().find(|(place, it)| {
-                it.origin == Origin::Link
-                    && sources.get(id).is_none_or(|of| !of.contains_key(place))
+            let source = sources.get(id).filter(|positions| !positions.is_empty());
+            let ((topic, _), remedy) = held.positions.iter().find_map(|(place, it)| match it.origin {
+                Origin::Link if held.is_share && source.is_none_or(|of| !of.contains_key(place)) => {
+                    Some((place, "you deleted it on the source, delete it here too"))
+                }
+                Origin::Own { .. } if source.is_none() => Some((
+                    place,
+                    "that was a drill, delete the group here, or it skips what the drill has read. Otherwise add it to --exclude-group",
+                )),
+                _ => None,
             })?;
-            let detail = format!(
-                "share group {id} has a position in topic {topic} only here; {ORPHAN_REMEDY}"
-            );
+            let kind = if held.is_share { "share group" } else { "group" };
+            let detail = format!("{kind} {id} has a position in topic {topic}{ONLY_HERE}{remedy}");
             Some(finding(Kind::Group, Severity::Notice, id, &detail))
         };
         all.iter().filter_map(orphan).collect()
@@ -336,7 +344,7 @@ impl Runner {
 
 /// Whether [`Runner::copy_final_positions`] makes `finding` obsolete. It covers only the positions that the source has.
 pub(crate) fn ends_with_final_copy(finding: &Finding) -> bool {
-    finding.kind() == Kind::Group && !finding.detail.ends_with(ORPHAN_REMEDY)
+    finding.kind() == Kind::Group && !finding.detail.contains(ONLY_HERE)
 }
 
 fn failure(group: &str, reason: &str) -> Finding {

@@ -202,3 +202,14 @@ fn a_share_group_that_the_source_has_deleted_is_listed() {
     new.lists("group", "only here");
     assert!(new.put("link promote old", "").contains("share group workers has a position"));
 }
+
+#[test]
+fn a_drill_of_a_group_that_the_source_lacks_is_listed() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce jobs", "a\nb\n");
+    new.link_to(&old);
+    new.shows("jobs", "a\nb\n");
+    new.commit("young", "jobs", 1);
+    new.lists("group", "group young has a position in topic jobs only here");
+    assert!(new.put("link reverse old", "").contains("it skips what the drill has read"));
+}
