@@ -236,6 +236,9 @@ class Round:
         self.kill()
         self.rig.start([self.victim])
         self.repair()
+        # `verify` also reads a damaged file that no record needs any more.
+        pending = "jangbu_repair_pending_buckets"
+        self.rig.wait_while(lambda: pending if self.victim.metric(pending) else None, "damaged buckets are deleted")
         self.rig.kill([self.victim])
         if problem := self.victim.verify():
             raise Failed(f"{self.victim} is still damaged: {problem}")
