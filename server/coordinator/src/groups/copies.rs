@@ -53,6 +53,8 @@ impl Origin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
     pub offset: i64,
+    /// The first offset that was never delivered. A share group may have finished records between `offset` and this one.
+    pub end: i64,
     pub metadata: String,
     pub origin: Origin,
 }
@@ -105,7 +107,7 @@ fn held_offset(known: &Stored, topic: &Topic, index: i32) -> Option<Held> {
         offset => Origin::Own { committed_ms: offset?.committed_ms },
     };
     let (offset, metadata) = committed.map_or((-1, ""), |it| (it.offset, &it.metadata));
-    Some(Held { offset, metadata: metadata.to_owned(), origin })
+    Some(Held { offset, end: offset, metadata: metadata.to_owned(), origin })
 }
 
 fn held_state(state: &State, topic: &Topic) -> Held {
@@ -116,7 +118,7 @@ fn held_state(state: &State, topic: &Topic) -> Held {
         _ => Origin::Earlier,
     };
     let offset = state.unfinished.first().map_or(state.next, |range| range.first);
-    Held { offset, metadata: String::new(), origin }
+    Held { offset, end: state.next, metadata: String::new(), origin }
 }
 
 fn holdings(known: &Stored, mirrors: &Mirrors, ids: &BTreeMap<uuid::Uuid, &Topic>) -> Holdings {

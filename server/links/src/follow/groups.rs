@@ -365,7 +365,7 @@ fn frozen(Group { id, has_members, .. }: &Group, is_behind: bool) -> Finding {
 fn moved_back(group: &str, held: &Holdings, writes: &[(Place, Write)]) -> Option<String> {
     let moved = writes.iter().filter_map(|(place @ (name, index), write)| {
         let own = held.positions.get(place).filter(|it| matches!(it.origin, Origin::Own { .. }))?;
-        let is_back = !matches!(write, Write::Copy(offset, _) if *offset >= own.offset);
+        let is_back = !matches!(write, Write::Copy(offset, _) if *offset >= own.end);
         is_back.then(|| format!("{name}-{index} from offset {}", own.offset))
     });
     let moved: Vec<_> = moved.take(NAMED_MAX).collect();

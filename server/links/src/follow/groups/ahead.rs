@@ -106,7 +106,7 @@ impl Runner {
             for (place, position) in own {
                 let topic = &mirrors[&place.0];
                 let safe = self.fallback(&recorded, &group, topic, place);
-                if safe.is_some_and(|safe| safe < position.offset) {
+                if safe.is_some_and(|safe| safe < position.end) {
                     found.insert((group.clone(), topic.id));
                 }
             }

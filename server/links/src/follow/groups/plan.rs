@@ -76,7 +76,8 @@ impl View<'_> {
             let fallback = known.unwrap_or(0).min(*offset);
             plan.fallback.insert(place.clone(), fallback);
             if let Some(own) = held.filter(|it| self.is_kept(it, *offset)) {
-                plan.is_frozen |= own.offset != *offset || own.origin == Origin::PENDING;
+                plan.is_frozen |=
+                    (own.offset, own.end) != (*offset, *offset) || own.origin == Origin::PENDING;
                 plan.is_behind |= own.offset < *offset;
                 plan.is_waiting |= fallback < *offset;
                 continue;
@@ -175,7 +176,7 @@ impl Settlement {
             (Origin::Own { committed_ms }, _) => {
                 let (safe, _) = self.fallback.filter(|(_, until_ms)| committed_ms < *until_ms)?;
                 let offset = if self.distrusts_copies { start } else { safe.max(start) };
-                return (offset < held.offset).then(|| Write::Copy(offset, String::new()));
+                return (offset < held.end).then(|| Write::Copy(offset, String::new()));
             }
             (Origin::Earlier, _) if self.distrusts_earlier => (start, String::new()),
             (Origin::Link, _) if self.distrusts_copies => (start, String::new()),
@@ -185,9 +186,10 @@ impl Settlement {
             (_, None) if self.clamps => return None,
             _ => (held.offset, held.metadata.clone()),
         };
+        let forgets = held.origin == Origin::Earlier && self.distrusts_earlier && offset < held.end;
         match self.hands_over && held.origin == Origin::Link {
             true => Some(Write::HandOver(offset, metadata)),
-            false => (offset != held.offset).then_some(Write::Move(offset, metadata)),
+            false => (offset != held.offset || forgets).then_some(Write::Move(offset, metadata)),
         }
     }
 }
@@ -208,7 +210,7 @@ mod tests {
         activity: Option<Activity>,
     ) -> (Option<i64>, bool) {
         let held = held.map(|(offset, origin)| {
-            (("t".to_owned(), 0), Held { offset, metadata: String::new(), origin })
+            (("t".to_owned(), 0), Held { offset, end: offset, metadata: String::new(), origin })
         });
         let held = Holdings { is_share: false, positions: held.into_iter().collect() };
         let (source, safe, uncommitted) = (at(source), safe.map(at), BTreeSet::new());
@@ -272,7 +274,8 @@ mod tests {
     fn a_drilled_or_deleted_position_returns_to_the_last_safe_one_while_a_mirror_lags() {
         let place = ("t".to_owned(), 0);
         let origin = Origin::Own { committed_ms: 1 };
-        let drilled = (place.clone(), Held { offset: 90, metadata: String::new(), origin });
+        let drilled =
+            (place.clone(), Held { offset: 90, end: 90, metadata: String::new(), origin });
         for positions in [[drilled].into(), BTreeMap::new()] {
             let view = View {
                 source: &at(50),
@@ -308,8 +311,9 @@ mod tests {
             hands_over: true,
             ..Settlement::default()
         };
-        let settled =
-            |offset, origin| settlement.of(&Held { offset, metadata: String::new(), origin });
+        let settled = |offset, origin| {
+            settlement.of(&Held { offset, end: offset, metadata: String::new(), origin })
+        };
         assert_eq!(settled(2, Origin::Link), Some(Write::HandOver(5, String::new())));
         assert_eq!(settled(8, Origin::Earlier), Some(Write::Move(5, String::new())));
         assert_eq!(settled(2, Origin::Own { committed_ms: 1 }), None);
@@ -322,7 +326,7 @@ mod tests {
                 let (range, fallback) = (Some(5..100), Some((20, 1000)));
                 let origin = Origin::Own { committed_ms };
                 Settlement { range, fallback, distrusts_copies, ..Settlement::default() }
-                    .of(&Held { offset: 60, metadata: String::new(), origin })
+                    .of(&Held { offset: 60, end: 60, metadata: String::new(), origin })
             };
         assert_eq!(settled(999, false), Some(Write::Copy(20, String::new())));
         assert_eq!(settled(999, true), Some(Write::Copy(5, String::new())));
@@ -333,7 +337,7 @@ mod tests {
     fn a_drill_is_undone_in_the_partitions_without_a_position_on_the_source() {
         let origin = Origin::Own { committed_ms: 1 };
         let own = |name: &str| {
-            ((name.to_owned(), 1), Held { offset: 60, metadata: String::new(), origin })
+            ((name.to_owned(), 1), Held { offset: 60, end: 60, metadata: String::new(), origin })
         };
         let held = Holdings { is_share: false, positions: [own("t"), own("other")].into() };
         let view = View {

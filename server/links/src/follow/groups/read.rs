@@ -217,7 +217,7 @@ impl Memory {
     fn note_own(&mut self, group: &str, held: &Holdings) -> i64 {
         let Some(seen) = self.seen.get_mut(group).filter(|_| held.is_share) else { return 0 };
         let own = held.positions.values().filter(|it| matches!(it.origin, Origin::Own { .. }));
-        let own: Vec<_> = own.map(|it| it.offset).collect();
+        let own: Vec<_> = own.flat_map(|it| [it.offset, it.end]).collect();
         if seen.own.0 != own {
             seen.own = (own, seen.read_ms - 1);
         }
