@@ -20,7 +20,7 @@ pub use jangbu_base::protocol::proto::metadata::{Hold, Link, LinkCheckpoint, Mir
 use jangbu_base::protocol::version;
 use jangbu_base::security::acl::Acl;
 use jangbu_boxed::boxed;
-use jangbu_engine::Term;
+use jangbu_engine::{PartitionId, Term};
 use prost::Message;
 use uuid::Uuid;
 
@@ -96,7 +96,36 @@ pub fn copy_acls(create: &[&Acl], delete: &[&Acl]) -> Step {
     Step::CopyAcls(CopyAcls { create: Some(acls::list(create)), delete: Some(acls::list(delete)) })
 }
 
+/// Gives `topic` this mirror, if it has not changed meanwhile.
+pub fn replacement(topic: &Topic, mirror: Mirror) -> One {
+    One {
+        id: topic.id.as_bytes().to_vec(),
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        seen: topic.mirror.as_deref().cloned(),
+        mirror: Some(mirror),
+    }
+}
+
 impl Controller {
+    /// Call before a partition gives up lost records. If it is a mirror, that fails as diverged. Otherwise it would count as a
+    /// complete copy, and a reversal would carry the loss to the source.
+    ///
+    /// # Errors
+    /// As [`Self::change_link`].
+    #[boxed]
+    pub async fn fail_incomplete_mirror(&self, group: PartitionId) -> Result<(), Error> {
+        let failed = |image: &Data| {
+            let (topic, index) = image.partition(group)?;
+            let old = topic.mirror.as_deref().filter(|it| it.state() == State::Mirroring)?;
+            let reason = format!("lost records of {}-{index} were given up here", topic.name);
+            let (state, cuts) = (State::Failed.into(), Vec::new());
+            let mirror = Mirror { state, reason, cuts, has_diverged: true, ..old.clone() };
+            Some((old.link.clone(), image.links.get(&old.link)?.id, replacement(topic, mirror)))
+        };
+        let Some((name, id, one)) = failed(&self.image()) else { return Ok(()) };
+        self.change_link(&name, id, Step::SetMirrors(SetMirrors { topics: vec![one] })).await
+    }
+
     /// Changes the link that has this name and id.
     ///
     /// # Errors

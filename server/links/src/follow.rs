@@ -265,6 +265,7 @@ impl Runner {
             problems.insert(silence);
         }
         status.findings.extend(self.findings_of(Part::Ends));
+        status.findings.extend(self.unreadable_tiers());
         status.findings.extend(self.unenforced_acls().into_iter().chain(self.missing_keys()));
         Status { problems: problems.into_iter().collect(), ..status }
     }

@@ -9,7 +9,8 @@ use jangbu_base::protocol::link_status;
 use jangbu_base::protocol::proto::links::{Spec, State};
 use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
-use jangbu_controller::links::{self, Item, Link, Mirror, One, SetMirrors, Step};
+pub(crate) use jangbu_controller::links::replacement;
+use jangbu_controller::links::{self, Item, Link, Mirror, SetMirrors, Step};
 use jangbu_controller::{Error, Topic};
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
@@ -308,16 +309,6 @@ impl Runner {
 
 pub(crate) fn state_of(topic: &Topic) -> State {
     topic.mirror.as_ref().map_or(State::Promoted, |mirror| mirror.state())
-}
-
-/// Gives `topic` this mirror, if it has not changed meanwhile.
-pub(crate) fn replacement(topic: &Topic, mirror: Mirror) -> One {
-    One {
-        id: topic.id.as_bytes().to_vec(),
-        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-        seen: topic.mirror.as_deref().cloned(),
-        mirror: Some(mirror),
-    }
 }
 
 /// The instant that long ago.

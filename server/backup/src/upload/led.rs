@@ -54,6 +54,10 @@ impl Led {
         led.reconcile(&uploader.objects).await?;
         led.adopt(&uploader.objects.index).await;
         let healing = led.find_damage(&uploader.objects).await?;
+        if healing.as_ref().is_some_and(|job| job.task == Task::Discard) {
+            let failing = uploader.broker.controller.fail_incomplete_mirror(led.partition.id());
+            failing.await.map_err(|error| Failure::Local(error.to_string()))?;
+        }
         let log_start = led.partition.bounds().log_start.0;
         if led.chain.end < log_start.min(led.facts.end) {
             led.chain = chain::empty(log_start);

@@ -55,6 +55,14 @@ async fn discard(broker: &Broker, request: &DiscardRequest) -> Result<(), Failur
     let timed_out =
         |_| (ResponseError::RequestTimedOut, "the repair is still in progress; retry".to_owned());
     let lost = tokio::time::timeout(CONFIRM_TIMEOUT, confirming).await.map_err(timed_out)??;
+    if !lost.is_empty() {
+        broker.controller.fail_incomplete_mirror(id).await.map_err(|error| {
+            (
+                ResponseError::RequestTimedOut,
+                format!("cannot mark the mirror as failed: {error}; retry"),
+            )
+        })?;
+    }
     let (engine, name) =
         (broker.engine.clone(), format!("{}-{}", request.topic, request.partition));
     let discarding = spawn_blocking(move || {

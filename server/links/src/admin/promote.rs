@@ -12,7 +12,7 @@ use jangbu_base::config::links::{selects_group, selects_topic};
 use jangbu_base::protocol::link_status;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Finding, PeerResponse, Request, State};
+use jangbu_base::protocol::proto::links::{Finding, PeerResponse, Request, State, finding};
 use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::Refusal;
@@ -213,6 +213,9 @@ impl Runner {
         warnings.extend(self.access_warnings(&mirrored).await);
         let mirrors = self.check_unchanged(names, &ends).await?;
         let mut findings = self.status(names).await.findings;
+        // The leaders report these, and not a round.
+        let of_records = findings.iter().filter(|it| it.kind() == finding::Kind::Records);
+        check(&Vec::from_iter(of_records.cloned()), &mirrored).map_err(refuse)?;
         findings.retain(|it| !ends_with_final_copy(it) && !review::refuses(it, names));
         warnings
             .extend(review::warnings(findings).into_iter().chain(self.retention_warnings(names)));

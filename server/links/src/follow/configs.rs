@@ -133,7 +133,8 @@ impl Runner {
             &ALL,
         );
         let (mut merged, mut warnings) = (own.clone(), Vec::new());
-        if is_tiered(source) && self.broker().store.is_none() {
+        let is_tiered_here = own.get(TIERED).is_some_and(|value| value == "true");
+        if is_tiered(source) && !is_tiered_here && self.broker().store.is_none() {
             warnings.push(format!(
                 "topic {topic} is tiered on the source, but all of it is on the disks here"
             ));

@@ -9,11 +9,12 @@ use futures_util::future::join_all;
 use jangbu_base::protocol::link_status::finding;
 use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
 use jangbu_base::protocol::proto::links::{Finding, State};
+use jangbu_broker::survey;
 use jangbu_engine::Offset;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::INTERVAL;
+use super::{FINDINGS_MAX, INTERVAL};
 use crate::copier::follow_start;
 use crate::layout::{Bound, Layout, Place};
 use crate::runner::{Led, Runner, ago, state_of};
@@ -50,6 +51,28 @@ impl Runner {
         let mut findings: Vec<_> = led.iter().filter_map(missing_start).collect();
         findings.dedup_by(|a, b| a.name == b.name);
         Ok(findings)
+    }
+
+    /// The mirrors with tiered records that this node may be unable to read.
+    pub(super) fn unreadable_tiers(&self) -> Vec<Finding> {
+        let is_tiered = |one: &&Led| {
+            state_of(&one.topic) == State::Mirroring && one.partition.has_remote_records()
+        };
+        let names: BTreeSet<_> =
+            self.led.lock().values().filter(is_tiered).map(|one| one.topic.name.clone()).collect();
+        let cause = match &self.broker().store {
+            _ if names.is_empty() => return Vec::new(),
+            None => format!("broker {} has no --object-store", self.broker().id()),
+            Some(_) if survey::backup(self.broker()).damaged_objects == 0 => return Vec::new(),
+            Some(_) => "the object store has damaged or missing objects".to_owned(),
+        };
+        let describe = |name: &String| {
+            let detail = format!(
+                "the tiered records of {name} may be unreadable here, because {cause}; see `jangbu cluster health`"
+            );
+            finding(Kind::Records, Severity::Obstacle, name, &detail)
+        };
+        names.iter().take(FINDINGS_MAX).map(describe).collect()
     }
 
     async fn confirm_ends(&self, layout: &Layout, led: &[Led]) -> Result<()> {

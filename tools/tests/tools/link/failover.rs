@@ -1,13 +1,14 @@
 //! What applications find after a failover, a promotion and a reversal: their positions, records and schemas.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use jangbu_client::{GroupMetadata, Record, TopicPartition};
+use jangbu_client::{Acknowledgement, GroupMetadata, Record, ShareConfig, TopicPartition};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::{Side, lasting, words};
+use super::{Side, block_on, lasting, words};
 use crate::harness::{Cli, Cluster, Signal, jangbu, program, stdout, until};
 
 /// Lines of 1,000 bytes that hardly compress.
@@ -434,4 +435,60 @@ fn a_promoted_topic_keeps_the_records_that_a_group_has_not_read() {
     old.ok("config set topic orders retention.ms=1");
     new.ok("link promote old");
     new.shows("orders", "b\nc\n");
+}
+
+#[test]
+fn a_failover_repeats_the_jobs_that_a_drill_has_finished_behind_an_unfinished_one() {
+    let (mut old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\nb\nc\nd\n");
+    old.ok("consume orders --share --group workers --from-beginning --follow --count 1");
+    new.link_to(&old);
+    new.share_reaches("workers", 1);
+    block_on(async {
+        let client = new.client().await;
+        let mut drill = client.share_consumer(ShareConfig::new("workers"), ["orders"]).unwrap();
+        let mut jobs = Vec::new();
+        while jobs.len() < 3 {
+            jobs.extend(drill.poll(Duration::from_secs(1)).await.unwrap());
+        }
+        for job in &jobs[1..] {
+            drill.acknowledge(job, Acknowledgement::Accept);
+        }
+        assert!(drill.close().await.failures.is_empty());
+    });
+    new.lists("group", "workers");
+    old.0.kill(0);
+    assert!(new.put("link failover old", "").contains("group workers was moved back"));
+    assert_eq!(new.ok("consume orders --share --group workers --follow --count 3"), "b\nc\nd\n");
+}
+
+#[test]
+fn a_mirror_that_has_lost_tiered_records_is_not_promoted_and_does_not_empty_its_source() {
+    let stores = [(); 2].map(|()| TempDir::new().unwrap());
+    let start = |store: &TempDir| {
+        Side::start(&["--object-store", &format!("file://{}", store.path().display())])
+    };
+    let [old, new] = stores.each_ref().map(start);
+    old.ok("topic create orders -c remote.storage.enable=true -c local.retention.ms=1");
+    old.put("produce orders", "a\nb\n");
+    new.link_to(&old);
+    new.shows("orders", "a\nb\n");
+    until("the records are tiered", || {
+        new.ok("backup now");
+        new.ok("topic describe orders").contains("2 offsets are only in").then_some(())
+    });
+    stdout(
+        program("find")
+            .arg(stores[1].path())
+            .args(["-name", "*.segment", "-delete"])
+            .output()
+            .unwrap(),
+    );
+    assert!(!new.0.run(&words("backup verify")).status.success());
+    new.lists("records", "may be unreadable here");
+    new.refuses("link reverse old", 1, "may be unreadable here");
+    new.ok("backup accept-loss");
+    new.refuses("link reverse old", 1, "lost records of orders-0 were given up");
+    new.ok("topic delete orders");
+    new.shows("orders", "a\nb\n");
 }
