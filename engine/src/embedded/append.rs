@@ -64,8 +64,7 @@ struct Abandoned {
 
 impl Abandoned {
     fn note(&self, result: &Result<u64>) {
-        // The records of a deleted log are not missed.
-        if let Some(error) = result.as_ref().err().filter(|error| **error != Error::Deleted) {
+        if let Err(error) = result {
             self.failure.lock().get_or_insert_with(|| error.clone());
         }
     }

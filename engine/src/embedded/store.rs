@@ -161,6 +161,8 @@ impl Store {
     /// # Errors
     /// [`Error::Closed`], [`Error::Io`].
     pub fn delete(&self, name: &str) -> Result<bool> {
+        // Earlier appends must not fail because of it.
+        self.0.shared.appends.settle();
         self.0.shared.budget.check();
         self.0.shared.catalog.delete(name)
     }

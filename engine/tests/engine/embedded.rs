@@ -131,6 +131,17 @@ fn a_flush_or_close_waits_for_dropped_appends_and_reports_their_failure_once() {
 }
 
 #[test]
+fn a_dropped_append_is_reported_only_if_its_log_was_deleted_before_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir).unwrap();
+    let log = store.log("events").unwrap();
+    (0..500).for_each(|_| drop(log.append_async(["before"])));
+    assert_eq!((store.delete("events"), store.flush()), (Ok(true), Ok(())));
+    drop(log.append_async(["after"]));
+    assert_eq!(store.flush(), Err(Error::Unawaited(Box::new(Error::Deleted))));
+}
+
+#[test]
 fn appends_that_share_a_batch_keep_their_own_offsets_keys_and_timestamps() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir).unwrap();
