@@ -194,8 +194,8 @@ impl TransactionalProducer {
     /// Adds a group's offsets to the transaction: those of the next records to be read, as [`crate::Consumer::positions`] has them.
     ///
     /// # Errors
-    /// [`TransactionError::Abortable`], for example if the group has rebalanced since `group` was taken; `Fatal` if the producer
-    /// is fenced.
+    /// [`TransactionError::Abortable`], for example if the group has rebalanced since `group` was taken, or a topic was recreated
+    /// since it was read; `Fatal` if the producer is fenced.
     pub async fn send_offsets(
         &mut self,
         offsets: &BTreeMap<TopicPartition, i64>,
@@ -243,12 +243,14 @@ impl TransactionalProducer {
         self.has_offsets |= !is_lost;
         let id = coordinator.transactional_id();
         let request = requests::offsets_request(id, identity, offsets, metadata);
+        let (offsets, metadata) = (offsets.clone(), metadata.clone());
         Task::spawn(async move {
             if is_lost {
                 // Without a generation, the coordinator would accept the offsets unchecked.
                 let about = group.about("commit offsets for");
                 return Err(Error::refused(about, ErrorCode::UnknownMemberId));
             }
+            metadata.check_topics(&coordinator.cluster, &offsets).await?;
             if protocol == TransactionProtocol::V1 {
                 coordinator.add_offsets(identity, &group).await?;
             }

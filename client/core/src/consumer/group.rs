@@ -27,6 +27,7 @@ mod offsets;
 mod pattern;
 mod protocol;
 mod rebalance;
+mod recreated;
 mod resolve;
 mod steps;
 mod topics;

@@ -26,8 +26,21 @@ pub(super) struct Progress {
     /// The first offset that was fetched in each leader epoch, and the end of the last.
     epochs: VecDeque<(i64, i32)>,
     fetched_end: i64,
-    /// The id of the topic that the offsets belong to, and when its leader last accepted that id.
-    pub(super) topic: Option<(Uuid, Instant)>,
+    /// The topic that the offsets belong to.
+    pub(super) topic: Option<SeenTopic>,
+}
+
+/// A topic's id, and when its leader last accepted that. Only the id is compared.
+#[derive(Debug, Clone, Copy, Eq)]
+pub(super) struct SeenTopic {
+    pub(super) id: Uuid,
+    pub(super) at: Instant,
+}
+
+impl PartialEq for SeenTopic {
+    fn eq(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
 }
 
 impl Progress {

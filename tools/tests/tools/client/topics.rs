@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jangbu_client::{
     Client, CommitMode, Config, Error, Isolation, OffsetReset, Options, Partitioner,
-    ProducerConfig, Record, TopicPartition, partition_for_key,
+    ProducerConfig, Record, TopicPartition, TransactionConfig, TransactionError, partition_for_key,
 };
 use tokio::time::{sleep, timeout};
 
@@ -87,6 +87,32 @@ async fn a_topic_that_is_created_again_is_read_from_its_start_or_reported() {
     for consumer in [&mut member, &mut strict, &mut latest] {
         assert_eq!(read(consumer, 30).await, Vec::from_iter(100..130));
     }
+}
+
+#[tokio::test]
+async fn a_transaction_commits_no_offsets_of_an_earlier_topic_with_the_same_name() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..10).await;
+    let mut member = client.consumer(broker.member(|group| group.auto_commit = None));
+    member.subscribe(&[&topic]).unwrap();
+    read(&mut member, 10).await;
+    let mut producer = client.transactional_producer(TransactionConfig::new(&topic)).await.unwrap();
+    producer.begin().await.unwrap();
+    let (positions, group) = (member.positions(), member.group_metadata().unwrap());
+    delete(&broker, &topic).await;
+    let (admin, _) = broker.with_topic(1).await;
+    fill(&admin, &topic, 0, 100..130).await;
+    // The age after which a commit checks the topic id.
+    sleep(Duration::from_secs(1)).await;
+    let refused = producer.send_offsets(&positions, &group).await;
+    assert!(matches!(refused, Err(TransactionError::Abortable(_))), "{refused:?}");
+    producer.abort().await.unwrap();
+    member.rewind().await.unwrap();
+    assert_eq!(read(&mut member, 30).await, Vec::from_iter(100..130));
+    producer.begin().await.unwrap();
+    producer.send_offsets(&member.positions(), &member.group_metadata().unwrap()).await.unwrap();
+    producer.commit().await.unwrap();
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use super::request::{Asked, Fetched, Part};
 use crate::cluster::BrokerId;
 use crate::consumer::position::Target;
+use crate::consumer::progress::SeenTopic;
 use crate::consumer::{Assigned, Consumer, NO_EPOCH, OffsetReset, RecordBatch, Start};
 use crate::error::About;
 use crate::metrics::{Count, Metrics};
@@ -105,7 +106,7 @@ impl Consumer {
         let mut progress = assigned.tracker.lock();
         if !asked.topic_id.is_nil() {
             (assigned.topic_id, assigned.is_id_refused) = (asked.topic_id, false);
-            progress.topic = Some((asked.topic_id, sent));
+            progress.topic = Some(SeenTopic { id: asked.topic_id, at: sent });
         }
         let mut batches = Vec::with_capacity(part.batches.len());
         for batch in part.batches {

@@ -9,14 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
 
 use tokio::sync::watch;
 use tracing::Instrument;
-use uuid::Uuid;
 
 use super::coordinator::Coordinator;
 use super::{GroupConfig, GroupProtocol};
+use crate::consumer::progress::SeenTopic;
 use crate::consumer::{NO_EPOCH, OffsetStore};
 use crate::error::About;
 use crate::{Error, ErrorCode, Result, TopicPartition, logging, task};
@@ -40,8 +39,8 @@ impl Identity {
 pub(super) struct Entry {
     pub(super) offset: i64,
     pub(super) epoch: i32,
-    /// The id of the topic that it was read from, and when that was last confirmed.
-    pub(super) topic: Option<(Uuid, Instant)>,
+    /// The topic that it was read from.
+    pub(super) topic: Option<SeenTopic>,
     /// How many memberships had ended when it was started.
     ended: u64,
 }

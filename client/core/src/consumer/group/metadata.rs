@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::recreated::of_recreated_topics;
 use super::{Phase, no_group};
+use crate::cluster::Cluster;
+use crate::consumer::progress::SeenTopic;
 use crate::consumer::{Consumer, Start};
 use crate::{Result, TopicPartition};
 
@@ -18,14 +21,29 @@ pub struct GroupMetadata {
     pub(crate) is_lost: bool,
     /// Each partition's position, and the leader epoch that a commit of it carries.
     pub(crate) epochs: BTreeMap<TopicPartition, (i64, i32)>,
+    /// The topic from which each partition was last fetched.
+    topics: BTreeMap<TopicPartition, SeenTopic>,
 }
 
 impl GroupMetadata {
     /// For offsets that are committed to `group` without being a member. Only the transactional id fences those.
     pub fn new(group: impl Into<String>) -> Self {
         let group = group.into();
-        let (member, epochs) = Default::default();
-        Self { group, member, generation: -1, instance: None, is_lost: false, epochs }
+        let (member, epochs, topics) = Default::default();
+        Self { group, member, generation: -1, instance: None, is_lost: false, epochs, topics }
+    }
+
+    /// Fails if one of the `offsets` was read from an earlier topic of its name.
+    pub(crate) async fn check_topics(
+        &self,
+        cluster: &Cluster,
+        offsets: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<()> {
+        let read = offsets
+            .iter()
+            .filter_map(|(place, offset)| Some((place, *offset, *self.topics.get(place)?)));
+        let failures = of_recreated_topics(cluster, &self.group, read.collect()).await;
+        failures.into_values().next().map_or(Ok(()), Err)
     }
 }
 
@@ -47,8 +65,13 @@ impl Consumer {
             (place, (offset, epoch))
         };
         let epochs = self.positions().into_iter().map(with_epoch).collect();
+        let topics = self
+            .assigned
+            .iter()
+            .filter_map(|(place, it)| Some((place.clone(), it.tracker.lock().topic?)))
+            .collect();
         if matches!(group.phase, Phase::Out) {
-            return Ok(GroupMetadata { epochs, ..GroupMetadata::new(&config.id) });
+            return Ok(GroupMetadata { epochs, topics, ..GroupMetadata::new(&config.id) });
         }
         let identity = group.link.committer.identity();
         Ok(GroupMetadata {
@@ -58,6 +81,7 @@ impl Consumer {
             instance: identity.instance,
             is_lost: identity.generation < 0,
             epochs,
+            topics,
         })
     }
 

@@ -15,8 +15,8 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::committer::{Committer, Entries, Failures, Identity};
+use super::recreated::{of_recreated_topics, refresh_topics};
 use crate::client::topic_name;
-use crate::cluster::{CURRENT, Scope};
 use crate::error::About;
 use crate::{Error, ErrorCode, Result, TopicPartition};
 
@@ -28,15 +28,15 @@ pub(super) type Commits = BTreeMap<TopicPartition, (i64, i32)>;
 
 /// The attempts of a commit within which a member learns of a generation that has begun.
 const JOIN_ATTEMPTS: u32 = 4;
-/// How long a commit waits for metadata.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Committer {
     /// Commits until each partition has succeeded, is refused for good, or the request timeout has passed.
     pub(super) async fn send(&self, mut entries: Entries) -> Failures {
-        let mut failures = self.of_recreated_topics(&entries).await;
+        let read = entries.iter().filter_map(|(place, it)| Some((place, it.offset, it.topic?)));
+        let (cluster, group) = (&self.coordinator.cluster, &self.coordinator.group);
+        let mut failures = of_recreated_topics(cluster, group, read.collect()).await;
         entries.retain(|place, _| !failures.contains_key(place));
-        let deadline = Instant::now() + self.coordinator.cluster.config.request_timeout;
+        let deadline = Instant::now() + cluster.config.request_timeout;
         for attempt in 1.. {
             let identity = self.admit(&mut entries, &mut failures);
             let errors = self.commit_once(&entries, identity).await;
@@ -45,7 +45,7 @@ impl Committer {
             let unknown = errors.iter().filter(|(_, error)| is_unknown(error));
             let unknown = unknown.map(|(place, _)| Arc::clone(&place.topic)).collect();
             // Unless the metadata agrees that a partition does not exist, the coordinator may only lag.
-            let is_current = self.refresh(unknown).await;
+            let is_current = refresh_topics(cluster, unknown).await;
             let mut again = Failures::new();
             for (place, error) in errors {
                 if !(is_transient(&error) || self.awaits_generation(&error, attempt))
@@ -76,48 +76,9 @@ impl Committer {
         }
     }
 
-    /// Refreshes the metadata of `topics` in one request. False if no broker responds in time.
-    async fn refresh(&self, mut topics: Vec<Arc<str>>) -> bool {
-        topics.dedup();
-        let refresh = self.coordinator.cluster.refresh(Scope::Names(&topics));
-        topics.is_empty()
-            || matches!(tokio::time::timeout(LOOKUP_TIMEOUT, refresh).await, Ok(Ok(())))
-    }
-
     fn is_gone(&self, place: &TopicPartition) -> bool {
         let topic = self.coordinator.cluster.cached(&place.topic);
         topic.is_none_or(|topic| topic.partitions.iter().all(|it| it.number != place.partition))
-    }
-
-    /// Refuses offsets that were read from an earlier topic of the same name: they would skip records of the new one.
-    async fn of_recreated_topics(&self, entries: &Entries) -> Failures {
-        let (cluster, mut unconfirmed, mut stale) =
-            (&self.coordinator.cluster, Vec::new(), Vec::new());
-        for (place, entry) in entries {
-            if let Some((id, _)) = entry.topic.filter(|(_, at)| at.elapsed() > CURRENT) {
-                unconfirmed.push((place, entry, id));
-                if !cluster.is_fresh(&place.topic, CURRENT) {
-                    stale.push(Arc::clone(&place.topic));
-                }
-            }
-        }
-        self.refresh(stale).await;
-        let mut failures = Failures::new();
-        for (place, entry, id) in unconfirmed {
-            if cluster
-                .cached(&place.topic)
-                .is_some_and(|topic| !topic.id.is_nil() && topic.id != id)
-            {
-                let about = About::of("commit offsets for", &place.topic, Some(place.partition));
-                let error = Error::Broker {
-                    about: Box::new(about.offset(entry.offset).group(&self.coordinator.group)),
-                    code: ErrorCode::UnknownTopicId,
-                    message: Some("the topic was deleted and created again".into()),
-                };
-                failures.insert(place.clone(), error);
-            }
-        }
-        failures
     }
 
     async fn commit_once(&self, entries: &Entries, identity: Identity) -> Failures {
