@@ -277,6 +277,19 @@ fn a_recreated_topic_fails_its_mirror_alone() {
 }
 
 #[test]
+fn a_recreated_topic_is_copied_again_if_it_is_the_only_one() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce only", "a\n");
+    new.link_to(&old);
+    new.shows("only", "a\n");
+    old.ok("topic delete only");
+    old.put("produce only", "b\nc\n");
+    until("the mirror fails", || (new.mirror("only")["state"] == "failed").then_some(()));
+    new.ok("topic delete only");
+    new.shows("only", "b\nc\n");
+}
+
+#[test]
 fn a_wrong_source_is_named_and_no_secret_is_stored() {
     let (dir, [secured, unused]) = (TempDir::new().unwrap(), free_addresses::<2>());
     let old = Side::start(&["--listen", &format!("SASL_PLAINTEXT://{secured}")]);

@@ -27,6 +27,7 @@ struct Member {
 pub(super) struct Session {
     /// 0 without a session.
     id: i32,
+    /// 0 if the next request begins a new one.
     epoch: i32,
     members: BTreeMap<Key, Member>,
     names: BTreeMap<Uuid, TopicName>,
@@ -60,19 +61,23 @@ impl Session {
                 }
             }
         }
-        if self.id == 0 {
+        if self.epoch == 0 {
             (listed, forgotten, self.turn) = (wants.values().collect(), Vec::new(), self.turn + 1);
             let first = self.turn.checked_rem(listed.len()).unwrap_or(0);
             listed.rotate_left(first);
         }
         let share = bytes_max / i32::try_from(listed.len().max(1)).unwrap_or(i32::MAX);
-        let topics = listed.chunk_by(|one, other| one.target.name == other.target.name);
-        let forgotten = forgotten.chunk_by(|one, other| one.0.0 == other.0.0).map(|same| {
-            ForgottenTopic::default()
-                .with_topic(same[0].0.0.clone())
-                .with_topic_id(same[0].1)
-                .with_partitions(same.iter().map(|((_, index), _)| *index).collect())
+        let topics = listed.chunk_by(|one, other| {
+            (one.target.id, &one.target.name) == (other.target.id, &other.target.name)
         });
+        let forgotten = forgotten
+            .chunk_by(|one, other| (one.1, &one.0.0) == (other.1, &other.0.0))
+            .map(|same| {
+                ForgottenTopic::default()
+                    .with_topic(same[0].0.0.clone())
+                    .with_topic_id(same[0].1)
+                    .with_partitions(same.iter().map(|((_, index), _)| *index).collect())
+            });
         FetchRequest::default()
             .with_min_bytes(1)
             .with_max_bytes(bytes_max)
@@ -92,7 +97,11 @@ impl Session {
         if want.is_first {
             self.new.insert(key.clone());
         }
-        self.members.insert(key, Member { id: *id, ticket, bounds });
+        let replaced = self.members.insert(key, Member { id: *id, ticket, bounds });
+        // The source would keep the deleted topic's partition beside it, and its errors would look like the new one's.
+        if replaced.is_some_and(|member| member.id != *id) {
+            self.epoch = 0;
+        }
     }
 
     /// The replies that a response gives, each with the ticket that it is for.
