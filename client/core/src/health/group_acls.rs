@@ -2,6 +2,8 @@
 //!
 //! A finding is a warning only if a Deny fails to apply to someone who logs in, because that grants access.
 
+use std::collections::BTreeSet;
+
 use super::HealthFinding;
 use super::HealthStatus::{Notice, Warning};
 use super::brokers::{about_vitals, unchecked};
@@ -19,6 +21,16 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
         None => Some("its release reads no groups".to_owned()),
         Some(report) => (!report.reads_groups).then(|| "no groups claim is set".to_owned()),
     });
+    let claims: BTreeSet<_> = reports().filter_map(|report| report.token_claim.as_ref()).collect();
+    let finding = (
+        status,
+        "brokers read different groups claims",
+        "set the same --oauth-groups-claim on all",
+    );
+    let different = about_vitals(view, finding, |vitals| {
+        let claim = vitals.group_acls.as_ref()?.token_claim.as_ref()?;
+        (claims.len() > 1).then(|| format!("{claim:.400}"))
+    });
     let absent = |finding, is_misnamed| {
         about_vitals(view, finding, |vitals| {
             let report = vitals.group_acls.as_ref().filter(|it| it.is_misnamed == is_misnamed)?;
@@ -30,5 +42,5 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
         "unless these users have no groups, check the claim's name, and that the provider sends it";
     let lacking =
         absent((Notice, "no login has had groups, so Group: ACLs have not applied", remedy), false);
-    [unread, misnamed, lacking, unchecked(view)].into_iter().flatten().collect()
+    [unread, different, misnamed, lacking, unchecked(view)].into_iter().flatten().collect()
 }

@@ -430,7 +430,11 @@ fn a_group_acl_that_cannot_apply_is_a_warning_only_if_it_denies() {
     let absent = GroupAcls { absent_claim: Some("lacking".to_owned()), ..reading.clone() };
     let unread = GroupAcls { reads_groups: false, ..reading.clone() };
     let allowing = GroupAcls { deny_logins: false, ..unread.clone() };
+    let [groups, roles] = ["groups", "roles"]
+        .map(|claim| GroupAcls { token_claim: Some(claim.to_owned()), ..reading.clone() });
     for (first, second, expected) in [
+        (&groups, Some(groups.clone()), HealthStatus::Ok),
+        (&groups, Some(roles), Warning),
         (&reading, Some(reading.clone()), HealthStatus::Ok),
         (&GroupAcls::default(), None, HealthStatus::Ok),
         (&reading, None, Warning),

@@ -199,6 +199,9 @@ pub struct GroupAcls {
     /// One of those logins had a claim that was probably meant.
     #[prost(bool, tag = "5")]
     pub is_misnamed: bool,
+    /// The groups claim of bearer tokens.
+    #[prost(string, optional, tag = "6")]
+    pub token_claim: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Records that one replica had in place of the partition's current ones, and has set aside.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
