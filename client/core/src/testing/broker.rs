@@ -206,7 +206,7 @@ impl Broker {
         let log = self.log();
         let lines: Vec<_> = log.lines().collect();
         let tail = match &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..] {
-            [] => "its log is empty".to_owned(),
+            [] => format!("its log is empty; is the disk of {} full?", self.log_file.display()),
             tail => format!("its log ends with:\n{}", tail.join("\n")),
         };
         Error::unreachable(self.address(), format!("broker {} {what}; {tail}", self.id.0))
