@@ -153,6 +153,19 @@ impl ClusterHealth {
         self.view.partitions().count()
     }
 
+    /// The partitions that have a replica on `broker`. jangbu includes the topics that the user may not describe.
+    pub fn replicas_on(&self, broker: BrokerId) -> Vec<crate::TopicPartition> {
+        let held = self.view.partitions().filter(|it| it.state.replicas.contains(&broker.0));
+        let number = |number| i32::try_from(number).unwrap_or(i32::MAX);
+        held.map(|it| crate::TopicPartition::new(&*it.topic.name, number(it.number))).collect()
+    }
+
+    /// The voters of the metadata quorum; `None` unless a controller has confirmed them.
+    pub fn voters(&self) -> Option<Vec<BrokerId>> {
+        let voters = self.view.snapshot.voters.iter().copied().map(BrokerId);
+        self.view.is_current().then(|| voters.collect())
+    }
+
     /// The disk of every broker, including those that are down.
     pub fn disks(&self) -> Vec<BrokerDisk> {
         self.view.snapshot.nodes.iter().map(space::disk).collect()

@@ -4,6 +4,7 @@
 //! Votes are added only while everybody concerned lives and the new voters have the group's log, so that no change makes
 //! the cluster depend on a node that may not come. Deaths take no votes away, since the dead may come back; a removal does.
 //! A voter that stays dead leaves its vote to a broker that lives, one at a time. Voters are spread over racks (`racks.rs`).
+//! Draining brokers give their votes up once the others have no majority without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use super::racks::Racks;
 use super::{Broker, Controller};
 use crate::replica_id;
 use jangbu_base::config::voter_count;
+use jangbu_base::protocol::version;
 use jangbu_replication::consensus::{self, Members, ReplicaId};
 use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::peer::PeerState;
@@ -44,6 +46,8 @@ struct Seen<'a> {
     alive: BTreeSet<i32>,
     /// Those that have nearly all of the group's log.
     level: BTreeSet<i32>,
+    /// The metadata version.
+    version: u32,
 }
 
 impl Controller {
@@ -73,7 +77,8 @@ impl Controller {
             let image = self.image();
             let brokers: Vec<&Broker> = image.brokers.values().collect();
             let (brokers, removed) = (brokers.as_slice(), &image.removed);
-            step(&members, &Seen { own: self.broker, brokers, removed, lost, alive, level })
+            let (own, version) = (self.broker, image.metadata_version);
+            step(&members, &Seen { own, brokers, removed, lost, alive, level, version })
         };
         match step {
             Some(Step::AddLearner(replica)) => self.group.add_learner(replica).await,
@@ -166,26 +171,44 @@ fn voters(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
         return next;
     }
     let lives = |voter: &ReplicaId| seen.alive.contains(&voter.broker());
-    let wanted =
-        voter_count(seen.brokers.iter().filter(|one| seen.alive.contains(&one.id)).count());
+    let staying = || seen.brokers.iter().filter(|one| !one.draining).map(|one| one.id);
+    let wanted = voter_count(staying().filter(|id| seen.alive.contains(id)).count());
     let gone = voters.iter().position(|voter| seen.lost.contains(&voter.broker()));
     if let Some(gone) = gone.filter(|_| !able.is_empty()) {
         voters.remove(gone);
         fill(&mut voters, &able, members.voters.len());
         return voters;
     }
+    let (kept, leaving): (Vec<_>, Vec<_>) = voters.iter().partition(|one| !seen.drains(**one));
+    let spare: Vec<_> = able.iter().copied().filter(|one| !seen.drains(*one)).collect();
+    let is_ready = |one: &ReplicaId| {
+        lives(one) && (one.broker() == seen.own || seen.level.contains(&one.broker()))
+    };
+    if kept.len() <= leaving.len() && seen.version >= version::DRAINED_VOTERS {
+        let wanted = voter_count(staying().filter(|id| !seen.lost.contains(id)).count());
+        let (kept, mut next) = (Vec::from_iter(kept.into_iter().filter(is_ready)), Vec::new());
+        fill(&mut next, &kept, wanted);
+        fill(&mut next, &spare, wanted);
+        if wanted == 0 || next.len() < wanted {
+            return voters;
+        }
+        // The leader can hand over only to a voter, so it stays for this step.
+        if kept.is_empty() {
+            next.truncate((wanted - 1).max(1));
+            next.push(voters[0]);
+        }
+        return next;
+    }
     let mut next = voters.clone();
-    if voters.iter().all(lives) && voters.len() + able.len() >= wanted {
-        fill(&mut next, &able, wanted);
+    if voters.iter().all(lives) && voters.len() + spare.len() >= wanted {
+        fill(&mut next, &spare, wanted);
     }
     // The rack of a broker is unknown until it registers.
     if voters.iter().all(|voter| seen.brokers.iter().any(|one| one.id == voter.broker())) {
-        let spare: Vec<_> = able.iter().copied().filter(|one| !seen.drains(*one)).collect();
         racks.spread(&mut next, &spare);
         next = racks.reduced(&next).unwrap_or(next);
     }
-    let is_level = |id: i32| id == seen.own || seen.level.contains(&id);
-    if next.iter().all(|voter| lives(voter) && is_level(voter.broker())) { next } else { voters }
+    if next.iter().all(is_ready) { next } else { voters }
 }
 
 impl Seen<'_> {
@@ -233,6 +256,7 @@ mod tests {
         removed: &'a [i32],
         dead: &'a [i32],
         lost: &'a [i32],
+        draining: &'a [i32],
         /// One letter for each broker from 1 on; a space for no rack.
         racks: &'a str,
     }
@@ -251,15 +275,17 @@ mod tests {
             let letter = (1..).zip(of.racks.chars()).find(|(at, rack)| *at == id && *rack != ' ');
             letter.map(|(_, rack)| rack.to_string()).unwrap_or_default()
         };
-        let broker =
-            |id: &i32| Broker { id: *id, rack: rack(*id), draining: *id == 8, ..Broker::default() };
+        let broker = |id: &i32| {
+            let draining = of.draining.contains(id);
+            Broker { id: *id, rack: rack(*id), draining, ..Broker::default() }
+        };
         let brokers: Vec<_> = of.registered.iter().map(broker).collect();
         let brokers: Vec<_> = brokers.iter().collect();
         let set = |ids: &[i32]| ids.iter().copied().collect::<BTreeSet<_>>();
         let alive = &set(of.registered) - &set(of.dead);
         let (removed, lost) = (&set(of.removed), &set(of.lost));
-        let level = alive.clone();
-        step(members, &Seen { own: 1, brokers: &brokers, removed, lost, alive, level })
+        let (level, version) = (alive.clone(), version::CURRENT);
+        step(members, &Seen { own: 1, brokers: &brokers, removed, lost, alive, level, version })
     }
 
     fn all(registered: &[i32]) -> Brokers<'_> {
@@ -285,7 +311,36 @@ mod tests {
         assert_eq!(next(&[1, 2, 3], &[4], &all(&[1, 2, 3, 4])), None);
         assert_eq!(next(&[1, 2, 3], &[4, 5], &all(&[1, 2, 3, 4, 5])), vote(&[1, 2, 3, 4, 5]));
         assert_eq!(next(&[1, 2, 3, 4, 5], &[6], &all(&[1, 2, 3, 4, 5, 6])), None);
-        assert_eq!(next(&[1], &[8, 2, 3], &all(&[1, 2, 3, 8])), vote(&[1, 2, 3]), "8 drains");
+        let draining = Brokers { draining: &[8], ..all(&[1, 2, 3, 8]) };
+        assert_eq!(next(&[1], &[8, 2, 3], &draining), vote(&[1, 2, 3]));
+    }
+
+    #[test]
+    fn after_any_drain_the_other_brokers_have_a_majority() {
+        for (count, mask) in (2..=7).flat_map(|n| (0..(1 << n) - 1).map(move |mask| (n, mask))) {
+            let registered: Vec<i32> = (1..=count).collect();
+            let (draining, staying): (Vec<i32>, Vec<i32>) =
+                registered.iter().partition(|id| mask & (1 << (**id - 1)) != 0);
+            let of = Brokers { draining: &draining, ..all(&registered) };
+            let mut voters = registered[..voter_count(registered.len())].to_vec();
+            for steps in 0.. {
+                let others = registered.iter().copied().filter(|id| !voters.contains(id));
+                let step = next(&voters, &others.collect::<Vec<_>>(), &of);
+                let Some(Step::ChangeVoters(changed)) = step else { break };
+                let changed: Vec<i32> = changed.into_iter().map(ReplicaId::broker).collect();
+                assert!(steps < 2 && changed.iter().any(|id| voters.contains(id)), "{draining:?}");
+                voters = changed;
+            }
+            let kept = voters.iter().filter(|id| staying.contains(id)).count();
+            assert!(2 * kept > voters.len() && voters.len() % 2 == 1, "{draining:?}: {voters:?}");
+        }
+    }
+
+    #[test]
+    fn a_drain_takes_no_votes_away_because_a_broker_is_down() {
+        let of = Brokers { draining: &[1, 2, 3], dead: &[6], ..all(&[1, 2, 3, 4, 5, 6]) };
+        assert_eq!(next(&[1, 2, 3, 4, 5], &[6], &of), None);
+        assert_eq!(next(&[1, 2, 3, 4, 5], &[6], &Brokers { dead: &[], ..of }), vote(&[4, 5, 6]));
     }
 
     #[test]

@@ -135,7 +135,11 @@ async fn change_broker(
         name => Some(own_id(broker, name, "Node id", ",")?),
     };
     let seen = broker.controller.image().set_on(id);
-    let configs = wish.changed(Scope::Broker, &seen)?;
+    let mut configs = wish.changed(Scope::Broker, &seen)?;
+    // AlterConfigs replaces all configs, but a tool that knows only Kafka's must not end a drain.
+    if let Some(draining) = seen.get(DRAINING).filter(|_| !wish.names(DRAINING)) {
+        configs.insert(DRAINING.to_owned(), draining.clone());
+    }
     check_limits(broker, id, &configs)?;
     broker.check_known_to_all(&configs)?;
     if validate_only {

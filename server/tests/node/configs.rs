@@ -147,6 +147,20 @@ async fn one_bad_resource_harms_no_other_and_nothing_of_it_is_set() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replacing_the_configs_of_a_broker_does_not_end_its_drain() {
+    let dir = tempdir().unwrap();
+    let (node, mut client) = started(dir.path()).await;
+    let id = node.id().to_string();
+    set(&mut client, BROKER, &id, "jangbu.draining", "true").await;
+    let resource =
+        AlterConfigsResource::default().with_resource_type(BROKER).with_resource_name(text(&id));
+    let request = AlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(client.ask(&request, 2).await.responses[0].error_code, 0);
+    assert_eq!(described(&mut client, BROKER, &id, "jangbu.draining").await, "true/2");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn configs_survive_a_restart() {
     let dir = tempdir().unwrap();
     let (node, mut client) = started(dir.path()).await;

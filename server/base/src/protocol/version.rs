@@ -86,6 +86,8 @@ pub const LINK_OWNERS: u32 = 13;
 pub const SESSION_GROUPS: u32 = 13;
 /// The first version in which a broker that has missed the restore of a topic is one of its voters.
 pub const RESTORED_VOTERS: u32 = 13;
+/// The first version in which every controller moves the metadata votes of draining brokers.
+pub const DRAINED_VOTERS: u32 = 13;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {

@@ -7,6 +7,7 @@
 //! Not here: planning (`plan.rs`), making the moves (`mover.rs`), printing a plan (`report.rs`).
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use jangbu_cli::{AddArgs, BrokerArgs, Brokers, DrainArgs, MoveArgs};
@@ -21,6 +22,9 @@ use super::mover::{self, DrainCancelled, Mover, Outcome};
 use super::plan::{Disks, Model, Planned, ensure_none_hidden};
 use super::report;
 use super::view::{Placed, View};
+
+/// How long the controller may take to move the votes of drained brokers.
+const VOTES_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn add(args: &AddArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.moves.brokers).await?;
@@ -117,6 +121,7 @@ pub(super) async fn drain(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
         return report::dry_run(&planned, json);
     }
     empty(&client, flags, &view, &args.ids, &mut planned).await?;
+    await_spare_quorum(&client, flags, &args.ids).await?;
     let next = match args.ids[..] {
         [id] => format!("broker {id} is drained; stop it, then run `jangbu cluster remove {id}`"),
         _ => format!(
@@ -125,6 +130,31 @@ pub(super) async fn drain(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
         ),
     };
     report::done(&planned, &next, json)
+}
+
+/// Waits until the metadata quorum has a majority without the brokers that are marked as draining. Kafka marks none.
+async fn await_spare_quorum(client: &Client, flags: &Brokers, ids: &[i32]) -> anyhow::Result<()> {
+    let deadline = Instant::now() + VOTES_TIMEOUT;
+    loop {
+        let mut leaving = client.describe_cluster_at_controller().await?.brokers;
+        leaving.retain(|broker| broker.draining);
+        if leaving.is_empty() {
+            return Ok(());
+        }
+        let voters = jangbu_connection::health(flags).await.and_then(|health| health.voters());
+        let voters = voters.unwrap_or_default();
+        if 2 * leaving.iter().filter(|broker| voters.contains(&broker.id)).count() < voters.len() {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            bail!(
+                "the replicas have left {}, but the metadata quorum still needs the draining brokers, so do not stop them yet; \
+                 start the other brokers, finalize any upgrade, and repeat the command",
+                named(ids)
+            );
+        }
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 async fn plan_drain(
@@ -234,7 +264,7 @@ async fn move_off(
             view = mover.look().await?;
         }
     }
-    ensure_none_hidden(client, &view, ids).await
+    ensure_none_hidden(client, flags, &view, ids).await
 }
 
 pub(super) async fn cancel(args: &DrainArgs, json: bool) -> anyhow::Result<()> {

@@ -9,7 +9,8 @@ use anyhow::bail;
 use futures_util::future::join_all;
 use jangbu_cli::Brokers;
 use jangbu_client::{
-    BrokerDisk, BrokerId, BrokerStorage, Client, ErrorCode, HealthStatus, Move, TopicStorage,
+    BrokerDisk, BrokerId, BrokerStorage, Client, ClusterHealth, ErrorCode, HealthStatus, Move,
+    TopicStorage,
 };
 use jangbu_planner::{
     Broker, Cluster, Disk, Load, Partition, Plan, Scope, Size, State, Topic, plan,
@@ -113,6 +114,7 @@ pub(super) struct Disks {
     pub(super) full: BTreeSet<i32>,
     /// Describes the partitions that are unavailable. Metadata can still name a leader for them.
     outages: Vec<String>,
+    health: Option<ClusterHealth>,
 }
 
 impl Disks {
@@ -125,7 +127,7 @@ impl Disks {
         };
         let full = critical("disks").flat_map(|it| &it.brokers).map(|id| id.0).collect();
         let outages = critical("offline_partitions").map(|it| it.reason.clone()).collect();
-        Self { all: health.disks(), full, outages }
+        Self { all: health.disks(), full, outages, health: Some(health) }
     }
 
     fn describe(&self, id: BrokerId, storage: &BrokerStorage) -> Option<Disk> {
@@ -146,7 +148,8 @@ impl<'a> Model<'a> {
     pub(super) async fn for_moves(client: &Client, flags: &Brokers, view: &'a View) -> Self {
         let (storage, disks) =
             tokio::join!(storage(client, view, SIZES_TIMEOUT, &[]), Disks::fetch(flags));
-        let mut model = Self::new(view, &storage, disks, hidden(client, view, &storage).await);
+        let hidden = hidden(client, view, &storage, &disks).await;
+        let mut model = Self::new(view, &storage, disks, hidden);
         if let Some(note) = model.hidden_note() {
             output::note(&note);
         }
@@ -175,7 +178,9 @@ impl<'a> Model<'a> {
     ) -> Self {
         let disks = tokio::time::timeout(timeout, Disks::fetch(flags));
         let (storage, disks) = tokio::join!(storage(client, view, timeout, &[]), disks);
-        Self::new(view, &storage, disks.unwrap_or_default(), hidden(client, view, &storage).await)
+        let disks = disks.unwrap_or_default();
+        let hidden = hidden(client, view, &storage, &disks).await;
+        Self::new(view, &storage, disks, hidden)
     }
 
     fn new(
@@ -311,11 +316,13 @@ impl<'a> Model<'a> {
 /// Fails if one of the brokers stores a replica that `view` omits for lack of permission.
 pub(super) async fn ensure_none_hidden(
     client: &Client,
+    flags: &Brokers,
     view: &View,
     ids: &[i32],
 ) -> anyhow::Result<()> {
-    let storage = storage(client, view, SIZES_TIMEOUT, ids).await;
-    ensure_visible(&hidden(client, view, &storage).await, ids)
+    let (storage, disks) =
+        tokio::join!(storage(client, view, SIZES_TIMEOUT, ids), Disks::fetch(flags));
+    ensure_visible(&hidden(client, view, &storage, &disks).await, ids)
 }
 
 fn ensure_visible(hidden: &BTreeMap<i32, Load>, ids: &[i32]) -> anyhow::Result<()> {
@@ -329,10 +336,12 @@ fn ensure_visible(hidden: &BTreeMap<i32, Load>, ids: &[i32]) -> anyhow::Result<(
 }
 
 /// By broker, the replicas of topics that ACLs hide from the caller. DescribeLogDirs lists them, as in Kafka, and Metadata does not.
+/// Health lists those of the brokers that have not reported.
 async fn hidden(
     client: &Client,
     view: &View,
     storage: &BTreeMap<BrokerId, BrokerStorage>,
+    disks: &Disks,
 ) -> BTreeMap<i32, Load> {
     let visible: BTreeSet<&str> = view.placed.iter().map(|placed| placed.topic.as_str()).collect();
     let (mut loads, mut topics) = (BTreeMap::<i32, Load>::new(), BTreeSet::new());
@@ -342,11 +351,18 @@ async fn hidden(
             load.replicas += 1;
             load.size +=
                 Size { bytes: size.logical.live_bytes, stored_bytes: size.compressed.live_bytes };
-            topics.insert(&*id.topic);
+            topics.insert(id.topic.clone());
+        }
+    }
+    for broker in view.cluster.brokers.iter().filter(|broker| !storage.contains_key(&broker.id)) {
+        let held = disks.health.iter().flat_map(|health| health.replicas_on(broker.id));
+        for id in held.filter(|id| !visible.contains(&*id.topic)) {
+            loads.entry(broker.id.0).or_default().replicas += 1;
+            topics.insert(id.topic);
         }
     }
     for topic in topics.into_iter().take(LOOKUPS_MAX) {
-        let refusal = client.topic(topic).await.err().and_then(|error| error.code());
+        let refusal = client.topic(&topic).await.err().and_then(|error| error.code());
         if refusal == Some(ErrorCode::TopicAuthorizationFailed) {
             return loads;
         }

@@ -70,6 +70,32 @@ fn the_controller_fills_a_new_broker_once_it_is_told_to() {
     });
 }
 
+#[test]
+fn the_sole_metadata_voter_can_be_drained_and_removed() {
+    let mut cluster = Cluster::start(2, &[]);
+    cluster.ok(&["topic", "create", "t", "--partitions", "2", "--replication-factor", "1"]);
+    cluster.ok(&["cluster", "drain", "1"]);
+    cluster.terminate(0);
+    cluster.node(1).ok(&["cluster", "remove", "1"]);
+    cluster.terminate(1);
+    cluster.restart(1);
+    cluster.node(1).ok(&["cluster", "health", "--wait", "1m"]);
+}
+
+#[test]
+fn a_dead_broker_is_not_drained_by_a_user_who_cannot_see_all_its_topics() {
+    let mut cluster = Cluster::start(2, &["--authorize", "--allow-everyone-if-no-acl"]);
+    cluster.ok(&["topic", "create", "hidden", "--partitions", "2", "--replication-factor", "1"]);
+    json(&cluster, "acl add --deny-principal User:* --operation describe --topic hidden");
+    cluster.kill(1);
+    until("a dead broker", || {
+        (json(&cluster, "cluster status")["brokers"][1]["alive"] == false).then_some(())
+    });
+    let drain = cluster.node(0).run(&["cluster", "drain", "2"]);
+    let errors = String::from_utf8_lossy(&drain.stderr);
+    assert!(!drain.status.success() && errors.contains("holds 1 replica of topics"), "{drain:?}");
+}
+
 /// Starts a command, and waits until it has a reassignment in progress.
 fn begin(cluster: &Cluster, args: &[&str]) -> (Child, Value) {
     let command = cluster.spawn(args);
