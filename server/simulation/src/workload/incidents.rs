@@ -52,6 +52,7 @@ pub(super) async fn before_setup(run: &Rc<Run>, incident: Incident) -> Checked {
         Incident::ThinLink => in_time(run, thin_link::run(run)).await,
         Incident::Fork => in_time(run, fork::run(run)).await,
         Incident::JointLoss => in_time(run, joint_loss::run(run)).await,
+        Incident::Membership => in_time(run, membership::drain_voters(run)).await,
         Incident::Snapshots => in_time(run, snapshots::run(run)).await,
         _ => Ok(()),
     }

@@ -1,10 +1,12 @@
-//! A node joins during the faults, takes over a partition, and is drained and removed again.
+//! A node joins during the faults, takes over a partition, and is drained and removed again. Before that, most of the others begin
+//! and cancel a drain, which moves their metadata votes.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use kafka_protocol::messages::UnregisterBrokerRequest;
 
-use super::{create_busy, failure, impose, others, replica, wait_until};
+use super::{create_busy, failure, impose, others, replica, until_all_serve, wait_until};
 use crate::client::{Client, Partition, Route, Trail};
 use crate::context::Phase;
 use crate::oracle::Checked;
@@ -13,6 +15,30 @@ use crate::workload::actor::Actor;
 use crate::workload::run::Run;
 use crate::workload::{reassign, topics};
 use crate::world::{self, EXTRA_HOST, Operation};
+
+pub(super) async fn drain_voters(run: &Rc<Run>) -> Checked {
+    let nodes = others(run, &[]);
+    let leaving = &nodes[..nodes.len() / 2 + 1];
+    let is_spared =
+        |set: &BTreeSet<i32>| 2 * leaving.iter().filter(|id| set.contains(id)).count() < set.len();
+    let is_whole = |set: &BTreeSet<i32>| set.len() == if nodes.len() < 5 { 3 } else { 5 };
+    let stages: [(_, &dyn Fn(&BTreeSet<i32>) -> bool); 2] =
+        [("true", &is_spared), ("false", &is_whole)];
+    for (drains, is_settled) in stages {
+        for id in leaving {
+            topics::configure_broker(run, *id, &[("jangbu.draining", drains)]).await;
+            run.pause(0..100).await;
+            let _down = run.chance(50).then(|| impose(run, failure(run, &others(run, &[])[..1])));
+            run.pause(0..1000).await;
+        }
+        let agrees = |id: &i32| {
+            replica(*id, None).is_some_and(|it| matches!(&it.voters[..], [set] if is_settled(set)))
+        };
+        let what = format!("the metadata voters follow jangbu.draining={drains} of {leaving:?}");
+        wait_until("liveness/membership", &what, || nodes.iter().all(agrees)).await?;
+    }
+    until_all_serve(run).await
+}
 
 pub(super) async fn start(run: &Rc<Run>) -> Checked {
     let partition = create_busy(run, "guest", &others(run, &[])[..3]).await;
