@@ -369,6 +369,7 @@ impl Host {
         let (node, terms) = self.core.with_identity(|identity| {
             (identity.node, handshake::terms(&identity.cluster_id, &other.cluster_id))
         });
+        let is_removed = || self.peers.book.removed.lock().contains(&other.node);
         match request {
             Request::Ping(ping) => {
                 let seen = ping.claims_seen.filter(|_| terms == Terms::Everything);
@@ -384,9 +385,16 @@ impl Host {
                 reply.send(Ok(Response::Pong(pong)));
             }
             Request::Locate(_) if terms == Terms::Everything => {
-                let is_removed = self.peers.book.removed.lock().contains(&other.node);
-                let located = Located { addresses: self.peers.addresses(), is_removed };
+                let located =
+                    Located { addresses: self.peers.addresses(), is_removed: is_removed() };
                 reply.send(Ok(Response::Located(located)));
+            }
+            // An older copy of its directory can be the only voter of its metadata, and would take the cluster over.
+            request
+                if (terms == Terms::Everything || matches!(request, Request::ReadLogEnds(_)))
+                    && is_removed() =>
+            {
+                reply.send(Err(format!("node {} was removed from the cluster", other.node)));
             }
             request if terms.allow(&request) => {
                 self.service.serve(Incoming { from: other.node, request, payloads, reply });

@@ -62,6 +62,10 @@ impl Cluster {
             let leader = controller.leader().filter(|_| join.has_id && from == join.node);
             return self.relay_join(leader, join).await.unwrap_or(Ok(not_leader));
         }
+        if join.outdated && controller.image().removed.contains(&broker.id) {
+            let conflict = Error::Removed { node: broker.id }.to_string();
+            return Ok(Joined { conflict, ..not_leader });
+        }
         let mut generation = 0;
         if has_been_member(controller, &broker, &join) {
             generation = controller.image().generation(broker.id).saturating_add(1);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Cli, Cluster, until, until_within};
+use crate::harness::{Cli, Cluster, program, stdout, until, until_within};
 
 /// Three brokers with the topic `t` and a group, and a fourth without replicas.
 fn grown(home: &TempDir) -> Cluster {
@@ -71,15 +71,26 @@ fn the_controller_fills_a_new_broker_once_it_is_told_to() {
 }
 
 #[test]
-fn the_sole_metadata_voter_can_be_drained_and_removed() {
+fn the_sole_metadata_voter_is_drained_and_removed_and_an_older_copy_of_it_is_refused() {
     let mut cluster = Cluster::start(2, &[]);
     cluster.ok(&["topic", "create", "t", "--partitions", "2", "--replication-factor", "1"]);
+    let (data, copy) = (cluster.data(0).to_owned(), cluster.data(0).with_extension("copy"));
+    cluster.terminate(0);
+    stdout(program("cp").arg("-a").args([&data, &copy]).output().unwrap());
+    cluster.restart(0);
     cluster.ok(&["cluster", "drain", "1"]);
     cluster.terminate(0);
     cluster.node(1).ok(&["cluster", "remove", "1"]);
+    cluster.node(1).ok(&["topic", "create", "later"]);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(copy, data).unwrap();
+    cluster.launch(&[0]);
+    cluster.node(0).await_log("node 1 was removed from the cluster; to add it");
+    cluster.kill(0);
     cluster.terminate(1);
     cluster.restart(1);
     cluster.node(1).ok(&["cluster", "health", "--wait", "1m"]);
+    cluster.node(1).ok(&["topic", "describe", "later"]);
 }
 
 #[test]
