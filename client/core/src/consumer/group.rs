@@ -32,7 +32,7 @@ mod resolve;
 mod steps;
 mod topics;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -94,6 +94,8 @@ pub(super) struct Membership {
     next_commit: Instant,
     /// The consumer's last commit, until its outcome has been noted.
     committing: Option<Ticket>,
+    /// The offsets that were not committed when the membership was lost, until the next assignment.
+    forfeited: BTreeMap<TopicPartition, i64>,
     /// The listener's call that is running.
     step: Option<JoinHandle<steps::Outcome>>,
     /// Partitions were revoked since the last join or completed rebalance.
@@ -140,6 +142,7 @@ impl Membership {
             began: Instant::now(),
             next_commit: Instant::now(),
             committing: None,
+            forfeited: BTreeMap::new(),
             step: None,
             has_revoked: false,
             adoptions: 0,

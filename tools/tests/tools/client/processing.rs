@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use jangbu_client::testing::TestCluster;
 use jangbu_client::{
-    Assignor, Client, CommitMode, Compression, Consumer, ConsumerConfig, ErrorCode, GroupProtocol,
-    Isolation, ListenerFuture, ListenerResult, NewAssignment, Options, PartitionStream, Position,
-    ProducerConfig, RebalanceListener, Record, Revocation, TopicPartition, TransactionConfig,
+    Assignor, BrokerId, Client, CommitMode, Compression, Consumer, ConsumerConfig, ErrorCode,
+    GroupConfig, GroupProtocol, Isolation, ListenerFuture, ListenerResult, NewAssignment,
+    OffsetReset, Options, PartitionStream, Position, ProducerConfig, RebalanceListener, Record,
+    Revocation, TopicPartition, TransactionConfig,
 };
 use tokio::time::timeout;
 
@@ -212,6 +214,28 @@ async fn an_evicted_member_commits_nothing_even_to_an_empty_group() {
         evicted(&broker, GroupProtocol::Classic),
         evicted(&broker, GroupProtocol::Consumer)
     );
+}
+
+#[tokio::test]
+async fn a_commit_fails_after_a_poll_has_dropped_the_lost_partitions() {
+    let cluster = TestCluster::builder().with_binary(env!("CARGO_BIN_EXE_jangbu")).start().await;
+    let cluster = cluster.unwrap();
+    cluster.create_topic("t", 1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    fill(&client, "t", 0, 0..3).await;
+    let group =
+        GroupConfig::new("g").with_auto_commit(None).with_session_timeout(Duration::from_secs(6));
+    let config =
+        ConsumerConfig::default().with_group(group).with_offset_reset(OffsetReset::Earliest);
+    let mut consumer = subscribed(&client, config, "t");
+    read(&mut consumer, 3).await;
+    cluster.kill(BrokerId(1)).unwrap();
+    until_async(PATIENCE, "the session ends", async || {
+        let _ = consumer.poll(Duration::from_millis(100)).await;
+        consumer.assignment().is_empty()
+    })
+    .await;
+    assert_eq!(consumer.commit().await.unwrap_err().code(), Some(ErrorCode::UnknownMemberId));
 }
 
 #[tokio::test]

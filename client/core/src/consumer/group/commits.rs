@@ -25,8 +25,14 @@ impl Consumer {
     /// Once polled, the commit finishes even if its future is dropped.
     ///
     /// # Errors
-    /// [`crate::Error::Invalid`] without a group, and those of [`crate::Committer::commit`].
+    /// [`crate::Error::Invalid`] without a group, and those of [`crate::Committer::commit`]. Until an evicted member has joined
+    /// again, that includes the offsets of the partitions that a poll has dropped.
     pub async fn commit(&mut self) -> Result<()> {
+        if let Some(group) = &self.group
+            && group.link.committer.is_evicted()
+        {
+            group.link.committer.commit(&group.forfeited).await?;
+        }
         self.start_commit()?.wait().await
     }
 
@@ -44,7 +50,7 @@ impl Consumer {
     }
 
     /// The offsets to commit that differ from what is known to be committed.
-    fn moved(&self) -> BTreeMap<TopicPartition, i64> {
+    pub(super) fn moved(&self) -> BTreeMap<TopicPartition, i64> {
         let moved = self.assigned.iter().filter_map(|(place, assigned)| {
             let offset = assigned.tracker.lock().committable(self.position_of(place, assigned));
             let has_moved = assigned.start == Start::At && Some(offset) != assigned.committed;

@@ -165,6 +165,7 @@ impl Consumer {
         let Some(group) = &mut self.group else { return };
         let (has_revoked, config) = (std::mem::take(&mut group.has_revoked), &group.link.config);
         group.adoptions = 0;
+        group.forfeited.clear();
         logging::debug!(group = config.id, assigned = ?joined.assigned, "rebalance complete");
         let metrics = &self.client.cluster().config.metrics;
         metrics.count(Count::Rebalances, 1);
@@ -206,9 +207,11 @@ impl Consumer {
 
     /// Drops all partitions after the group has evicted this member, and tells the listener. Then the poll returns `result`.
     pub(super) fn lose(&mut self, result: Result<()>) {
-        let all = self.assignment();
+        self.settle_commit();
+        let (all, uncommitted) = (self.assignment(), self.moved());
         all.iter().for_each(|place| self.remove(place));
         let Some(group) = &mut self.group else { return };
+        group.forfeited.extend(uncommitted);
         if let Phase::Resolving(_, task) = &group.phase {
             task.abort();
         }
