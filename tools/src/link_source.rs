@@ -22,6 +22,8 @@ use jangbu_server::link_source::{
     async_trait,
 };
 use jangbu_terminal::output;
+use jangbu_wire::protobuf::links::request::Action;
+use jangbu_wire::protobuf::links::{Request, State};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, oneshot};
 
@@ -248,6 +250,13 @@ impl link::Source for Source {
             it.name == "allow.everyone.if.no.acl.found" && it.value.as_deref() == Some("true")
         };
         Ok(found.map_err(explain)?.iter().any(is_set))
+    }
+
+    async fn mirrors(&self) -> BTreeSet<String> {
+        let request = Request { action: Action::Describe.into(), ..Request::default() };
+        let described = links::manage(&self.client, &request).await.unwrap_or_default();
+        let topics = described.links.into_iter().flat_map(|link| link.topics);
+        topics.filter(|it| it.state() != State::Promoted).map(|it| it.name).collect()
     }
 
     async fn users(&self) -> Result<Vec<String>> {

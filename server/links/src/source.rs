@@ -87,6 +87,11 @@ pub trait Source: Send + Sync {
         Ok(false)
     }
 
+    /// Its topics that are mirrors themselves, as far as it tells.
+    async fn mirrors(&self) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
     /// The names of its SCRAM users.
     async fn users(&self) -> Result<Vec<String>>;
 

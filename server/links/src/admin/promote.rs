@@ -52,6 +52,12 @@ fn check(findings: &[Finding], names: &[String]) -> Result<(), String> {
     }
 }
 
+/// As [`check`], for the findings that the leaders report instead of a round.
+fn check_records(findings: &[Finding], names: &[String]) -> Result<(), Refusal> {
+    let of_records = findings.iter().filter(|it| it.kind() == finding::Kind::Records);
+    check(&Vec::from_iter(of_records.cloned()), names).map_err(refuse)
+}
+
 impl Runner {
     /// Promotes the topics of the request, or without any the whole link. Returns warnings.
     pub(super) async fn promote(
@@ -83,6 +89,9 @@ impl Runner {
                 self.change(Step::End(true)).await.map_err(of_controller)?;
             }
             decided();
+        } else if request.handover.is_some() {
+            // The reversal may delete the former source's copy.
+            check_records(&self.status(names).await.findings, names)?;
         }
         self.wait_until_promoted(names).await?;
         self.settle_everywhere(names, Action::Promote).await;
@@ -213,9 +222,7 @@ impl Runner {
         warnings.extend(self.access_warnings(&mirrored).await);
         let mirrors = self.check_unchanged(names, &ends).await?;
         let mut findings = self.status(names).await.findings;
-        // The leaders report these, and not a round.
-        let of_records = findings.iter().filter(|it| it.kind() == finding::Kind::Records);
-        check(&Vec::from_iter(of_records.cloned()), &mirrored).map_err(refuse)?;
+        check_records(&findings, &mirrored)?;
         findings.retain(|it| !ends_with_final_copy(it) && !review::refuses(it, names));
         warnings
             .extend(review::warnings(findings).into_iter().chain(self.retention_warnings(names)));

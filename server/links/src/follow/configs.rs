@@ -101,6 +101,13 @@ impl Runner {
                 );
             }
         }
+        let chained = source.mirrors().await;
+        findings.extend(names.iter().filter(|name| chained.contains(*name)).map(|name| {
+            let detail = format!(
+                "topic {name} is a mirror on the source too, so it also lacks what that link does not protect, and gets the positions of drills there; run `jangbu link status` on the source"
+            );
+            finding(Kind::Topic, Severity::Notice, name, &detail)
+        }));
         Ok(findings)
     }
 

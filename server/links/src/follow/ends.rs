@@ -53,16 +53,14 @@ impl Runner {
         Ok(findings)
     }
 
-    /// The mirrors with tiered records that this node may be unable to read.
+    /// The topics with tiered records that this node may be unable to read. A reversal relies on those of promoted ones.
     pub(super) fn unreadable_tiers(&self) -> Vec<Finding> {
-        let is_tiered = |one: &&Led| {
-            state_of(&one.topic) == State::Mirroring && one.partition.has_remote_records()
-        };
-        let names: BTreeSet<_> =
-            self.led.lock().values().filter(is_tiered).map(|one| one.topic.name.clone()).collect();
+        let mut topics = self.topics(&[State::Mirroring, State::Promoted]);
+        topics.retain(|topic| self.led_partitions(topic).any(|(_, it)| it.has_remote_records()));
         let cause = match &self.broker().store {
-            _ if names.is_empty() => return Vec::new(),
+            _ if topics.is_empty() => return Vec::new(),
             None => format!("broker {} has no --object-store", self.broker().id()),
+            Some(store) if store.is_down() => "the object store is unavailable".to_owned(),
             Some(_) if survey::backup(self.broker()).damaged_objects == 0 => return Vec::new(),
             Some(_) => "the object store has damaged or missing objects".to_owned(),
         };
@@ -72,7 +70,7 @@ impl Runner {
             );
             finding(Kind::Records, Severity::Obstacle, name, &detail)
         };
-        names.iter().take(FINDINGS_MAX).map(describe).collect()
+        topics.iter().map(|topic| &topic.name).take(FINDINGS_MAX).map(describe).collect()
     }
 
     async fn confirm_ends(&self, layout: &Layout, led: &[Led]) -> Result<()> {

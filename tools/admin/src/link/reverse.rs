@@ -54,7 +54,7 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
     };
     // Nothing changes here unless the former source can follow.
     send_to(&former, FORMER, &asked, patience, json).await.context("on the former source")?;
-    check_no_transaction(&former, &link).await.context("on the former source")?;
+    check_no_writer(&former, &link).await.context("on the former source")?;
     let promote = Request { handover: Some(Handover::default()), ..request(Action::Promote, name) };
     let mut promoted = send(&own, &promote, patience, json).await?;
     asked.handover = promoted.handover.take();
@@ -100,16 +100,18 @@ async fn former_source(
     }
 }
 
-/// The reversal would abort such a transaction, whose producer may still commit it.
-async fn check_no_transaction(former: &Client, link: &Status) -> anyhow::Result<()> {
+/// Fails if another link writes one of the topics, or if one has an open transaction. The reversal would abort that, although its
+/// producer may still commit it.
+async fn check_no_writer(former: &Client, link: &Status) -> anyhow::Result<()> {
     let mut names: BTreeSet<_> = link.topics.iter().map(|topic| topic.name.clone()).collect();
     // An interrupted reversal has made mirrors of some.
     for other in links::manage(former, &request(Action::Describe, "")).await?.links {
-        other
-            .topics
-            .iter()
-            .filter(|it| it.state() != State::Promoted)
-            .for_each(|it| _ = names.remove(&it.name));
+        for topic in other.topics.iter().filter(|it| it.state() != State::Promoted) {
+            if names.remove(&topic.name) && other.name != link.name {
+                let (topic, other) = (output::visible(&topic.name), output::visible(&other.name));
+                bail!("topic {topic} is a mirror of its link {other}; promote that one first");
+            }
+        }
     }
     let topics = former.list_topics().await?;
     let places = topics.iter().filter(|topic| names.contains(&topic.name)).flat_map(|topic| {

@@ -477,6 +477,11 @@ fn a_mirror_that_has_lost_tiered_records_is_not_promoted_and_does_not_empty_its_
         new.ok("backup now");
         new.ok("topic describe orders").contains("2 offsets are only in").then_some(())
     });
+    let away = stores[1].path().with_extension("away");
+    std::fs::rename(stores[1].path(), &away).unwrap();
+    assert!(!new.0.run(&words("backup verify")).status.success());
+    new.lists("records", "the object store is unavailable");
+    std::fs::rename(&away, stores[1].path()).unwrap();
     stdout(
         program("find")
             .arg(stores[1].path())
@@ -485,10 +490,20 @@ fn a_mirror_that_has_lost_tiered_records_is_not_promoted_and_does_not_empty_its_
             .unwrap(),
     );
     assert!(!new.0.run(&words("backup verify")).status.success());
-    new.lists("records", "may be unreadable here");
+    new.lists("records", "has damaged or missing objects");
     new.refuses("link reverse old", 1, "may be unreadable here");
     new.ok("backup accept-loss");
     new.refuses("link reverse old", 1, "lost records of orders-0 were given up");
     new.ok("topic delete orders");
     new.shows("orders", "a\nb\n");
+}
+
+#[test]
+fn the_end_of_a_chain_lists_that_its_source_is_a_mirror_and_is_not_reversed() {
+    let [first, middle, last] = [(); 3].map(|()| Side::start(&[]));
+    first.put("produce orders", "a\n");
+    middle.ok(&format!("link create first --source {}", first.0.brokers()));
+    last.link_to(&middle);
+    last.lists("topic", "is a mirror on the source too");
+    last.refuses("link reverse old", 1, "is a mirror of its link first");
 }
