@@ -2,6 +2,7 @@
 
 use std::process::Output;
 
+use jangbu_client::{Client, Config, Record, TransactionConfig};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -133,6 +134,22 @@ fn a_broker_is_not_drained_by_a_user_who_cannot_see_all_its_topics() {
     let status = stdout(run_as(&node, ops, "cluster status --json", ""));
     let broker = &serde_json::from_str::<Value>(&status).unwrap()["brokers"][0];
     assert_eq!((&broker["replicas"], &broker["draining"]), (&json!(2), &json!(false)));
+}
+
+#[tokio::test]
+async fn a_transaction_whose_id_is_hidden_is_not_taken_for_a_hanging_one() {
+    let node = Serve::new().small().line("--authorize --allow-everyone-if-no-acl").start();
+    node.ok(&["topic", "create", "t"]);
+    let client = Client::connect(Config::for_brokers(node.kafka())).await.unwrap();
+    let mut producer = client.transactional_producer(TransactionConfig::new("bank")).await.unwrap();
+    producer.begin().await.unwrap();
+    producer.send("t", Record::from_value("debit")).await.unwrap();
+    producer.flush().await.unwrap();
+    let run = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>());
+    stdout(run("acl add --allow-principal bank --operation all --transactional-id *"));
+    let aborted = run("txn abort --topic t --partition 0 --start-offset 0");
+    let errors = String::from_utf8_lossy(&aborted.stderr);
+    assert!(!aborted.status.success() && errors.contains("every transactional id"), "{aborted:?}");
 }
 
 #[test]

@@ -163,8 +163,8 @@ impl Client {
         .await
     }
 
-    /// The offsets at a position of many partitions, with one request to each leader. A partition that there is not, or that
-    /// has no leader now, is left out. For a timestamp after every record it is the end offset.
+    /// The offsets at a position of many partitions, with one request to each leader. A partition is left out if it does not exist,
+    /// has no leader now, or the user may not describe its topic. For a timestamp after every record it is the end offset.
     ///
     /// # Errors
     /// Those of the connection, and the code of a leader that refuses.

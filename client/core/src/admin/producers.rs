@@ -11,6 +11,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use kafka_protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
+use uuid::Uuid;
 
 use crate::client::topic_name;
 use crate::cluster::BrokerId;
@@ -107,7 +108,8 @@ impl Client {
     /// The transactions that are open in these partitions, by partition and start offset, and whether each is hanging.
     ///
     /// # Errors
-    /// As [`Client::describe_producers`], and `CoordinatorNotAvailable` while it cannot be known whether one is hanging.
+    /// As [`Client::describe_producers`], and `CoordinatorNotAvailable` while it cannot be known whether one is hanging. That also needs
+    /// Describe on every transactional id, or else the error is `TransactionalIdAuthorizationFailed`.
     pub async fn open_transactions(&self, of: &[TopicPartition]) -> Result<Vec<OpenTransaction>> {
         let before = self.describe_producers(of).await?;
         let open = open_in(&before);
@@ -128,7 +130,23 @@ impl Client {
         if is_any_hanging && self.coordinators().await? != coordinators {
             return Err(no_coordinator());
         }
+        if is_any_hanging && !coordinators.is_empty() {
+            self.check_all_ids_are_listed().await?;
+        }
         Ok(open)
+    }
+
+    /// A listing silently omits the ids that the user may not describe. The response for an unknown id tells whether there can be any.
+    async fn check_all_ids_are_listed(&self) -> Result<()> {
+        let described = self.describe_transaction(&Uuid::new_v4().to_string()).await;
+        match described.as_ref().err().and_then(Error::code) {
+            Some(ErrorCode::TransactionalIdNotFound) => Ok(()),
+            Some(code @ ErrorCode::TransactionalIdAuthorizationFailed) => Err(Error::refused(
+                "find hanging transactions without Describe on every transactional id",
+                code,
+            )),
+            _ => described.map(drop),
+        }
     }
 
     /// The leader of each partition of the transaction log.

@@ -76,7 +76,7 @@ impl Client {
     }
 
     /// Sets start offsets of an empty share group, which is created if need be. All records from there on are delivered
-    /// again, with new delivery counts.
+    /// again, with new delivery counts. An offset beyond the end is accepted, and skips the records that arrive below it.
     ///
     /// # Errors
     /// [`Error::Broker`] with `NonEmptyGroup`, or the reason if a partition is refused; others may have been reset.
