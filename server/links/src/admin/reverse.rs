@@ -242,7 +242,7 @@ impl Runner {
     }
 }
 
-/// After a promotion the other cluster owns the ACLs, so only a failover can have missed a revocation.
+/// The ACLs that the new link owns, and the grants that were revoked here after the other cluster had stopped following.
 fn acls_taken_over(
     broker: &Broker,
     request: &Request,
@@ -254,9 +254,7 @@ fn acls_taken_over(
     }
     let topics = request.adoptions.iter().map(|topic| topic.name.clone()).collect();
     let local = broker.controller.image().acls.iter().cloned().collect();
-    let (owned, mut revoked) =
-        take_over(spec, &topics, &local, &links::decode_acls(&handover.acls));
-    revoked.retain(|_| request.adoptions.iter().any(|topic| topic.is_failover));
+    let (owned, revoked) = take_over(spec, &topics, &local, &links::decode_acls(&handover.acls));
     (owned, revoked.into_iter().map(Item::RevokedAcl).collect())
 }
 

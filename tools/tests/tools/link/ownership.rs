@@ -50,6 +50,8 @@ fn a_promoted_topic_owns_its_acls() {
     grant(&new, "remove", "intern");
     new.ok("link promote old");
     allows(&new, &["payroll"]);
+    assert!(new.put("link reverse old", "").contains("was revoked here"));
+    allows(&old, &[]);
 }
 
 #[test]
