@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use jangbu_cli::{AddArgs, BrokerArgs, Brokers, DrainArgs, MoveArgs};
-use jangbu_client::{BrokerId, Client, Error, Moving};
+use jangbu_client::{BrokerId, Client, ClusterHealth, Error, Moving};
 use jangbu_connection::connect;
 use jangbu_planner::{Scope, State};
 use jangbu_terminal::output;
@@ -121,7 +121,7 @@ pub(super) async fn drain(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
         return report::dry_run(&planned, json);
     }
     empty(&client, flags, &view, &args.ids, &mut planned).await?;
-    await_spare_quorum(&client, flags, &args.ids).await?;
+    await_dispensable(&client, flags, &args.ids).await?;
     let next = match args.ids[..] {
         [id] => format!("broker {id} is drained; stop it, then run `jangbu cluster remove {id}`"),
         _ => format!(
@@ -132,8 +132,9 @@ pub(super) async fn drain(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
     report::done(&planned, &next, json)
 }
 
-/// Waits until the metadata quorum has a majority without the brokers that are marked as draining. Kafka marks none.
-async fn await_spare_quorum(client: &Client, flags: &Brokers, ids: &[i32]) -> anyhow::Result<()> {
+/// Waits until the metadata quorum has a majority without the brokers that are marked as draining, and fails if only those have
+/// the records of a conflict. Kafka marks none.
+async fn await_dispensable(client: &Client, flags: &Brokers, ids: &[i32]) -> anyhow::Result<()> {
     let deadline = Instant::now() + VOTES_TIMEOUT;
     loop {
         let mut leaving = client.describe_cluster_at_controller().await?.brokers;
@@ -141,9 +142,18 @@ async fn await_spare_quorum(client: &Client, flags: &Brokers, ids: &[i32]) -> an
         if leaving.is_empty() {
             return Ok(());
         }
-        let voters = jangbu_connection::health(flags).await.and_then(|health| health.voters());
-        let voters = voters.unwrap_or_default();
-        if 2 * leaving.iter().filter(|broker| voters.contains(&broker.id)).count() < voters.len() {
+        let health = jangbu_connection::health(flags).await;
+        let is_leaving = |id: &BrokerId| leaving.iter().any(|broker| broker.id == *id);
+        let mut conflicts = health.iter().flat_map(ClusterHealth::conflicts);
+        if let Some(held) = conflicts.find(|it| it.bytes > 0 && it.brokers.iter().all(is_leaving)) {
+            bail!(
+                "the replicas have left {}, but only a draining broker has the records of {held}; \
+                 append or discard them with `jangbu cluster conflicts`, and repeat the command",
+                named(ids)
+            );
+        }
+        let voters = health.as_ref().and_then(ClusterHealth::voters).unwrap_or_default();
+        if 2 * voters.iter().filter(|id| is_leaving(id)).count() < voters.len() {
             return Ok(());
         }
         if Instant::now() >= deadline {

@@ -191,4 +191,7 @@ fn a_sole_replica_that_moved_off_an_older_copy_is_reported_and_set_aside_by_the_
     let conflict = until("the records are set aside", || conflicts(&site).pop());
     let id = conflict["id"].as_str().unwrap();
     assert_eq!(site.ok(&format!("cluster conflicts --print {id}")).lines().count(), 5);
+    assert_eq!(site.json("cluster drain 3"), None, "only that broker has them");
+    site.ok(&format!("cluster conflicts --discard {id} --yes"));
+    site.ok("cluster drain 3");
 }
