@@ -19,12 +19,11 @@ use crate::world::{self, EXTRA_HOST, Operation};
 pub(super) async fn drain_voters(run: &Rc<Run>) -> Checked {
     let nodes = others(run, &[]);
     let leaving = &nodes[..nodes.len() / 2 + 1];
-    let is_spared =
-        |set: &BTreeSet<i32>| 2 * leaving.iter().filter(|id| set.contains(id)).count() < set.len();
-    let is_whole = |set: &BTreeSet<i32>| set.len() == if nodes.len() < 5 { 3 } else { 5 };
-    let stages: [(_, &dyn Fn(&BTreeSet<i32>) -> bool); 2] =
-        [("true", &is_spared), ("false", &is_whole)];
-    for (drains, is_settled) in stages {
+    for drains in ["true", "false"] {
+        let is_settled = |set: &BTreeSet<i32>| match drains {
+            "true" => 2 * leaving.iter().filter(|id| set.contains(id)).count() < set.len(),
+            _ => set.len() == if nodes.len() < 5 { 3 } else { 5 },
+        };
         for id in leaving {
             topics::configure_broker(run, *id, &[("jangbu.draining", drains)]).await;
             run.pause(0..100).await;
