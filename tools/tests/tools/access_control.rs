@@ -146,10 +146,19 @@ async fn a_transaction_whose_id_is_hidden_is_not_taken_for_a_hanging_one() {
     producer.send("t", Record::from_value("debit")).await.unwrap();
     producer.flush().await.unwrap();
     let run = |line: &str| node.run(&line.split(' ').collect::<Vec<_>>());
-    stdout(run("acl add --allow-principal bank --operation all --transactional-id *"));
-    let aborted = run("txn abort --topic t --partition 0 --start-offset 0");
-    let errors = String::from_utf8_lossy(&aborted.stderr);
-    assert!(!aborted.status.success() && errors.contains("every transactional id"), "{aborted:?}");
+    let abort = "txn abort --topic t --partition 0 --start-offset 0";
+    let acl = "--allow-principal bank --operation all --transactional-id";
+    for ids in ["*", "bank", "ba --resource-pattern-type prefixed"] {
+        stdout(run(&format!("acl add {acl} {ids}")));
+        let aborted = run(abort);
+        let errors = String::from_utf8_lossy(&aborted.stderr);
+        assert!(errors.contains("every transactional id"), "{ids}: {aborted:?}");
+        assert!(stdout(run("txn list --topic t")).contains("(unknown)"), "{ids}");
+        stdout(run(&format!("acl remove {acl} {ids}")));
+    }
+    stdout(run(&format!("acl add {acl} bank")));
+    stdout(run(&format!("{abort} --force")));
+    assert_eq!(stdout(run("txn list --topic t")), "");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! A coordinator tracks a partition from before the transaction's first batch until its marker is written. So a transaction
 //! hangs if it is open in the partition both before and after a moment at which no coordinator tracks it.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response as response;
@@ -16,7 +16,10 @@ use uuid::Uuid;
 use crate::client::topic_name;
 use crate::cluster::BrokerId;
 use crate::error::About;
-use crate::{Client, Error, ErrorCode, Result, TopicPartition, TransactionDescription};
+use crate::{
+    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, Result, TopicPartition,
+    TransactionDescription,
+};
 
 const STATE_TOPIC: &str = "__transaction_state";
 
@@ -53,6 +56,23 @@ pub struct OpenTransaction {
     /// The transactional id whose coordinator will end it. `None` if it is hanging: nothing but
     /// [`Client::abort_in_partition`] ends it.
     pub transactional_id: Option<String>,
+}
+
+impl OpenTransaction {
+    /// The transactions in a result of [`Client::describe_producers`], by partition and start offset. No coordinator is asked, so none
+    /// has a `transactional_id`, whether it is hanging or not.
+    pub fn of(producers: &BTreeMap<TopicPartition, Vec<ProducerState>>) -> Vec<Self> {
+        let mut open = Vec::new();
+        for (place, producers) in producers {
+            for producer in producers {
+                let Some(start_offset) = producer.transaction_start else { continue };
+                let (place, producer) = (place.clone(), producer.clone());
+                open.push(Self { place, start_offset, producer, transactional_id: None });
+            }
+        }
+        open.sort_by(|a, b| (&a.place, a.start_offset).cmp(&(&b.place, b.start_offset)));
+        open
+    }
 }
 
 impl Client {
@@ -112,7 +132,7 @@ impl Client {
     /// Describe on every transactional id, or else the error is `TransactionalIdAuthorizationFailed`.
     pub async fn open_transactions(&self, of: &[TopicPartition]) -> Result<Vec<OpenTransaction>> {
         let before = self.describe_producers(of).await?;
-        let open = open_in(&before);
+        let open = OpenTransaction::of(&before);
         if open.is_empty() {
             return Ok(open);
         }
@@ -136,17 +156,36 @@ impl Client {
         Ok(open)
     }
 
-    /// A listing silently omits the ids that the user may not describe. The response for an unknown id tells whether there can be any.
+    /// A listing silently omits the ids that the user may not describe. Ids that match the same ACLs get the same response, so
+    /// one id for each ACL, and one for none, tell whether there can be any.
     async fn check_all_ids_are_listed(&self) -> Result<()> {
-        let described = self.describe_transaction(&Uuid::new_v4().to_string()).await;
-        match described.as_ref().err().and_then(Error::code) {
-            Some(ErrorCode::TransactionalIdNotFound) => Ok(()),
-            Some(code @ ErrorCode::TransactionalIdAuthorizationFailed) => Err(Error::refused(
-                "find hanging transactions without Describe on every transactional id",
-                code,
-            )),
-            _ => described.map(drop),
+        let filter = AclFilter::default().with_kind(AclResourceType::TransactionalId);
+        let are_unknown = |error: &Error| {
+            use ErrorCode::{ClusterAuthorizationFailed, SecurityDisabled};
+            matches!(error.code(), Some(SecurityDisabled | ClusterAuthorizationFailed))
+        };
+        let acls = match self.describe_acls(&filter).await {
+            Err(error) if are_unknown(&error) => Vec::new(),
+            found => found?,
+        };
+        let unused = Uuid::new_v4().to_string();
+        let ids = acls.into_iter().map(|acl| match acl.resource.pattern {
+            AclPattern::Prefixed => acl.resource.name + &unused,
+            _ => acl.resource.name,
+        });
+        for id in ids.chain([unused.clone()]).collect::<BTreeSet<_>>() {
+            let Err(error) = self.describe_transaction(&id).await else { continue };
+            match error.code() {
+                Some(ErrorCode::TransactionalIdNotFound) => {}
+                Some(code @ ErrorCode::TransactionalIdAuthorizationFailed) => {
+                    let about =
+                        "find hanging transactions, which needs Describe on every transactional id";
+                    return Err(Error::refused(about, code));
+                }
+                _ => return Err(error),
+            }
         }
+        Ok(())
     }
 
     /// The leader of each partition of the transaction log.
@@ -205,19 +244,6 @@ fn producer_state(state: &response::ProducerState) -> ProducerState {
     }
 }
 
-fn open_in(producers: &Producers) -> Vec<OpenTransaction> {
-    let mut open = Vec::new();
-    for (place, producers) in producers {
-        for producer in producers {
-            let Some(start_offset) = producer.transaction_start else { continue };
-            let (place, producer) = (place.clone(), producer.clone());
-            open.push(OpenTransaction { place, start_offset, producer, transactional_id: None });
-        }
-    }
-    open.sort_by(|a, b| (&a.place, a.start_offset).cmp(&(&b.place, b.start_offset)));
-    open
-}
-
 /// Drops the transactions that have ended by the time of `after`, and names those that a coordinator tracks.
 fn confirm(
     mut open: Vec<OpenTransaction>,
@@ -242,7 +268,7 @@ fn confirm(
 mod tests {
     use std::time::Duration;
 
-    use super::{ProducerState, Producers, confirm, open_in};
+    use super::{OpenTransaction, ProducerState, Producers, confirm};
     use crate::{BrokerId, TopicPartition, TransactionDescription};
 
     /// The producers of partition `t-0`, each with the start of its open transaction.
@@ -276,7 +302,7 @@ mod tests {
         let before = [(1, Some(10)), (2, Some(20)), (3, Some(30)), (4, Some(40)), (5, Some(50))];
         let after = [(1, Some(10)), (2, Some(20)), (3, Some(30)), (4, None), (5, Some(60))];
         let tracked = [ongoing(1, 0), ongoing(2, 1)];
-        let open = confirm(open_in(&producers(&before)), &tracked, &producers(&after));
+        let open = confirm(OpenTransaction::of(&producers(&before)), &tracked, &producers(&after));
         let found: Vec<_> =
             open.iter().map(|one| (one.start_offset, one.transactional_id.as_deref())).collect();
         assert_eq!(found, [(10, Some("id-1")), (20, None), (30, None)]);

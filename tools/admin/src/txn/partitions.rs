@@ -4,21 +4,40 @@ use std::collections::BTreeSet;
 
 use anyhow::bail;
 use jangbu_cli::txn::ListArgs;
-use jangbu_client::{Client, OpenTransaction, Topic, TopicPartition};
+use jangbu_client::{Client, ErrorCode, OpenTransaction, Topic, TopicPartition};
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::output;
 use serde_json::{Value, json};
 
+/// The open transactions, and whether those without an id are known to hang. Only if that `is_needed` must the user see every id.
+async fn find(
+    client: &Client,
+    places: &[TopicPartition],
+    is_needed: bool,
+) -> anyhow::Result<(Vec<OpenTransaction>, bool)> {
+    let hidden = Some(ErrorCode::TransactionalIdAuthorizationFailed);
+    match client.open_transactions(places).await {
+        Err(error) if error.code() == hidden && !is_needed => {
+            output::note(
+                "warning: without Describe on every transactional id, the ids are unknown",
+            );
+            Ok((OpenTransaction::of(&client.describe_producers(places).await?), false))
+        }
+        found => Ok((found?, true)),
+    }
+}
+
 pub(super) async fn list(client: &Client, args: &ListArgs, json: bool) -> anyhow::Result<()> {
-    let mut open = client.open_transactions(&places(client, args).await?).await?;
+    let (mut open, is_known) = find(client, &places(client, args).await?, args.hanging).await?;
     open.retain(|one| one.transactional_id.is_none() || !args.hanging);
     if json {
-        return Ok(open.iter().try_for_each(|one| output::json_line(&to_json(one)))?);
+        return Ok(open.iter().try_for_each(|one| output::json_line(&to_json(one, is_known)))?);
     }
     if open.is_empty() {
         output::note(if args.hanging { "no hanging transactions" } else { "no open transactions" });
         return Ok(());
     }
+    let without_id = if is_known { "(hanging)" } else { "(unknown)" };
     let row = |one: &OpenTransaction| {
         vec![
             one.place.topic.to_string(),
@@ -26,12 +45,12 @@ pub(super) async fn list(client: &Client, args: &ListArgs, json: bool) -> anyhow
             one.start_offset.to_string(),
             one.producer.producer_id.to_string(),
             one.producer.producer_epoch.to_string(),
-            one.transactional_id.clone().unwrap_or_else(|| "(hanging)".into()),
+            one.transactional_id.clone().unwrap_or_else(|| without_id.into()),
         ]
     };
     let header = ["TOPIC", "PARTITION", "START OFFSET", "PRODUCER", "EPOCH", "ID"];
     output::table(&header, &open.iter().map(row).collect::<Vec<_>>())?;
-    if let Some(first) = open.iter().find(|one| one.transactional_id.is_none()) {
+    if let Some(first) = open.iter().find(|one| is_known && one.transactional_id.is_none()) {
         output::note(&format!(
             "abort each hanging transaction, for example: jangbu txn abort --topic {} --partition {} --start-offset {}",
             output::visible(&first.place.topic),
@@ -73,7 +92,7 @@ fn with_leaders(topic: &Topic) -> Vec<TopicPartition> {
     places
 }
 
-fn to_json(open: &OpenTransaction) -> Value {
+fn to_json(open: &OpenTransaction, is_known: bool) -> Value {
     json!({
         "topic": &*open.place.topic,
         "partition": open.place.partition,
@@ -82,7 +101,7 @@ fn to_json(open: &OpenTransaction) -> Value {
         "producer_epoch": open.producer.producer_epoch,
         "last_timestamp_ms": open.producer.last_timestamp_ms,
         "transactional_id": open.transactional_id,
-        "hanging": open.transactional_id.is_none(),
+        "hanging": is_known && open.transactional_id.is_none(),
     })
 }
 
@@ -93,7 +112,7 @@ pub(super) async fn abort(
     force: bool,
     json: bool,
 ) -> anyhow::Result<()> {
-    let open = client.open_transactions(std::slice::from_ref(place)).await?;
+    let (open, is_known) = find(client, std::slice::from_ref(place), !force).await?;
     let Some(found) = open.iter().find(|one| one.start_offset == start_offset) else {
         bail!(NotFound(format!(
             "no open transaction starts at offset {start_offset} of {place}; list them with `jangbu txn list --topic {}`",
@@ -109,7 +128,7 @@ pub(super) async fn abort(
     }
     client.abort_in_partition(found).await?;
     if json {
-        return Ok(output::json_line(&to_json(found))?);
+        return Ok(output::json_line(&to_json(found, is_known))?);
     }
     let producer = found.producer.producer_id;
     Ok(output::line(&format!(
