@@ -252,11 +252,14 @@ impl link::Source for Source {
         Ok(found.map_err(explain)?.iter().any(is_set))
     }
 
-    async fn mirrors(&self) -> BTreeSet<String> {
+    async fn mirrors(&self) -> Result<BTreeSet<String>> {
         let request = Request { action: Action::Describe.into(), ..Request::default() };
-        let described = links::manage(&self.client, &request).await.unwrap_or_default();
+        let described = match links::manage(&self.client, &request).await {
+            Err(Error::Unsupported { .. }) => return Ok(BTreeSet::new()),
+            described => described.map_err(explain)?,
+        };
         let topics = described.links.into_iter().flat_map(|link| link.topics);
-        topics.filter(|it| it.state() != State::Promoted).map(|it| it.name).collect()
+        Ok(topics.filter(|it| it.state() != State::Promoted).map(|it| it.name).collect())
     }
 
     async fn users(&self) -> Result<Vec<String>> {

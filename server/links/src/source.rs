@@ -87,9 +87,9 @@ pub trait Source: Send + Sync {
         Ok(false)
     }
 
-    /// Its topics that are mirrors themselves, as far as it tells.
-    async fn mirrors(&self) -> BTreeSet<String> {
-        BTreeSet::new()
+    /// Its topics that are mirrors themselves. Only jangbu has any.
+    async fn mirrors(&self) -> Result<BTreeSet<String>> {
+        Ok(BTreeSet::new())
     }
 
     /// The names of its SCRAM users.

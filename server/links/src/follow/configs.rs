@@ -1,6 +1,6 @@
 //! Gives mirrors the configs that are in effect on the source, and groups theirs. Placement and tiering stay local.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_base::config::kafka::{self as configs, Ask, Scope};
 use jangbu_base::config::links::{selects_group, selects_topic};
@@ -53,6 +53,23 @@ fn in_effect(source: &[Config]) -> Vec<Config> {
     kept.cloned().chain(changed.iter().map(config)).collect()
 }
 
+/// The entries for those of `topics` that the source copies from a third cluster.
+fn chained(topics: &[String], mirrors: Result<BTreeSet<String>>) -> Vec<Finding> {
+    let notice = |name: &str, detail: String| finding(Kind::Topic, Severity::Notice, name, &detail);
+    let mirrors = match mirrors {
+        Ok(mirrors) => mirrors,
+        Err(reason) => {
+            let detail = format!("cannot check whether the source's topics are mirrors: {reason}");
+            return vec![notice("", detail)];
+        }
+    };
+    let advice = "run `jangbu link status` there for what it lacks, and for drills";
+    let entry = |name: &String| {
+        notice(name, format!("topic {name} is a mirror on the source too; {advice}"))
+    };
+    topics.iter().filter(|name| mirrors.contains(*name)).map(entry).collect()
+}
+
 impl Runner {
     pub(super) async fn follow_configs(&self) -> Result<Vec<Finding>> {
         let topics = self.topics(&[State::Mirroring]);
@@ -101,13 +118,7 @@ impl Runner {
                 );
             }
         }
-        let chained = source.mirrors().await;
-        findings.extend(names.iter().filter(|name| chained.contains(*name)).map(|name| {
-            let detail = format!(
-                "topic {name} is a mirror on the source too, so it also lacks what that link does not protect, and gets the positions of drills there; run `jangbu link status` on the source"
-            );
-            finding(Kind::Topic, Severity::Notice, name, &detail)
-        }));
+        findings.extend(chained(&names, source.mirrors().await));
         Ok(findings)
     }
 
@@ -210,6 +221,13 @@ mod tests {
         };
         let configs = in_effect(&Vec::from_iter(source.iter().map(config)));
         configs.iter().find(|it| it.name == name).map(|it| it.value.parse().unwrap())
+    }
+
+    #[test]
+    fn a_source_that_does_not_tell_its_mirrors_is_listed() {
+        let topics = ["orders".to_owned()];
+        assert_eq!(chained(&topics, Ok(BTreeSet::new())), []);
+        assert!(chained(&topics, Err("timed out".to_owned()))[0].detail.ends_with("timed out"));
     }
 
     #[test]

@@ -109,7 +109,7 @@ async fn check_no_writer(former: &Client, link: &Status) -> anyhow::Result<()> {
         for topic in other.topics.iter().filter(|it| it.state() != State::Promoted) {
             if names.remove(&topic.name) && other.name != link.name {
                 let (topic, other) = (output::visible(&topic.name), output::visible(&other.name));
-                bail!("topic {topic} is a mirror of its link {other}; promote that one first");
+                bail!("topic {topic} is still copied by link {other}; promote that link first");
             }
         }
     }
