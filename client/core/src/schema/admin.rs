@@ -17,6 +17,14 @@ impl Registry {
         self.http().get(&format!("/subjects?deleted={with_deleted}")).await
     }
 
+    /// All subjects, including those that have settings and no version, such as most aliases. Only jangbu 0.5 or newer lists those.
+    ///
+    /// # Errors
+    /// Those of every request.
+    pub async fn configured_subjects(&self) -> Result<Vec<String>> {
+        self.http().get("/subjects?deleted=true&configured=true").await
+    }
+
     /// The version numbers of a subject, with or without the soft-deleted ones.
     ///
     /// # Errors

@@ -199,7 +199,12 @@ impl Registry {
         prefix: &str,
     ) -> Result<BTreeSet<String>, Error> {
         let prefix = prefix.to_owned();
-        let listing = Listing { prefix, visibility: Visibility::All, ..Listing::default() };
+        let listing = Listing {
+            prefix,
+            visibility: Visibility::All,
+            with_configured: true,
+            ..Listing::default()
+        };
         Ok(readable(access, &self.names(Query::Subjects(listing)).await?))
     }
 

@@ -77,11 +77,7 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
             let uses = listing.page(uses(table, *id, listing)).into_iter();
             uses.map(|(subject, version)| json!({"subject": subject, "version": version})).collect()
         }
-        Query::Subjects(listing) => {
-            let all = table.subjects(&listing.prefix).filter(|subject| listing.admits(subject));
-            let is_deleted = |subject| !table.has_subject(subject, Visibility::Live);
-            json!(listing.page(all.filter(|subject| listing.visibility.shows(is_deleted(subject)))))
-        }
+        Query::Subjects(listing) => json!(subjects(table, listing)),
         Query::Versions { subject, listing } => {
             let counted = match listing.visibility {
                 Visibility::Live => Visibility::Live,
@@ -107,6 +103,18 @@ pub(super) fn query(table: &Table, query: &Query) -> Result<Found, Error> {
             json!({"mode": table.mode(subject)})
         }
     }))
+}
+
+fn subjects<'a>(table: &'a Table, listing: &'a Listing) -> Vec<&'a str> {
+    let is_deleted = |subject| !table.has_subject(subject, Visibility::Live);
+    let all = table.subjects(&listing.prefix);
+    let mut all: Vec<_> =
+        all.filter(|subject| listing.visibility.shows(is_deleted(subject))).collect();
+    if listing.with_configured {
+        all.extend(table.only_configured().filter(|subject| subject.starts_with(&listing.prefix)));
+        all.sort_unstable();
+    }
+    listing.page(all.into_iter().filter(|subject| listing.admits(subject)))
 }
 
 fn config(table: &Table, subject: &str, inherits: bool) -> Result<Found, Error> {

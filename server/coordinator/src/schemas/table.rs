@@ -145,6 +145,12 @@ impl Table {
         from.take_while(move |name| name.starts_with(prefix))
     }
 
+    /// The subjects that have a config and no version, in no order.
+    pub(super) fn only_configured(&self) -> impl Iterator<Item = &str> {
+        let names = self.configs.keys().map(String::as_str);
+        names.filter(|name| *name != GLOBAL && !self.subjects.contains_key(*name))
+    }
+
     /// The versions of a subject, oldest first.
     pub(super) fn versions(
         &self,

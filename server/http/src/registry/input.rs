@@ -117,6 +117,7 @@ impl<'a> Parameters<'a> {
         let in_context = [":*:", ":.:"].iter().find_map(|context| prefix.strip_prefix(context));
         Ok(Listing {
             among: None,
+            with_configured: self.is_set("configured"),
             prefix: in_context.unwrap_or(&prefix).to_owned(),
             visibility: if self.is_set("deletedOnly") || self.is_set("deleted_only") {
                 Visibility::Deleted

@@ -309,6 +309,7 @@ impl Export {
                 entry["rule_set"] = json!(definition.rule_set.as_ref().map(Value::to_string));
                 entries.push(entry);
             }
+            entries.extend(first);
         }
         Ok(entries)
     }

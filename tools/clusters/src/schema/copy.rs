@@ -120,10 +120,10 @@ fn settings([source, target]: &[Snapshot; 2], selects: &dyn Fn(&str) -> bool) ->
     let mut names = BTreeSet::new();
     for subject in source.subjects.iter().filter(|it| selects(&it.name)) {
         let own = &subject.scope.config;
-        if theirs
-            .get(&subject.name)
-            .is_some_and(|it| !covers(it, own) || it.compatibility != own.compatibility)
-        {
+        // A missing subject that has versions is reported with those.
+        if theirs.get(&subject.name).map_or(subject.versions.is_empty(), |it| {
+            !covers(it, own) || it.compatibility != own.compatibility
+        }) {
             names.insert(format!("subject {:?}", subject.name));
         }
     }

@@ -1,7 +1,7 @@
 //! The whole content of a registry, its form as a file, and `jangbu schema export`.
 //!
 //! The file is one JSON document, so a truncated one is refused. A snapshot is read subject by subject and is not atomic.
-//! The API cannot list the settings of a subject that has no versions, so those are missing from it.
+//! Confluent's API cannot list the subjects that have only settings, so those are missing from a snapshot of its registry.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,13 +106,14 @@ impl Subject {
 
 impl Snapshot {
     pub(crate) async fn fetch(registry: &Registry) -> anyhow::Result<Self> {
-        let mut names = registry.subjects(true).await?;
+        let listed = BTreeSet::from_iter(registry.subjects(true).await?);
+        let mut names = registry.configured_subjects().await?;
         names.sort_unstable();
         names.dedup();
         let bytes = Cell::new(0);
         let subjects = read_each(&names, "subjects read", async |name| {
             let subject = Subject::fetch(registry, name).await?;
-            if subject.scope.alias().is_some() {
+            if subject.scope.alias().is_some() && listed.contains(name) {
                 output::note(&format!(
                     "warning: the alias of {name:?} hides its own versions, which are left out"
                 ));

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::{Side, block_on, lasting, words};
+use super::{Side, all_text, block_on, lasting, words};
 use crate::harness::{Cli, Cluster, Signal, jangbu, program, stdout, until};
 
 /// Lines of 1,000 bytes that hardly compress.
@@ -267,6 +267,24 @@ fn a_record_is_never_copied_before_its_schema() {
 }
 
 #[test]
+fn the_settings_of_a_subject_without_versions_are_compared_exported_and_copied() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("schema register orders-value - --type avro", r#""long""#);
+    old.ok("schema config later-value --compatibility full");
+    let file = "schemas: [{subject: old-name, config: '{\"alias\": \"orders-value\"}'}]";
+    old.put("apply -", file);
+    assert!(all_text(&old.compare(&new)).contains("later-value"));
+    for export in ["schema export", "cluster export"] {
+        assert!(old.ok(export).contains("old-name"), "{export}");
+    }
+    new.link_to(&old);
+    until("the clusters agree", || old.compare(&new).status.success().then_some(()));
+    new.protects_everything();
+    assert!(new.ok("schema get old-name").contains("long"));
+    assert!(new.ok("schema config later-value").contains("FULL"));
+}
+
+#[test]
 fn records_that_were_copied_while_the_registry_failed_are_listed_until_it_returns() {
     let (old, new, registry) = (Side::start(&[]), Side::start(&[]), Side::start(&[]));
     old.ok("topic create orders");
@@ -505,5 +523,5 @@ fn the_end_of_a_chain_lists_that_its_source_is_a_mirror_and_is_not_reversed() {
     middle.ok(&format!("link create first --source {}", first.0.brokers()));
     last.link_to(&middle);
     last.lists("topic", "is a mirror on the source too");
-    last.refuses("link reverse old", 1, "is a mirror of its link first");
+    last.refuses("link reverse old", 1, "is still copied by link first");
 }

@@ -35,12 +35,13 @@ pub(super) async fn run(
     mut target: Side<'_>,
     source_owns: &dyn Fn(&str) -> bool,
 ) -> anyhow::Result<Copied> {
-    let valid = source.listed.iter().filter(|name| refusals::check_name(name).is_ok());
+    let valid = source.configured.iter().filter(|name| refusals::check_name(name).is_ok());
     let names: BTreeSet<_> = valid.chain(&target.listed).cloned().collect();
     target.read(names.into_iter().collect()).await?;
     // A list leaves out what the caller may not read, so only a request for the subject shows that it was deleted.
     let live = target.entries().filter(|it| !it.deleted).map(|it| &it.stored.subject);
-    let names = live.filter(|name| !is_holding(name) && source_owns(name)).chain(&source.listed);
+    let names =
+        live.filter(|name| !is_holding(name) && source_owns(name)).chain(&source.configured);
     // Each context has its own ids, which mean nothing here.
     let names = names.filter(|name| context::of(name).is_empty());
     source.read(names.cloned().collect::<BTreeSet<_>>().into_iter().collect()).await?;
@@ -112,14 +113,16 @@ impl Round<'_> {
                 self.skip(name, format!("on this cluster: {reason}; check this registry"));
             }
         }
-        for name in &source.listed {
+        for name in &source.configured {
             let aliases = [source, target]
                 .map(|side| side.subjects.get(name).and_then(|it| it.scope.alias()).is_some());
             let reason = match aliases {
                 [true, false] if self.kept.contains(name.as_str()) => {
                     "it is an alias on the source, and a subject of this cluster's own; remove one of them"
                 }
-                [true, _] if target.listed.contains(name) => continue,
+                [true, _] if target.listed.contains(name) || !source.listed.contains(name) => {
+                    continue;
+                }
                 [true, _] => {
                     "an alias hides its versions on the source; remove the alias until they are copied"
                 }

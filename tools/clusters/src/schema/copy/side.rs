@@ -17,6 +17,8 @@ pub(super) struct Side<'a> {
     role: &'static str,
     /// The subjects that have versions, soft-deleted ones included.
     pub listed: BTreeSet<String>,
+    /// Those, and the subjects that have only settings.
+    pub configured: BTreeSet<String>,
     pub subjects: BTreeMap<String, Subject>,
     /// The subjects that could not be read, with the error.
     pub unread: BTreeMap<String, String>,
@@ -25,8 +27,14 @@ pub(super) struct Side<'a> {
 impl<'a> Side<'a> {
     pub(super) async fn list(registry: &'a Registry, role: &'static str) -> anyhow::Result<Self> {
         registry.clear_cache();
-        let listed = names(registry, role).await?.into_iter().collect();
-        Ok(Self { registry, role, listed, subjects: BTreeMap::new(), unread: BTreeMap::new() })
+        // In this order, a subject that gets its first version meanwhile is listed.
+        let configured = registry.configured_subjects().await;
+        let configured =
+            configured.with_context(|| format!("cannot read the {role}'s registry"))?;
+        let listed: BTreeSet<_> = names(registry, role).await?.into_iter().collect();
+        let configured = listed.iter().cloned().chain(configured).collect();
+        let (subjects, unread) = Default::default();
+        Ok(Self { registry, role, listed, configured, subjects, unread })
     }
 
     pub(super) async fn read(&mut self, names: Vec<String>) -> anyhow::Result<()> {
