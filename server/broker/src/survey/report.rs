@@ -233,6 +233,8 @@ fn group_acls(broker: &Broker) -> GroupAcls {
         reads_groups: security.authorizer.reads_groups(),
         is_misnamed: absent.as_ref().is_some_and(|absent| absent.meant.is_some()),
         absent_claim: absent.map(|absent| absent.to_string()),
-        token_claim: security.config.groups_claim(false).map(|claim| format!("{claim:.400}")),
+        token_claim: (security.config.oauth_jwks.as_ref())
+            .and(security.config.groups_claim(false))
+            .map(|claim| format!("{claim:.400}")),
     }
 }
