@@ -22,8 +22,8 @@ impl Broker {
         let (topic, number) = image.partition(stranded.first()?.group)?;
         Some(format!(
             "{} partitions, such as {}-{number}, are offline because most of their replicas are \
-             empty or salvaged; if that lasts while all brokers are up, stop them and run `jangbu \
-             cluster recover`",
+             empty or salvaged, or older copies; if that lasts while all brokers are up, stop them \
+             and run `jangbu cluster recover`",
             stranded.len(),
             topic.name
         ))

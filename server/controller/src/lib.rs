@@ -130,8 +130,17 @@ pub enum Error {
     #[error("the cluster stores at most {} users", users::USERS_MAX)]
     TooManyUsers,
     /// The metadata group has no leader here at the moment.
-    #[error(transparent)]
+    #[error("{}", of_metadata(.0))]
     Consensus(#[from] consensus::Error),
+}
+
+fn of_metadata(error: &consensus::Error) -> String {
+    match error {
+        consensus::Error::NotLeader => {
+            "this broker reaches no controller; retry, and check `jangbu cluster health`".to_owned()
+        }
+        other => other.to_string(),
+    }
 }
 
 /// A topic to create.

@@ -147,7 +147,7 @@ async fn await_dispensable(client: &Client, flags: &Brokers, ids: &[i32]) -> any
         let mut conflicts = health.iter().flat_map(ClusterHealth::conflicts);
         if let Some(held) = conflicts.find(|it| it.bytes > 0 && it.brokers.iter().all(is_leaving)) {
             bail!(
-                "the replicas have left {}, but only a draining broker has the records of {held}; \
+                "do not stop {} yet: only a draining broker has the records of {held}; \
                  append or discard them with `jangbu cluster conflicts`, and repeat the command",
                 named(ids)
             );
@@ -158,7 +158,7 @@ async fn await_dispensable(client: &Client, flags: &Brokers, ids: &[i32]) -> any
         }
         if Instant::now() >= deadline {
             bail!(
-                "the replicas have left {}, but the metadata quorum still needs the draining brokers, so do not stop them yet; \
+                "do not stop {} yet: the metadata quorum still needs the draining brokers; \
                  start the other brokers, finalize any upgrade, and repeat the command",
                 named(ids)
             );
