@@ -96,6 +96,8 @@ pub(super) struct Membership {
     committing: Option<Ticket>,
     /// The offsets that were not committed when the membership was lost, until the next assignment.
     forfeited: BTreeMap<TopicPartition, i64>,
+    /// One of those partitions, until a commit of the partition streams has reported it.
+    unreported_loss: Option<TopicPartition>,
     /// The listener's call that is running.
     step: Option<JoinHandle<steps::Outcome>>,
     /// Partitions were revoked since the last join or completed rebalance.
@@ -143,6 +145,7 @@ impl Membership {
             next_commit: Instant::now(),
             committing: None,
             forfeited: BTreeMap::new(),
+            unreported_loss: None,
             step: None,
             has_revoked: false,
             adoptions: 0,

@@ -100,7 +100,8 @@ impl PartitionStreams {
     /// Commits what the streams have processed.
     ///
     /// # Errors
-    /// Those of [`Consumer::commit`].
+    /// Those of [`Consumer::commit`]. The streams rejoin by themselves after an eviction, so the first commit after one fails with
+    /// `UnknownMemberId` if processed records were not committed. Those are delivered again.
     pub async fn commit(&self) -> Result<()> {
         let (sender, started) = oneshot::channel();
         self.commands.send(Command::Commit(sender)).await.map_err(|_| task::stopped())?;
@@ -146,7 +147,10 @@ impl Driver {
         loop {
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(Command::Commit(started)) => drop(started.send(self.consumer.start_commit())),
+                    Some(Command::Commit(started)) => {
+                        let consumer = &mut self.consumer;
+                        drop(started.send(consumer.report_loss().and_then(|()| consumer.start_commit())));
+                    }
                     Some(Command::Close) => return self.consumer.finish().await,
                     None => return Ok(()),
                 },

@@ -217,6 +217,28 @@ async fn an_evicted_member_commits_nothing_even_to_an_empty_group() {
 }
 
 #[tokio::test]
+async fn a_commit_of_partition_streams_reports_an_eviction_once() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..8).await;
+    let config = broker.member(|group| {
+        (group.id, group.auto_commit) = (topic.clone(), None);
+        group.rebalance_timeout = Duration::from_secs(2);
+    });
+    let mut streams = subscribed(&client, config, &topic).into_partition_streams();
+    let mut stalled = streams.next_stream().await.unwrap();
+    for offset in 0..3 {
+        assert_eq!(next_offset(&mut stalled).await, Some(offset));
+    }
+    let mut again = timeout(PATIENCE, streams.next_stream()).await.unwrap().unwrap();
+    assert_eq!(next_offset(&mut again).await, Some(0));
+    assert_eq!(streams.commit().await.unwrap_err().code(), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(next_offset(&mut again).await, Some(1));
+    streams.commit().await.unwrap();
+    assert_eq!(committed(&client, &topic).await, 1);
+}
+
+#[tokio::test]
 async fn a_commit_fails_after_a_poll_has_dropped_the_lost_partitions() {
     let cluster = TestCluster::builder().with_binary(env!("CARGO_BIN_EXE_jangbu")).start().await;
     let cluster = cluster.unwrap();

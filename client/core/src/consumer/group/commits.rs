@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Ticket;
-use crate::Result;
 use crate::consumer::{Consumer, Start, TopicPartition};
+use crate::error::About;
+use crate::{Error, ErrorCode, Result};
 
 /// The least time until it is looked again whether a commit is done.
 const COMMIT_PAUSE: Duration = Duration::from_millis(100);
@@ -25,7 +26,7 @@ impl Consumer {
     /// Once polled, the commit finishes even if its future is dropped.
     ///
     /// # Errors
-    /// [`crate::Error::Invalid`] without a group, and those of [`crate::Committer::commit`]. Until an evicted member has joined
+    /// [`Error::Invalid`] without a group, and those of [`crate::Committer::commit`]. Until an evicted member has joined
     /// again, that includes the offsets of the partitions that a poll has dropped.
     pub async fn commit(&mut self) -> Result<()> {
         if let Some(group) = &self.group
@@ -34,6 +35,14 @@ impl Consumer {
             group.link.committer.commit(&group.forfeited).await?;
         }
         self.start_commit()?.wait().await
+    }
+
+    /// Fails once after an eviction has dropped offsets that were not committed.
+    pub(in crate::consumer) fn report_loss(&mut self) -> Result<()> {
+        let Some(group) = &mut self.group else { return Ok(()) };
+        let Some(place) = group.unreported_loss.take() else { return Ok(()) };
+        let about = About::of("commit offsets for", &place.topic, Some(place.partition));
+        Err(Error::refused(about.group(&group.link.config.id), ErrorCode::UnknownMemberId))
     }
 
     pub(in crate::consumer) fn start_commit(&mut self) -> Result<Ticket> {

@@ -212,6 +212,9 @@ impl Consumer {
         all.iter().for_each(|place| self.remove(place));
         let Some(group) = &mut self.group else { return };
         group.forfeited.extend(uncommitted);
+        if let Some(place) = group.forfeited.keys().next() {
+            group.unreported_loss = Some(place.clone());
+        }
         if let Phase::Resolving(_, task) = &group.phase {
             task.abort();
         }
