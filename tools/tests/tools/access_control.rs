@@ -157,6 +157,9 @@ async fn a_transaction_whose_id_is_hidden_is_not_taken_for_a_hanging_one() {
         stdout(run(&format!("acl remove {acl} {ids}")));
     }
     stdout(run(&format!("acl add {acl} bank")));
+    stdout(run("acl add --allow-principal ANONYMOUS --operation alter --cluster-resource"));
+    stdout(run("acl add --deny-principal ANONYMOUS --operation describe --cluster-resource"));
+    assert!(!run(abort).status.success(), "the ACLs are hidden too");
     stdout(run(&format!("{abort} --force")));
     assert_eq!(stdout(run("txn list --topic t")), "");
 }

@@ -17,8 +17,8 @@ use crate::client::topic_name;
 use crate::cluster::BrokerId;
 use crate::error::About;
 use crate::{
-    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, Result, TopicPartition,
-    TransactionDescription,
+    AclFilter, AclPattern, AclResourceType, Client, Error, ErrorCode, Result, SecurityFailure,
+    TopicPartition, TransactionDescription,
 };
 
 const STATE_TOPIC: &str = "__transaction_state";
@@ -129,7 +129,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::describe_producers`], and `CoordinatorNotAvailable` while it cannot be known whether one is hanging. That also needs
-    /// Describe on every transactional id, or else the error is `TransactionalIdAuthorizationFailed`.
+    /// Describe on the cluster, on `__transaction_state` and on every transactional id.
     pub async fn open_transactions(&self, of: &[TopicPartition]) -> Result<Vec<OpenTransaction>> {
         let before = self.describe_producers(of).await?;
         let open = OpenTransaction::of(&before);
@@ -160,13 +160,16 @@ impl Client {
     /// one id for each ACL, and one for none, tell whether there can be any.
     async fn check_all_ids_are_listed(&self) -> Result<()> {
         let filter = AclFilter::default().with_kind(AclResourceType::TransactionalId);
-        let are_unknown = |error: &Error| {
-            use ErrorCode::{ClusterAuthorizationFailed, SecurityDisabled};
-            matches!(error.code(), Some(SecurityDisabled | ClusterAuthorizationFailed))
+        let about = "find hanging transactions, which needs Describe on the cluster and on every transactional id";
+        let explain = |error: Error| match error.code() {
+            Some(code) if error.security_failure() == Some(SecurityFailure::Authorization) => {
+                Error::refused(about, code)
+            }
+            _ => error,
         };
         let acls = match self.describe_acls(&filter).await {
-            Err(error) if are_unknown(&error) => Vec::new(),
-            found => found?,
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+            found => found.map_err(explain)?,
         };
         let unused = Uuid::new_v4().to_string();
         let ids = acls.into_iter().map(|acl| match acl.resource.pattern {
@@ -174,15 +177,9 @@ impl Client {
             _ => acl.resource.name,
         });
         for id in ids.chain([unused.clone()]).collect::<BTreeSet<_>>() {
-            let Err(error) = self.describe_transaction(&id).await else { continue };
-            match error.code() {
-                Some(ErrorCode::TransactionalIdNotFound) => {}
-                Some(code @ ErrorCode::TransactionalIdAuthorizationFailed) => {
-                    let about =
-                        "find hanging transactions, which needs Describe on every transactional id";
-                    return Err(Error::refused(about, code));
-                }
-                _ => return Err(error),
+            match self.describe_transaction(&id).await {
+                Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {}
+                found => drop(found.map_err(explain)?),
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::bail;
 use jangbu_cli::txn::ListArgs;
-use jangbu_client::{Client, ErrorCode, OpenTransaction, Topic, TopicPartition};
+use jangbu_client::{Client, OpenTransaction, SecurityFailure, Topic, TopicPartition};
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::output;
 use serde_json::{Value, json};
@@ -15,13 +15,12 @@ async fn find(
     places: &[TopicPartition],
     is_needed: bool,
 ) -> anyhow::Result<(Vec<OpenTransaction>, bool)> {
-    let hidden = Some(ErrorCode::TransactionalIdAuthorizationFailed);
+    let hidden = Some(SecurityFailure::Authorization);
     match client.open_transactions(places).await {
-        Err(error) if error.code() == hidden && !is_needed => {
-            output::note(
-                "warning: without Describe on every transactional id, the ids are unknown",
-            );
-            Ok((OpenTransaction::of(&client.describe_producers(places).await?), false))
+        Err(error) if error.security_failure() == hidden && !is_needed => {
+            let producers = client.describe_producers(places).await?;
+            output::note(&format!("warning: the transactional ids are unknown: {error}"));
+            Ok((OpenTransaction::of(&producers), false))
         }
         found => Ok((found?, true)),
     }
@@ -65,8 +64,11 @@ pub(super) async fn list(client: &Client, args: &ListArgs, json: bool) -> anyhow
 async fn places(client: &Client, args: &ListArgs) -> anyhow::Result<Vec<TopicPartition>> {
     let mut places = BTreeSet::new();
     if args.topics.is_empty() {
-        for topic in client.list_topics().await? {
-            places.extend(with_leaders(&topic));
+        // It takes no part in transactions, and looking needs Read on it.
+        for topic in
+            client.list_topics().await?.iter().filter(|it| it.name != "__transaction_state")
+        {
+            places.extend(with_leaders(topic));
         }
     }
     for named in &args.topics {
