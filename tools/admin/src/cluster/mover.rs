@@ -151,11 +151,15 @@ impl<'a> Mover<'a> {
                 let added = planned.to.iter().flatten().filter(|id| !from.contains(id));
                 !self.gives_up((&planned.topic, planned.partition), added, &brokers)
             });
-            let count = waiting.len().min(MOVES_AT_A_TIME - active.len());
-            if count > 0 {
-                let next: Vec<_> = waiting[..count].iter().map(|it| it.0.clone()).collect();
-                self.client.move_partitions(&next).await?;
-                active.extend(waiting.drain(..count).map(|it| it.0));
+            let (mut next, room) = (Vec::new(), MOVES_AT_A_TIME - active.len());
+            waiting.retain(|it| {
+                let starts = next.len() < room && !self.must_wait(it.0, &brokers);
+                next.extend(starts.then_some(*it));
+                !starts
+            });
+            match self.start(next.iter().map(|it| it.0.clone()).collect()).await? {
+                true => active.extend(next.iter().map(|it| it.0)),
+                false => waiting.extend(next),
             }
             let moving = self.client.moving().await?;
             let is_own =
@@ -181,6 +185,28 @@ impl<'a> Mover<'a> {
                 progress.show(ended.saturating_sub(self.given_up.len()) as u64, 0);
             }
             tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// The controller refuses a target without a running majority, so a move waits for brokers that may be restarting.
+    fn must_wait(&mut self, planned: &Move, brokers: &[Broker]) -> bool {
+        let to = planned.to.as_deref().unwrap_or_default();
+        let awaited =
+            to.iter().filter(|id| !self.stays_dead(id.0, brokers) && !is_alive(brokers, id.0));
+        2 * awaited.count() >= to.len().max(1)
+    }
+
+    /// False if a broker has just died, so that the moves must be submitted again. Some may have started.
+    async fn start(&mut self, moves: Vec<Move>) -> anyhow::Result<bool> {
+        if moves.is_empty() {
+            return Ok(true);
+        }
+        let Err(error) = self.client.move_partitions(&moves).await else { return Ok(true) };
+        let brokers = self.client.describe_cluster_at_controller().await?.brokers;
+        if moves.iter().any(|it| self.must_wait(it, &brokers)) {
+            Ok(false)
+        } else {
+            Err(error.into())
         }
     }
 

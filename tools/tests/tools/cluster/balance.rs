@@ -161,6 +161,37 @@ fn a_command_fails_if_another_administrator_overrides_it() {
 }
 
 #[test]
+fn a_drain_holds_back_further_moves_onto_a_receiver_that_restarts() {
+    let mut cluster = Cluster::start(3, &[]);
+    until("all brokers", || {
+        cluster.run(&["cluster", "add", "1,2,3"]).status.success().then_some(())
+    });
+    cluster.ok(&["topic", "create", "t", "--partitions=180", "--replication-factor=1"]);
+    let records: String = (0..3000).map(|key| format!("{key}:{}\n", "x".repeat(999))).collect();
+    cluster.ok_with(&["produce", "t", "-K:", "--compression=none"], &records);
+    let throttle = |cluster: &Cluster, rate: u32| {
+        let config = format!("leader.replication.throttled.rate={rate}");
+        until("the throttle is set", || {
+            let set = cluster.node(0).run(&["config", "set", "broker", "every", &config]);
+            set.status.success().then_some(())
+        });
+    };
+    throttle(&cluster, 1024);
+    let (mut drain, _) = begin(&cluster, &["cluster", "drain", "3"]);
+    cluster.kill(1);
+    until("a dead broker", || {
+        (json(&cluster, "cluster status")["brokers"][1]["alive"] == false).then_some(())
+    });
+    throttle(&cluster, 1 << 30);
+    until("the other receiver has its share", || {
+        let replicas = json(&cluster, "cluster status")["brokers"][0]["replicas"].as_u64();
+        (replicas >= Some(90) || drain.try_wait().unwrap().is_some()).then_some(())
+    });
+    cluster.restart(1);
+    stdout(drain.wait_with_output().unwrap());
+}
+
+#[test]
 fn a_drain_names_a_dead_receiver_and_continues_when_it_returns() {
     let mut cluster = Cluster::start(3, &[]);
     cluster.ok(&["topic", "create", "t", "--partitions=3", "--replication-factor=1"]);
