@@ -325,6 +325,7 @@ impl link::Source for Source {
         };
         let has = async |registry: &Registry| match registry.schema(tag).await {
             Err(error) if error.is_not_found() => Ok(false),
+            Err(schema::Error::Rejected { status: 403, .. }) => Ok(true),
             found => found.map(|_| true).map_err(|error| error.to_string()),
         };
         Ok(match self.registry().await? {

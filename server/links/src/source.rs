@@ -126,6 +126,7 @@ pub struct Schemas {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
     Here,
+    /// Also if the link's user may not read it there.
     OnSource,
     Nowhere,
 }

@@ -207,7 +207,7 @@ pub struct Listing {
     /// there are no ACLs, so a caller may read every subject or none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub among: Option<BTreeSet<String>>,
-    /// A list of subjects includes those that have only a config. Leaders of 0.4.0 ignore it.
+    /// A list of subjects includes those that have only settings. Leaders of 0.4.0 ignore it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_configured: bool,
 }

@@ -145,9 +145,10 @@ impl Table {
         from.take_while(move |name| name.starts_with(prefix))
     }
 
-    /// The subjects that have a config and no version, in no order.
+    /// The subjects that have a config or a mode, and no version, in no order.
     pub(super) fn only_configured(&self) -> impl Iterator<Item = &str> {
-        let names = self.configs.keys().map(String::as_str);
+        let modes = self.modes.keys().filter(|name| !self.configs.contains_key(*name));
+        let names = self.configs.keys().chain(modes).map(String::as_str);
         names.filter(|name| *name != GLOBAL && !self.subjects.contains_key(*name))
     }
 

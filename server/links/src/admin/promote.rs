@@ -223,6 +223,10 @@ impl Runner {
         let mirrors = self.check_unchanged(names, &ends).await?;
         let mut findings = self.status(names).await.findings;
         check_records(&findings, &mirrored)?;
+        // No new schema may get the id of one that the records name and the link could not copy.
+        if names.is_empty() && findings.iter().any(|it| it.kind() == finding::Kind::Subject) {
+            self.skip_schema_ids().await?;
+        }
         findings.retain(|it| !ends_with_final_copy(it) && !review::refuses(it, names));
         warnings
             .extend(review::warnings(findings).into_iter().chain(self.retention_warnings(names)));

@@ -24,12 +24,15 @@ use crate::source::{Presence, Result, Tag};
 const KNOWN_MAX: usize = 100_000;
 /// Distinct tags of keys, and of values, that are taken from one response.
 const TAGS_MAX: usize = 1000;
+/// Tags that could not be copied, and are looked up again.
+const MISSING_MAX: usize = 1000;
 /// Unknown tags within [`MUTE`] after which a topic's keys or values are not checked for the rest of that time.
 const MISSES_MAX: u32 = 8;
 const MUTE: Duration = Duration::from_secs(60);
 /// How long records wait for a registry that fails while the brokers respond.
 const PATIENCE: Duration = Duration::from_secs(10);
 const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
+const UNCHECKED: &str = "records were copied while the source's registry failed, and those with new schemas cannot be decoded here";
 
 #[derive(Default)]
 pub(crate) struct SchemaGate(Mutex<State>);
@@ -38,6 +41,8 @@ pub(crate) struct SchemaGate(Mutex<State>);
 struct State {
     /// Those that are here, or that the link cannot copy.
     known: HashSet<Tag>,
+    /// Those of stored records that only the source has.
+    missing: Vec<Tag>,
     /// By topic and side, since when, and how many.
     misses: BTreeMap<(Uuid, usize), (Instant, u32)>,
     /// The first and the last failure of a series.
@@ -49,8 +54,19 @@ struct State {
 impl SchemaGate {
     /// The entry for records that may lack their schemas.
     pub(crate) fn finding(&self) -> Option<Finding> {
-        let detail = "records were copied while the source's registry failed, and those with new schemas cannot be decoded here";
-        self.0.lock().unchecked.map(|_| finding(Kind::Subject, Severity::Warning, "", detail))
+        let state = self.0.lock();
+        let lacks = |name: String| {
+            format!(
+                "records name schema {name}, which the link cannot copy, so they cannot be decoded here; \
+                 check that its user may read the schema's subject, and that no alias hides it"
+            )
+        };
+        let detail = match state.missing.first() {
+            Some(Tag::Id(id)) => lacks(id.to_string()),
+            Some(Tag::Guid(guid)) => lacks(Uuid::from_bytes(*guid).to_string()),
+            None => state.unchecked.map(|_| UNCHECKED.to_owned())?,
+        };
+        Some(finding(Kind::Subject, Severity::Warning, "", &detail))
     }
 
     /// A round that began then has copied the schemas.
@@ -82,7 +98,10 @@ impl State {
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }
-        self.known.insert(tag);
+        let is_new = self.known.insert(tag);
+        if is_new && presence == Presence::OnSource && self.missing.len() < MISSING_MAX {
+            self.missing.push(tag);
+        }
     }
 }
 
@@ -136,13 +155,28 @@ impl Runner {
         Ok(())
     }
 
-    /// A schema that a round does not copy is listed with its subject.
+    /// Where the schema is after an attempt to copy it.
     async fn fetch_schema(&self, tag: Tag) -> Result<Presence> {
-        let presence = self.source().await?.find_schema(self.node.registry.clone(), tag).await?;
-        if presence == Presence::OnSource {
-            self.follow_schemas(Instant::now()).await?;
+        let presence = self.find_schema(tag).await?;
+        if presence != Presence::OnSource {
+            return Ok(presence);
         }
-        Ok(presence)
+        self.follow_schemas(Instant::now()).await?;
+        self.find_schema(tag).await
+    }
+
+    async fn find_schema(&self, tag: Tag) -> Result<Presence> {
+        self.source().await?.find_schema(self.node.registry.clone(), tag).await
+    }
+
+    /// Forgets the missing schemas that a round has copied, up to the first that it has not.
+    pub(crate) async fn recheck_schemas(&self) {
+        let first = || self.schemas.0.lock().missing.first().copied();
+        while let Some(tag) = first()
+            && self.find_schema(tag).await.is_ok_and(|found| found != Presence::OnSource)
+        {
+            self.schemas.0.lock().missing.retain(|other| *other != tag);
+        }
     }
 }
 

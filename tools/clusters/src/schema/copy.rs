@@ -4,17 +4,20 @@ mod catalog;
 mod round;
 mod side;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::Context;
 use futures_util::future::LocalBoxFuture;
-use jangbu_client::schema::Registry;
+use jangbu_client::schema::{Registry, Settings};
 
 use self::catalog::{Catalog, Meanings, is_holding, refers_to_holding};
+use self::round::ALWAYS_REPORTED;
 use self::side::Side;
 use super::plan::{covers, describe, is_same};
 use super::refusals;
-use super::snapshot::{Entry, Snapshot};
+use super::snapshot::{Entry, Snapshot, Subject};
+
+type Differences = (usize, Vec<[String; 2]>, Vec<String>);
 
 /// The result of one round of [`follow`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,13 +51,13 @@ pub fn follow<'a>(
     })
 }
 
-/// How many versions the source has in the selected subjects, and each resource that differs, with the difference.
+/// How many versions the source has in the selected subjects, each resource that differs with the difference, and what was left out.
 ///
 /// What a link keeps so that ids resolve is no difference: holding subjects, and soft-deleted versions that only the target has.
 pub fn differences<'a>(
     registries: &'a [Registry; 2],
     selects: &'a dyn Fn(&str) -> bool,
-) -> LocalBoxFuture<'a, anyhow::Result<(usize, Vec<[String; 2]>)>> {
+) -> LocalBoxFuture<'a, anyhow::Result<Differences>> {
     Box::pin(async move {
         let [source, target] = registries;
         let snapshots = [
@@ -83,7 +86,10 @@ pub fn differences<'a>(
             found
                 .extend(difference(target, *sides).await?.map(|it| [format!("schema {name}"), it]));
         }
-        Ok((versions.values().filter(|[source, _]| source.is_some()).count(), found))
+        let hidden = snapshots[0].hidden.iter().filter(|name| selects(name));
+        let skipped = hidden.map(|name| format!("the versions that the alias {name:?} hides"));
+        let count = versions.values().filter(|[source, _]| source.is_some()).count();
+        Ok((count, found, skipped.collect()))
     })
 }
 
@@ -114,24 +120,32 @@ async fn difference(
 }
 
 /// The registry's own settings count only if every subject is selected.
-fn settings([source, target]: &[Snapshot; 2], selects: &dyn Fn(&str) -> bool) -> Vec<[String; 2]> {
-    let theirs: BTreeMap<_, _> =
-        target.subjects.iter().map(|it| (&it.name, &it.scope.config)).collect();
-    let mut names = BTreeSet::new();
-    for subject in source.subjects.iter().filter(|it| selects(&it.name)) {
-        let own = &subject.scope.config;
-        // A missing subject that has versions is reported with those.
-        if theirs.get(&subject.name).map_or(subject.versions.is_empty(), |it| {
-            !covers(it, own) || it.compatibility != own.compatibility
-        }) {
-            names.insert(format!("subject {:?}", subject.name));
+fn settings(snapshots: &[Snapshot; 2], selects: &dyn Fn(&str) -> bool) -> Vec<[String; 2]> {
+    let mut subjects = BTreeMap::<_, [Option<&Subject>; 2]>::new();
+    for (side, snapshot) in snapshots.iter().enumerate() {
+        for subject in snapshot.subjects.iter().filter(|it| selects(&it.name)) {
+            subjects.entry(&subject.name).or_default()[side] = Some(subject);
         }
     }
-    if selects("") && !covers(&target.global.config, &source.global.config) {
-        names.insert("registry".to_owned());
-    }
-    names
-        .into_iter()
-        .map(|name| [name, "its settings differ; see `jangbu schema config`".to_owned()])
-        .collect()
+    let differs = |sides: &[Option<&Subject>; 2]| match sides {
+        [Some(source), Some(target)] => !agree(&source.scope.config, &target.scope.config),
+        // A missing subject that has versions is reported with those.
+        [Some(one), None] | [None, Some(one)] => {
+            one.versions.is_empty() && one.scope.config != Settings::default()
+        }
+        [None, None] => false,
+    };
+    let names = subjects.iter().filter(|(_, sides)| differs(sides));
+    let [source, target] = snapshots.each_ref().map(|it| &it.global.config);
+    let global = (selects("") && !agree(source, target)).then(|| "registry".to_owned());
+    let names = global.into_iter().chain(names.map(|(name, _)| format!("subject {name:?}")));
+    names.map(|name| [name, "its settings differ; see `jangbu schema config`".to_owned()]).collect()
+}
+
+fn agree(source: &Settings, target: &Settings) -> bool {
+    let is_expected =
+        |name: &String| source.other.contains_key(name) || ALWAYS_REPORTED.contains(&name.as_str());
+    covers(target, source)
+        && source.compatibility == target.compatibility
+        && target.other.keys().all(is_expected)
 }

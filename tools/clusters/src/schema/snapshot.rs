@@ -33,6 +33,9 @@ pub(crate) struct Snapshot {
     #[serde(default, skip_serializing_if = "is_default")]
     pub contexts: BTreeMap<String, Settings>,
     pub subjects: Vec<Subject>,
+    /// The subjects whose versions are left out, because they are aliases.
+    #[serde(skip)]
+    pub hidden: Vec<String>,
 }
 
 /// What a registry and each subject can set.
@@ -113,11 +116,6 @@ impl Snapshot {
         let bytes = Cell::new(0);
         let subjects = read_each(&names, "subjects read", async |name| {
             let subject = Subject::fetch(registry, name).await?;
-            if subject.scope.alias().is_some() && listed.contains(name) {
-                output::note(&format!(
-                    "warning: the alias of {name:?} hides its own versions, which are left out"
-                ));
-            }
             let texts = subject.versions.iter().map(|entry| entry.stored.definition.schema.len());
             bytes.set(bytes.get() + texts.sum::<usize>());
             if bytes.get() > SCHEMA_BYTES_MAX {
@@ -125,7 +123,15 @@ impl Snapshot {
             }
             Ok(subject)
         });
-        let subjects = subjects.await?;
+        let subjects: Vec<Subject> = subjects.await?;
+        let hidden =
+            subjects.iter().filter(|it| it.scope.alias().is_some() && listed.contains(&it.name));
+        let hidden: Vec<_> = hidden.map(|it| it.name.clone()).collect();
+        for name in &hidden {
+            output::note(&format!(
+                "warning: the alias of {name:?} hides its own versions, which are left out"
+            ));
+        }
         let mut contexts = BTreeMap::new();
         let named = names.iter().map(|name| context::of(name)).filter(|name| !name.is_empty());
         for name in named.collect::<BTreeSet<_>>() {
@@ -140,6 +146,7 @@ impl Snapshot {
             global: Scope::fetch(registry, None).await?,
             contexts,
             subjects,
+            hidden,
         })
     }
 

@@ -18,13 +18,13 @@ use super::report::Kind;
 use super::selection::{Selection, hidden_subjects, is_denied};
 use super::{Comparison, SIDES, SOURCE};
 
-/// Counts the source's versions in the selected subjects, and lists each resource that differs with its difference. The binary
-/// passes it in, because it belongs to a crate that compiles after this one.
+/// Counts the source's versions in the selected subjects, and lists each resource that differs with its difference, and what
+/// was left out. The binary passes it in, because it belongs to a crate that compiles after this one.
 pub type SchemaDifferences =
     for<'a> fn(
         &'a [Registry; 2],
         &'a dyn Fn(&str) -> bool,
-    ) -> LocalBoxFuture<'a, anyhow::Result<(usize, Vec<[String; 2]>)>>;
+    ) -> LocalBoxFuture<'a, anyhow::Result<(usize, Vec<[String; 2]>, Vec<String>)>>;
 
 type Topics = [(String, usize)];
 
@@ -164,8 +164,9 @@ impl Comparison<'_> {
             is_whole || topics.iter().any(|(name, _)| topic == Some(name))
         };
         match differences(&registries, &selects).await {
-            Ok((count, found)) => {
+            Ok((count, found, skipped)) => {
                 self.report.schemas = count;
+                self.report.skipped.extend(skipped);
                 found.iter().for_each(|[resource, message]| {
                     self.report.add(Kind::Schema, resource, message)
                 });

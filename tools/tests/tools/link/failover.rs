@@ -282,6 +282,31 @@ fn the_settings_of_a_subject_without_versions_are_compared_exported_and_copied()
     new.protects_everything();
     assert!(new.ok("schema get old-name").contains("long"));
     assert!(new.ok("schema config later-value").contains("FULL"));
+    new.ok("link pause old");
+    old.ok("schema config old-name --reset");
+    assert!(!old.compare(&new).status.success(), "only the target has the alias");
+    new.ok("link resume old");
+    until("the alias is removed", || old.compare(&new).status.success().then_some(()));
+}
+
+#[test]
+fn a_record_whose_schema_cannot_be_copied_is_listed_until_it_is() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.ok("topic create orders");
+    old.put("schema register common - --type avro", r#""int""#);
+    old.put("schema register orders-value - --type avro", r#""int""#);
+    new.link_to(&old);
+    until("the schemas arrive", || old.compare(&new).status.success().then_some(()));
+    new.ok("link pause old");
+    old.put("schema register orders-value - --type avro", r#""long""#);
+    old.put("produce orders --schema orders-value", "7\n");
+    old.put("apply -", "schemas: [{subject: orders-value, config: '{\"alias\": \"common\"}'}]");
+    new.ok("link resume old");
+    new.lists("subject", "records name schema 2");
+    assert!(all_text(&old.compare(&new)).contains("that the alias"));
+    old.ok("schema config orders-value --reset");
+    new.protects_everything();
+    assert_eq!(new.ok("consume orders --from-beginning --decode"), "7\n");
 }
 
 #[test]

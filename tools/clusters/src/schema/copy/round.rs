@@ -25,7 +25,7 @@ const GLOBAL: &str = "(global)";
 /// An import into this subject stores no schema, and only raises the target's last assigned id.
 const LAST_ID_SUBJECT: &str = "__jangbu_last_id";
 /// A subject that has any settings reports these, even if it inherits them.
-const ALWAYS_REPORTED: [&str; 2] = ["compatibilityPolicy", "normalize"];
+pub(super) const ALWAYS_REPORTED: [&str; 2] = ["compatibilityPolicy", "normalize"];
 
 /// The outer error ends the round. The inner one is the reason why one subject is skipped.
 type Outcome = anyhow::Result<Result<(), String>>;
@@ -36,18 +36,22 @@ pub(super) async fn run(
     source_owns: &dyn Fn(&str) -> bool,
 ) -> anyhow::Result<Copied> {
     let valid = source.configured.iter().filter(|name| refusals::check_name(name).is_ok());
-    let names: BTreeSet<_> = valid.chain(&target.listed).cloned().collect();
+    let names: BTreeSet<_> = valid.chain(&target.configured).cloned().collect();
     target.read(names.into_iter().collect()).await?;
     // A list leaves out what the caller may not read, so only a request for the subject shows that it was deleted.
     let live = target.entries().filter(|it| !it.deleted).map(|it| &it.stored.subject);
+    let aliases = target.subjects.values().filter(|it| it.scope.alias().is_some());
+    let aliases: Vec<_> = aliases.map(|it| &it.name).collect();
     let names =
-        live.filter(|name| !is_holding(name) && source_owns(name)).chain(&source.configured);
+        live.chain(aliases.iter().copied()).filter(|name| !is_holding(name) && source_owns(name));
+    let names = names.chain(&source.configured);
     // Each context has its own ids, which mean nothing here.
     let names = names.filter(|name| context::of(name).is_empty());
     source.read(names.cloned().collect::<BTreeSet<_>>().into_iter().collect()).await?;
 
     let is_kept = |name: &&String| !is_holding(name) && !source_owns(name);
-    let present = target.entries().map(|it| &it.stored.subject).chain(&target.listed);
+    let present =
+        target.entries().map(|it| &it.stored.subject).chain(&target.listed).chain(aliases);
     let mut round = Round {
         kept: present.filter(is_kept).map(String::as_str).collect(),
         wanted: source.catalog(),
@@ -114,10 +118,10 @@ impl Round<'_> {
             }
         }
         for name in &source.configured {
-            let aliases = [source, target]
-                .map(|side| side.subjects.get(name).and_then(|it| it.scope.alias()).is_some());
-            let reason = match aliases {
-                [true, false] if self.kept.contains(name.as_str()) => {
+            let [wanted, has] = [source, target]
+                .map(|side| side.subjects.get(name).and_then(|it| it.scope.alias()));
+            let reason = match [wanted.is_some(), has.is_some()] {
+                [true, _] if wanted != has && self.kept.contains(name.as_str()) => {
                     "it is an alias on the source, and a subject of this cluster's own; remove one of them"
                 }
                 [true, _] if target.listed.contains(name) || !source.listed.contains(name) => {
@@ -126,7 +130,9 @@ impl Round<'_> {
                 [true, _] => {
                     "an alias hides its versions on the source; remove the alias until they are copied"
                 }
-                [_, true] => "it is an alias here, but not on the source; remove the alias here",
+                [_, true] if self.kept.contains(name.as_str()) || target.listed.contains(name) => {
+                    "it is an alias here, but not on the source; remove the alias here"
+                }
                 _ if source.complete(name).is_none() => {
                     "it was deleted on the source while it was read; the link retries"
                 }
