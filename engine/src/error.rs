@@ -110,9 +110,12 @@ pub(crate) const SHARED_BLOCK: &str = "block of a shared SST file";
 pub(crate) const WRONG_LIBRARY: &str = "the linked RocksDB library";
 
 fn directory_advice(reason: &str) -> &'static str {
-    match reason.starts_with(WRONG_LIBRARY) {
-        true => "",
-        false => "; check that it exists on a writable disk and is owned by this user",
+    if reason.starts_with(WRONG_LIBRARY) {
+        ""
+    } else if reason.contains("No space left on device") {
+        "; free some space on its disk"
+    } else {
+        "; check that it exists on a writable disk and is owned by this user"
     }
 }
 

@@ -126,6 +126,7 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
     let dir = dir.display();
     if terms.is_embedded {
         output::line("next, open the store once with StoreOptions::accept_loss")?;
+        output::line("set the logs' options, trims and deletions again: the latest may be lost")?;
         return Ok(output::line(&format!("then check it:  jangbu inspect verify {dir}"))?);
     }
     output::line(&format!("to check the store:  jangbu inspect verify {dir}"))?;

@@ -166,7 +166,34 @@ impl Catalog {
         }
         // A broker's metadata has the id 0.
         let next = ids.last().copied().max(reported).map_or(1, |last| last.0 + 1);
-        Ok(Self { engine: engine.clone(), logs: Mutex::new(logs), changing: Mutex::new(next) })
+        let (logs, changing) = (Mutex::new(logs), Mutex::new(next));
+        let catalog = Self { engine: engine.clone(), logs, changing };
+        if losses::may_lack_changes(engine).map_err(Error::of)? {
+            catalog.lift_limits()?;
+            engine.clear_forgotten().map_err(Error::of)?;
+        }
+        Ok(catalog)
+    }
+
+    /// Turns retention and compaction off. A lost change may have done that, and the earlier options would delete intact records.
+    fn lift_limits(&self) -> Result<()> {
+        let (_changing, logs) = (self.changing.lock(), self.logs.lock().clone());
+        for (name, Listed { options, .. }) in logs {
+            let lifted = options.keeping_all();
+            if lifted == options {
+                continue;
+            }
+            match self.open(&name) {
+                Ok(Some(log)) => log.save(lifted).map_err(|error| self.error(error))?,
+                Ok(None) | Err(Error::Damaged(_)) => continue,
+                Err(error) => return Err(error),
+            }
+            tracing::warn!(
+                log = name,
+                "retention and compaction are off after a loss; set the log's options again"
+            );
+        }
+        Ok(())
     }
 
     fn error(&self, error: EngineError) -> Error {

@@ -8,6 +8,7 @@ use super::append::next_entry;
 use crate::encoding::batch;
 use crate::error::Result;
 use crate::ids::PartitionId;
+use crate::inspect::Forgotten;
 use crate::log::logs::{Engine, live};
 use crate::log::{self, PartitionLog};
 use crate::maintenance::rules::SKIPPED_OFFSETS;
@@ -28,6 +29,11 @@ pub(super) fn settle(engine: &Engine, accepts_loss: bool) -> Result<Option<Parti
         engine.open_logs()?.iter().try_for_each(|log| live(give_up(log)).map(drop))?;
     }
     Ok(losses.iter().map(|loss| loss.partition).max())
+}
+
+/// Whether any synced change may have been lost since this was last dealt with.
+pub(super) fn may_lack_changes(engine: &Engine) -> Result<bool> {
+    Ok(engine.forgotten()? == Some(Forgotten::All) || engine.handle.core.read()?.was_cut_short)
 }
 
 fn give_up(log: &PartitionLog) -> Result<()> {

@@ -67,6 +67,8 @@ impl StoreOptions {
     ///
     /// Run `jangbu inspect repair` first, which saves what this would discard. Records that are known to be unreadable become gaps. A log
     /// that may have lost its end continues a billion offsets later, so that no offset is used twice.
+    ///
+    /// If changes of options may be lost too, all logs lose their retention and compaction until [`Store::log_with`](super::Store::log_with) sets them again.
     pub fn accept_loss(self, accept_loss: bool) -> Self {
         Self { accept_loss, ..self }
     }
@@ -158,6 +160,10 @@ impl LogOptions {
     /// Whether records that shrink are compressed, after their sync. Default true.
     pub fn compressed(self, is_compressed: bool) -> Self {
         Self { is_compressed, ..self }
+    }
+
+    pub(super) fn keeping_all(self) -> Self {
+        Self { retention: Retention::UNLIMITED, is_compacted: false, ..self }
     }
 
     pub(super) fn validate(&self) -> Result<()> {

@@ -476,6 +476,32 @@ fn after_a_repair_lost_records_are_gaps_and_no_offset_is_used_twice() {
 }
 
 #[test]
+fn options_that_a_damaged_journal_brings_back_delete_nothing() {
+    for is_repaired in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let limited = LogOptions::new().retention_bytes(1).compacted(true);
+        let store = Store::open(&dir).unwrap();
+        store.log_with("events", limited).unwrap();
+        store.log("other").unwrap().append("<mark>").unwrap();
+        store.log_with("events", LogOptions::new()).unwrap();
+        store.close().unwrap();
+        for (path, mut bytes) in crate::damage::files(dir.path()) {
+            let Some(at) = bytes.windows(6).position(|found| found == b"<mark>") else { continue };
+            bytes.truncate(at);
+            std::fs::write(dir.path().join(path), bytes).unwrap();
+        }
+        if is_repaired {
+            jangbu_engine::inspect::repair(dir.path()).unwrap();
+        }
+        let open = || Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap();
+        drop(open());
+        assert_eq!(open().log("events").unwrap().options(), LogOptions::new(), "{is_repaired}");
+        open().log_with("events", limited).unwrap();
+        assert_eq!(open().log("events").unwrap().options(), limited, "{is_repaired}");
+    }
+}
+
+#[test]
 fn keys_are_found_and_compacted_after_a_repair_has_dropped_their_index() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir).unwrap();
