@@ -70,6 +70,8 @@ pub(crate) struct Following {
     positions_at: Mutex<Option<groups::ReadAt>>,
     /// Apart from `groups`, which a round holds while it waits for a source that is lost.
     fallbacks: Mutex<groups::Fallbacks>,
+    /// Why the last attempt to settle the positions in promoted topics has failed.
+    unsettled: Mutex<Option<String>>,
     /// The source's ACLs in the last round. Held while they are copied, so that older ones do not replace newer ones.
     acls: tokio::sync::Mutex<BTreeSet<Acl>>,
     /// The last round of schemas, with its start.
@@ -258,6 +260,10 @@ impl Runner {
                 status.findings.extend(since.and_then(|at| stale(part, at)));
             }
         }
+        status.findings.extend(self.following.unsettled.lock().iter().map(|reason| {
+            let detail = format!("some group positions are not settled yet, so do not start their consumers: {reason}");
+            finding(Kind::Group, Severity::Warning, "", &detail)
+        }));
         let is_unexplained = status.findings.iter().all(|it| it.kind() != Kind::Source);
         let follows = !self.is_ended() && !self.is_paused();
         if let Some(silence) = self.leaders.silence().filter(|_| is_unexplained && follows) {

@@ -98,7 +98,9 @@ fn a_failover_and_a_reversal_repeat_what_a_drill_has_read() {
     new.commit("billing", "failed", 3);
     new.0.kill(0);
     new.0.restart(0);
-    new.ok("link failover old --topic restarted");
+    until("the coordinator has loaded", || new.position("local", "restarted"));
+    let printed = new.put("link failover old --topic restarted", "");
+    assert!(printed.contains("group local has committed here, and keeps"), "{printed}");
     new.reaches("billing", "restarted", 0);
     old.0.restart(0);
     assert!(new.put("link reverse old", "").contains("reversed-0 from offset 4"));

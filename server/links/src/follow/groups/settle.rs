@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use jangbu_base::config::links::selects_group;
 use jangbu_base::protocol::link_status;
-use jangbu_base::protocol::proto::links::PeerResponse;
+use jangbu_base::protocol::proto::links::{Part, PeerResponse};
 use jangbu_controller::Topic;
 use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Origin, Place, Write};
 
+use super::ahead::Ahead;
 use super::plan::Settlement;
 use super::{by_name, id_of, moved_back};
 use crate::follow::topics::is_refilling;
@@ -51,6 +52,9 @@ impl Runner {
         let (mut response, mut outcome) = (PeerResponse::default(), Ok(()));
         for (group, held) in &all {
             let is_selected = selects_group(&self.link.spec, group);
+            if is_failover && is_selected && topics.values().any(|it| it.is_mirror()) {
+                response.warnings.extend(self.undecided(group, held, &ahead));
+            }
             let mut writes = deleted.remove(group).unwrap_or_default();
             for (place, position) in &held.positions {
                 let Some((topic, id)) = topics.get(&place.0).zip(id_of(topics, place)) else {
@@ -88,7 +92,20 @@ impl Runner {
                 known.fallback.retain(|(name, _), _| topics.get(name).is_none_or(|it| is_open(it)));
             }
         }
+        *self.following.unsettled.lock() = outcome.clone().err();
         outcome.map(|()| response)
+    }
+
+    /// The warning for a group that has committed here, if nothing tells a drill from an application of this cluster.
+    fn undecided(&self, group: &str, held: &Holdings, ahead: &Ahead) -> Option<String> {
+        let has_own = held.positions.values().any(|it| matches!(it.origin, Origin::Own { .. }));
+        let is_known = self.link.spec.skips_groups
+            || self.following.fallbacks.lock().contains_key(group)
+            || ahead.iter().any(|(name, _)| name == group)
+            || self.findings_of(Part::Groups).iter().any(|it| it.name == group);
+        (has_own && !is_known).then(|| format!(
+            "group {group} has committed here, and keeps its positions; if that was a drill, reset it, or it skips what the drill has read"
+        ))
     }
 
     /// Returns warnings.
