@@ -1,8 +1,8 @@
 //! The check that every broker enforces the stored ACLs, and has the keys that verify bearer tokens.
 
 use super::HealthFinding;
-use super::HealthStatus::{Notice, Unknown, Warning};
-use super::brokers::{about_vitals, unchecked};
+use super::HealthStatus::{Notice, Warning};
+use super::brokers::{about_vitals, too_old, unchecked};
 use super::view::View;
 
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
@@ -36,9 +36,7 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
         wider,
         unfetched(Warning, "bearer tokens are refused for lack of a key set", false),
         unfetched(Notice, "the key set for bearer tokens cannot be refreshed", true),
-        about_vitals(view, (Unknown, "not checked", ""), |vitals| {
-            vitals.access.is_none().then(|| "its release does not report this".to_owned())
-        }),
+        too_old(view, |vitals| vitals.access.is_none()),
         unchecked(view),
     ];
     findings.into_iter().flatten().collect()

@@ -147,6 +147,13 @@ fn unreported(view: &View) -> impl Iterator<Item = &Node> {
     view.snapshot.nodes.iter().filter(|node| node.vitals.is_none())
 }
 
+/// The brokers whose report `lacks` a part. An older broker also drops that part from the reports that it passes on.
+pub(super) fn too_old(view: &View, lacks: impl Fn(&Vitals) -> bool) -> Option<HealthFinding> {
+    about_vitals(view, (Unknown, "not checked", ""), |vitals| {
+        lacks(vitals).then(|| "it, or the broker that was asked, runs an older release".to_owned())
+    })
+}
+
 pub(super) fn unchecked(view: &View) -> Option<HealthFinding> {
     let ids: Vec<i32> = unreported(view).map(|node| node.id).collect();
     let reason = match view.source {

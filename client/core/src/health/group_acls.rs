@@ -6,12 +6,14 @@ use std::collections::BTreeSet;
 
 use super::HealthFinding;
 use super::HealthStatus::{Notice, Warning};
-use super::brokers::{about_vitals, unchecked};
+use super::brokers::{about_vitals, too_old, unchecked};
 use super::view::View;
 
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     let reports = || view.vitals().filter_map(|(_, vitals)| vitals.group_acls.as_ref());
-    if !reports().any(|report| report.exist) {
+    if reports().next().is_none() {
+        return Vec::from_iter(too_old(view, |_| true));
+    } else if !reports().any(|report| report.exist) {
         return Vec::new();
     }
     let status = if reports().any(|report| report.deny_logins) { Warning } else { Notice };

@@ -1,6 +1,6 @@
 //! The findings for snapshots of each kind of fault.
 
-use jangbu_wire::protobuf::health::Access;
+use jangbu_wire::protobuf::health::{Access, GroupAcls};
 
 use super::HealthStatus::{Critical, Notice, Unknown, Warning};
 use super::view::{Source, View};
@@ -13,6 +13,7 @@ fn cluster(brokers: i32, replicas: i32) -> Snapshot {
         disk_free_bytes: 100 << 30,
         disk_reserve_bytes: 5 << 30,
         access: Some(Access::default()),
+        group_acls: Some(GroupAcls::default()),
         ..Vitals::default()
     };
     let node = |id| Node {
@@ -423,8 +424,6 @@ fn blocked_dead_letters_are_summed_over_brokers_and_name_at_most_eight_groups() 
 
 #[test]
 fn a_group_acl_that_cannot_apply_is_a_warning_only_if_it_denies() {
-    use jangbu_wire::protobuf::health::GroupAcls;
-
     let reading =
         GroupAcls { exist: true, deny_logins: true, reads_groups: true, ..GroupAcls::default() };
     let absent = GroupAcls { absent_claim: Some("lacking".to_owned()), ..reading.clone() };
@@ -450,6 +449,9 @@ fn a_group_acl_that_cannot_apply_is_a_warning_only_if_it_denies() {
         let check = checks.iter().find(|check| check.name == GROUP_ACLS).unwrap();
         assert_eq!(check.status(), expected, "{check:?}");
     }
+    let mut from_old_broker = cluster(1, 1);
+    vitals(&mut from_old_broker, 0).group_acls = None;
+    assert_eq!(finding(&from_old_broker, GROUP_ACLS).status, HealthStatus::Unknown);
 }
 
 #[test]
