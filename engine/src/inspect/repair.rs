@@ -208,6 +208,10 @@ fn rewrite_wal(
             damage.reasons.push(reason.clone())
         }
         Some(_) if damage.is_unknown => {}
+        // Whatever took the watermark and did other damage, such as an interrupted copy, may have taken the journal's end too.
+        Some(Findings { is_unconfirmed: true, .. }) if !damage.reasons.is_empty() => {
+            damage.reasons.push("without a watermark, the journal may lack its end".to_owned())
+        }
         None if damage.reasons.last().is_some_and(names_wal) => {}
         // RocksDB reports a damaged SST file first, but does not list its files until the WAL is repaired.
         None if Manifest::read(&format::store(dir)).is_ok_and(|it| it.has_short_wal()) => {}

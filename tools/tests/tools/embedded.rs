@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use jangbu_engine::embedded::{Error, LogOptions, Store};
+use jangbu_engine::embedded::{Error, LogOptions, Store, StoreOptions};
 use tempfile::TempDir;
 
 use crate::harness::{Serve, jangbu};
@@ -98,4 +98,23 @@ fn a_repair_lists_the_records_that_were_found_unreadable_before() {
         let (_, text) = run(&["inspect", "repair"], &dir);
         assert!(text.contains("lost: <orders> offsets 0..="), "{text}");
     }
+}
+
+#[test]
+fn a_repair_does_not_vouch_for_the_end_of_an_interrupted_copy() {
+    let dir = TempDir::new().unwrap();
+    Store::open(&dir).unwrap().log("orders").unwrap().append("copied").unwrap();
+    let journals = || {
+        let files = fs::read_dir(dir.path().join("store")).unwrap().map(|it| it.unwrap().path());
+        files.filter(|path| path.extension() == Some("log".as_ref()))
+    };
+    Store::open(&dir).unwrap().log("orders").unwrap().append("missing").unwrap();
+    let others = ["jangbu-format", "jangbu-watermark"].map(|name| dir.path().join(name));
+    journals().max().into_iter().chain(others).for_each(|path| fs::remove_file(path).unwrap());
+    let (_, text) = run(&["inspect", "repair"], &dir);
+    assert!(text.contains("possibly lost: orders from offset"), "{text}");
+    let log = Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap().log("orders");
+    let log = log.unwrap();
+    assert_eq!(log.read(0).next().unwrap().unwrap().value(), b"copied");
+    assert!(log.end() > 2, "no offset is assigned again");
 }

@@ -72,7 +72,8 @@ pub(super) fn rewrite(dir: &Path, damage: &mut Damage) -> Result<()> {
         replay.damage.save(dir)?;
         format::replace(&path, &contents).map_err(unusable(dir, &path))?;
     }
-    if replay.next.max(unflushed) <= replay.synced {
+    let is_marked = matches!(watermark::read(dir), Ok(Stated::Mark(_)));
+    if !is_marked || replay.next.max(unflushed) <= replay.synced {
         damage.appended_since = Some(BTreeSet::new());
     }
     Ok(())

@@ -61,7 +61,7 @@ pub(crate) struct Findings {
     /// Whether a repair has given the store a new id, and no start has accepted that.
     pub(crate) awaits_acceptance: bool,
     /// Whether there are records, but no watermark to check them against.
-    is_unconfirmed: bool,
+    pub(crate) is_unconfirmed: bool,
 }
 
 /// Refuses the start, or prepares for it. The caller holds the directory's lock.
