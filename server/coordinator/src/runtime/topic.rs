@@ -74,12 +74,13 @@ impl InternalTopic {
         broker.topic(name).ok_or(Error::NoTopic)
     }
 
-    /// The partition count and replication factor: as configured, with no more replicas than registered brokers, dead or
-    /// alive. `None` while brokers of a new cluster have yet to register.
+    /// The partition count and replication factor: as configured, with no more replicas than brokers that are not
+    /// draining, dead or alive. `None` while brokers of a new cluster have yet to register.
     fn possible_shape(&self, broker: &Broker) -> Option<(usize, usize)> {
         let (partitions, wanted) = (self.shape)(broker.controller.image().own_configs());
         topics::factor::check_registered(broker, wanted).ok()?;
-        Some((partitions, wanted.min(broker.controller.image().brokers.len())))
+        let staying = broker.controller.image().brokers.values().filter(|it| !it.draining).count();
+        Some((partitions, wanted.min(staying.max(1))))
     }
 }
 

@@ -79,6 +79,8 @@ fn the_sole_metadata_voter_is_drained_and_removed_and_an_older_copy_of_it_is_ref
     stdout(program("cp").arg("-a").args([&data, &copy]).output().unwrap());
     cluster.restart(0);
     cluster.ok(&["cluster", "drain", "1"]);
+    // This creates `__consumer_offsets`, which must not need the drained broker.
+    cluster.ok(&["group", "reset", "g", "--topic", "t", "--to-earliest"]);
     cluster.terminate(0);
     cluster.node(1).ok(&["cluster", "remove", "1"]);
     cluster.node(1).ok(&["topic", "create", "later"]);
