@@ -158,7 +158,7 @@ impl Reversal {
             let can_set_aside = !is_tiered(&topic) && has_records(broker);
             if can_set_aside && (request.sets_aside || broker.storage.delete_topic_enable) {
                 let tail = if request.sets_aside { tail } else { Tail::default() };
-                let name = free_name(broker, &topic)?;
+                let name = free_name(broker, &topic, layout)?;
                 if request.sets_aside {
                     warnings.extend(protect(broker, access, &topic.name, &name).await?);
                 }
@@ -258,11 +258,15 @@ fn acls_taken_over(
     (owned, revoked.into_iter().map(Item::RevokedAcl).collect())
 }
 
-fn free_name(broker: &Broker, topic: &Topic) -> Result<String, Refusal> {
+/// A name that neither cluster has. Records that the other one has set aside are copied under theirs.
+fn free_name(broker: &Broker, topic: &Topic, source: &Layout) -> Result<String, Refusal> {
     let mut names = (1..1000)
         .map(|number| format!("{:.STEM_BYTES_MAX$}{}{number}", topic.name, acls::tail::INFIX));
     names
-        .find(|name| jangbu_broker::topics::check_name(broker, name).is_ok())
+        .find(|name| {
+            !source.topics.contains_key(name)
+                && jangbu_broker::topics::check_name(broker, name).is_ok()
+        })
         .ok_or_else(|| refuse(format!("delete the earlier tails of {}", topic.name)))
 }
 

@@ -138,6 +138,20 @@ fn records_that_are_set_aside_get_no_new_readers() {
 }
 
 #[test]
+fn records_are_not_set_aside_under_a_name_that_the_other_cluster_has() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    new.put("produce orders.diverged-1", "earlier\n");
+    new.link_to(&old);
+    new.shows("orders", "a\n");
+    new.ok("link failover old");
+    old.put("produce orders", "late\n");
+    new.ok("link reverse old --set-aside");
+    old.shows("orders.diverged-2", "late\n");
+    old.shows("orders.diverged-1", "earlier\n");
+}
+
+#[test]
 fn a_reversal_refuses_the_address_of_a_third_cluster() {
     let (old, new, third) = (Side::start(&[]), Side::start(&[]), Side::start(&[]));
     old.put("produce orders", "a\n");
