@@ -80,13 +80,18 @@ impl Runner {
 
     /// The lag of a partition before anything is known of it. It is that of the link's slowest one, or more.
     pub(crate) fn inherited_lag(&self, topic: &Topic) -> Duration {
+        self.stored_lag(topic, true)
+    }
+
+    /// The same, from a checkpoint that `is_kept` up to date or not. Without a metadata quorum it is not.
+    pub(crate) fn stored_lag(&self, topic: &Topic, is_kept: bool) -> Duration {
         let stored =
             self.read(|link| link.checkpoint.as_ref().map(|it| (it.current_ms, it.is_behind)));
         let (current_ms, is_behind) = stored.flatten().unwrap_or_default();
         let since_ms = topic.mirror.as_ref().map_or(0, |mirror| mirror.since_ms);
         let age_ms = u64::try_from(now_ms().saturating_sub(current_ms.max(since_ms))).unwrap_or(0);
         let unnoticed = Duration::from_millis(BEHIND_MS) + INTERVAL;
-        let is_current = !is_behind && self.node.started.elapsed() >= SETTLED;
+        let is_current = is_kept && !is_behind && self.node.started.elapsed() >= SETTLED;
         Duration::from_millis(age_ms).min(if is_current { unnoticed } else { Duration::MAX })
     }
 }

@@ -91,6 +91,8 @@ impl Runner {
         let asked =
             Request { name: self.link.name.clone(), topics: names.to_vec(), ..Request::default() };
         let others = peer::call_others(self.broker(), Kind::Report(asked), REPORT_TIMEOUT).await;
+        let responding = others.iter().flatten().count() + 1;
+        let has_majority = 2 * responding > self.broker().controller.image().brokers.len();
         let reports =
             others.into_iter().flatten().chain([self.report(names)]).flat_map(|it| it.links);
         let (mut problems, mut reported) = (BTreeSet::new(), BTreeMap::new());
@@ -110,8 +112,11 @@ impl Runner {
                 reported.remove(&(status.id.clone(), status.state, index)).unwrap_or_else(|| {
                     let (error, cut) =
                         ("no leader has reported".to_owned(), recorded_cut(&topic, index));
-                    let lag_ms =
-                        if topic.is_mirror() { millis(self.inherited_lag(&topic)) } else { 0 };
+                    let lag_ms = if topic.is_mirror() {
+                        millis(self.stored_lag(&topic, has_majority))
+                    } else {
+                        0
+                    };
                     PartitionStatus { index, error, cut, lag_ms, ..PartitionStatus::default() }
                 })
             });

@@ -124,7 +124,7 @@ impl Runner {
     }
 
     /// The groups with a position that the source lacks, and that a failover keeps. A share group's copy looks like a reset here,
-    /// and a drill of a new group looks like an application of this cluster.
+    /// a drill of a new group looks like an application of this cluster, and so does a position from before a reversal.
     fn orphans(&self, mut mirrors: Mirrors, reads: &Reads) -> Vec<Finding> {
         mirrors.retain(|_, topic| state_of(topic) == State::Mirroring);
         let sources: BTreeMap<_, _> =
@@ -134,10 +134,11 @@ impl Runner {
         reads.failed.iter().for_each(|(id, _)| _ = all.remove(id));
         let orphan = |(id, held): (&String, &Holdings)| {
             let source = sources.get(id).filter(|positions| !positions.is_empty());
+            let lacks = |place| source.is_none_or(|of| !of.contains_key(place));
+            let deleted = "you deleted it on the source, delete it here too";
             let ((topic, _), remedy) = held.positions.iter().find_map(|(place, it)| match it.origin {
-                Origin::Link if held.is_share && source.is_none_or(|of| !of.contains_key(place)) => {
-                    Some((place, "you deleted it on the source, delete it here too"))
-                }
+                Origin::Link if held.is_share && lacks(place) => Some((place, deleted)),
+                Origin::Earlier if it.offset > 0 && lacks(place) => Some((place, deleted)),
                 Origin::Own { .. } if source.is_none() => Some((
                     place,
                     "that was a drill, delete the group here, or it skips what the drill has read. Otherwise add it to --exclude-group",

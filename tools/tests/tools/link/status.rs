@@ -6,7 +6,7 @@ use std::time::Instant;
 use jangbu_client::TopicPartition;
 
 use super::{Side, all_text, block_on};
-use crate::harness::{Cli, Signal, until};
+use crate::harness::{Cli, Cluster, Signal, until};
 
 #[test]
 fn status_health_metrics_and_dry_runs_share_one_list() {
@@ -46,6 +46,19 @@ fn the_lag_and_the_list_survive_a_restart_without_the_source() {
     assert!(lag(&new) >= 11.0 && new.status()["lag_records"].is_null(), "{}", new.status());
     new.lists("topic", "taken is not mirrored");
     assert!(new.ok("link failover old").contains("unknown"));
+}
+
+#[test]
+fn the_lag_keeps_growing_without_a_metadata_quorum() {
+    let (old, mut new) = (Side::start(&[]), Side(Cluster::start(3, &[])));
+    old.put("produce orders", "a\n");
+    new.link_to(&old);
+    new.shows("orders", "a\n");
+    new.protects_everything();
+    new.0.kill(1);
+    new.0.kill(2);
+    // Beyond the age at which a node trusts the stored checkpoint.
+    until("the lag grows", || (new.status()["lag_seconds"].as_f64()? >= 16.0).then_some(()));
 }
 
 #[test]
@@ -212,4 +225,19 @@ fn a_drill_of_a_group_that_the_source_lacks_is_listed() {
     new.commit("young", "jobs", 1);
     new.lists("group", "group young has a position in topic jobs only here");
     assert!(new.put("link reverse old", "").contains("it skips what the drill has read"));
+}
+
+#[test]
+fn a_group_that_was_deleted_before_a_reversal_is_listed() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce jobs", "a\nb\n");
+    old.commit("replay", "jobs", 2);
+    new.link_to(&old);
+    new.reaches("replay", "jobs", 2);
+    new.ok("link promote old");
+    new.ok("group delete replay");
+    new.ok("link reverse old");
+    old.lists("group", "group replay has a position in topic jobs only here");
+    old.ok("group delete replay");
+    old.protects_everything();
 }
