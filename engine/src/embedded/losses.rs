@@ -37,6 +37,8 @@ pub(super) fn may_lack_changes(engine: &Engine) -> Result<bool> {
 }
 
 fn give_up(log: &PartitionLog) -> Result<()> {
+    // This can also extend a fault, to the start of its first batch.
+    log.narrow_compacted_faults()?;
     let faults = log.faults();
     faults.entries.iter().try_for_each(|fault| log.give_up(fault).map(drop))?;
     faults.compacted.into_iter().try_for_each(|offsets| log.give_up_compacted(offsets).map(drop))

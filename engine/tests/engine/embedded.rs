@@ -587,3 +587,29 @@ fn a_deleted_lock_file_admits_no_second_writer() {
     store.close().unwrap();
     small_store(&alias);
 }
+
+#[test]
+fn accepting_a_loss_gives_up_all_of_a_compacted_batch() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = small_store(dir.path());
+    let log = store.log_with("table", LogOptions::new().compacted(true).compressed(false)).unwrap();
+    let keys = ["a", "b", "c", "d"];
+    log.append_batch(keys.map(|key| NewRecord::keyed(key, "<lost>"))).unwrap();
+    log.append(NewRecord::keyed("a", "<lost>")).unwrap();
+    eventually("it is compacted", || values(&log, 0).len() == keys.len());
+    store.flush().unwrap();
+    store.close().unwrap();
+    for file in std::fs::read_dir(dir.path().join("store")).unwrap() {
+        let path = file.unwrap().path();
+        let has = |text| String::from_utf8_lossy(&std::fs::read(&path).unwrap()).contains(text);
+        // A file's properties name its column family.
+        if path.extension() == Some("sst".as_ref()) && has("compacted") && has("<lost>") {
+            std::fs::write(path, "").unwrap();
+        }
+    }
+    jangbu_engine::inspect::repair(dir.path()).unwrap();
+    let store = Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap();
+    let log = store.log("table").unwrap();
+    let later = log.append(NewRecord::keyed("e", "later")).unwrap();
+    assert_eq!(values(&log, 0), [(later, "later".to_owned())]);
+}
