@@ -55,8 +55,8 @@ impl Copier {
                 Some((Header::parse_prefix(&entry.payload).ok()?, entry.payload))
             };
             let batches: Vec<_> = read.into_iter().flatten().map_while(parse).collect();
-            // Compaction may have removed records for others that only the tail has.
-            if batches.is_empty() || replica.compacted().cleaned_until > cut {
+            // Compaction may have removed records that the source has kept.
+            if batches.is_empty() || replica.compacted().cleaned_until > Offset(0) {
                 break;
             }
             let before = cursor.position;

@@ -48,7 +48,9 @@ impl Runner {
                 led.iter().for_each(|one| one.progress.lock().doubt(reason.clone()));
             }
         }
-        let mut findings: Vec<_> = led.iter().filter_map(missing_start).collect();
+        let mirroring = led.iter().filter(|it| state_of(&it.topic) == State::Mirroring);
+        let mut findings: Vec<_> =
+            mirroring.filter_map(|it| missing_start(it).or_else(|| compacted_here(it))).collect();
         findings.dedup_by(|a, b| a.name == b.name);
         Ok(findings)
     }
@@ -180,6 +182,16 @@ fn missing_start(led: &Led) -> Option<Finding> {
         led.index,
         own - 1
     );
-    (state_of(&led.topic) == State::Mirroring)
-        .then(|| finding(Kind::Records, Severity::Notice, name, &detail))
+    Some(finding(Kind::Records, Severity::Notice, name, &detail))
+}
+
+/// Each cluster compacts by itself, so the two converge only while the topic stays compacted.
+fn compacted_here(Led { topic, index, partition, .. }: &Led) -> Option<Finding> {
+    let (name, end) = (&topic.name, partition.compacted().end);
+    (!topic.settings.compact && end > partition.bounds().log_start).then(|| {
+        let detail = format!(
+            "{name}-{index} was compacted here below offset {end}, so it may lack records that the source has; delete the mirror to copy it again"
+        );
+        finding(Kind::Records, Severity::Notice, name, &detail)
+    })
 }

@@ -159,6 +159,34 @@ fn a_reversal_after_the_tombstones_have_expired_is_listed() {
 }
 
 #[test]
+fn records_that_only_the_former_source_has_compacted_are_listed_or_copied_again() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.ok("config set broker every log.cleaner.backoff.ms=10");
+    let topics = ["adopted", "diverged"];
+    for topic in topics {
+        old.put(&format!("produce {topic} --key-separator :"), "k:1\nk:2\n");
+    }
+    new.ok(&format!("link create old --min-retention 24h --source {}", old.0.brokers()));
+    for topic in topics {
+        new.shows(topic, "1\n2\n");
+        old.ok(&format!("config set topic {topic} cleanup.policy=compact max.compaction.lag.ms=1"));
+        old.shows(topic, "2\n");
+        old.ok(&format!("config set topic {topic} cleanup.policy=delete"));
+        until("the policy is copied", || {
+            let described = new.ok(&format!("topic describe {topic}"));
+            described.contains("cleanup.policy = delete").then_some(())
+        });
+    }
+    new.ok("link failover old");
+    old.put("produce diverged", "late\n");
+    new.ok("link reverse old --set-aside");
+    old.shows("diverged", "1\n2\n");
+    old.lists("records", "adopted-0 was compacted here");
+    old.ok("topic delete adopted");
+    old.shows("adopted", "1\n2\n");
+}
+
+#[test]
 fn rights_that_hide_topics_are_listed() {
     let old =
         Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);
