@@ -7,6 +7,7 @@
 //! Not here: which position a group should have (`server/links/src/follow/groups/plan.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_base::protocol::proto::share::State;
@@ -57,6 +58,21 @@ pub struct Held {
     pub end: i64,
     pub metadata: String,
     pub origin: Origin,
+    /// The same regardless of open transactions. `None` if only such a one has an offset.
+    pub committed_by: Option<Origin>,
+}
+
+impl Held {
+    pub fn new(offsets: Range<i64>, metadata: String, origin: Origin) -> Self {
+        let (offset, end) = (offsets.start, offsets.end);
+        Self { offset, end, metadata, origin, committed_by: Some(origin) }
+    }
+
+    /// The position if the open transactions abort.
+    #[must_use]
+    pub fn without_pending(&self) -> Option<Self> {
+        Some(Self { origin: self.committed_by?, ..self.clone() })
+    }
 }
 
 /// A group's positions in some mirrors.
@@ -100,14 +116,15 @@ pub(super) fn is_copy(offset: &Committed) -> bool {
 fn held_offset(known: &Stored, topic: &Topic, index: i32) -> Option<Held> {
     let committed = known.offsets.get(&topic.name, index).filter(|it| it.is_of(topic.id));
     let since_ms = topic.mirror.as_ref().map_or(0, |mirror| mirror.since_ms);
-    let origin = match committed {
-        _ if known.pending.contains(&topic.name, index) => Origin::PENDING,
-        Some(offset) if is_copy(offset) => Origin::Link,
-        Some(offset) if offset.committed_ms < since_ms => Origin::Earlier,
-        offset => Origin::Own { committed_ms: offset?.committed_ms },
-    };
+    let committed_by = committed.map(|offset| match offset.committed_ms {
+        _ if is_copy(offset) => Origin::Link,
+        committed_ms if committed_ms < since_ms => Origin::Earlier,
+        committed_ms => Origin::Own { committed_ms },
+    });
+    let is_pending = known.pending.contains(&topic.name, index);
+    let origin = if is_pending { Origin::PENDING } else { committed_by? };
     let (offset, metadata) = committed.map_or((-1, ""), |it| (it.offset, &it.metadata));
-    Some(Held { offset, end: offset, metadata: metadata.to_owned(), origin })
+    Some(Held { offset, end: offset, metadata: metadata.to_owned(), origin, committed_by })
 }
 
 fn held_state(state: &State, topic: &Topic) -> Held {
@@ -118,7 +135,7 @@ fn held_state(state: &State, topic: &Topic) -> Held {
         _ => Origin::Earlier,
     };
     let offset = state.unfinished.first().map_or(state.next, |range| range.first);
-    Held { offset, end: state.next, metadata: String::new(), origin }
+    Held::new(offset..state.next, String::new(), origin)
 }
 
 fn holdings(known: &Stored, mirrors: &Mirrors, ids: &BTreeMap<uuid::Uuid, &Topic>) -> Holdings {

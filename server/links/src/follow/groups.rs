@@ -243,8 +243,12 @@ impl Runner {
         if let Some((group, reason)) = reads.failed.first() {
             return Err(failure(group, reason).detail);
         }
+        let seen: Vec<_> = reads.groups.iter().map(|it| it.held.clone()).collect();
         for read in reads.groups.iter_mut().filter(|_| is_reversal) {
             read.activity = Some(Activity::FINAL);
+            let all = std::mem::take(&mut read.held.positions).into_iter();
+            read.held.positions =
+                all.filter_map(|(place, it)| Some((place, it.without_pending()?))).collect();
         }
         // Otherwise the rounds have already copied these positions.
         if reads.groups.iter().any(|it| it.plan(&reads.mirrors, None, &Ranges::new()).is_waiting) {
@@ -252,11 +256,10 @@ impl Runner {
             reached.map_err(|reason| format!("group positions are held back: {reason}"))?;
         }
         memory.pending = None;
-        for read in &reads.groups {
+        for (read, seen) in reads.groups.iter().zip(&seen) {
             let (id, plan) =
                 (&read.group.id, read.plan(&reads.mirrors, Some(&read.source), &Ranges::new()));
-            let writing =
-                self.write_back(id, &reads.mirrors, &read.held, &plan.writes, is_reversal);
+            let writing = self.write_back(id, &reads.mirrors, seen, &plan.writes, is_reversal);
             let is_written = writing.await.map_err(|code| failure(id, &code.to_string()).detail)?;
             if plan.is_frozen || !is_written {
                 response.warnings.push(format!(

@@ -349,6 +349,29 @@ fn an_unrelated_job_holds_up_neither_positions_nor_a_promotion() {
 }
 
 #[test]
+fn a_transaction_that_aborts_later_does_not_keep_a_drill_from_being_undone() {
+    for command in ["link failover old", "link reverse old"] {
+        let (old, new) = (Side::start(&[]), Side::start(&[]));
+        old.put("produce orders", "a\nb\nc\n");
+        old.commit("billing", "orders", 1);
+        new.link_to(&old);
+        new.reaches("billing", "orders", 1);
+        new.commit("billing", "orders", 2);
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let mut job = runtime.block_on(async {
+            let mut job = new.client().await.transactional_producer(lasting("job")).await.unwrap();
+            job.begin().await.unwrap();
+            let offsets = BTreeMap::from([(TopicPartition::new("orders", 0), 3)]);
+            job.send_offsets(&offsets, &GroupMetadata::new("billing")).await.unwrap();
+            job
+        });
+        assert!(new.put(command, "").contains("group billing was moved back"), "{command}");
+        runtime.block_on(job.abort()).unwrap();
+        assert_eq!(new.position("billing", "orders"), Some(1), "{command}");
+    }
+}
+
+#[test]
 fn a_reversal_sets_the_tail_aside_and_fetches_only_the_difference() {
     let store = TempDir::new().unwrap();
     let url = format!("file://{}", store.path().display());

@@ -210,7 +210,7 @@ mod tests {
         activity: Option<Activity>,
     ) -> (Option<i64>, bool) {
         let held = held.map(|(offset, origin)| {
-            (("t".to_owned(), 0), Held { offset, end: offset, metadata: String::new(), origin })
+            (("t".to_owned(), 0), Held::new(offset..offset, String::new(), origin))
         });
         let held = Holdings { is_share: false, positions: held.into_iter().collect() };
         let (source, safe, uncommitted) = (at(source), safe.map(at), BTreeSet::new());
@@ -274,8 +274,7 @@ mod tests {
     fn a_drilled_or_deleted_position_returns_to_the_last_safe_one_while_a_mirror_lags() {
         let place = ("t".to_owned(), 0);
         let origin = Origin::Own { committed_ms: 1 };
-        let drilled =
-            (place.clone(), Held { offset: 90, end: 90, metadata: String::new(), origin });
+        let drilled = (place.clone(), Held::new(90..90, String::new(), origin));
         for positions in [[drilled].into(), BTreeMap::new()] {
             let view = View {
                 source: &at(50),
@@ -311,9 +310,8 @@ mod tests {
             hands_over: true,
             ..Settlement::default()
         };
-        let settled = |offset, origin| {
-            settlement.of(&Held { offset, end: offset, metadata: String::new(), origin })
-        };
+        let settled =
+            |offset, origin| settlement.of(&Held::new(offset..offset, String::new(), origin));
         assert_eq!(settled(2, Origin::Link), Some(Write::HandOver(5, String::new())));
         assert_eq!(settled(8, Origin::Earlier), Some(Write::Move(5, String::new())));
         assert_eq!(settled(2, Origin::Own { committed_ms: 1 }), None);
@@ -321,13 +319,12 @@ mod tests {
 
     #[test]
     fn a_failover_moves_back_what_was_read_here_before_it() {
-        let settled =
-            |committed_ms, distrusts_copies| {
-                let (range, fallback) = (Some(5..100), Some((20, 1000)));
-                let origin = Origin::Own { committed_ms };
-                Settlement { range, fallback, distrusts_copies, ..Settlement::default() }
-                    .of(&Held { offset: 60, end: 60, metadata: String::new(), origin })
-            };
+        let settled = |committed_ms, distrusts_copies| {
+            let (range, fallback) = (Some(5..100), Some((20, 1000)));
+            let origin = Origin::Own { committed_ms };
+            Settlement { range, fallback, distrusts_copies, ..Settlement::default() }
+                .of(&Held::new(60..60, String::new(), origin))
+        };
         assert_eq!(settled(999, false), Some(Write::Copy(20, String::new())));
         assert_eq!(settled(999, true), Some(Write::Copy(5, String::new())));
         assert_eq!(settled(1000, false), None);
@@ -336,9 +333,7 @@ mod tests {
     #[test]
     fn a_drill_is_undone_in_the_partitions_without_a_position_on_the_source() {
         let origin = Origin::Own { committed_ms: 1 };
-        let own = |name: &str| {
-            ((name.to_owned(), 1), Held { offset: 60, end: 60, metadata: String::new(), origin })
-        };
+        let own = |name: &str| ((name.to_owned(), 1), Held::new(60..60, String::new(), origin));
         let held = Holdings { is_share: false, positions: [own("t"), own("other")].into() };
         let view = View {
             source: &at(0),

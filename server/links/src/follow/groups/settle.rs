@@ -70,7 +70,9 @@ impl Runner {
                         .and_then(|ms| Some((self.fallback(&ahead, group, topic, place)?, ms))),
                     hands_over: !topic.is_mirror() && !held.is_share,
                 };
-                let write = settlement.of(position);
+                // A job cannot write its output to a mirror, so its open transaction is expected to abort.
+                let aborted = position.without_pending().filter(|_| topic.is_mirror());
+                let write = settlement.of(aborted.as_ref().unwrap_or(position));
                 let offset = match &write {
                     Some(Write::Copy(offset, _) | Write::Move(offset, _)) => *offset,
                     _ => position.offset,
