@@ -31,8 +31,8 @@ impl Broker {
 
     fn at(address: Option<String>) -> Self {
         static USED: AtomicU64 = AtomicU64::new(0);
-        let now = UNIX_EPOCH.elapsed().unwrap().as_micros();
-        let name = format!("test-{now}-{}", USED.fetch_add(1, Ordering::Relaxed));
+        let (now, process) = (UNIX_EPOCH.elapsed().unwrap().as_micros(), std::process::id());
+        let name = format!("test-{now}-{process}-{}", USED.fetch_add(1, Ordering::Relaxed));
         if let Some(address) = address {
             return Self { address, name, node: None };
         }
