@@ -9,6 +9,7 @@ from machine import check
 
 PARTITIONS = 6
 PAUSE_SECONDS_MAX = 5
+READ_SECONDS_MAX = 120
 
 
 class Ledger:
@@ -55,17 +56,25 @@ class Ledger:
 
     def check_stored(self, settings):
         expected, stored, unfinished = dict(self.acknowledged), {}, set(range(PARTITIONS))
+        # librdkafka reports an end only after an empty fetch, which a broker's only partition never gets during writes.
+        last_offsets = dict(sorted(expected))
+        deadline, error = time.monotonic() + READ_SECONDS_MAX, None
         consumer = Consumer(
             {**settings, "group.id": "ledger", "enable.auto.commit": False, "enable.partition.eof": True}
         )
         consumer.assign([TopicPartition(self.topic, number, OFFSET_BEGINNING) for number in unfinished])
         while unfinished:
-            message = consumer.poll(60)
-            assert message is not None, f"partitions {unfinished} cannot be read"
+            assert time.monotonic() < deadline, f"partitions {unfinished} cannot be read; last error: {error}"
+            if (message := consumer.poll(1)) is None:
+                continue
             if not message.error():
                 stored[message.partition(), message.offset()] = message.value()
+                if not self.is_stopped and message.offset() > last_offsets.get(message.partition(), -1):
+                    unfinished.discard(message.partition())
             elif message.error().code() == KafkaError._PARTITION_EOF:
                 unfinished.discard(message.partition())
+            else:
+                error = message.error()
         consumer.close()
         lost = [place for place, value in expected.items() if stored.get(place) != value]
         assert expected and not lost, f"{len(lost)} of {len(expected)} records are lost: {lost[:5]}"
