@@ -17,6 +17,7 @@ use super::park::Stop;
 use super::{reclaim, upkeep};
 use crate::log::logs::Engine;
 use crate::maintenance::disk::{Ballast, Budget, Priority, volume};
+use crate::store::db::preflight;
 use crate::store::format;
 
 /// Whether `dir` holds an embedded store.
@@ -106,6 +107,7 @@ impl Store {
         let on_failure = Arc::new(
             |error: &crate::error::Error| tracing::error!(%error, "the store has stopped"),
         );
+        preflight::check_marked(&dir, &sizes).map_err(Error::of)?;
         let needed = sizes.unwritten_bytes_max();
         let open = || Engine::open(&dir, sizes, on_failure);
         let engine = Ballast::lend(&dir, needed, open).map_err(Error::of)?;

@@ -200,6 +200,7 @@ fn rewrite_wal(
     damage: &mut Damage,
 ) -> Result<bool> {
     let names_wal = |reason: &String| reason.contains(" WAL") || reason.contains(".log:");
+    let is_unmarked = || preflight::check_marked(dir, &Options::default()).is_err();
     match findings {
         Some(Findings { awaits_acceptance: true, .. }) if mode == Mode::Operator => {
             return Ok(false);
@@ -208,8 +209,10 @@ fn rewrite_wal(
             damage.reasons.push(reason.clone())
         }
         Some(_) if damage.is_unknown => {}
-        // Whatever took the watermark and did other damage, such as an interrupted copy, may have taken the journal's end too.
-        Some(Findings { is_unconfirmed: true, .. }) if !damage.reasons.is_empty() => {
+        // Whatever took the watermark, such as an interrupted copy, may have taken the journal's end too.
+        Some(Findings { is_unconfirmed: true, .. })
+            if !damage.reasons.is_empty() || mode == Mode::Operator && is_unmarked() =>
+        {
             damage.reasons.push("without a watermark, the journal may lack its end".to_owned())
         }
         None if damage.reasons.last().is_some_and(names_wal) => {}

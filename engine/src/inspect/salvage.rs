@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::log::logs::Engine;
 use crate::maintenance::disk::Ballast;
 use crate::options::Options;
+use crate::store::db::preflight;
 use crate::store::read_error::is_read_damage;
 use crate::store::watermark::{self, Stated};
 use crate::store::{format, identity, shared};
@@ -68,6 +69,7 @@ impl Engine {
                 shared::repair(dir)?;
                 format::set_marker(dir, format::DAMAGED, false)?;
             }
+            preflight::check_marked(dir, &options)?;
             return Self::open(dir, options, on_failure);
         }
         let open = || {

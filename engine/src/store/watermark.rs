@@ -89,7 +89,7 @@ impl Mark {
 /// What the file in a data directory says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stated {
-    /// There is no file.
+    /// There is no file, or an empty one.
     Nothing,
     /// Neither slot decodes.
     Unreadable,
@@ -100,6 +100,7 @@ pub(crate) enum Stated {
 /// Reads the mark in the data directory `dir`.
 pub(crate) fn read(dir: &Path) -> io::Result<Stated> {
     let bytes = match fs::read(dir.join(FILE)) {
+        Ok(bytes) if bytes.is_empty() => return Ok(Stated::Nothing),
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Stated::Nothing),
         Err(error) if is_file_damage(&error) => return Ok(Stated::Unreadable),

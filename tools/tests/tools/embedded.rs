@@ -118,3 +118,20 @@ fn a_repair_does_not_vouch_for_the_end_of_an_interrupted_copy() {
     assert_eq!(log.read(0).next().unwrap().unwrap().value(), b"copied");
     assert!(log.end() > 2, "no offset is assigned again");
 }
+
+#[test]
+fn a_copy_without_its_watermark_is_refused_until_the_loss_is_accepted() {
+    for is_empty in [false, true] {
+        let dir = TempDir::new().unwrap();
+        Store::open(&dir).unwrap().log("orders").unwrap().append("copied").unwrap();
+        let watermark = dir.path().join("jangbu-watermark");
+        if is_empty { fs::write(watermark, "") } else { fs::remove_file(watermark) }.unwrap();
+        let refusal = Store::open(&dir).unwrap_err().to_string();
+        assert!(refusal.contains("interrupted copy"), "{refusal}");
+        let store = Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap();
+        assert!(store.log("orders").unwrap().end() > 1, "no offset is assigned again");
+        store.close().unwrap();
+        let log = Store::open(&dir).unwrap().log("orders").unwrap();
+        assert_eq!(log.read(0).next().unwrap().unwrap().value(), b"copied");
+    }
+}

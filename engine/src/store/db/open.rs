@@ -105,7 +105,7 @@ impl Db {
         db.start_journal(options)?;
         payload::recovery::replay(&db, options.accept_loss)?;
         let (watermark, lost_changes, was_cut_short) =
-            keep_watermark(dir, &db.inner, options.accept_loss)?;
+            keep_watermark(dir, &db.inner, options.accept_loss, !buckets.is_empty())?;
         let trash = Trash::start(budget.trash).map_err(|error| Error::Directory {
             dir: dir.to_owned(),
             reason: format!("cannot start a thread: {error}"),
@@ -225,7 +225,12 @@ impl Db {
 
 /// Checks that the store holds what the watermark says it held, and keeps the watermark from now on. Returns
 /// how many changes are missing, if that is accepted, and whether they are missing from the end of the same store.
-fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, u64, bool)> {
+fn keep_watermark(
+    dir: &Path,
+    db: &DB,
+    accept_loss: bool,
+    has_buckets: bool,
+) -> Result<(Watermark, u64, bool)> {
     let unusable = |error: std::io::Error| Error::Directory {
         dir: dir.to_owned(),
         reason: format!("{}: {error}", watermark::path(dir).display()),
@@ -250,6 +255,10 @@ fn keep_watermark(dir: &Path, db: &DB, accept_loss: bool) -> Result<(Watermark, 
             "cannot decode the watermark file (durable sequence number); journal \
              truncation cannot be detected"
         ),
+        Stated::Nothing if accept_loss && has_buckets => {
+            tracing::error!(dir = %dir.display(), "the watermark file is missing; the end of each log may be lost");
+            (lost, is_cut_short) = (1, true);
+        }
         Stated::Nothing if latest > 0 => tracing::warn!(
             dir = %dir.display(),
             "the watermark file (durable sequence number) is missing; journal \

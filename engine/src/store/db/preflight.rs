@@ -84,6 +84,24 @@ pub(super) fn admit(dir: &Path, options: &Options, budget: Budget, opening: Open
     }
 }
 
+/// Refuses a store that has buckets but no watermark, unless the loss is accepted. It is for a store whose lost end no replica
+/// would notice. A crash leaves no such store, because the first watermark precedes the first bucket.
+pub(crate) fn check_marked(dir: &Path, options: &Options) -> Result<()> {
+    let has_buckets = |manifest: Manifest| {
+        manifest.families.values().any(|name| BucketId::from_family(name).is_some())
+    };
+    // The opening reports whatever cannot be read here.
+    let is_unmarked = !options.accept_loss
+        && matches!(watermark::read(dir), Ok(Stated::Nothing))
+        && format::check_existing(dir).is_ok()
+        && Manifest::read(&format::store(dir)).is_ok_and(has_buckets);
+    if !is_unmarked {
+        return Ok(());
+    }
+    let reason = "`jangbu-watermark` is missing or empty, as after an interrupted copy, so the journal may lack its end";
+    Err(Error::Lost { dir: dir.to_owned(), reason: reason.to_owned() })
+}
+
 /// Keeps the WAL and `files` in `store/lost`.
 pub(crate) fn keep_wal_and(dir: &Path, files: &[PathBuf]) -> Result<()> {
     let mut wal = format::files(dir, "log")?;
