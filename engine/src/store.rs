@@ -9,6 +9,7 @@ pub(crate) mod corrupt;
 pub(crate) mod db;
 pub(crate) mod descriptors;
 pub(crate) mod direct_io;
+pub(crate) mod directory;
 pub(crate) mod format;
 pub(crate) mod groups;
 pub(crate) mod hard_links;

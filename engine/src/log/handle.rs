@@ -197,8 +197,10 @@ impl Handle {
                 self.core.fail(&Error::Closed);
             }
         }
-        checkpoint::close(&self.core);
-        self.core.finish_copies();
+        if self.core.abandon_lost_directory().is_none() {
+            checkpoint::close(&self.core);
+            self.core.finish_copies();
+        }
         self.core.drop_database();
     }
 }

@@ -11,7 +11,6 @@
 
 mod ballast;
 pub mod cost;
-mod directory;
 mod inodes;
 mod ledger;
 mod limits;
@@ -29,7 +28,6 @@ use std::time::{Duration, Instant};
 use jangbu_panics::sync::Mutex;
 
 pub use self::ballast::Ballast;
-use self::directory::Directory;
 use self::ledger::{Ledger, Sample};
 use self::limits::Limits;
 pub use self::limits::Priority;
@@ -113,8 +111,6 @@ pub struct Budget {
     engine_total: AtomicU64,
     /// Without one, nothing is pending and there is no ballast.
     engine: Option<Engine>,
-    /// The engine's.
-    directory: Option<Directory>,
     ledger: Arc<Mutex<Ledger>>,
     /// Locked for the whole of a measurement.
     ballast_wanted: Mutex<Wanted>,
@@ -143,7 +139,6 @@ impl Budget {
         let total = volume(&dir).unwrap_or_default().total;
         let limits = sizing.limits(total);
         let disk = Self {
-            directory: engine.as_ref().and_then(|_| Directory::at(&dir)),
             dir,
             volume,
             sizing,
@@ -174,12 +169,10 @@ impl Budget {
 
     /// Stops the engine if its directory is gone. Returns whether it is still there.
     pub(crate) fn check_directory(&self) -> bool {
-        let loss = self.directory.as_ref().and_then(Directory::loss);
-        self.engine
-            .as_ref()
-            .zip(loss)
-            .map(|(engine, loss)| engine.handle.core.fail(&loss))
-            .is_none()
+        let Some(core) = self.engine.as_ref().map(|engine| &engine.handle.core) else {
+            return true;
+        };
+        core.abandon_lost_directory().map(|loss| core.fail(&loss)).is_none()
     }
 
     fn measure(&self, ballast_wanted: &mut Wanted) {

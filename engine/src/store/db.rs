@@ -156,6 +156,12 @@ impl Db {
         }
     }
 
+    /// Stops RocksDB without closing it. A close that does not find its MANIFEST writes a new one, and points `CURRENT` to it.
+    pub(crate) fn leak(self) {
+        self.inner.cancel_all_background_work(true);
+        std::mem::forget(self.inner);
+    }
+
     /// Changes that were acknowledged and are not there, as far as the watermark knew when the store was opened.
     pub(crate) fn lost_changes(&self) -> u64 {
         self.lost_changes

@@ -29,6 +29,7 @@ use crate::store::clock::Clock;
 use crate::store::compression::Compression;
 use crate::store::corrupt::CorruptReads;
 use crate::store::db::Db;
+use crate::store::directory::Directory;
 use crate::store::format;
 use crate::store::groups::Groups;
 use crate::store::read_gate::ReadGate;
@@ -54,6 +55,7 @@ struct Share {
 #[derive(Debug)]
 pub(crate) struct Core {
     db: RwLock<Option<Db>>,
+    directory: Option<Directory>,
     /// Threads that wait to reopen the database.
     pausing: AtomicUsize,
     /// Held while shared SST files are copied or replaced. Taken before the locks of a partition.
@@ -148,6 +150,7 @@ impl Core {
             bucket_rows_bytes_max: AtomicU64::new(0),
             sizes: Sizes::new(options),
             clock: Clock::load(&db),
+            directory: Directory::at(db.payloads.data_dir()),
             compression: Compression::default(),
             survey: Mutex::default(),
             read_cache: ReadCache::default(),
@@ -223,9 +226,24 @@ impl Core {
         }
     }
 
+    /// If the data directory is gone, returns why, and keeps RocksDB from changing what is at its path now.
+    pub(crate) fn abandon_lost_directory(&self) -> Option<Error> {
+        let loss = self.directory.as_ref()?.loss()?;
+        if let Some(db) = self.database() {
+            // RocksDB deletes the files that it does not know.
+            let _ = db.raw().disable_file_deletions();
+            db.raw().cancel_all_background_work(false);
+        }
+        Some(loss)
+    }
+
     /// Drops RocksDB once the last read is over.
     pub(crate) fn drop_database(&self) {
-        *self.db.write() = None;
+        let mut db = self.db.write();
+        match db.take() {
+            Some(db) if self.directory.as_ref().is_some_and(Directory::is_taken) => db.leak(),
+            db => drop(db),
+        }
     }
 
     /// Latches `error` if it is the first, and takes nothing more.

@@ -13,7 +13,7 @@ use jangbu_engine::embedded::{
 };
 use proptest::prelude::{Rng, RngExt};
 
-use crate::damage::{rng, seeds};
+use crate::damage::{directory, files, rng, seeds};
 use crate::fixture::{open, small};
 
 const FOREVER: Duration = Duration::MAX;
@@ -536,6 +536,36 @@ fn a_store_stops_when_its_directory_is_deleted_or_replaced() {
         }
         eventually("appends fail", || log.append("lost").is_err());
         assert!(matches!(store.close(), Err(Error::Io(_))));
+    }
+}
+
+#[test]
+fn closing_a_store_leaves_the_backup_that_has_replaced_it_intact() {
+    for is_unpacked in [false, true] {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join("store");
+        for value in ["first", "second"] {
+            small_store(&dir).log("events").unwrap().append(value).unwrap();
+        }
+        let backup = files(&dir);
+        let store = small_store(&dir);
+        let log = store.log("events").unwrap();
+        log.append("later").unwrap();
+        if is_unpacked {
+            let other = home.path().join("other");
+            std::fs::write(&other, &backup[Path::new("jangbu-watermark")]).unwrap();
+            std::fs::rename(other, dir.join("jangbu-watermark")).unwrap();
+        } else {
+            std::fs::rename(&dir, home.path().join("moved")).unwrap();
+        }
+        eventually("appends fail", || log.append("lost").is_err());
+        eventually("it is gone", || !dir.exists() || std::fs::remove_dir_all(&dir).is_ok());
+        std::fs::rename(directory(&backup).keep(), &dir).unwrap();
+        assert!(matches!(store.close(), Err(Error::Io(_))));
+        assert!(files(&dir) == backup, "the closing has changed the backup");
+        let copy = directory(&backup);
+        let restored = small_store(copy.path()).log("events").unwrap();
+        assert_eq!(values(&restored, 0), [(0, "first".to_owned()), (1, "second".to_owned())]);
     }
 }
 
