@@ -27,8 +27,6 @@ use crate::layout::Layout;
 use crate::runner::{Runner, replacement};
 
 const FENCE_WAIT: Duration = Duration::from_secs(8);
-/// Leaves room for the suffix within the limit of a topic's name.
-const STEM_BYTES_MAX: usize = 230;
 
 /// What becomes of the topics that this cluster already has.
 #[derive(Default)]
@@ -260,8 +258,7 @@ fn acls_taken_over(
 
 /// A name that neither cluster has. Records that the other one has set aside are copied under theirs.
 fn free_name(broker: &Broker, topic: &Topic, source: &Layout) -> Result<String, Refusal> {
-    let mut names = (1..1000)
-        .map(|number| format!("{:.STEM_BYTES_MAX$}{}{number}", topic.name, acls::tail::INFIX));
+    let mut names = (1..1000).map(|number| format!("{}{number}", acls::tail::prefix(&topic.name)));
     names
         .find(|name| {
             !source.topics.contains_key(name)

@@ -7,11 +7,13 @@ mod plan;
 pub(crate) mod tail;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use jangbu_base::protocol::link_status::finding;
 use jangbu_base::protocol::proto::links::Finding;
 use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
 use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
+use jangbu_controller::Topic;
 use jangbu_controller::links::{Item, copy_acls, owned_acls};
 
 use self::plan::Sides;
@@ -49,7 +51,7 @@ impl Runner {
         }));
         let sides = Sides {
             spec: &self.link.spec,
-            source: found.into_iter().collect(),
+            source: self.tail_denials(&found, &topics).into_iter().chain(found).collect(),
             local,
             owned,
             kept,
@@ -75,6 +77,21 @@ impl Runner {
         let mut findings = plan.findings;
         findings.extend(self.wider_default().await?);
         Ok(findings)
+    }
+
+    /// The denials that keep the ACLs of the `source` from exposing the records that were set aside from `topics`.
+    fn tail_denials(&self, source: &[Acl], topics: &[Arc<Topic>]) -> Vec<Acl> {
+        let is_tail = |it: &&Arc<Topic>| it.mirror.as_ref().is_some_and(|it| it.tail.is_some());
+        let tails: Vec<_> =
+            self.broker().controller.image().topics().filter(is_tail).cloned().collect();
+        let mut denials = Vec::new();
+        for new in &tails {
+            let stem = new.name.trim_end_matches(|it: char| it.is_ascii_digit());
+            for old in topics.iter().filter(|old| tail::prefix(&old.name) == stem) {
+                denials.extend(tail::implied_denials(source, (&old.name, &new.name)));
+            }
+        }
+        denials
     }
 
     /// The entry for a cluster that opens the resources without an ACL, although its source may not.

@@ -134,7 +134,19 @@ fn records_that_are_set_aside_get_no_new_readers() {
         assert!(said.contains(&format!("added the ACL {acl}")), "{said}");
     }
     assert!(!said.contains("exists only on the former source, so"), "{said}");
-    assert_eq!(old.ok("acl list").matches(".diverged-1").count(), 3);
+
+    new.ok("acl add --operation read --deny-principal bob --topic prefixed");
+    new.ok("acl add --operation read --allow-principal kim --topic prefixed. --pattern prefixed");
+    let acls = until("the ACLs are copied", || {
+        Some(old.ok("acl list")).filter(|acls| acls.contains("User:kim"))
+    });
+    for user in ["User:bob", "User:kim"] {
+        let is_denial =
+            |line: &str| [user, "prefixed.diverged-1"].iter().all(|it| line.contains(it));
+        assert!(acls.lines().any(is_denial), "{acls}");
+    }
+    // The link has also denied `near.diverged-1` to eve.
+    assert_eq!(acls.matches(".diverged-1").count(), 6, "{acls}");
 }
 
 #[test]
