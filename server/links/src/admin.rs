@@ -9,6 +9,7 @@ mod reverse;
 mod review;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_base::protocol::proto::links::request::Action;
@@ -22,14 +23,17 @@ use jangbu_controller::links::{Item, Mirror, Step};
 use jangbu_wire::protobuf;
 use kafka_protocol::ResponseError;
 use prost::Message;
+use tokio::time::timeout;
 
 use crate::Links;
+use crate::follow::Part;
 use crate::runner::Runner;
 
 /// Topics, partitions and names in a request.
 const ELEMENTS_MAX: usize = 500_000;
 /// Topics or filters that a refusal or the warnings of one kind name.
 const NAMED_MAX: usize = 20;
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Decodes a request within a bound on its memory.
 ///
@@ -157,8 +161,13 @@ async fn resume(runner: &Runner, names: &[String]) -> Result<(), Refusal> {
             mirror.reason.clear();
         })
     };
+    let mut is_retried = false;
     for topic in runner.topics(&[State::Failed]) {
-        runner.change_mirror(&topic, retry).await.map_err(not_yet)?;
+        is_retried |= runner.change_mirror(&topic, retry).await.map_err(not_yet)?;
+    }
+    if is_retried {
+        // So that the status lists a mirror that will fail again.
+        let _ = timeout(RECHECK_TIMEOUT, runner.follow_part(Part::Topics)).await;
     }
     Ok(())
 }

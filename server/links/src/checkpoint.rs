@@ -79,11 +79,7 @@ impl Runner {
     }
 
     /// The lag of a partition before anything is known of it. It is that of the link's slowest one, or more.
-    pub(crate) fn inherited_lag(&self, topic: &Topic) -> Duration {
-        self.stored_lag(topic, true)
-    }
-
-    /// The same, from a checkpoint that `is_kept` up to date or not. Without a metadata quorum it is not.
+    /// `is_kept` says that the checkpoint is kept up to date, which needs a metadata quorum.
     pub(crate) fn stored_lag(&self, topic: &Topic, is_kept: bool) -> Duration {
         let stored =
             self.read(|link| link.checkpoint.as_ref().map(|it| (it.current_ms, it.is_behind)));

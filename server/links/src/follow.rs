@@ -141,7 +141,7 @@ impl Runner {
 
     /// Whether records that this node has copied wait for a round of this part.
     fn awaits(&self, part: Part) -> bool {
-        part == Part::Schemas && self.schemas.finding().is_some()
+        part == Part::Schemas && self.schemas.awaits_round()
     }
 
     fn outcome<T>(&self, part: Part, change: impl FnOnce(&mut Outcome) -> T) -> T {
@@ -223,7 +223,9 @@ impl Runner {
             || self.topics(&[]).iter().flat_map(|it| &it.mirror).any(|it| it.is_failover);
         for part in OF_CONTROLLER.into_iter().chain([Part::Groups]) {
             let mut findings = self.findings_of(part);
-            findings.extend(self.schemas.finding().filter(|_| part == Part::Schemas));
+            if part == Part::Schemas {
+                findings.extend(self.schema_finding());
+            }
             if self.is_ended() {
                 // What a failover has left behind stays listed. A round that began earlier may still wait for a lost source.
                 if part == Part::Topics
@@ -261,7 +263,7 @@ impl Runner {
             }
         }
         status.findings.extend(self.following.unsettled.lock().iter().map(|reason| {
-            let detail = format!("some group positions are not settled yet, so do not start their consumers: {reason}");
+            let detail = format!("some group offsets have not been adjusted to the promoted topics yet, so do not start their consumers: {reason}");
             finding(Kind::Group, Severity::Warning, "", &detail)
         }));
         let is_unexplained = status.findings.iter().all(|it| it.kind() != Kind::Source);

@@ -1,5 +1,6 @@
 //! Requests about links between nodes. A node serves its own without the network.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,6 +66,15 @@ pub(crate) async fn call_others(
     kind: Kind,
     limit: Duration,
 ) -> Vec<Result<PeerResponse>> {
+    call_each(broker, kind, limit).await.into_values().collect()
+}
+
+/// As [`call_others`], by node.
+pub(crate) async fn call_each(
+    broker: &Broker,
+    kind: Kind,
+    limit: Duration,
+) -> BTreeMap<i32, Result<PeerResponse>> {
     let request = Bytes::from(PeerRequest { kind: Some(kind) }.encode_to_vec());
     let call = async |node: i32| {
         let sent = broker.peers.forward(node, peer::Request::Links(request.clone()), limit).await;
@@ -74,10 +84,10 @@ pub(crate) async fn call_others(
             Err(peer::ForwardError::Refused(reason)) => Err(reason.to_string()),
             Err(error) => Err(error.to_string()),
         };
-        response.map_err(|reason| format!("node {node}: {reason}"))
+        (node, response.map_err(|reason| format!("node {node}: {reason}")))
     };
     let others = broker.live_brokers().into_iter().map(|it| it.id).filter(|id| *id != broker.id());
-    join_all(others.map(call)).await
+    join_all(others.map(call)).await.into_iter().collect()
 }
 
 /// Connects to every broker of a source, and to its registry.

@@ -214,7 +214,7 @@ impl Runner {
                 }
                 let (progress, copier) = old.map_or_else(
                     || {
-                        let (end, lag) = (partition.end().0, self.inherited_lag(&topic));
+                        let (end, lag) = (partition.end().0, self.stored_lag(&topic, true));
                         (Arc::new(Mutex::new(Progress::new(end, lag, Instant::now()))), None)
                     },
                     |old| (old.progress, old.copier),

@@ -81,7 +81,7 @@ impl Runner {
                 status.is_unconfirmed = !progress.is_confirmed(Instant::now());
             }
         } else if topic.is_mirror() {
-            status.lag_ms = millis(self.inherited_lag(topic));
+            status.lag_ms = millis(self.stored_lag(topic, true));
         }
         status
     }
@@ -90,11 +90,13 @@ impl Runner {
     pub(crate) async fn status(&self, names: &[String]) -> Status {
         let asked =
             Request { name: self.link.name.clone(), topics: names.to_vec(), ..Request::default() };
-        let others = peer::call_others(self.broker(), Kind::Report(asked), REPORT_TIMEOUT).await;
-        let responding = others.iter().flatten().count() + 1;
-        let has_majority = 2 * responding > self.broker().controller.image().brokers.len();
+        let others = peer::call_each(self.broker(), Kind::Report(asked), REPORT_TIMEOUT).await;
+        let voters = self.broker().controller.voters();
+        let responds =
+            |id: &&i32| **id == self.broker().id() || others.get(id).is_some_and(Result::is_ok);
+        let has_quorum = 2 * voters.iter().filter(responds).count() > voters.len();
         let reports =
-            others.into_iter().flatten().chain([self.report(names)]).flat_map(|it| it.links);
+            others.into_values().flatten().chain([self.report(names)]).flat_map(|it| it.links);
         let (mut problems, mut reported) = (BTreeSet::new(), BTreeMap::new());
         let (mut findings, mut checks) = (Vec::new(), Vec::new());
         for report in reports {
@@ -113,7 +115,7 @@ impl Runner {
                     let (error, cut) =
                         ("no leader has reported".to_owned(), recorded_cut(&topic, index));
                     let lag_ms = if topic.is_mirror() {
-                        millis(self.stored_lag(&topic, has_majority))
+                        millis(self.stored_lag(&topic, has_quorum))
                     } else {
                         0
                     };

@@ -121,9 +121,12 @@ fn lag_finding(link: &Status) -> Option<Finding> {
     let records = records.map_or("an unknown number of".to_owned(), |count| count.to_string());
     let lag = format!("lags by {records} records and {} s", ms / 1000);
     let (severity, detail) = match ms {
-        _ if link.is_paused && !link.is_ended => {
-            (Severity::Notice, format!("is paused, and {lag}"))
-        }
+        _ if link.is_paused && !link.is_ended => (
+            Severity::Notice,
+            format!(
+                "is paused, and {lag}; changes on either cluster since the pause are not checked"
+            ),
+        ),
         WARNING_LAG_MS.. => (Severity::Warning, lag),
         NOTICE_LAG_MS.. => (Severity::Notice, lag),
         _ => return None,

@@ -22,6 +22,8 @@ pub enum Item {
     RevokedAcl(Acl),
     /// A group that is further in the mirror with this id than the source's group of that name.
     GroupAhead(String, Uuid),
+    /// The id or GUID of a schema that stored records name, and that could not be copied.
+    MissingSchema(String),
 }
 
 impl Item {
@@ -33,6 +35,7 @@ impl Item {
             Self::GroupAhead(name, id) => {
                 (kept::Item::GroupAhead(name.clone()), id.as_bytes().to_vec())
             }
+            Self::MissingSchema(name) => (kept::Item::MissingSchema(name.clone()), Vec::new()),
             Self::Subject(name) => (kept::Item::Subject(name.clone()), Vec::new()),
             Self::SharedAcl(acl) => (kept::Item::SharedAcl(acls::to_proto(acl)), Vec::new()),
             Self::RevokedAcl(acl) => (kept::Item::RevokedAcl(acls::to_proto(acl)), Vec::new()),
@@ -48,6 +51,7 @@ impl Item {
             kept::Item::GroupAhead(name) => {
                 Self::GroupAhead(name.clone(), Uuid::from_slice(&stored.topic_id).ok()?)
             }
+            kept::Item::MissingSchema(name) => Self::MissingSchema(name.clone()),
             kept::Item::Subject(name) => Self::Subject(name.clone()),
             kept::Item::SharedAcl(acl) => Self::SharedAcl(acls::from_proto(acl)?),
             kept::Item::RevokedAcl(acl) => Self::RevokedAcl(acls::from_proto(acl)?),

@@ -70,9 +70,12 @@ impl Runner {
         let ends_link = names.is_empty() && !self.is_ended();
         let is_decided = self.check_names(names).is_ok() && !self.named(names).iter().any(is_open);
         let mut warnings = Vec::new();
+        if !is_reversal(request) {
+            warnings = self.failover_warnings(names);
+        }
         if ends_link || !is_decided {
-            let checked;
-            (checked, warnings) = self.prepare(request).await?;
+            let (checked, found) = self.prepare(request).await?;
+            warnings.extend(found);
             // They may still be written on the source, which the operator has accepted by excluding them.
             let excluded = self
                 .named(names)
@@ -165,7 +168,7 @@ impl Runner {
         for response in others.into_iter().chain([own]) {
             let response = response.unwrap_or_else(|reason| PeerResponse {
                 warnings: vec![format!(
-                    "some group positions are not settled yet, so wait before you start consumers: {reason}"
+                    "some group offsets have not been adjusted yet; start consumers once `jangbu link status` lists no such entry: {reason}"
                 )],
                 ..PeerResponse::default()
             });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::config::format_duration_ms;
-use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::link_status::{finding, is_decided};
 use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
 use jangbu_base::protocol::proto::links::{Finding, Request, Response, State, peer_request};
 use jangbu_broker::topics::Refusal;
@@ -90,6 +90,20 @@ impl Runner {
         self.named(names).iter().filter(is_shorter).take(NAMED_MAX).map(describe).collect()
     }
 
+    /// The topics among `names` of which a promotion checks nothing, because they were failed over.
+    pub(super) fn failover_warnings(&self, names: &[String]) -> Vec<String> {
+        let is_failed_over = |topic: &&Arc<Topic>| {
+            is_decided(state_of(topic)) && topic.mirror.as_ref().is_some_and(|it| it.is_failover)
+        };
+        let describe = |topic: &Arc<Topic>| {
+            format!(
+                "topic {} was failed over earlier, so it may lack records of the source",
+                topic.name
+            )
+        };
+        self.named(names).iter().filter(is_failed_over).take(NAMED_MAX).map(describe).collect()
+    }
+
     /// The status after a review. A promotion's checks that need stopped producers are left out.
     pub(super) async fn dry_run(
         &self,
@@ -100,6 +114,9 @@ impl Runner {
         self.check_names(names)?;
         let (mut status, mut response) = (self.status(names).await, Response::default());
         response.warnings = self.retention_warnings(names);
+        if is_promotion {
+            response.warnings.extend(self.failover_warnings(names));
+        }
         if is_promotion && !self.is_ended() {
             // The only warning about a topic that is mirroring says that it is stalled.
             let is_awaited = |topic: Arc<Topic>| {

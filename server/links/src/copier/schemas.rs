@@ -10,6 +10,7 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::link_status::finding;
 use jangbu_base::protocol::proto::links::Finding;
 use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_controller::links::Item;
 use jangbu_engine::batch::{HEADER_BYTES, Header};
 use jangbu_engine::records::{self, codec};
 use jangbu_panics::sync::Mutex;
@@ -41,7 +42,7 @@ pub(crate) struct SchemaGate(Mutex<State>);
 struct State {
     /// Those that are here, or that the link cannot copy.
     known: HashSet<Tag>,
-    /// Those of stored records that only the source has.
+    /// Those of stored records that only the source has, while the metadata cannot record them.
     missing: Vec<Tag>,
     /// By topic and side, since when, and how many.
     misses: BTreeMap<(Uuid, usize), (Instant, u32)>,
@@ -52,21 +53,10 @@ struct State {
 }
 
 impl SchemaGate {
-    /// The entry for records that may lack their schemas.
-    pub(crate) fn finding(&self) -> Option<Finding> {
+    /// Whether records that this node has copied wait for a round of schemas, which the controller cannot know.
+    pub(crate) fn awaits_round(&self) -> bool {
         let state = self.0.lock();
-        let lacks = |name: String| {
-            format!(
-                "records name schema {name}, which the link cannot copy, so they cannot be decoded here; \
-                 check that its user may read the schema's subject, and that no alias hides it"
-            )
-        };
-        let detail = match state.missing.first() {
-            Some(Tag::Id(id)) => lacks(id.to_string()),
-            Some(Tag::Guid(guid)) => lacks(Uuid::from_bytes(*guid).to_string()),
-            None => state.unchecked.map(|_| UNCHECKED.to_owned())?,
-        };
-        Some(finding(Kind::Subject, Severity::Warning, "", &detail))
+        !state.missing.is_empty() || state.unchecked.is_some()
     }
 
     /// A round that began then has copied the schemas.
@@ -98,10 +88,7 @@ impl State {
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }
-        let is_new = self.known.insert(tag);
-        if is_new && presence == Presence::OnSource && self.missing.len() < MISSING_MAX {
-            self.missing.push(tag);
-        }
+        self.known.insert(tag);
     }
 }
 
@@ -142,7 +129,12 @@ impl Runner {
                 let begun = Instant::now();
                 let silent = |_| Err("the registry does not respond".to_owned());
                 match timeout(PATIENCE, self.fetch_schema(tag)).await.unwrap_or_else(silent) {
-                    Ok(presence) => gate.lock().note((topic, side), tag, presence),
+                    Ok(presence) => {
+                        if presence == Presence::OnSource {
+                            self.record_missing(tag).await?;
+                        }
+                        gate.lock().note((topic, side), tag, presence);
+                    }
                     Err(reason) => {
                         let failing = &mut gate.lock().failing;
                         let series = failing.filter(|(_, last)| last.elapsed() < MUTE);
@@ -169,15 +161,64 @@ impl Runner {
         self.source().await?.find_schema(self.node.registry.clone(), tag).await
     }
 
-    /// Forgets the missing schemas that a round has copied, up to the first that it has not.
-    pub(crate) async fn recheck_schemas(&self) {
-        let first = || self.schemas.0.lock().missing.first().copied();
-        while let Some(tag) = first()
-            && self.find_schema(tag).await.is_ok_and(|found| found != Presence::OnSource)
-        {
-            self.schemas.0.lock().missing.retain(|other| *other != tag);
-        }
+    /// The schemas of stored records that only the source has.
+    fn missing_schemas(&self) -> Vec<Tag> {
+        let recorded = self.kept().into_iter().filter_map(|item| match item {
+            Item::MissingSchema(name) => parse(&name),
+            _ => None,
+        });
+        recorded.chain(self.schemas.0.lock().missing.clone()).collect()
     }
+
+    /// Precedes the append of the record, so that no restart makes the link look protected.
+    async fn record_missing(&self, tag: Tag) -> Result<()> {
+        let missing = self.missing_schemas();
+        if missing.contains(&tag) || missing.len() >= MISSING_MAX {
+            return Ok(());
+        }
+        if !self.has_records() {
+            self.schemas.0.lock().missing.push(tag);
+        }
+        self.keep(&[Item::MissingSchema(name_of(tag))], &[]).await
+    }
+
+    /// The entry for records that may lack their schemas.
+    pub(crate) fn schema_finding(&self) -> Option<Finding> {
+        let detail = match self.missing_schemas().first() {
+            Some(tag) => format!(
+                "records name schema {}, which the link cannot copy, so they cannot be decoded here; \
+                 check that its user may read the schema's subject, and that no alias hides it",
+                name_of(*tag)
+            ),
+            None => self.schemas.0.lock().unchecked.map(|_| UNCHECKED.to_owned())?,
+        };
+        Some(finding(Kind::Subject, Severity::Warning, "", &detail))
+    }
+
+    /// Forgets the missing schemas that a round has copied, up to the first that it has not.
+    pub(crate) async fn recheck_schemas(&self) -> Result<()> {
+        let mut found = Vec::new();
+        for tag in self.missing_schemas() {
+            if !self.find_schema(tag).await.is_ok_and(|it| it != Presence::OnSource) {
+                break;
+            }
+            self.schemas.0.lock().missing.retain(|other| *other != tag);
+            found.push(Item::MissingSchema(name_of(tag)));
+        }
+        self.keep(&[], &found).await
+    }
+}
+
+fn name_of(tag: Tag) -> String {
+    match tag {
+        Tag::Id(id) => id.to_string(),
+        Tag::Guid(guid) => Uuid::from_bytes(guid).to_string(),
+    }
+}
+
+fn parse(name: &str) -> Option<Tag> {
+    let guid = || Some(Tag::Guid(Uuid::try_parse(name).ok()?.into_bytes()));
+    name.parse().ok().map(Tag::Id).or_else(guid)
 }
 
 /// What the keys and the values name, in the order of their first use.

@@ -34,7 +34,7 @@ impl Runner {
             self.change(Step::HasSchemas(true)).await.map_err(|error| error.to_string())?;
         }
         self.schemas.note_round(begun);
-        self.recheck_schemas().await;
+        self.recheck_schemas().await?;
         let skipped = copied.skipped.iter().map(|(subject, reason)| {
             let detail = format!("cannot copy schemas of subject {subject}: {reason}");
             finding(Kind::Subject, Severity::Obstacle, subject, &detail)

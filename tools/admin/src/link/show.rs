@@ -240,7 +240,13 @@ pub(super) fn cuts(link: &Status, is_failover: bool, as_json: bool) -> io::Resul
         )?;
     }
     aborted.iter().try_for_each(|line| output::line(line))?;
-    let (done, topics) =
-        (if is_failover { "failed over" } else { "promoted" }, counted(link.topics.len(), "topic"));
-    output::line(&format!("{done} {topics} of link {}; producers can now write here", link.name))
+    let earlier = link.topics.iter().filter(|topic| !is_failover && topic.is_failover).count();
+    let done = if is_failover { "failed over" } else { "promoted" };
+    let topics = counted(link.topics.len() - earlier, "topic");
+    let others =
+        if earlier > 0 { format!(" ({earlier} failed over earlier)") } else { String::new() };
+    output::line(&format!(
+        "{done} {topics} of link {}{others}; producers can now write here",
+        link.name
+    ))
 }

@@ -95,6 +95,9 @@ fn a_failover_and_a_reversal_repeat_what_a_drill_has_read() {
     old.0.kill(0);
     assert!(new.put("link failover old --topic failed", "").contains("failed-0 from offset 4"));
     assert_eq!(new.position("billing", "failed"), Some(1));
+    let promoted = new.put("link promote old --topic failed", "");
+    assert!(promoted.contains("topic failed was failed over earlier"), "{promoted}");
+    assert!(promoted.contains("promoted 0 topics"), "{promoted}");
     new.commit("billing", "failed", 3);
     new.0.kill(0);
     new.0.restart(0);
@@ -293,7 +296,7 @@ fn the_settings_of_a_subject_without_versions_are_compared_exported_and_copied()
 
 #[test]
 fn a_record_whose_schema_cannot_be_copied_is_listed_until_it_is() {
-    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    let (old, mut new) = (Side::start(&[]), Side::start(&[]));
     old.ok("topic create orders");
     old.put("schema register common - --type avro", r#""int""#);
     old.put("schema register orders-value - --type avro", r#""int""#);
@@ -304,6 +307,10 @@ fn a_record_whose_schema_cannot_be_copied_is_listed_until_it_is() {
     old.put("produce orders --schema orders-value", "7\n");
     old.put("apply -", "schemas: [{subject: orders-value, config: '{\"alias\": \"common\"}'}]");
     new.ok("link resume old");
+    new.lists("subject", "records name schema 2");
+    until("the record is copied", || (new.status()["lag_records"] == 0).then_some(()));
+    new.0.kill(0);
+    new.0.restart(0);
     new.lists("subject", "records name schema 2");
     assert!(all_text(&old.compare(&new)).contains("that the alias"));
     old.ok("schema config orders-value --reset");

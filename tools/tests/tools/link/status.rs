@@ -62,6 +62,18 @@ fn the_lag_keeps_growing_without_a_metadata_quorum() {
 }
 
 #[test]
+fn a_resumed_mirror_whose_source_is_still_deleted_stays_listed() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    new.link_to(&old);
+    new.shows("orders", "a\n");
+    old.ok("topic delete orders");
+    new.lists("topic", "has failed");
+    let resumed = new.ok("link resume old --json");
+    assert!(resumed.contains("the topic was deleted on the source"), "{resumed}");
+}
+
+#[test]
 fn a_failover_does_not_vouch_for_the_end_of_a_source_that_has_just_frozen() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     old.put("produce orders", "a\n");
