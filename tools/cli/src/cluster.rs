@@ -31,7 +31,7 @@ Examples:
   jangbu cluster add 4
   jangbu cluster add 4 5 6 --dry-run")]
     Add(AddArgs),
-    /// Move all replicas off brokers and assign them no new ones, so that they can be stopped and removed.
+    /// Move all replicas off brokers and assign them no new ones that fit elsewhere, so that they can be stopped and removed.
     #[command(after_help = "\
 Examples:
   jangbu cluster drain 2

@@ -150,7 +150,9 @@ fn unreported(view: &View) -> impl Iterator<Item = &Node> {
 /// The brokers whose report `lacks` a part. An older broker also drops that part from the reports that it passes on.
 pub(super) fn too_old(view: &View, lacks: impl Fn(&Vitals) -> bool) -> Option<HealthFinding> {
     about_vitals(view, (Unknown, "not checked", ""), |vitals| {
-        lacks(vitals).then(|| "it, or the broker that was asked, runs an older release".to_owned())
+        lacks(vitals).then(|| {
+            "an older release runs there, or on the broker that collected this report".to_owned()
+        })
     })
 }
 

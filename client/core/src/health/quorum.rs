@@ -85,6 +85,11 @@ pub(super) fn unavailable(view: &View) -> Option<HealthFinding> {
         let remedy = "retry, since an election takes a few seconds; then check the voters' logs, disks and peer connections";
         ("the metadata quorum has no leader that a majority confirms".to_owned(), remedy)
     };
+    // A starting broker may know better, as when it was removed.
+    let reason = match snapshot.waiting_for.as_str() {
+        "" => reason,
+        awaited => format!("{reason}; this broker is waiting for {awaited}"),
+    };
     Some(HealthFinding::new(Critical, reason, remedy, &down))
 }
 

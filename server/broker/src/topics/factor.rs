@@ -55,9 +55,14 @@ pub fn configured(config: &Config) -> usize {
 pub fn resolve_default(broker: &Broker) -> Result<usize, Refusal> {
     let wanted = configured(&broker.config);
     check_registered(broker, wanted)?;
-    let brokers = broker.controller.image().brokers.values().filter(|b| !b.draining).count();
+    let brokers = staying_brokers(broker);
     let live = broker.live_brokers().iter().filter(|b| !b.draining).count();
     Ok(wanted.clamp(1, if brokers <= 2 { live } else { brokers }.max(1)))
+}
+
+/// The number of brokers that are not draining, dead or alive.
+pub fn staying_brokers(broker: &Broker) -> usize {
+    broker.controller.image().brokers.values().filter(|it| !it.draining).count()
 }
 
 /// Checks that `wanted` replicas do not depend on brokers that are part of the cluster but have not registered yet.

@@ -79,8 +79,7 @@ impl InternalTopic {
     fn possible_shape(&self, broker: &Broker) -> Option<(usize, usize)> {
         let (partitions, wanted) = (self.shape)(broker.controller.image().own_configs());
         topics::factor::check_registered(broker, wanted).ok()?;
-        let staying = broker.controller.image().brokers.values().filter(|it| !it.draining).count();
-        Some((partitions, wanted.min(staying.max(1))))
+        Some((partitions, wanted.min(topics::factor::staying_brokers(broker).max(1))))
     }
 }
 

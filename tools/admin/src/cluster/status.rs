@@ -35,6 +35,8 @@ struct Balance {
     /// By broker, the replicas of topics that the caller may not describe.
     hidden: BTreeMap<i32, Load>,
     hidden_note: Option<String>,
+    /// A draining broker that still has replicas. Only its drain moves them.
+    undrained: Option<i32>,
 }
 
 impl Balance {
@@ -47,6 +49,9 @@ impl Balance {
         Self {
             plan: planned.map(|it| it.plan).unwrap_or_default(),
             hidden_note: model.hidden_note(),
+            undrained: (view.cluster.brokers.iter())
+                .find(|broker| broker.draining && view.replicas_on(broker.id) > 0)
+                .map(|broker| broker.id.0),
             silent: model.silent,
             is_complete,
             full: model.full,
@@ -69,6 +74,11 @@ impl Balance {
     }
 
     fn to_text(&self) -> Option<String> {
+        if let Some(id) = self.undrained.filter(|_| self.plan.goal.is_none()) {
+            return Some(format!(
+                "the drain of broker {id} is unfinished; `jangbu cluster drain {id}` completes it"
+            ));
+        }
         let brokers = &self.plan.brokers;
         let over =
             brokers.iter().find(|it| it.share_bytes.is_some() && it.is_over_limit(&it.before));
@@ -101,8 +111,9 @@ impl Balance {
 
     fn to_json(&self) -> Value {
         let plan = &self.plan;
+        let is_balanced = plan.goal.is_none() && self.undrained.is_none();
         json!({
-            "balanced": (self.is_complete || plan.goal.is_some()).then_some(plan.goal.is_none()),
+            "balanced": (self.is_complete || !is_balanced).then_some(is_balanced),
             "goal": plan.goal.map(|goal| goal.name()),
             "partitions_to_move": plan.relocations(),
             "bytes_to_move": plan.bytes(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Cli, Cluster, program, stdout, until, until_within};
+use crate::harness::{Cli, Cluster, jangbu, program, stdout, until, until_within};
 
 /// Three brokers with the topic `t` and a group, and a fourth without replicas.
 fn grown(home: &TempDir) -> Cluster {
@@ -88,6 +88,11 @@ fn the_sole_metadata_voter_is_drained_and_removed_and_an_older_copy_of_it_is_ref
     std::fs::rename(copy, data).unwrap();
     cluster.launch(&[0]);
     cluster.node(0).await_log("node 1 was removed from the cluster; to add it");
+    until("its health report says so", || {
+        let health =
+            jangbu().args(["cluster", "health", "-b", cluster.address(0)]).output().unwrap();
+        String::from_utf8_lossy(&health.stdout).contains("node 1 was removed").then_some(())
+    });
     cluster.kill(0);
     cluster.terminate(1);
     cluster.restart(1);
@@ -143,6 +148,7 @@ fn a_command_fails_if_another_administrator_overrides_it() {
     throttle(1024);
     let (drain, status) = begin(&cluster, &["cluster", "drain", "2"]);
     assert!(status["brokers"][1]["bytes"].as_u64().unwrap() > 0, "it still has them: {status}");
+    assert_eq!(status["balance"]["balanced"], false, "{status}");
     cluster.ok(&["cluster", "drain", "2", "--cancel"]);
     assert_fails(drain, "the drain of broker 2 was cancelled");
     let status = until("the reassignment is cancelled", || {
