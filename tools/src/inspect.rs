@@ -133,21 +133,31 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
     Ok(output::line(&format!("to start the node:   jangbu serve --data {dir} --accept-loss"))?)
 }
 
+fn tell_acceptance(terms: Terms) -> anyhow::Result<()> {
+    let how = if terms.is_embedded { "StoreOptions::accept_loss" } else { "--accept-loss" };
+    let text = format!("the store was repaired and may lack records; open it once with {how}");
+    Ok(output::line(&text)?)
+}
+
 /// Reports a store that a repair has left as it was. It may have unreadable records that an earlier read or repair has found.
 fn unrepaired(dir: &Path, json: bool) -> anyhow::Result<()> {
     // A store whose first start was interrupted cannot be inspected, and has no records.
-    let (losses, names) = match Store::open(dir) {
-        Ok(store) => (store.unreadable()?, names(&store)),
+    let (losses, names, awaits_acceptance) = match Store::open(dir) {
+        Ok(store) => (store.unreadable()?, names(&store), store.awaits_acceptance()),
         Err(_) => Default::default(),
     };
+    let terms = Terms::of(dir);
     if json {
         let lost = Value::from_iter(losses.iter().map(|loss| loss_json(&names, loss)));
-        return Ok(output::json_line(&json!({ "repaired": false, "lost_offsets": lost }))?);
+        return Ok(output::json_line(&json!({
+            "repaired": false, "lost_offsets": lost, "awaits_acceptance": awaits_acceptance,
+        }))?);
     }
-    if losses.is_empty() {
+    if losses.is_empty() && awaits_acceptance {
+        return tell_acceptance(terms);
+    } else if losses.is_empty() {
         return Ok(output::line("no repair needed: the store opens and was not modified")?);
     }
-    let terms = Terms::of(dir);
     output::line(
         "the store was not modified, but has unreadable records that no repair can restore",
     )?;
@@ -203,10 +213,7 @@ fn verify(store: &Store, terms: Terms, json: bool) -> anyhow::Result<()> {
     } else {
         tell(&report, terms)?;
         if store.awaits_acceptance() {
-            let how = if terms.is_embedded { "StoreOptions::accept_loss" } else { "--accept-loss" };
-            output::line(&format!(
-                "the store was repaired and may lack records; open it once with {how}"
-            ))?;
+            tell_acceptance(terms)?;
         }
     }
     match report.problem_count {

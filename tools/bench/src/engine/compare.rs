@@ -54,6 +54,11 @@ impl Earlier {
                 flag.as_deref().unwrap_or("without --workload")
             );
         }
+        if document["load"].get("workload").is_none() {
+            output::note(
+                "warning: the earlier run is from before jangbu 0.5.0, which measured differently",
+            );
+        }
         for (key, before) in
             document["load"].as_object().into_iter().flatten().filter(|(key, it)| load[key] != **it)
         {

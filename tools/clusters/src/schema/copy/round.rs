@@ -431,7 +431,7 @@ impl Round<'_> {
             return Ok(());
         };
         if let Err(reason) = self.target.contain(set.context("cannot copy its settings")).await? {
-            let remedy = "make it writable here, or change the settings on the source";
+            let remedy = "remove that cause here, or change the settings on the source";
             self.skip(subject.unwrap_or(GLOBAL), format!("{reason}; {remedy}"));
         }
         Ok(())
