@@ -395,10 +395,14 @@ fn open(config: &Config) -> Result<(Engine, Disk), Error> {
 async fn check_unused(root: &Store, id: &str, node: i32) -> Result<(), Error> {
     // A store that does not exist yet cannot be listed. Any other failure shows at its next use.
     let exists = root.clusters().await.is_ok_and(|ids| ids.iter().any(|found| found == id));
+    if !exists {
+        return Ok(());
+    }
     let (store, claim) = (root.for_cluster(id), super::store::claim_name(node));
-    if exists
-        && (store.list(names::RESTORED).await?.iter().any(|object| object.name == claim)
-            || !catalog::sequences(&store).await?.is_empty())
+    let claims = store.list(names::RESTORED).await?;
+    // Points are no obstacle if their writers have claims: the nodes without one are then no majority.
+    if claims.iter().any(|object| object.name == claim)
+        || claims.is_empty() && !catalog::sequences(&store).await?.is_empty()
     {
         return Err(failed(format!(
             "cluster {id} of this plan has already run; start this node in a new directory \

@@ -168,6 +168,35 @@ async fn a_restore_that_met_damage_is_not_served_and_resumes_at_the_same_point()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_can_be_restored_after_the_others_have_written_a_point() {
+    let (objects, cluster) = (Memory::new(), Plan::new());
+    let (_original, nodes) = original(&objects).await;
+    produce(&nodes, "t", batch(&["one"], NO_SEQUENCE)).await;
+    back_up(&objects).await;
+    stop_all(nodes).await;
+    let request = |node, plan: Option<&String>| Request {
+        plan: plan.cloned(),
+        object_store: store(&objects),
+        ..Request::new(cluster.config(node), store(&objects))
+    };
+    let plan = Restore::prepare(request(1, None)).await.unwrap().summary.plan;
+    let start = |node| started(launch(settings(cluster.config(node), &objects)));
+    for node in [1, 3] {
+        restore(&request(node, Some(&plan))).await.unwrap();
+    }
+    let mut nodes = futures_util::future::join_all([1, 3].map(start)).await;
+    back_up(&objects).await;
+    restore(&request(2, Some(&plan))).await.unwrap();
+    nodes.insert(1, start(2).await);
+    assert_eq!(committed(&nodes, "t", 0).await, ["one"]);
+    stop_all(nodes).await;
+
+    std::fs::remove_dir_all(cluster.config(2).data).unwrap();
+    let repeated = restore(&request(2, Some(&plan))).await;
+    assert!(repeated.unwrap_err().to_string().contains("already run"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_makes_one_cluster_and_fits_no_other_arguments() {
     let (objects, cluster) = (Memory::new(), Plan::new());
     let (_original, nodes) = original(&objects).await;
