@@ -8,6 +8,7 @@
 pub(crate) mod acls;
 mod configs;
 mod ends;
+mod gaps;
 mod groups;
 mod schemas;
 mod selection;

@@ -40,12 +40,14 @@ pub(crate) struct Leader {
     pub(crate) epoch: i32,
 }
 
-/// An end of a partition.
+/// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bound {
     Start,
     Stable,
     End,
+    /// The first record with this timestamp or a later one; -1 without any.
+    Since(i64),
 }
 
 impl SourceTopic {
@@ -117,7 +119,11 @@ impl Layout {
                 let partition = ListOffsetsPartition::default()
                     .with_partition_index(*index)
                     .with_current_leader_epoch(leader.epoch)
-                    .with_timestamp(if bound == Bound::Start { -2 } else { -1 });
+                    .with_timestamp(match bound {
+                        Bound::Start => -2,
+                        Bound::Stable | Bound::End => -1,
+                        Bound::Since(ms) => ms.max(0),
+                    });
                 requests
                     .entry(leader.broker)
                     .or_default()

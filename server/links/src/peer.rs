@@ -41,10 +41,10 @@ impl Links {
             }
             Kind::FollowGroups(asked) => {
                 self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
-                runner(&asked.name)?
-                    .follow_part(Part::Groups)
-                    .await
-                    .map(|_| PeerResponse::default())?
+                let runner = runner(&asked.name)?;
+                let (groups, _) =
+                    tokio::join!(runner.follow_part(Part::Groups), runner.follow_part(Part::Ends));
+                groups.map(|_| PeerResponse::default())?
             }
             Kind::CompareCuts(asked) => {
                 self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use jangbu_base::platform;
 use jangbu_base::protocol::link_status;
@@ -70,6 +70,8 @@ pub(crate) struct Runner {
     pub(crate) leaders: Leaders,
     pub(crate) schemas: SchemaGate,
     source: tokio::sync::Mutex<Option<Arc<dyn Source>>>,
+    /// Of the credentials file that `source` was made from.
+    credentials_modified: Mutex<Option<SystemTime>>,
     fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
     stop: CancellationToken,
 }
@@ -85,6 +87,7 @@ impl Runner {
             led: Mutex::default(),
             following: Following::default(),
             source: Default::default(),
+            credentials_modified: Mutex::default(),
             leaders: Leaders::default(),
             schemas: SchemaGate::default(),
             fetchers: Mutex::default(),
@@ -154,12 +157,23 @@ impl Runner {
         if let Some(source) = &*source {
             return Ok(Arc::clone(source));
         }
+        let modified = source::credentials_modified(self.broker(), &self.link.spec).await;
+        *self.credentials_modified.lock() = modified;
         Ok(Arc::clone(source.insert(source::connect(self.broker(), &self.link.spec).await?)))
     }
 
     /// The next attempt reads the credentials again, and starts from the bootstrap brokers.
     pub(crate) async fn disconnect(&self) {
         self.source.lock().await.take();
+    }
+
+    /// Disconnects if the credentials file has changed.
+    pub(crate) async fn reload_credentials(&self) {
+        let modified = source::credentials_modified(self.broker(), &self.link.spec).await;
+        let is_changed = modified.is_some() && modified != *self.credentials_modified.lock();
+        if is_changed {
+            self.disconnect().await;
+        }
     }
 
     pub(crate) async fn fetcher(self: &Arc<Self>, broker: i32) -> Result<Arc<Fetcher>> {

@@ -3,12 +3,14 @@
 //! An error is a text for the operator, and holds no secret.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 pub use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use jangbu_base::platform::spawn_blocking;
 pub use jangbu_base::protocol::proto::links::Spec;
 pub use jangbu_base::security::acl::{Acl, Codes};
 use jangbu_broker::Broker;
@@ -171,8 +173,17 @@ pub fn install(connector: Box<dyn Connector>) {
 
 pub(crate) async fn connect(broker: &Broker, spec: &Spec) -> Result<Arc<dyn Source>> {
     let connector = CONNECTOR.get().ok_or("links need nodes that run as `jangbu serve`")?;
+    connector.connect(spec, credentials(broker, spec).as_deref()).await
+}
+
+fn credentials(broker: &Broker, spec: &Spec) -> Option<PathBuf> {
     let dir = broker.security.config.link_credentials_dir.clone();
     let dir = dir.unwrap_or_else(|| broker.config.data.join(CREDENTIALS_DIR));
-    let file = (!spec.credentials.is_empty()).then(|| dir.join(&spec.credentials));
-    connector.connect(spec, file.as_deref()).await
+    (!spec.credentials.is_empty()).then(|| dir.join(&spec.credentials))
+}
+
+/// When a link's credentials file was last changed.
+pub(crate) async fn credentials_modified(broker: &Broker, spec: &Spec) -> Option<SystemTime> {
+    let file = credentials(broker, spec)?;
+    spawn_blocking(move || file.metadata().ok()?.modified().ok()).await.ok()?
 }

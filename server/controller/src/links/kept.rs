@@ -22,7 +22,7 @@ pub enum Item {
     RevokedAcl(Acl),
     /// A group that is further in the mirror with this id than the source's group of that name.
     GroupAhead(String, Uuid),
-    /// The id or GUID of a schema that stored records name, and that could not be copied.
+    /// The id or GUID of a schema that stored records name, and that could not be copied; `*` for any.
     MissingSchema(String),
 }
 

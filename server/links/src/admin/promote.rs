@@ -209,6 +209,10 @@ impl Runner {
         sleep_until(quiet_at).await;
         self.check_unchanged(names, &ends).await?;
         caught_up?;
+        if self.read(|link| link.is_reversal) == Some(true) {
+            // The last round may be from before the mirrors knew their source's start.
+            let _ = tokio::join!(self.follow_part(Part::Ends), self.review_on_others());
+        }
         let mut warnings = Vec::new();
         for (part, remedy) in [
             (Part::Configs, ""),

@@ -51,24 +51,22 @@ impl Runner {
                 let _ = self.follow_part(part).await;
             }
             self.forget_probes();
-            let asked = Request { name: self.link.name.clone(), ..Request::default() };
-            let others = async {
-                if self.has_records() {
-                    peer::call_others(
-                        self.broker(),
-                        peer_request::Kind::FollowGroups(asked),
-                        ROUNDS_TIMEOUT,
-                    )
-                    .await;
-                }
-            };
             let parts = [Part::Topics, Part::Configs, Part::Schemas, Part::Groups, Part::Ends];
             tokio::join!(
                 futures_util::future::join_all(parts.map(|part| self.follow_part(part))),
-                others
+                self.review_on_others()
             );
         };
         self.is_paused() || timeout(ROUNDS_TIMEOUT, rounds).await.is_ok()
+    }
+
+    /// Has the other nodes check their groups and partitions.
+    pub(super) async fn review_on_others(&self) {
+        if self.has_records() {
+            let asked = Request { name: self.link.name.clone(), ..Request::default() };
+            let kind = peer_request::Kind::FollowGroups(asked);
+            peer::call_others(self.broker(), kind, ROUNDS_TIMEOUT).await;
+        }
     }
 
     /// The mirrors among `names` that only the link's minimum retention keeps from expiring sooner.

@@ -172,7 +172,7 @@ impl Copier {
             return Ok(());
         }
         self.warn(format!(
-            "{} lagged by more than delete.retention.ms, and may keep keys that the source has deleted; delete the mirror to copy it again",
+            "{} lagged by more than delete.retention.ms, and may keep keys that the source has deleted; before a promotion, delete the mirror to copy it again",
             topic.name
         ))
         .await

@@ -33,6 +33,8 @@ const MUTE: Duration = Duration::from_secs(60);
 /// How long records wait for a registry that fails while the brokers respond.
 const PATIENCE: Duration = Duration::from_secs(10);
 const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
+/// Is recorded as a missing schema for records that were not checked.
+const ANY: &str = "*";
 const UNCHECKED: &str = "records were copied while the source's registry failed, and those with new schemas cannot be decoded here";
 
 #[derive(Default)]
@@ -124,6 +126,9 @@ impl Runner {
                 }
                 if gate.lock().has_given_up() {
                     gate.lock().unchecked = Some(Instant::now());
+                    if !self.has_unchecked_records() {
+                        self.keep(&[Item::MissingSchema(ANY.to_owned())], &[]).await?;
+                    }
                     return Ok(());
                 }
                 let begun = Instant::now();
@@ -170,6 +175,11 @@ impl Runner {
         recorded.chain(self.schemas.0.lock().missing.clone()).collect()
     }
 
+    /// Whether the metadata records that some were stored while the registry failed.
+    pub(crate) fn has_unchecked_records(&self) -> bool {
+        self.kept().contains(&Item::MissingSchema(ANY.to_owned()))
+    }
+
     /// Precedes the append of the record, so that no restart makes the link look protected.
     async fn record_missing(&self, tag: Tag) -> Result<()> {
         let missing = self.missing_schemas();
@@ -190,14 +200,17 @@ impl Runner {
                  check that its user may read the schema's subject, and that no alias hides it",
                 name_of(*tag)
             ),
-            None => self.schemas.0.lock().unchecked.map(|_| UNCHECKED.to_owned())?,
+            None if self.schemas.awaits_round() || self.has_unchecked_records() => {
+                UNCHECKED.to_owned()
+            }
+            None => return None,
         };
         Some(finding(Kind::Subject, Severity::Warning, "", &detail))
     }
 
-    /// Forgets the missing schemas that a round has copied, up to the first that it has not.
-    pub(crate) async fn recheck_schemas(&self) -> Result<()> {
-        let mut found = Vec::new();
+    /// Forgets the missing schemas that a round has copied, up to the first that it has not. `had_unchecked` is from its start.
+    pub(crate) async fn recheck_schemas(&self, had_unchecked: bool) -> Result<()> {
+        let mut found = Vec::from_iter(had_unchecked.then(|| Item::MissingSchema(ANY.to_owned())));
         for tag in self.missing_schemas() {
             if !self.find_schema(tag).await.is_ok_and(|it| it != Presence::OnSource) {
                 break;

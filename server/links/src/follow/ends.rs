@@ -14,7 +14,7 @@ use jangbu_engine::Offset;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::{FINDINGS_MAX, INTERVAL};
+use super::{FINDINGS_MAX, INTERVAL, Part};
 use crate::copier::follow_start;
 use crate::layout::{Bound, Layout, Place};
 use crate::runner::{Led, Runner, ago, state_of};
@@ -36,23 +36,22 @@ impl Runner {
             ..*led
         };
         let led: Vec<_> = self.led.lock().values().map(copy).collect();
-        if !led.is_empty() {
-            let confirmed = async {
-                let layout =
-                    self.confirmed_layout(Instant::now(), ago(CONFIRMATION_AGE_MAX)).await?;
-                self.confirm_ends(&layout, &led).await?;
-                Ok(timeout(TRIM_TIMEOUT, self.follow_kept_starts(&layout, &led)).await)
-            };
-            let confirmed: Result<_> = confirmed.await;
-            if let Err(reason) = confirmed {
-                led.iter().for_each(|one| one.progress.lock().doubt(reason.clone()));
-            }
+        if led.is_empty() {
+            return Ok(Vec::new());
         }
-        let mirroring = led.iter().filter(|it| state_of(&it.topic) == State::Mirroring);
-        let mut findings: Vec<_> =
-            mirroring.filter_map(|it| missing_start(it).or_else(|| compacted_here(it))).collect();
-        findings.dedup_by(|a, b| a.name == b.name);
-        Ok(findings)
+        let checked = async {
+            let layout = self.confirmed_layout(Instant::now(), ago(CONFIRMATION_AGE_MAX)).await?;
+            self.confirm_ends(&layout, &led).await?;
+            let _ = timeout(TRIM_TIMEOUT, self.follow_kept_starts(&layout, &led)).await;
+            Ok(self.gaps(&layout, &led).await)
+        };
+        let checked: Result<_> = checked.await;
+        checked.or_else(|reason| {
+            led.iter().for_each(|one| one.progress.lock().doubt(reason.clone()));
+            let is_mirror = |name| self.broker().topic(name).is_some_and(|it| it.is_mirror());
+            let last = self.findings_of(Part::Ends);
+            Ok(last.iter().filter(|it| is_mirror(&it.name)).cloned().collect())
+        })
     }
 
     /// The topics with tiered records that this node may be unable to read. A reversal relies on those of promoted ones.
@@ -169,29 +168,6 @@ impl Runner {
     }
 }
 
-fn place(led: &Led) -> Place {
+pub(super) fn place(led: &Led) -> Place {
     (led.topic.name.clone(), led.index)
-}
-
-/// A former source may have deleted records before the reversal that its new source still has.
-fn missing_start(led: &Led) -> Option<Finding> {
-    let (name, own) = (&led.topic.name, led.partition.bounds().log_start.0);
-    let start = led.progress.lock().source_start.filter(|start| (0..own).contains(start))?;
-    let detail = format!(
-        "{name}-{} lacks the source's offsets {start} to {}; delete the mirror to copy it again",
-        led.index,
-        own - 1
-    );
-    Some(finding(Kind::Records, Severity::Notice, name, &detail))
-}
-
-/// Each cluster compacts by itself, so the two converge only while the topic stays compacted.
-fn compacted_here(Led { topic, index, partition, .. }: &Led) -> Option<Finding> {
-    let (name, end) = (&topic.name, partition.compacted().end);
-    (!topic.settings.compact && end > partition.bounds().log_start).then(|| {
-        let detail = format!(
-            "{name}-{index} was compacted here below offset {end}, so it may lack records that the source has; delete the mirror to copy it again"
-        );
-        finding(Kind::Records, Severity::Notice, name, &detail)
-    })
 }

@@ -22,11 +22,15 @@ impl Runner {
         if let Some((_, findings)) = last.as_ref().filter(|(at, _)| *at > since) {
             return Ok(findings.clone());
         }
-        let begun = Instant::now();
+        let (begun, had_unchecked) = (Instant::now(), self.has_unchecked_records());
         let kept = self.kept_subjects().filter(|_| !self.shares_registry());
         let was_closed = self.read(|link| link.has_schemas) == Some(true);
         let source = self.checked_source().await?;
         let copied = source.copy_schemas(self.node.registry.clone(), kept.clone()).await;
+        if copied.is_err() {
+            // Connections to the brokers outlive a change of the password.
+            self.reload_credentials().await;
+        }
         let copied = copied.map_err(|reason| format!("cannot copy schemas: {reason}"))?;
         if was_closed {
             self.record_subjects(&copied).await?;
@@ -34,7 +38,7 @@ impl Runner {
             self.change(Step::HasSchemas(true)).await.map_err(|error| error.to_string())?;
         }
         self.schemas.note_round(begun);
-        self.recheck_schemas().await?;
+        self.recheck_schemas(had_unchecked).await?;
         let skipped = copied.skipped.iter().map(|(subject, reason)| {
             let detail = format!("cannot copy schemas of subject {subject}: {reason}");
             finding(Kind::Subject, Severity::Obstacle, subject, &detail)

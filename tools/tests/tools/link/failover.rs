@@ -320,12 +320,15 @@ fn a_record_whose_schema_cannot_be_copied_is_listed_until_it_is() {
 
 #[test]
 fn records_that_were_copied_while_the_registry_failed_are_listed_until_it_returns() {
-    let (old, new, registry) = (Side::start(&[]), Side::start(&[]), Side::start(&[]));
+    let (old, mut new, registry) = (Side::start(&[]), Side::start(&[]), Side::start(&[]));
     old.ok("topic create orders");
     let url = format!("http://{}/registry", registry.0.node(0).http());
     new.ok(&format!("link create old --registry {url} --source {}", old.0.brokers()));
     registry.0.node(0).signal(Signal::STOP);
     old.put("produce orders", "\0\0\0\0\x01a\n");
+    until("the record is copied", || (!new.read("orders").is_empty()).then_some(()));
+    new.0.kill(0);
+    new.0.restart(0);
     new.lists("subject", "copied while the source's registry failed");
     registry.0.node(0).signal(Signal::CONT);
     new.protects_everything();
@@ -492,6 +495,33 @@ fn the_minimum_retention_outlasts_a_mistake_on_the_source_and_the_failover() {
     old.lists("records", "orders-0 lacks the source's offsets 0 to 1");
     new.ok("config set topic orders retention.ms=2");
     new.shows("orders", "");
+}
+
+#[test]
+fn a_failback_is_refused_while_only_the_standby_has_the_records_that_it_has_rescued() {
+    let config = NamedTempFile::new().unwrap();
+    std::fs::write(&config, "retention_check_ms = 100").unwrap();
+    let old = Side::start(&["--config", config.path().to_str().unwrap()]);
+    let new = Side::start(&[]);
+    let topics = ["expired", "rescued"];
+    for topic in topics {
+        old.put(&format!("produce {topic}"), "a\nb\n");
+    }
+    new.ok(&format!("link create old --min-retention 1h --source {}", old.0.brokers()));
+    for topic in topics {
+        new.shows(topic, "a\nb\n");
+        old.ok(&format!("config set topic {topic} retention.ms=1"));
+        old.shows(topic, "");
+    }
+    new.ok("link promote old");
+    new.ok("config set topic rescued retention.ms=1d");
+    new.ok("link reverse old");
+    old.lists("records", "expired-0 lacks the source's offsets 0 to 1, which are past");
+    old.lists("records", "rescued-0 lacks the source's offsets 0 to 1; before a promotion");
+    old.refuses("link reverse old", 1, "rescued-0 lacks");
+    old.ok("topic delete rescued");
+    old.shows("rescued", "a\nb\n");
+    old.ok("link reverse old");
 }
 
 #[test]

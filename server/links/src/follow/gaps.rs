@@ -1,0 +1,112 @@
+//! Lists the mirrors that lack records below their end, because this cluster had deleted them before a reversal.
+//!
+//! Invariant: a promotion is refused while a mirror lacks records that the topic's retention would keep. After the next reversal,
+//! no cluster would have them.
+
+use std::ops::Range;
+
+use futures_util::{StreamExt, stream};
+use jangbu_base::protocol::link_status::finding;
+use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::proto::links::{Finding, State};
+use jangbu_broker::now_ms;
+
+use super::ends::place;
+use crate::layout::{Bound, Layout};
+use crate::runner::{Led, Runner, state_of};
+
+/// Topics that are checked at the same time.
+const PARALLEL_MAX: usize = 16;
+const REMEDY: &str = "before a promotion, delete the mirror to copy it again";
+
+/// A partition, and the offsets that only its source has.
+type Gap<'a> = (&'a Led, Range<i64>);
+
+impl Runner {
+    /// At most one finding for each topic.
+    pub(super) async fn gaps(&self, layout: &Layout, led: &[Led]) -> Vec<Finding> {
+        let mut mirroring: Vec<_> =
+            led.iter().filter(|it| state_of(&it.topic) == State::Mirroring).collect();
+        mirroring.sort_by_key(|it| it.topic.id);
+        let topics = mirroring.chunk_by(|a, b| a.topic.id == b.topic.id);
+        let checks: Vec<_> = topics.map(|partitions| self.gap_of(layout, partitions)).collect();
+        let found: Vec<_> = stream::iter(checks).buffered(PARALLEL_MAX).collect().await;
+        found.into_iter().flatten().collect()
+    }
+
+    async fn gap_of(&self, layout: &Layout, partitions: &[&Led]) -> Option<Finding> {
+        let gaps: Vec<_> = partitions.iter().filter_map(|it| missing_start(it)).collect();
+        let Some(first) = gaps.first() else {
+            return partitions.iter().find_map(|it| compacted_here(it));
+        };
+        let describe = |(led, offsets): &Gap<'_>, severity, ending: &str| {
+            let (name, index, first, last) =
+                (&led.topic.name, led.index, offsets.start, offsets.end - 1);
+            let detail =
+                format!("{name}-{index} lacks the source's offsets {first} to {last}{ending}");
+            finding(Kind::Records, severity, name, &detail)
+        };
+        Some(match Box::pin(self.first_retained(layout, &gaps)).await {
+            None => describe(first, Severity::Notice, ", which are past its retention"),
+            Some(gap) => {
+                let ending = format!("; {REMEDY}, or `jangbu topic trim` them on the source");
+                describe(gap, Severity::Obstacle, &ending)
+            }
+        })
+    }
+
+    /// The first of a topic's `gaps` that may have records within its retention. The source has the others only because of a
+    /// minimum retention.
+    async fn first_retained<'a>(
+        &self,
+        layout: &Layout,
+        gaps: &'a [Gap<'a>],
+    ) -> Option<&'a Gap<'a>> {
+        let topic = &gaps.first()?.0.topic;
+        // Kafka Streams deletes the records that it has processed.
+        if topic.name.ends_with("-repartition") {
+            return None;
+        }
+        let mut open = Vec::new();
+        for gap in gaps {
+            if !is_at_size_limit(gap.0).await {
+                open.push(gap);
+            }
+        }
+        let expires = topic.settings.deletes_old_records && topic.settings.retention_ms >= 0;
+        let Some(source) = self.source().await.ok().filter(|_| expires) else {
+            return open.first().copied();
+        };
+        let places: Vec<_> = open.iter().map(|(led, _)| place(led)).collect();
+        let retained = Bound::Since(now_ms().saturating_sub(topic.settings.retention_ms));
+        let firsts = layout.offsets(&*source, &places, retained).await;
+        open.into_iter().find(|(led, offsets)| {
+            !matches!(firsts.get(&place(led)), Some(Ok(first)) if !(0..offsets.end).contains(first))
+        })
+    }
+}
+
+fn missing_start(led: &Led) -> Option<Gap<'_>> {
+    let own = led.partition.bounds().log_start.0;
+    let start = led.progress.lock().source_start.filter(|start| (0..own).contains(start))?;
+    Some((led, start..own))
+}
+
+/// Whether `retention.bytes` explains a gap. Half of it counts, because brokers measure sizes differently.
+async fn is_at_size_limit(Led { topic, partition, .. }: &Led) -> bool {
+    let limit = u64::try_from(topic.settings.retention_bytes).ok();
+    let Some(limit) = limit.filter(|_| topic.settings.deletes_old_records) else { return false };
+    let local = partition.sizes().await.map_or(0, |(plain, _)| plain.live_bytes);
+    local + partition.remote_bytes() >= limit / 2
+}
+
+/// Each cluster compacts by itself, so the two converge only while the topic stays compacted.
+fn compacted_here(Led { topic, index, partition, .. }: &Led) -> Option<Finding> {
+    let (name, end) = (&topic.name, partition.compacted().end);
+    (!topic.settings.compact && end > partition.bounds().log_start).then(|| {
+        let detail = format!(
+            "{name}-{index} was compacted here below offset {end}, so it may lack records that the source has; {REMEDY}"
+        );
+        finding(Kind::Records, Severity::Notice, name, &detail)
+    })
+}
