@@ -82,7 +82,7 @@ async fn use_cluster(
             Outcome { code: 0, .. } => {}
             Outcome { .. } => {
                 return Err(anyhow!(
-                    "cannot apply {}; `jangbu run --skip KIND` leaves out a part of it, such as users",
+                    "cannot apply {}; if a part of it does not suit a throwaway broker, leave that out with `jangbu run --skip KIND`",
                     file.display()
                 ));
             }

@@ -74,7 +74,7 @@ impl Balance {
     }
 
     fn to_text(&self) -> Option<String> {
-        if let Some(id) = self.undrained.filter(|_| self.plan.goal.is_none()) {
+        if let Some(id) = self.undrained {
             return Some(format!(
                 "the drain of broker {id} is unfinished; `jangbu cluster drain {id}` completes it"
             ));
