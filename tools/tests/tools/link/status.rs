@@ -62,6 +62,30 @@ fn the_lag_keeps_growing_without_a_metadata_quorum() {
 }
 
 #[test]
+fn changed_credentials_are_read_when_the_registry_refuses_the_old_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = Side::start(&["--http-auth", "required"]);
+    let new = Side::start(&["--link-credentials-dir", dir.path().to_str().unwrap()]);
+    let url = format!("http://{}/registry", old.0.node(0).http());
+    let store = |password: &str| {
+        let text = format!(
+            "schema.registry.url={url}\nbasic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=ada:{password}"
+        );
+        std::fs::write(dir.path().join("old"), text).unwrap();
+    };
+    old.put("user create ada --new-password-file -", "open-sesame");
+    store("open-sesame");
+    old.put("produce orders", "a\n");
+    let source = old.0.brokers();
+    new.ok(&format!("link create old --credentials old --registry {url} --source {source}"));
+    new.protects_everything();
+    old.put("user password ada --new-password-file -", "open-barley");
+    new.lists("source", "cannot copy schemas");
+    store("open-barley");
+    new.protects_everything();
+}
+
+#[test]
 fn a_resumed_mirror_whose_source_is_still_deleted_stays_listed() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     old.put("produce orders", "a\n");
