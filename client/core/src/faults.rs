@@ -46,6 +46,17 @@ async fn a_rejected_retry_is_in_doubt_only_if_an_earlier_error_can_follow_an_app
 }
 
 #[tokio::test]
+async fn a_batch_that_was_given_up_is_fenced_by_the_epoch_of_the_next() {
+    let [mock] = Mock::cluster().await;
+    let errors = [ErrorCode::RequestTimedOut, ErrorCode::TopicAuthorizationFailed];
+    mock.state().produce_errors.extend(errors);
+    let producer = connect(&mock).await.producer(ProducerConfig::default());
+    send(&producer).await.await.unwrap_err();
+    send(&producer).await.await.unwrap();
+    assert_eq!(mock.state().producers, [(7, 0), (7, 0), (7, 1)]);
+}
+
+#[tokio::test]
 async fn coordinators_are_reached_at_the_address_in_the_response_and_not_in_the_metadata() {
     let ([old], [moved]) = (Mock::cluster().await, Mock::cluster().await);
     let client = connect(&old).await;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -34,6 +34,8 @@ use crate::frame::Frames;
 
 /// The offset in every ListOffsets response.
 pub(crate) const OFFSET: i64 = 42;
+/// In a batch. The epoch follows.
+const PRODUCER_ID_AT: usize = 43;
 
 /// What a broker believes, and what it has received.
 #[derive(Debug, Default)]
@@ -52,6 +54,8 @@ pub(crate) struct State {
     pub(crate) coordinator: u16,
     /// The errors of the next Produce requests; later ones succeed.
     pub(crate) produce_errors: VecDeque<ErrorCode>,
+    /// The producer id and epoch of the first batch in each Produce request.
+    pub(crate) producers: Vec<(i64, i16)>,
     /// For Produce responses.
     pub(crate) throttle_time_ms: i32,
     /// The API key of each request.
@@ -155,7 +159,7 @@ impl State {
             InitProducerIdRequest::KEY => {
                 asked.answer(&InitProducerIdResponse::default().with_producer_id(7.into()))
             }
-            ProduceRequest::KEY => asked.answer(&self.produce()),
+            ProduceRequest::KEY => asked.answer(&self.produce(&asked.read())),
             ListOffsetsRequest::KEY => {
                 let partition = ListOffsetsPartitionResponse::default().with_offset(OFFSET);
                 let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
@@ -205,7 +209,10 @@ impl State {
     }
 
     /// Always for partition 0 of `t`.
-    fn produce(&mut self) -> ProduceResponse {
+    fn produce(&mut self, request: &ProduceRequest) -> ProduceResponse {
+        let batch = request.topic_data[0].partition_data[0].records.as_ref().unwrap();
+        let mut identity = &batch[PRODUCER_ID_AT..];
+        self.producers.push((identity.get_i64(), identity.get_i16()));
         let code = self.produce_errors.pop_front().map_or(0, |error| error.code());
         let partition = PartitionProduceResponse::default().with_error_code(code);
         let topic = TopicProduceResponse::default()

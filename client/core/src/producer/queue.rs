@@ -14,7 +14,7 @@
 //! - Until an identity's first batch is acknowledged there is one in flight: Kafka takes any first
 //!   sequence of a producer it does not know, so the second batch could get in before the first.
 //! - If a batch is given up, the sequences behind it can never be accepted (KIP-360). The partition
-//!   then takes a new identity, and batches that may be in the log under the old one are given up too.
+//!   then takes a new identity, normally a higher epoch, and batches that may be in the log under the old one are given up too.
 //! - A batch that is too large for the broker goes in parts, and nothing behind it before its last part is acknowledged.
 //! - Whoever waits for a batch is told at its deadline, also while it is in flight. The batch stays there until
 //!   its answer says whether it has left a gap.

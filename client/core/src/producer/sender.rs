@@ -279,6 +279,12 @@ impl Sender {
         if let Some(lease) = self.lease.filter(|lease| lease.generation >= generation) {
             return Some(lease);
         }
+        // Unlike a new id, a higher epoch fences the batches that were given up and are still in the network (KIP-360).
+        if let Some(old) = self.lease.filter(|old| old.identity.epoch < i16::MAX - 1) {
+            self.generation += 1;
+            let identity = Identity { epoch: old.identity.epoch + 1, ..old.identity };
+            return Some(*self.lease.insert(Lease { identity, generation: self.generation }));
+        }
         if self.identifying.start(now, wake) {
             let (cluster, notify) = (Arc::clone(&self.shared.cluster), self.notify.clone());
             tokio::spawn(async move {
