@@ -132,7 +132,7 @@ fn only(response: Response) -> anyhow::Result<Status> {
 
 async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
     let Named { name, brokers } = &args.link;
-    let spec = Spec {
+    let mut spec = Spec {
         source: args.source.clone(),
         credentials: args.credentials.clone().unwrap_or_default(),
         topics: args.topic.clone(),
@@ -149,9 +149,16 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
     };
     // Before it is sent, because a wrong address may hold a password.
     check(name, &spec).map_err(BadInput)?;
+    let client = connect(brokers).await?;
+    if args.replace && args.min_retention.is_none() {
+        // The mirrors may have the last copy of what the source has deleted.
+        let links = send(&client, &request(Action::Describe, ""), PATIENCE, json).await?.links;
+        let old = links.into_iter().find(|link| link.name == *name).and_then(|link| link.spec);
+        spec.retention_min_ms = old.map_or(0, |old| old.retention_min_ms);
+    }
     let action = if args.replace { Action::Replace } else { Action::Create };
     let asked = Request { spec: Some(spec), ..request(action, name) };
-    let link = only(send(&connect(brokers).await?, &asked, PATIENCE, json).await?)?;
+    let link = only(send(&client, &asked, PATIENCE, json).await?)?;
     let topics = counted(link.topics.len(), "topic");
     say(
         json,

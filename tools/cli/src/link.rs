@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use jangbu_base::config::parse_bytes;
 
+use jangbu_base::config::parse_duration_ms;
+
 use super::{Brokers, positive_duration_ms};
 
 /// Mirror another cluster with the same offsets. Every command is sent to the cluster that holds the copy.
@@ -134,9 +136,9 @@ pub struct CreateArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub replication_factor: Option<u16>,
     /// Keep records until they are this old, whatever the source deletes, for example 24h [default: follow the source]
-    #[arg(long, value_name = "DURATION", value_parser = positive_duration_ms)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration_ms)]
     pub min_retention: Option<u64>,
-    /// Replace the whole definition of an existing link. Its mirrors continue
+    /// Replace the definition of an existing link. Its mirrors continue, and its minimum retention stays unless you give one, or 0
     #[arg(long)]
     pub replace: bool,
     #[command(flatten)]

@@ -206,6 +206,7 @@ impl Broker {
         let log = self.log();
         let lines: Vec<_> = log.lines().collect();
         let tail = match &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..] {
+            [] if !self.log_file.exists() => format!("{} was deleted", self.log_file.display()),
             [] => format!("its log is empty; is the disk of {} full?", self.log_file.display()),
             tail => format!("its log ends with:\n{}", tail.join("\n")),
         };

@@ -123,8 +123,8 @@ impl Runner {
         settled.map(|()| findings)
     }
 
-    /// The groups with a position that the source lacks, and that a failover keeps. A share group's copy looks like a reset here,
-    /// a drill of a new group looks like an application of this cluster, and so does a position from before a reversal.
+    /// The groups with a position that the source lacks, and that a promotion keeps. A share group's copy looks like a reset here,
+    /// a drill of a new group or topic looks like an application of this cluster, and so does a position from before a reversal.
     fn orphans(&self, mut mirrors: Mirrors, reads: &Reads) -> Vec<Finding> {
         mirrors.retain(|_, topic| state_of(topic) == State::Mirroring);
         let sources: BTreeMap<_, _> =
@@ -135,11 +135,14 @@ impl Runner {
         let orphan = |(id, held): (&String, &Holdings)| {
             let source = sources.get(id).filter(|positions| !positions.is_empty());
             let lacks = |place| source.is_none_or(|of| !of.contains_key(place));
+            let lacks_topic = |(topic, _): &Place| {
+                source.is_none_or(|of| !of.keys().any(|(name, _)| name == topic))
+            };
             let deleted = "you deleted it on the source, delete it here too";
             let ((topic, _), remedy) = held.positions.iter().find_map(|(place, it)| match it.origin {
                 Origin::Link if held.is_share && lacks(place) => Some((place, deleted)),
                 Origin::Earlier if it.offset > 0 && lacks(place) => Some((place, deleted)),
-                Origin::Own { .. } if source.is_none() => Some((
+                Origin::Own { .. } if lacks_topic(place) => Some((
                     place,
                     "that was a drill, delete the group here, or it skips what the drill has read. Otherwise add it to --exclude-group",
                 )),

@@ -166,7 +166,7 @@ impl Runner {
                     _ if local.is_mirror() => continue,
                     _ if !source.is_source_of(&local) => obstacle(
                         name,
-                        "the source has a new topic of that name; delete the one here to copy it, or exclude it",
+                        "the source has a new topic of that name; exclude it, or save the records of the one here and delete it",
                     ),
                     Some(it) if source.leaders.len() > it.cuts.len() => {
                         written("has new partitions")

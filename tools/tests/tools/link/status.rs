@@ -292,6 +292,31 @@ fn a_drill_of_a_group_that_the_source_lacks_is_listed() {
 }
 
 #[test]
+fn a_drill_in_a_topic_that_the_group_does_not_read_on_the_source_is_listed() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    for topic in ["jobs", "refunds"] {
+        old.put(&format!("produce {topic}"), "a\nb\n");
+    }
+    old.commit("billing", "jobs", 1);
+    new.link_to(&old);
+    new.reaches("billing", "jobs", 1);
+    new.shows("refunds", "a\nb\n");
+    new.commit("billing", "refunds", 2);
+    new.lists("group", "group billing has a position in topic refunds only here");
+    assert!(new.put("link promote old", "").contains("it skips what the drill has read"));
+}
+
+#[test]
+fn a_replaced_link_keeps_its_minimum_retention_unless_it_is_given() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    let create =
+        |flags: &str| new.put(&format!("link create old {flags} --source {}", old.0.brokers()), "");
+    create("--min-retention 24h");
+    assert!(!create("--replace --rate 1MiB").contains("falls"));
+    assert!(create("--replace --min-retention 0").contains("falls from 1d to 0s"));
+}
+
+#[test]
 fn a_group_that_was_deleted_before_a_reversal_is_listed() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     old.put("produce jobs", "a\nb\n");
