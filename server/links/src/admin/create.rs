@@ -110,7 +110,12 @@ impl Links {
         if layout.cluster_id == broker.controller.image().cluster_id {
             return Err(refuse(format!("{} is this cluster", spec.source)));
         }
-        existing.map_or(Ok(()), |existing| existing.check_cluster(&layout)).map_err(refuse)?;
+        if existing.is_some_and(|existing| existing.check_cluster(&layout).is_err()) {
+            return Err(refuse(format!(
+                "{} is another cluster than the link's source; to mirror it, create a new link",
+                spec.source
+            )));
+        }
         if spec.replication_factor > 0 {
             topics::assign(broker, spec.replication_factor as usize, &[], 1)?;
         }

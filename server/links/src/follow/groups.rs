@@ -296,7 +296,17 @@ impl Runner {
         if is_written || !despite_members {
             return Ok(is_written);
         }
-        let moves = writes.iter().cloned().map(|(place, write)| (place, write.despite_members()));
+        let is_earlier = |place: &Place| {
+            !held.is_share
+                && held.positions.get(place).is_some_and(|it| it.origin == Origin::Earlier)
+        };
+        let moves = writes.iter().cloned().map(|(place, write)| match write {
+            // A move would keep that origin, and the position would be distrusted again.
+            Write::Copy(offset, metadata) if is_earlier(&place) => {
+                (place, Write::HandOver(offset, metadata))
+            }
+            write => (place, write.despite_members()),
+        });
         coordinator.write_positions(group, mirrors, held, &Vec::from_iter(moves)).await
     }
 

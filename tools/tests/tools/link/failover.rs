@@ -112,6 +112,26 @@ fn a_failover_and_a_reversal_repeat_what_a_drill_has_read() {
     new.refuses("link reverse old", 5, "if it has been reversed");
 }
 
+#[test]
+fn a_failback_keeps_the_position_of_a_group_whose_dead_member_has_not_expired() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    let mut member =
+        old.0.spawn(&words("consume orders --from-beginning --follow --group billing"));
+    new.link_to(&old);
+    new.reaches("billing", "orders", 1);
+    member.kill().unwrap();
+    member.wait().unwrap();
+    new.ok("link failover old");
+    old.put("produce orders", "stranded\n");
+    new.put("produce orders", "b\nc\n");
+    new.commit("billing", "orders", 3);
+    new.ok("link reverse old --set-aside");
+    old.shows("orders", "a\nb\nc\n");
+    old.ok("link reverse old");
+    assert_eq!(old.position("billing", "orders"), Some(3));
+}
+
 /// A source and its standby, on which a consumer group and a share group have read everything and were killed.
 fn after_killed_drills() -> (Side, Side) {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
