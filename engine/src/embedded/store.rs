@@ -80,12 +80,12 @@ impl Store {
             return Err(Error::Invalid("the path of the store's directory is empty".to_owned()));
         }
         let failed = |error| Error::Io(format!("{} cannot be used: {error}", dir.display()));
-        // The program may change its working directory.
-        let dir = std::path::absolute(dir).map_err(failed)?;
         if dir.is_file() {
             return Err(Error::Invalid(format!("{} is a file, not a directory", dir.display())));
         }
-        std::fs::create_dir_all(&dir).map_err(failed)?;
+        std::fs::create_dir_all(dir).map_err(failed)?;
+        // The program may change its working directory, and a deployment may switch a symbolic link.
+        let dir = dir.canonicalize().map_err(failed)?;
         if !is_store(&dir) {
             let (is_broker, other) = (format::exists(&dir), other_file(&dir).map_err(failed)?);
             // Another process may have created the store since the first look.

@@ -540,6 +540,23 @@ fn a_store_stops_when_its_directory_is_deleted_or_replaced() {
 }
 
 #[test]
+fn a_store_stays_in_its_directory_when_a_symbolic_link_is_switched() {
+    let home = tempfile::tempdir().unwrap();
+    let [first, second, link] = ["first", "second", "link"].map(|name| home.path().join(name));
+    for dir in [&first, &second] {
+        small_store(dir).close().unwrap();
+    }
+    std::os::unix::fs::symlink(&first, &link).unwrap();
+    let store = small_store(&link);
+    std::fs::remove_file(&link).unwrap();
+    std::os::unix::fs::symlink(&second, &link).unwrap();
+    let value = "x".repeat(60_000);
+    store.log("events").unwrap().append(value.clone()).unwrap();
+    store.close().unwrap();
+    assert_eq!(values(&small_store(&first).log("events").unwrap(), 0), [(0, value)]);
+}
+
+#[test]
 fn closing_a_store_leaves_the_backup_that_has_replaced_it_intact() {
     for is_unpacked in [false, true] {
         let home = tempfile::tempdir().unwrap();
