@@ -137,6 +137,11 @@ impl Reversal {
         layout: &Layout,
     ) -> Result<Vec<String>, Refusal> {
         let (broker, mut warnings) = (runner.broker(), Vec::new());
+        let local = |one: &One| broker.topic_by_id(Uuid::from_slice(&one.id).ok()?);
+        let topics: Vec<_> = self.adopted.iter().filter_map(local).collect();
+        if !topics.is_empty() {
+            warnings.extend(runner.pinned_defaults(&topics).await);
+        }
         let is_clean = |one: &&One| one.mirror.as_ref().is_some_and(|it| !it.has_diverged);
         let clean: Vec<_> = self.adopted.iter().filter(is_clean).map(|it| it.id.clone()).collect();
         runner.set_mirrors(self.adopted).await.map_err(of_controller)?;

@@ -1,6 +1,7 @@
 //! Gives mirrors the configs that are in effect on the source, and groups theirs. Placement and tiering stay local.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use jangbu_base::config::kafka::{self as configs, Ask, Scope};
 use jangbu_base::config::links::{selects_group, selects_topic};
@@ -9,6 +10,7 @@ use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
 use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_broker::configs::check_tiering;
 use jangbu_broker::topics::mirror::FOLLOWED;
+use jangbu_controller::Topic;
 use tokio::time::Instant;
 
 use crate::runner::Runner;
@@ -120,6 +122,33 @@ impl Runner {
         }
         findings.extend(chained(&names, source.mirrors().await));
         Ok(findings)
+    }
+
+    /// For a former source, the warning about topics that will stop following a default of this cluster, because the other
+    /// cluster's overrides carry it back.
+    pub(crate) async fn pinned_defaults(&self, topics: &[Arc<Topic>]) -> Option<String> {
+        let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
+        let found = self.source().await.ok()?.topic_configs(&names).await.ok()?;
+        let defaults = configs::describe_topic(
+            &Values::new(),
+            self.broker().controller.image().own_configs(),
+            &ALL,
+        );
+        let is_default = |it: &Config| {
+            defaults.iter().any(|row| row.name == it.name && row.value.as_ref() == Some(&it.value))
+        };
+        let mut pinned = topics.iter().zip(found).filter_map(|(topic, found)| {
+            let is_pinned = |it: &Config| {
+                it.is_own && FOLLOWED.contains(&&*it.name) && !topic.configs.contains_key(&it.name)
+            };
+            Some((&topic.name, found.ok()?.into_iter().filter(is_pinned).find(is_default)?))
+        });
+        let (topic, Config { name, value, .. }) = pinned.next()?;
+        Some(format!(
+            "{} of the former source's topics get its defaults as overrides, such as {name}={value} of {topic}, so later \
+             changes of the defaults do not apply to them. Give both clusters the same defaults, and delete those overrides on the new source",
+            1 + pinned.count()
+        ))
     }
 
     /// A new mirror is tiered as its source is, if this cluster can do that. From then on tiering is local.

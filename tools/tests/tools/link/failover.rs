@@ -132,6 +132,17 @@ fn a_failback_keeps_the_position_of_a_group_whose_dead_member_has_not_expired() 
     assert_eq!(old.position("billing", "orders"), Some(3));
 }
 
+#[test]
+fn a_reversal_warns_of_defaults_that_become_overrides() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.ok("config set broker every log.retention.ms=3600000");
+    old.put("produce orders", "a\n");
+    new.link_to(&old);
+    new.shows("orders", "a\n");
+    let said = new.put("link reverse old", "");
+    assert!(said.contains("as overrides, such as retention.ms=3600000 of orders"), "{said}");
+}
+
 /// A source and its standby, on which a consumer group and a share group have read everything and were killed.
 fn after_killed_drills() -> (Side, Side) {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
