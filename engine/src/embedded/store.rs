@@ -2,7 +2,8 @@
 //!
 //! Invariant: a directory is marked as embedded before the engine writes anything to it.
 
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle, ThreadId};
 
@@ -19,6 +20,14 @@ use crate::log::logs::Engine;
 use crate::maintenance::disk::{Ballast, Budget, Priority, volume};
 use crate::store::db::preflight;
 use crate::store::format;
+
+/// A path that still leads to `dir` after a change of the working directory or of a symbolic link. A link under `/proc` can lead
+/// into another mount namespace, and is then kept.
+fn stable_path(dir: &Path) -> std::io::Result<PathBuf> {
+    let identity = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino())).ok();
+    let resolved = dir.canonicalize().ok().filter(|path| identity(path) == identity(dir));
+    resolved.map_or_else(|| std::path::absolute(dir), Ok)
+}
 
 /// Whether `dir` holds an embedded store.
 pub fn is_store(dir: impl AsRef<Path>) -> bool {
@@ -84,8 +93,7 @@ impl Store {
             return Err(Error::Invalid(format!("{} is a file, not a directory", dir.display())));
         }
         std::fs::create_dir_all(dir).map_err(failed)?;
-        // The program may change its working directory, and a deployment may switch a symbolic link.
-        let dir = dir.canonicalize().map_err(failed)?;
+        let dir = stable_path(dir).map_err(failed)?;
         if !is_store(&dir) {
             let (is_broker, other) = (format::exists(&dir), other_file(&dir).map_err(failed)?);
             // Another process may have created the store since the first look.
