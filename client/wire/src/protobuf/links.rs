@@ -431,7 +431,7 @@ pub mod peer_request {
         /// Since version 13: moves the positions of those groups into the mirrors' ranges, and hands over those in promoted topics.
         #[prost(message, tag = "4")]
         SettleGroups(super::Request),
-        /// Since version 13: runs a round for those groups.
+        /// Since version 13: runs a round for those groups, and for the partitions that the node leads.
         #[prost(message, tag = "5")]
         FollowGroups(super::Request),
         /// Since version 13: compares the last batch below the cut of each partition that the node leads with the source's.
