@@ -210,10 +210,6 @@ impl Runner {
         let (topics, is_paused) = (self.topics(&[]), self.is_paused());
         let mut led = self.led.lock();
         let mut before = std::mem::take(&mut *led);
-        let is_cut = |topic: &Topic| {
-            link_status::is_decided(state_of(topic))
-                && topic.mirror.as_ref().is_some_and(|mirror| mirror.is_failover)
-        };
         for topic in topics {
             let generation = topic.mirror.as_ref().map_or(0, |mirror| mirror.generation);
             let copies = !is_paused && state_of(&topic) == State::Mirroring;
@@ -222,7 +218,8 @@ impl Runner {
                     .remove(&partition.id())
                     .filter(|old| Arc::ptr_eq(&old.partition, &partition));
                 // What a failover has not copied is known only from an end that is read after it.
-                if let Some(old) = old.as_ref().filter(|old| is_cut(&topic) && !is_cut(&old.topic))
+                if let Some(old) =
+                    old.as_ref().filter(|old| is_failed_over(&topic) && !is_failed_over(&old.topic))
                 {
                     old.progress.lock().forget_confirmation();
                 }
@@ -323,6 +320,12 @@ impl Runner {
 
 pub(crate) fn state_of(topic: &Topic) -> State {
     topic.mirror.as_ref().map_or(State::Promoted, |mirror| mirror.state())
+}
+
+/// Whether a topic's failover has been decided.
+pub(crate) fn is_failed_over(topic: &Topic) -> bool {
+    link_status::is_decided(state_of(topic))
+        && topic.mirror.as_ref().is_some_and(|mirror| mirror.is_failover)
 }
 
 /// The instant that long ago.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::config::format_duration_ms;
-use jangbu_base::protocol::link_status::{finding, is_decided};
+use jangbu_base::protocol::link_status::finding;
 use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
 use jangbu_base::protocol::proto::links::{Finding, Request, Response, State, peer_request};
 use jangbu_broker::topics::Refusal;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::NAMED_MAX;
 use crate::follow::Part;
 use crate::peer;
-use crate::runner::{Runner, state_of};
+use crate::runner::{Runner, is_failed_over, state_of};
 use crate::status::concerns;
 
 /// How long a request waits for the rounds. The nodes continue them.
@@ -90,16 +90,18 @@ impl Runner {
 
     /// The topics among `names` of which a promotion checks nothing, because they were failed over.
     pub(super) fn failover_warnings(&self, names: &[String]) -> Vec<String> {
-        let is_failed_over = |topic: &&Arc<Topic>| {
-            is_decided(state_of(topic)) && topic.mirror.as_ref().is_some_and(|it| it.is_failover)
-        };
         let describe = |topic: &Arc<Topic>| {
             format!(
                 "topic {} was failed over earlier, so it may lack records of the source",
                 topic.name
             )
         };
-        self.named(names).iter().filter(is_failed_over).take(NAMED_MAX).map(describe).collect()
+        self.named(names)
+            .iter()
+            .filter(|it| is_failed_over(it))
+            .take(NAMED_MAX)
+            .map(describe)
+            .collect()
     }
 
     /// The status after a review. A promotion's checks that need stopped producers are left out.

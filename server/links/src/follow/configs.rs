@@ -124,19 +124,20 @@ impl Runner {
         Ok(findings)
     }
 
+    /// The configs of a topic of this cluster that has no overrides.
+    fn topic_defaults(&self) -> Values {
+        let image = self.broker().controller.image();
+        let rows = configs::describe_topic(&Values::new(), image.own_configs(), &ALL);
+        rows.into_iter().filter_map(|row| Some((row.name.to_owned(), row.value?))).collect()
+    }
+
     /// For a former source, the warning about topics that will stop following a default of this cluster, because the other
     /// cluster's overrides carry it back.
     pub(crate) async fn pinned_defaults(&self, topics: &[Arc<Topic>]) -> Option<String> {
         let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
         let found = self.source().await.ok()?.topic_configs(&names).await.ok()?;
-        let defaults = configs::describe_topic(
-            &Values::new(),
-            self.broker().controller.image().own_configs(),
-            &ALL,
-        );
-        let is_default = |it: &Config| {
-            defaults.iter().any(|row| row.name == it.name && row.value.as_ref() == Some(&it.value))
-        };
+        let defaults = self.topic_defaults();
+        let is_default = |it: &Config| defaults.get(&it.name) == Some(&it.value);
         let mut pinned = topics.iter().zip(found).filter_map(|(topic, found)| {
             let is_pinned = |it: &Config| {
                 it.is_own && FOLLOWED.contains(&&*it.name) && !topic.configs.contains_key(&it.name)
@@ -174,11 +175,7 @@ impl Runner {
         own: &Values,
         source: &[Config],
     ) -> (Values, Vec<String>) {
-        let defaults = configs::describe_topic(
-            &Values::new(),
-            self.broker().controller.image().own_configs(),
-            &ALL,
-        );
+        let defaults = self.topic_defaults();
         let (mut merged, mut warnings) = (own.clone(), Vec::new());
         let is_tiered_here = own.get(TIERED).is_some_and(|value| value == "true");
         if is_tiered(source) && !is_tiered_here && self.broker().store.is_none() {
@@ -188,8 +185,7 @@ impl Runner {
         }
         let source = in_effect(source);
         for Config { name, value, is_own } in source.iter().filter(|it| !is_local(&it.name)) {
-            let is_default =
-                defaults.iter().any(|row| row.name == name && row.value.as_ref() == Some(value));
+            let is_default = defaults.get(name) == Some(value);
             let is_followed = FOLLOWED.contains(&name.as_str());
             if !is_own && (is_default || !is_followed) {
                 merged.retain(|known, _| known != name || !is_followed);
