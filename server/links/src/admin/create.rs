@@ -112,7 +112,7 @@ impl Links {
         }
         if existing.is_some_and(|existing| existing.check_cluster(&layout).is_err()) {
             return Err(refuse(format!(
-                "{} is another cluster than the link's source; to mirror it, create a new link",
+                "{} has a different cluster id than the link's source; to mirror it, create a new link",
                 spec.source
             )));
         }

@@ -168,7 +168,7 @@ impl Runner {
         for response in others.into_iter().chain([own]) {
             let response = response.unwrap_or_else(|reason| PeerResponse {
                 warnings: vec![format!(
-                    "some group offsets have not been adjusted yet; start consumers once `jangbu link status` lists no such entry: {reason}"
+                    "some group offsets have not been adjusted yet; start consumers once `jangbu link status` no longer reports that: {reason}"
                 )],
                 ..PeerResponse::default()
             });
