@@ -232,7 +232,11 @@ impl Case {
 
     /// Deletes a log that has shared its buckets with log 2.
     fn half_delete(&mut self, bytes: usize) {
-        self.apply(&Action::Write(4_000_000 / bytes, vec![(1, bytes), (2, bytes)]));
+        // A write group is sorted by log, so a large one could fill a bucket with a single log.
+        for _ in 0..20 {
+            self.apply(&Action::Write(200_000 / bytes, vec![(1, bytes), (2, bytes)]));
+            self.await_writes();
+        }
         self.apply(&Action::Delete(1));
     }
 
