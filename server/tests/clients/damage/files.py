@@ -53,7 +53,10 @@ def damage_file(node: Server, path: Path, damage: str, draw: random.Random, undo
         match damage:
             case "flip":
                 (byte,) = os.pread(file.fileno(), 1, position)
-                os.pwrite(file.fileno(), bytes([byte ^ 1 << draw.randrange(8)]), position)
+                flipped = bytes([byte ^ 1 << draw.randrange(8)])
+                # A higher format number is taken for a newer release, and never for damage.
+                is_newer = path.name == "jangbu-format" and flipped.isdigit() and flipped[0] > byte
+                os.pwrite(file.fileno(), b"0" if is_newer else flipped, position)
             case "zero":
                 position -= position % SECTOR_BYTES
                 os.pwrite(file.fileno(), bytes(min(SECTOR_BYTES, size - position)), position)
