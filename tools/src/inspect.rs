@@ -142,17 +142,27 @@ fn tell_acceptance(terms: Terms) -> anyhow::Result<()> {
 /// Reports a store that a repair has left as it was. It may have unreadable records that an earlier read or repair has found.
 fn unrepaired(dir: &Path, json: bool) -> anyhow::Result<()> {
     // A store whose first start was interrupted cannot be inspected, and has no records.
-    let (losses, names, awaits_acceptance) = match Store::open(dir) {
-        Ok(store) => (store.unreadable()?, names(&store), store.awaits_acceptance()),
+    let (losses, names, unaccepted) = match Store::open(dir) {
+        Ok(store) => {
+            let report = || store.salvage_report().unwrap_or_default().losses;
+            (store.unreadable()?, names(&store), store.awaits_acceptance().then(report))
+        }
         Err(_) => Default::default(),
     };
-    let terms = Terms::of(dir);
+    let (terms, awaits_acceptance) = (Terms::of(dir), unaccepted.is_some());
+    let mut uncertain = unaccepted.unwrap_or_default();
+    uncertain.retain(|loss| loss.end.is_none());
     if json {
-        let lost = Value::from_iter(losses.iter().map(|loss| loss_json(&names, loss)));
+        let list =
+            |losses: &[Loss]| Value::from_iter(losses.iter().map(|it| loss_json(&names, it)));
         return Ok(output::json_line(&json!({
-            "repaired": false, "lost_offsets": lost, "awaits_acceptance": awaits_acceptance,
+            "repaired": false,
+            "lost_offsets": list(&losses),
+            "uncertain_ends": list(&uncertain),
+            "awaits_acceptance": awaits_acceptance,
         }))?);
     }
+    tell_losses(&uncertain, &names, terms)?;
     if losses.is_empty() && awaits_acceptance {
         return tell_acceptance(terms);
     } else if losses.is_empty() {
