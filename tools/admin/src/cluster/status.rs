@@ -46,11 +46,14 @@ impl Balance {
         let is_complete = model.silent.is_empty()
             && model.hidden.is_empty()
             && planned.as_ref().is_some_and(|it| it.skipped == 0);
+        let has_replicas = |id: BrokerId| {
+            view.replicas_on(id) > 0 || model.hidden.get(&id.0).is_some_and(|it| it.replicas > 0)
+        };
         Self {
             plan: planned.map(|it| it.plan).unwrap_or_default(),
             hidden_note: model.hidden_note(),
             undrained: (view.cluster.brokers.iter())
-                .find(|broker| broker.draining && view.replicas_on(broker.id) > 0)
+                .find(|broker| broker.draining && has_replicas(broker.id))
                 .map(|broker| broker.id.0),
             silent: model.silent,
             is_complete,
