@@ -152,8 +152,10 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(brokers).await?;
     if args.replace && args.min_retention.is_none() {
         // The mirrors may have the last copy of what the source has deleted.
-        let links = send(&client, &request(Action::Describe, ""), PATIENCE, json).await?.links;
-        let old = links.into_iter().find(|link| link.name == *name).and_then(|link| link.spec);
+        let old = match send(&client, &request(Action::Describe, name), PATIENCE, json).await {
+            Err(error) if error.is::<NotFound>() => None,
+            described => only(described?)?.spec,
+        };
         spec.retention_min_ms = old.map_or(0, |old| old.retention_min_ms);
     }
     let action = if args.replace { Action::Replace } else { Action::Create };

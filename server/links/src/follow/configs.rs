@@ -135,7 +135,14 @@ impl Runner {
     /// cluster's overrides carry it back.
     pub(crate) async fn pinned_defaults(&self, topics: &[Arc<Topic>]) -> Option<String> {
         let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let found = self.source().await.ok()?.topic_configs(&names).await.ok()?;
+        let found = match async { self.source().await?.topic_configs(&names).await }.await {
+            Ok(found) => found,
+            Err(reason) => {
+                return Some(format!(
+                    "cannot check whether the former source's topics get its defaults as overrides: {reason}"
+                ));
+            }
+        };
         let defaults = self.topic_defaults();
         let is_default = |it: &Config| defaults.get(&it.name) == Some(&it.value);
         let mut pinned = topics.iter().zip(found).filter_map(|(topic, found)| {
