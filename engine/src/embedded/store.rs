@@ -2,8 +2,7 @@
 //!
 //! Invariant: a directory is marked as embedded before the engine writes anything to it.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle, ThreadId};
 
@@ -19,15 +18,8 @@ use super::{reclaim, upkeep};
 use crate::log::logs::Engine;
 use crate::maintenance::disk::{Ballast, Budget, Priority, volume};
 use crate::store::db::preflight;
+use crate::store::directory::stable_path;
 use crate::store::format;
-
-/// A path that still leads to `dir` after a change of the working directory or of a symbolic link. A link under `/proc` can lead
-/// into another mount namespace, and is then kept.
-fn stable_path(dir: &Path) -> std::io::Result<PathBuf> {
-    let identity = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino())).ok();
-    let resolved = dir.canonicalize().ok().filter(|path| identity(path) == identity(dir));
-    resolved.map_or_else(|| std::path::absolute(dir), Ok)
-}
 
 /// Whether `dir` holds an embedded store.
 pub fn is_store(dir: impl AsRef<Path>) -> bool {

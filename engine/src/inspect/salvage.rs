@@ -17,6 +17,7 @@ use crate::log::logs::Engine;
 use crate::maintenance::disk::Ballast;
 use crate::options::Options;
 use crate::store::db::preflight;
+use crate::store::directory::stable_path;
 use crate::store::read_error::is_read_damage;
 use crate::store::watermark::{self, Stated};
 use crate::store::{format, identity, shared};
@@ -53,7 +54,8 @@ impl Engine {
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
         has_peers: bool,
     ) -> Result<Self> {
-        let owned = dir.to_owned();
+        let dir = &stable_path(dir).map_err(format::unusable(dir, dir))?;
+        let owned = dir.clone();
         let on_failure = Arc::new(move |error: &Error| {
             if is_read_damage(error)
                 && let Err(error) = format::set_marker(&owned, format::DAMAGED, true)

@@ -22,6 +22,14 @@ fn inode(path: &Path) -> std::io::Result<u64> {
     Ok(fs::metadata(path)?.ino())
 }
 
+/// A path that still leads to `dir` after a change of the working directory or of a symbolic link. A link under `/proc` can lead
+/// into another mount namespace, and is then kept.
+pub(crate) fn stable_path(dir: &Path) -> std::io::Result<PathBuf> {
+    let identity = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino())).ok();
+    let resolved = dir.canonicalize().ok().filter(|path| identity(path) == identity(dir));
+    resolved.map_or_else(|| std::path::absolute(dir), Ok)
+}
+
 impl Directory {
     pub(crate) fn at(path: &Path) -> Option<Self> {
         let (store, watermark) = (inode(&format::store(path)).ok()?, inode(&watermark::path(path)));
