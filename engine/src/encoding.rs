@@ -4,6 +4,7 @@ pub mod at_rest;
 pub(crate) mod entry;
 pub(crate) mod faults;
 pub(crate) mod keys;
+pub(crate) mod offset_sum;
 pub(crate) mod record;
 pub(crate) mod rows;
 #[cfg(test)]

@@ -483,7 +483,8 @@ impl State {
         self.first = next;
         self.purged = Some(row);
         let settled = self.table.settled;
-        if next_offset > self.floor() {
+        let log_start = (next_offset > self.floor()).then_some(next_offset);
+        if log_start.is_some() {
             self.log_start = next_offset;
             self.start_position = Some(position);
         }
@@ -492,7 +493,7 @@ impl State {
         let begun = self.epochs.partition_point(|epoch| epoch.first_index <= next);
         let epochs = self.epochs.drain(..begun.saturating_sub(1)).map(|epoch| epoch.term).collect();
         let seq = self.next_seq();
-        let op = Op::Purge { row, epochs, all, settled: settled.min(next_offset) };
+        let op = Op::Purge { row, epochs, all, settled: settled.min(next_offset), log_start };
         Some(Change { op, seq, cached: 0, freed })
     }
 
@@ -561,6 +562,7 @@ impl State {
             self.table.settled_upto = boundary;
             self.table.settled = next_offset;
             self.table.bytes = old.staged_bytes;
+            self.table.offset_sum = old.staged_offset_sum;
             self.table.position = old.staged_bytes;
             self.table.max_timestamp = old.staged_max_timestamp;
             // What is staged is entered as any other old data is, marks included.

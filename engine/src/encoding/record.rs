@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::encoding::batch::{self, HEADER_BYTES};
 use crate::encoding::entry::{Entry, EntryKind, LogId};
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::{at_rest, keys};
 use crate::ids::{Index, Offset, PartitionId, Term};
 
@@ -73,6 +74,11 @@ pub(crate) struct Head {
 }
 
 impl Head {
+    /// What the batch adds to the sum of a compacted log.
+    pub(crate) fn offset_sum(&self) -> OffsetSum {
+        OffsetSum::of(Offset(self.next_offset().0.wrapping_sub(1)))
+    }
+
     /// The head of an entry in memory.
     pub(crate) fn of(entry: &Entry) -> Self {
         Self {

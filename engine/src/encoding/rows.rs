@@ -4,6 +4,7 @@
 
 use crate::encoding::entry::{Aborted, Epoch, LogId};
 use crate::encoding::keys::BucketId;
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::savings::Savings;
 use crate::ids::{Index, Offset, Term};
 use crate::options::RetentionClass;
@@ -104,6 +105,7 @@ pub(crate) struct TableRow {
     pub(crate) position: u64,
     /// Bytes of the settled batches.
     pub(crate) bytes: u64,
+    pub(crate) offset_sum: OffsetSum,
     /// At least the largest timestamp of them.
     pub(crate) max_timestamp: i64,
     /// Marks on settled records.
@@ -114,6 +116,7 @@ pub(crate) struct TableRow {
     pub(crate) staged: Offset,
     /// Bytes of the staged batches.
     pub(crate) staged_bytes: u64,
+    pub(crate) staged_offset_sum: OffsetSum,
     /// At least the largest timestamp of them.
     pub(crate) staged_max_timestamp: i64,
     /// Where the pass began that settles, or settled last.
@@ -172,6 +175,8 @@ impl Default for TableRow {
             horizon: i64::MAX,
             staged: Offset(-1),
             staged_bytes: 0,
+            offset_sum: OffsetSum::default(),
+            staged_offset_sum: OffsetSum::default(),
             staged_max_timestamp: -1,
             pass_from: Offset(0),
             pass_until: Offset(0),
@@ -181,8 +186,10 @@ impl Default for TableRow {
 
 /// The row of a table.
 pub(crate) fn table(row: &TableRow) -> Vec<u8> {
+    let sums = row.offset_sum.encode(row.bytes)
+        | row.staged_offset_sum.encode(row.staged_bytes) << OffsetSum::ENCODED_BITS;
     let mut value = join([
-        u64::from(row.keyed) | u64::from(row.staging) << 1,
+        u64::from(row.keyed) | u64::from(row.staging) << 1 | sums << 2,
         u64::from(row.area),
         row.index_from.0.cast_unsigned(),
         row.built_to.0.cast_unsigned(),
@@ -230,6 +237,8 @@ pub(crate) fn decode_table(value: &[u8]) -> Option<TableRow> {
         horizon: horizon.cast_signed(),
         staged: offset(staged),
         staged_bytes,
+        offset_sum: OffsetSum::decode(flags >> 2, bytes),
+        staged_offset_sum: OffsetSum::decode(flags >> (2 + OffsetSum::ENCODED_BITS), staged_bytes),
         staged_max_timestamp: staged_max_timestamp.cast_signed(),
         pass_from: offset(pass_from),
         pass_until: offset(pass_until),

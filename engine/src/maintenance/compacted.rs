@@ -21,6 +21,7 @@ use bytes::Bytes;
 use self::narrow::Judge;
 use crate::encoding::batch;
 use crate::encoding::entry::Entry;
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::table::{KeyIndex, readiness};
 use crate::error::{Error, Result};
 use crate::ids::{Offset, Term};
@@ -230,12 +231,13 @@ impl PartitionLog {
     fn recount(&self, view: &View) -> Result<()> {
         let (mut table, mut step) = (view.table, Step::default());
         let (mut at, mut end) = (Offset(0), view.log_start);
-        table.bytes = 0;
+        (table.bytes, table.offset_sum) = (0, OffsetSum::default());
         while at < table.settled {
             let batches;
             (batches, at) = self.stored_batches(view, at..table.settled, SCAN_BYTES)?;
             for batch in batches {
                 table.bytes += batch.payload.len() as u64;
+                table.offset_sum.add(OffsetSum::of(Offset(batch.next_offset().0 - 1)));
                 table.max_timestamp = table.max_timestamp.max(batch.max_timestamp);
                 end = end.max(batch.next_offset());
             }
@@ -243,10 +245,12 @@ impl PartitionLog {
         if end < table.settled && table.settled == view.until {
             let empty = empty_batch(Offset(table.settled.0 - 1), table.settled_upto.term);
             table.bytes += empty.len() as u64;
+            table.offset_sum.add(OffsetSum::of(Offset(table.settled.0 - 1)));
             step.rows.push(self.compacted_row(view.area, &empty, None)?.1);
         }
         let published = step.publish(self, view.epoch, table, |state, table| {
             (state.table.bytes, state.table.max_timestamp) = (table.bytes, table.max_timestamp);
+            state.table.offset_sum = table.offset_sum;
         });
         published.map(drop)
     }

@@ -112,7 +112,14 @@ pub(crate) enum Op {
         deletes: Vec<RowChange>,
     },
     /// Removal of the entries up to a position; of `all` there are. Rows of the sparse index stay below `settled`.
-    Purge { row: PurgedRow, epochs: Vec<Term>, all: bool, settled: Offset },
+    Purge {
+        row: PurgedRow,
+        epochs: Vec<Term>,
+        all: bool,
+        settled: Offset,
+        /// The new log start, if the entries were neither deleted nor compacted before.
+        log_start: Option<Offset>,
+    },
     /// Removal of everything, and a new beginning, at `log_start`; the rows of the table that come with it.
     Reset { row: PurgedRow, log_start: Offset, epochs: Vec<Term>, table: Vec<RowChange> },
     /// Removal of the partition.

@@ -451,15 +451,13 @@ impl<'db> Writer<'db> {
             ) => {
                 self.truncate_keys(partition.id, entered, truncated.as_ref(), batch);
                 self.change_rows(deletes, batch);
-                if let Some(start) = log_start {
-                    let key = keys::one(Tag::LogStart, partition.id);
-                    batch.put_cf(self.meta(), key, rows::offset(*start));
-                }
+                self.put_log_start(partition.id, *log_start, batch);
                 self.truncate(partition, *from, *to_last, batch)?;
                 self.delete_epochs(partition.id, epochs, batch);
                 self.cut_sparse(partition.id, sparse, settled.as_ref(), batch);
             }
-            (Op::Purge { row, epochs, all, settled }, Some(partition)) => {
+            (Op::Purge { row, epochs, all, settled, log_start }, Some(partition)) => {
+                self.put_log_start(partition.id, *log_start, batch);
                 self.purge(partition, row, *all, *settled, batch);
                 self.delete_epochs(partition.id, epochs, batch);
             }
@@ -467,8 +465,7 @@ impl<'db> Writer<'db> {
                 self.clear(partition, batch)?;
                 self.delete_epochs(partition.id, epochs, batch);
                 self.put_purged(partition.id, row, batch);
-                let start = rows::offset(*log_start);
-                batch.put_cf(self.meta(), keys::one(Tag::LogStart, partition.id), start);
+                self.put_log_start(partition.id, Some(*log_start), batch);
                 self.change_rows(table, batch);
             }
             (Op::Delete, Some(partition)) => self.delete(partition, batch)?,

@@ -95,11 +95,7 @@ pub(crate) fn served(engine: &Engine, id: u32) -> Vec<Read> {
     records_of(&read_all(&log, log.state().log_start_offset.0, 1 << 20))
 }
 
-/// Purges, compacts and relocates, which leaves stale copies.
-pub(crate) fn maintain(engine: &Engine, term: u64) {
-    let (trimmed, table) = (log(engine, TRIMMED), log(engine, TABLE));
-    let index = Index(trimmed.state().last.unwrap().index.0 - 1);
-    trimmed.purge(LogId { term: Term(term), index }).unwrap();
+pub(crate) fn compact(table: &PartitionLog) {
     let until = table.state().end_offset;
     let rules = CleanRules {
         until,
@@ -109,6 +105,14 @@ pub(crate) fn maintain(engine: &Engine, term: u64) {
         bytes_max: 1 << 20,
     };
     while !table.clean(&rules).unwrap().is_finished {}
+}
+
+/// Purges, compacts and relocates, which leaves stale copies.
+pub(crate) fn maintain(engine: &Engine, term: u64) {
+    let (trimmed, table) = (log(engine, TRIMMED), log(engine, TABLE));
+    let index = Index(trimmed.state().last.unwrap().index.0 - 1);
+    trimmed.purge(LogId { term: Term(term), index }).unwrap();
+    compact(&table);
     table.purge(table.settled().unwrap().upto).unwrap();
     engine.relocate(u64::MAX, true).unwrap();
 }

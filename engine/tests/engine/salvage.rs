@@ -16,12 +16,12 @@ use jangbu_engine::{
 use proptest::prelude::{Rng, RngExt};
 
 use crate::damage::{
-    Files, directory, files, is_of, maintain, rng, seeds, served, stable_files, write,
+    Files, compact, directory, files, is_of, maintain, rng, seeds, served, stable_files, write,
 };
 use crate::fixture::{
     PowerCut, append, append_lazily, batch_entry, durable, indexes, log, open, payload_files, small,
 };
-use crate::keyed::Read;
+use crate::keyed::{Read, records_of};
 
 const TRUNCATED: u32 = 1;
 const TABLE: u32 = 3;
@@ -169,6 +169,66 @@ fn damage_that_loses_no_vote_and_no_log_end_needs_no_renewal() {
 fn logs_stay_raft_logs_whatever_rows_are_lost() {
     let parts = [".log", "MANIFEST", "family meta", "family default", "store/"];
     for_each_damage(&parts, |part, harm| harm != Harm::Flip || !parts[..2].contains(&part));
+}
+
+/// A stopped store that was flushed after each compaction of so many records, and after the purge. Its compacted size never changes.
+fn compacted_in_steps(counts: &[usize]) -> (Files, Vec<Read>) {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    let table = log(&engine, TABLE);
+    table.set_keyed(true).unwrap();
+    for &count in counts {
+        (0..count).for_each(|_| write(&engine, TABLE, 1, 100));
+        compact(&table);
+        engine.flush().unwrap();
+    }
+    table.purge(table.settled().unwrap().upto).unwrap();
+    write(&engine, TABLE, 1, 100);
+    engine.flush().unwrap();
+    let records = served(&engine, TABLE);
+    engine.close().unwrap();
+    (files(dir.path()), records)
+}
+
+#[test]
+fn compacted_records_that_are_lost_with_the_compaction_state_are_a_fault() {
+    lose_each_set_of_files(&[5, 2]);
+}
+
+#[test]
+fn a_lost_compaction_that_did_not_change_the_size_is_a_fault() {
+    lose_each_set_of_files(&[5, 2, 2]);
+}
+
+/// Removes the MANIFEST and SST files of `meta` and `compacted`. Each record must then be served or reported.
+fn lose_each_set_of_files(counts: &[usize]) {
+    let (intact, records) = compacted_in_steps(counts);
+    let is_table = |file: &_| ["family meta", "family compacted"].iter().any(|it| is_of(it, *file));
+    let tables: Vec<_> = intact.iter().filter(is_table).map(|(path, _)| path).collect();
+    assert!(tables.len() > counts.len(), "{tables:?}");
+    for chosen in 0..1 << tables.len() {
+        let is_lost =
+            |path| (0..).zip(&tables).any(|(at, it)| chosen >> at & 1 == 1 && *it == path);
+        let mut files = intact.clone();
+        files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
+        tables.iter().filter(|path| is_lost(**path)).for_each(|path| drop(files.remove(*path)));
+        let dir = directory(&files);
+        let engine = start(dir.path(), true).unwrap();
+        let (table, losses) = (log(&engine, TABLE), engine.salvage_report().unwrap().losses);
+        let case = format!("{chosen:b} of {tables:?}: {:?}, {losses:?}", table.faults());
+        assert_eq!(table.state().log_start_offset, Offset(0), "{case}");
+        assert!(chosen > 0 || table.faults().is_empty(), "{case}");
+        for record in &records {
+            let at = Offset(record.offset);
+            let is_reported =
+                losses.iter().any(|it| (it.start..it.end.unwrap_or(it.start)).contains(&at));
+            let read = table.read(at, table.state().end_offset, 1);
+            assert!(
+                read.map_or(is_reported, |read| records_of(&read).contains(record)),
+                "{at}, {case}"
+            );
+        }
+    }
 }
 
 /// Entry `i` has the term `terms[i]`, and is synced alone. Also returns the watermark file from before them.
@@ -372,6 +432,22 @@ fn a_lock_and_a_newer_format_are_not_damage() {
     let before = files(dir.path());
     assert!(matches!(start(dir.path(), true), Err(Error::UnknownFormat { .. })));
     assert!(files(dir.path()) == before);
+}
+
+#[test]
+fn an_engine_stays_in_its_directory_when_a_symbolic_link_is_switched() {
+    let home = tempfile::tempdir().unwrap();
+    let [first, second, link] = ["first", "second", "link"].map(|name| home.path().join(name));
+    for dir in [&first, &second] {
+        start(dir, false).unwrap().close().unwrap();
+    }
+    std::os::unix::fs::symlink(&first, &link).unwrap();
+    let engine = start(&link, false).unwrap();
+    fs::remove_file(&link).unwrap();
+    std::os::unix::fs::symlink(&second, &link).unwrap();
+    write(&engine, 1, 1, 60_000);
+    engine.close().unwrap();
+    assert_eq!(served(&start(&first, false).unwrap(), 1).len(), 1);
 }
 
 #[test]

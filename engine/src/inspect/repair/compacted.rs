@@ -23,6 +23,7 @@ pub(super) fn areas(db: &Db) -> Result<Areas> {
             let table = areas.entry(area.id).or_default().entry(area.number).or_default();
             (table.settled, table.settled_upto.term) = (head.next_offset(), head.term);
             table.bytes += head.payload_bytes as u64;
+            table.offset_sum.add(head.offset_sum());
             table.max_timestamp = table.max_timestamp.max(head.max_timestamp);
         }
         Ok(())
@@ -39,8 +40,10 @@ pub(super) fn mend(db: &Db, damage: &Damage) -> Result<()> {
         let Some((id, old)) = keys::partition(&key).zip(rows::decode_table(&value)) else {
             continue;
         };
-        let bytes = areas.get(&id).and_then(|of| of.get(&old.area)).map_or(0, |found| found.bytes);
-        let is_lost = damage.is_unknown && bytes != old.bytes;
+        let found = areas.get(&id).and_then(|of| of.get(&old.area)).copied().unwrap_or_default();
+        let differs = found.bytes != old.bytes || found.offset_sum.contradicts(old.offset_sum);
+        let is_lost = damage.is_unknown && differs;
+        let TableRow { bytes, offset_sum, .. } = if is_lost { found } else { old };
         let start =
             db.row(&keys::one(Tag::LogStart, id))?.and_then(|row| rows::decode_offset(&row));
         let mut faults = holes::faults(db, id)?;
@@ -56,7 +59,8 @@ pub(super) fn mend(db: &Db, damage: &Damage) -> Result<()> {
             settled_upto,
             position,
             max_timestamp,
-            bytes: if is_lost { bytes } else { old.bytes },
+            bytes,
+            offset_sum,
             pass_from: old.pass_from,
             pass_until: old.pass_until,
             ..TableRow::default()

@@ -4,7 +4,8 @@
 //! Key indexes are dropped; their owner turns them on again, and they are backfilled.
 //!
 //! Invariant: readable entries are left out only if they are known to be purged. Other gaps become faults, and whatever
-//! had to be guessed is noted.
+//! had to be guessed is noted. If compacted batches may be lost, so do purged offsets that neither the `t` row nor the log start
+//! accounts for.
 //!
 //! Not here: votes and checkpoints, which only the engine's owner can write (`notes.rs`).
 
@@ -16,7 +17,7 @@ use super::holes::{self, Outline};
 use super::runs::{self, Condition, Run, Scan};
 use super::{Damage, Forgotten, Rebuilt, compacted, notes};
 use crate::encoding::entry::{EntryKind, Epoch, LogId};
-use crate::encoding::faults::EndRow;
+use crate::encoding::faults::{EndRow, Faults};
 use crate::encoding::keys::{self, Area, Tag};
 use crate::encoding::record::{Head, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{self, PurgedRow, SPARSE_BYTES, Segment, SparseRow, TableRow};
@@ -25,6 +26,7 @@ use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::log::recovery;
 use crate::options::RetentionClass;
 use crate::store::db::{Db, failed};
+use crate::store::shared::lost_rows;
 use crate::store::{format, lost};
 
 /// Rows in one write batch.
@@ -42,7 +44,7 @@ pub(super) fn rebuild(db: &Db, scan: &Scan, which: &Forgotten, damage: &Damage) 
     let is_whole = !damage.is_unknown && damage.tables.is_empty() && scan.damaged.is_empty();
     // If no entry was ever lost, only reclamation can have made a gap, and everything before it is purged too.
     let gaps_are_purged = damage.lacks_meta && is_whole && !dir.join(format::GAPS).exists();
-    let mut areas = compacted::areas(db)?;
+    let (mut areas, lost_rows) = (compacted::areas(db)?, lost_rows::read(dir)?);
     let mut ids: BTreeSet<_> = areas.keys().chain(scan.logs.keys()).copied().collect();
     for tag in [Tag::Partition, Tag::Vote, Tag::Checkpoint, Tag::Purged, Tag::Table, Tag::Epoch] {
         for row in db.tagged(tag) {
@@ -54,10 +56,15 @@ pub(super) fn rebuild(db: &Db, scan: &Scan, which: &Forgotten, damage: &Damage) 
         let mut log = Log::read(db, id)?;
         log.note.after_gap =
             damage.seams.get(&id).copied().map(Index).into_iter().chain(log.note.after_gap).min();
+        let recorded = log.table.settled;
         log.adopt_compacted(&areas.remove(&id).unwrap_or_default());
         let purged = log.purged;
         let runs = log.retained(scan.runs(id).to_vec(), gaps_are_purged)?;
         log.note.is_start_guessed |= log.purged != purged;
+        let lacks_batches = lost_rows.iter().any(|lost| lost.is_compacted && lost.affects(id));
+        if damage.is_unknown || (damage.lacks_meta && lacks_batches) {
+            log.doubt_compacted(recorded);
+        }
         let unproven = log.first_unproven(&runs, is_whole.then(|| scan.runs(id)));
         log.note.unproven_from = unproven.into_iter().chain(log.note.unproven_from).min();
         log.index(&runs)?;
@@ -104,6 +111,7 @@ struct Log<'db> {
     table: TableRow,
     stored_epochs: Vec<Epoch>,
     epochs: Vec<Epoch>,
+    faults: Faults,
     note: Rebuilt,
     end: EndRow,
     rows: WriteBatch,
@@ -120,6 +128,7 @@ impl<'db> Log<'db> {
             table: rows::decode_table(&row(Tag::Table)?).unwrap_or_default(),
             stored_epochs: recovery::epochs(db, id).unwrap_or_default(),
             epochs: Vec::new(),
+            faults: Faults { entries: Vec::new(), ..holes::faults(db, id)? },
             note: Rebuilt { is_derived: true, ..notes::read(db, id)?.unwrap_or_default() },
             end: EndRow { next: Index(0), offset: Offset(0) },
             rows: WriteBatch::default(),
@@ -190,6 +199,16 @@ impl<'db> Log<'db> {
             kept.clear();
         }
         Ok(kept)
+    }
+
+    /// Makes the compacted part a fault if it reaches beyond `recorded`, where its `t` row ended: nothing then tells which batches
+    /// it had. A log that was never compacted and has lost its start looks the same, until its owner sets that again.
+    fn doubt_compacted(&mut self, recorded: Offset) {
+        let end = self.purged.map_or(Offset(0), |row| row.next_offset).max(self.table.settled);
+        if end > recorded.max(self.start) {
+            self.table.settled = end;
+            self.faults.add_compacted(self.start..end);
+        }
     }
 
     /// Entries of one term come from one leader, so they continue each other even across a gap (Raft's log matching). A change of
@@ -285,9 +304,8 @@ impl<'db> Log<'db> {
             self.rows.put_cf(&meta, keys::epoch(id, epoch.term), rows::epoch(epoch));
         }
         self.put(keys::one(Tag::End, id), self.end.encode());
-        let mut faults = holes::faults(self.db, id)?;
-        if !std::mem::take(&mut faults.entries).is_empty() {
-            self.put(keys::one(Tag::Faults, id), faults.encode());
+        if self.faults != holes::faults(self.db, id)? {
+            self.put(keys::one(Tag::Faults, id), self.faults.encode());
         }
         if let Some(purged) = self.purged {
             self.put(keys::one(Tag::Purged, id), rows::purged(&purged));

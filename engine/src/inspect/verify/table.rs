@@ -11,6 +11,7 @@ use super::{Rows, Verify, row_name};
 use crate::encoding::batch::Header;
 use crate::encoding::entry::EntryKind;
 use crate::encoding::keys::{self, Area};
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{TableRow, decode_offset};
 use crate::encoding::table::row::{self, KeyRows, Mark, Part, RowKey, RowValue};
@@ -24,6 +25,7 @@ const INDEX_AT: std::ops::Range<usize> = 2..10;
 pub(super) struct Seen {
     end: i64,
     bytes: u64,
+    offset_sum: OffsetSum,
 }
 
 /// The rows of a key that were seen, newest first, ...
@@ -167,13 +169,16 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         }
         let mut problems = Vec::new();
         for (id, rows) in self.rows.iter().filter(|(_, rows)| rows.exists) {
-            let bytes = seen.get(id).map_or(0, |seen: &Seen| seen.bytes);
+            let Seen { bytes, offset_sum, .. } = seen.get(id).copied().unwrap_or_default();
             if bytes != rows.table.bytes {
                 let what = format!(
                     "found {bytes} bytes of compacted batches, but the metadata says {}",
                     rows.table.bytes
                 );
                 problems.push((format!("partition {id}"), what));
+            } else if offset_sum.contradicts(rows.table.offset_sum) {
+                let what = "the offsets of its compacted batches do not match the metadata";
+                problems.push((format!("partition {id}"), what.to_owned()));
             }
         }
         self.add_all(problems);
@@ -210,6 +215,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let overlaps = head.base_offset.0 < seen.end;
         seen.end = head.next_offset().0;
         seen.bytes += payload.len() as u64;
+        seen.offset_sum.add(head.offset_sum());
         let superseded = self.superseded(area, &head);
         self.keys_of(area.id, &head, payload, Some(&superseded));
         self.transaction_row(area, payload);

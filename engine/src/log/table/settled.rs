@@ -18,6 +18,7 @@ use super::markers::Removed;
 use crate::encoding::batch::{HEADER_BYTES, Header};
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
 use crate::encoding::keys::{self, Area};
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::encoding::table::Settled;
 use crate::encoding::table::row::Mark;
@@ -417,7 +418,7 @@ impl PartitionLog {
             if table.bytes == 0 || view.log_start == Offset(0) {
                 return Ok(());
             }
-            let (mut bytes, mut end, mut all) = (0, None, true);
+            let (mut bytes, mut sum, mut end, mut all) = (0, OffsetSum::default(), None, true);
             let mut removed = Removed::new(view.area, view.log_start);
             let db = self.handle.core.read()?;
             let mut batches = Batches::new(&db, view.area, Offset(0), READ_AT_ONCE_MAX);
@@ -431,6 +432,7 @@ impl PartitionLog {
                 }
                 bytes += u64::try_from(payload.len()).unwrap_or(0);
                 end = Some(head.next_offset());
+                sum.add(head.offset_sum());
                 removed.trim(payload);
                 batches.next();
             }
@@ -446,6 +448,7 @@ impl PartitionLog {
                         return Ok(None);
                     }
                     state.table.bytes = state.table.bytes.saturating_sub(bytes);
+                    state.table.offset_sum.remove(sum);
                     let (start, end) = (view.area.settled(Offset(0)), view.area.settled(end));
                     let range = RowChange::DeleteRange { home: Home::Compacted, start, end };
                     if !markers.is_empty() {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::settled;
 use crate::encoding::batch::Header;
 use crate::encoding::keys::Area;
+use crate::encoding::offset_sum::OffsetSum;
 use crate::error::{Error, Result};
 use crate::ids::{Offset, Term};
 use crate::log::PartitionLog;
@@ -39,11 +40,12 @@ impl PartitionLog {
         drop(state);
         let staged = Area { number: area.number.wrapping_add(1), ..area };
         let mut rows: Vec<_> = if begin { clear_area(staged).into() } else { Vec::new() };
-        let (mut added, mut max_timestamp) = (0, -1);
+        let (mut added, mut max_timestamp, mut sum) = (0, -1, OffsetSum::default());
         for batch in &batches {
             let (header, row) = self.compacted_row(staged, batch, complete)?;
             added += u64::try_from(batch.len()).unwrap_or(0);
             max_timestamp = max_timestamp.max(header.max_timestamp);
+            sum.add(OffsetSum::of(header.last_offset()));
             rows.push(row);
         }
         let bytes = rows.iter().map(RowChange::bytes).sum();
@@ -54,7 +56,9 @@ impl PartitionLog {
             let table = &mut state.table;
             if begin {
                 (table.staged_bytes, table.staged_max_timestamp) = (0, -1);
+                table.staged_offset_sum = OffsetSum::default();
             }
+            table.staged_offset_sum.add(sum);
             table.staged_bytes += added;
             table.staged_max_timestamp = table.staged_max_timestamp.max(max_timestamp);
             table.staging = true;

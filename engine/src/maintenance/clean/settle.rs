@@ -11,6 +11,7 @@ use super::{ROWS_MAX, View};
 use crate::encoding::batch::{self, Header};
 use crate::encoding::entry::{Entry, LogId};
 use crate::encoding::keys;
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::records::Record;
 use crate::encoding::rows::{self, SPARSE_BYTES, SparseRow, TableRow};
 use crate::encoding::table::row::Mark;
@@ -338,6 +339,7 @@ impl<'a> Settling<'a> {
         self.written += payload.len();
         let bytes = u64::try_from(payload.len()).unwrap_or(0);
         self.table.bytes += bytes;
+        self.table.offset_sum.add(OffsetSum::of(header.last_offset()));
         self.done.written_bytes += bytes;
         self.table.max_timestamp = self.table.max_timestamp.max(header.max_timestamp);
         let key = self.view.area.settled(header.last_offset());
@@ -368,6 +370,7 @@ impl<'a> Settling<'a> {
             state.table.settled_upto = table.settled_upto;
             state.table.position = table.position;
             state.table.bytes = table.bytes;
+            state.table.offset_sum = table.offset_sum;
             state.table.max_timestamp = table.max_timestamp;
             state.table.marked = table.marked;
             state.table.horizon = table.horizon;

@@ -10,6 +10,7 @@ use super::marks::Marks;
 use super::{ROWS_MAX, View};
 use crate::encoding::batch::{self, Header};
 use crate::encoding::keys::behind;
+use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::rows::{SPARSE_BYTES, TableRow};
 use crate::encoding::table::row::{self, Mark};
 use crate::encoding::table::unpacked::{Left, Unpacked};
@@ -148,6 +149,7 @@ impl Sweeping<'_> {
     /// Removes the batch that ends with `last`.
     fn delete(&mut self, last: Offset, payload: &[u8]) {
         self.table.bytes = self.table.bytes.saturating_sub(payload.len() as u64);
+        self.table.offset_sum.remove(OffsetSum::of(last));
         let key = self.view.area.settled(last);
         self.step.rows.push(RowChange::Delete { home: Home::Compacted, key });
         self.removed.remove(payload, &mut self.step);
@@ -299,6 +301,7 @@ impl Sweeping<'_> {
         }
         let waited = self.step.publish(log, self.view.epoch, self.table, |state, table| {
             state.table.bytes = table.bytes;
+            state.table.offset_sum = table.offset_sum;
             state.table.marked = table.marked;
             state.table.horizon = table.horizon;
             state.sweep = sweep;

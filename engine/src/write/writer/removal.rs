@@ -97,6 +97,17 @@ impl Writer<'_> {
         batch.put_cf(self.meta(), keys::one(Tag::Purged, id), rows::purged(row));
     }
 
+    pub(super) fn put_log_start(
+        &self,
+        id: PartitionId,
+        start: Option<Offset>,
+        batch: &mut WriteBatch,
+    ) {
+        if let Some(start) = start {
+            batch.put_cf(self.meta(), keys::one(Tag::LogStart, id), rows::offset(start));
+        }
+    }
+
     pub(super) fn delete_epochs(&self, id: PartitionId, epochs: &[Term], batch: &mut WriteBatch) {
         for term in epochs {
             batch.delete_cf(self.meta(), keys::epoch(id, *term));
