@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use jangbu_base::config::links::{matches, selects_topic};
 use jangbu_base::protocol::link_status::finding;
 use jangbu_base::protocol::proto::links::Finding;
@@ -20,6 +21,9 @@ use crate::source::Result;
 
 /// The source logs each denial, so probes are rare while its ACLs do not change.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// Probes that were allowed are repeated sooner: a new login of the link may have other groups.
+const ALLOWED_INTERVAL: Duration = Duration::from_secs(5);
+const PARALLEL_MAX: usize = 16;
 const PROBES_MAX: usize = 200;
 /// What stands for `*` in a probe.
 const ANY: &str = "jangbu-link-probe";
@@ -80,8 +84,12 @@ impl Runner {
             let probes = self.following.probes.lock();
             (probes.generation, probes.found.get(&part).cloned())
         };
-        if let Some((_, findings)) = known.filter(|(at, _)| at.elapsed() < PROBE_INTERVAL) {
-            return Ok(findings);
+        if let Some((at, findings)) = known {
+            // The probe of groups can begin with a denial.
+            let was_allowed = part == Part::Topics && findings.is_empty();
+            if at.elapsed() < if was_allowed { ALLOWED_INTERVAL } else { PROBE_INTERVAL } {
+                return Ok(findings);
+            }
         }
         let findings = probe.await?;
         let mut probes = self.following.probes.lock();
@@ -113,10 +121,13 @@ impl Runner {
             let probes: Vec<_> =
                 probes.filter(|(_, name)| is_unseen(name)).take(PROBES_MAX).collect();
             let mut findings = Vec::new();
-            for (pattern, name) in probes {
-                let code = self.metadata(Some(&name)).await?.topics.first().map(|it| it.error_code);
-                if code == Some(ResponseError::TopicAuthorizationFailed.code()) {
-                    findings.push(hidden("topic", pattern));
+            for some in probes.chunks(PARALLEL_MAX) {
+                let asked = some.iter().map(|(_, name)| self.metadata(Some(name)));
+                for ((pattern, _), response) in some.iter().zip(try_join_all(asked).await?) {
+                    let code = response.topics.first().map(|it| it.error_code);
+                    if code == Some(ResponseError::TopicAuthorizationFailed.code()) {
+                        findings.push(hidden("topic", pattern));
+                    }
                 }
             }
             Ok(findings)

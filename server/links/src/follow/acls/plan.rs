@@ -131,6 +131,7 @@ impl Sides<'_> {
         }
         self.kept.iter().for_each(|item| self.review(item, &mut plan));
         self.list_missing_denials(&mut plan);
+        self.list_open_cluster(&mut plan);
         self.list_former_denials(&mut plan);
         self.list_own_grants(&mut plan);
         plan.create.sort_by_key(is_grant);
@@ -258,6 +259,17 @@ impl Sides<'_> {
             if is_relevant {
                 plan.list(Severity::Notice, acl, detail);
             }
+        }
+    }
+
+    /// Whoever may alter the cluster can grant themselves any mirror.
+    fn list_open_cluster(&self, plan: &mut Plan) {
+        let is_on_cluster = |acl: &&Acl| acl.resource_type == ResourceType::Cluster;
+        let is_open = self.allows_if_no_acl
+            && !self.local.iter().chain(&plan.create).any(|acl| is_on_cluster(&acl));
+        if let Some(acl) = self.source.iter().find(is_on_cluster).filter(|_| is_open) {
+            let detail = "is not copied, and this cluster has no ACL on itself, so any user can change its ACLs; add one here";
+            plan.list(Severity::Notice, acl, detail);
         }
     }
 

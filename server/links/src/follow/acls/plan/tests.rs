@@ -94,6 +94,18 @@ fn an_own_grant_on_a_mirror_is_listed_unless_an_administrator_has_it() {
     assert_eq!(round(&mut sides), 0);
 }
 
+#[test]
+fn a_cluster_that_anyone_may_alter_is_listed_if_the_source_is_guarded() {
+    let spec = Spec { topics: vec!["a*".to_owned()], ..Spec::default() };
+    let guard = grant("ops", ResourceType::Cluster, "kafka-cluster");
+    let mut sides = sides(&spec, std::slice::from_ref(&guard));
+    assert_eq!(round(&mut sides), 0);
+    sides.allows_if_no_acl = true;
+    assert_eq!(round(&mut sides), 1);
+    sides.local.insert(guard);
+    assert_eq!(round(&mut sides), 0);
+}
+
 proptest! {
     /// Steps grant and revoke on the active cluster, follow, or fail over and reverse.
     #[test]
