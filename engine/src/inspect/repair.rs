@@ -2,7 +2,7 @@
 //!
 //! RocksDB's files come first, by the least invasive remedy that works: a new `CURRENT`, a corrected bit, a WAL without its damaged
 //! records (`wal.rs`), a MANIFEST without the damaged SST files (`tables.rs`), or a new MANIFEST (`manifest.rs`). Lost entries are
-//! then restored from their other copies (`copies.rs`), and the rest become faults (`holes.rs`, `compacted.rs`). If `meta` may
+//! then restored from their other copies (`copies.rs`, `originals.rs`), and the rest become faults (`holes.rs`, `compacted.rs`). If `meta` may
 //! lack rows, it is derived from the entries (`buckets.rs`, `runs.rs`, `logs.rs`, `aborted_index.rs`).
 //!
 //! Invariants:
@@ -20,6 +20,7 @@ mod holes;
 mod logs;
 mod manifest;
 mod notes;
+mod originals;
 mod outcome;
 mod runs;
 mod tables;
@@ -312,7 +313,12 @@ fn repair_logs(
         compacted::mend(db, damage)?;
     }
     if let Some(which) = &derived {
-        logs::rebuild(db, &Scan::of(db, buckets.to_vec())?, which, damage)?;
+        let scan = Scan::of(db, buckets.to_vec())?;
+        logs::rebuild(db, &scan, which, damage)?;
+        // Only then were the key indexes dropped.
+        if !damage.has_exact_meta() {
+            originals::restore(db, &scan)?;
+        }
         aborted_index::restore(db)?;
     }
     Ok(if damage.lacks_node_values { Some(Forgotten::All) } else { derived })

@@ -298,6 +298,54 @@ fn a_repair_keeps_the_records_behind_damage_in_the_wal_and_names_the_lost_offset
 }
 
 #[test]
+fn a_frame_reveals_the_lost_end_of_the_wal_if_the_watermark_is_older() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    let mark = fs::read(dir.path().join("jangbu-watermark")).unwrap();
+    for (id, bytes) in [(2, 40_000), (1, 100), (1, 100), (2, 40_000)] {
+        write(&engine, id, 1, bytes);
+    }
+    let mut files = files(dir.path());
+    files.insert("jangbu-watermark".into(), mark);
+    let wal = wal_from(&mut files, b"<log-1-0001>").next().unwrap();
+    wal.truncate(wal.windows(12).position(|bytes| bytes == b"<log-1-0001>").unwrap());
+    let dir = directory(&files);
+    repair(dir.path()).unwrap();
+    let losses = Store::open(dir.path()).unwrap().salvage_report().unwrap().losses;
+    assert!(losses.iter().any(|it| it.partition.0 == 1 && it.end.is_none()), "{losses:?}");
+}
+
+#[test]
+fn a_compaction_that_the_wal_has_lost_is_restored_from_the_purged_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    let table = log(&engine, TABLE);
+    table.set_keyed(true).unwrap();
+    for sizes in [&[100; 5][..], &[40_000, 100]] {
+        sizes.iter().for_each(|bytes| write(&engine, TABLE, 1, *bytes));
+        compact(&table);
+    }
+    table.purge(table.settled().unwrap().upto).unwrap();
+    write(&engine, 1, 1, 100);
+    let (records, mut files) = (served(&engine, TABLE), files(dir.path()));
+    // The last copy of a record is the compacted one.
+    let wal = wal_from(&mut files, b"<log-3-0004>").next().unwrap();
+    let at = wal.windows(12).rposition(|bytes| bytes == b"<log-3-0004>").unwrap();
+    wal[at..at + 8].fill(0);
+    let dir = directory(&files);
+    repair(dir.path()).unwrap();
+    let engine = open(dir.path(), Options { accept_loss: true, ..options() });
+    let table = log(&engine, TABLE);
+    assert!(table.faults().is_empty(), "{:?}", table.faults());
+    table.set_keyed(true).unwrap();
+    while !table.build_key_index(table.state().end_offset, 1 << 20).unwrap() {}
+    compact(&table);
+    assert!(served(&engine, TABLE) == records);
+    engine.close().unwrap();
+    assert_eq!(Store::open(dir.path()).unwrap().verify(|_, _| ()).unwrap().problems, []);
+}
+
+#[test]
 fn a_bucket_that_only_the_wal_knows_survives_the_loss_of_its_first_record() {
     // Entries behind the damage in its block, in later blocks, and in a payload file.
     for sizes in [[100; 7], [7000; 7], [100, 100, 40_000, 100, 40_000, 100, 100]] {

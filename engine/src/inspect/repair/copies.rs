@@ -16,12 +16,14 @@ use crate::encoding::record::{self, Body};
 use crate::error::Result;
 use crate::ids::PartitionId;
 use crate::store::db::Db;
+use crate::store::db::stamp::Stamp;
 use crate::store::format::unusable;
 use crate::store::payload::recovery;
 use crate::store::read_error::is_file_damage;
 use crate::store::{carve, lost};
 
-pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<()> {
+/// Also adds to `damage` if a frame shows that the journal has lost its end: the watermark may be older.
+pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &mut Damage) -> Result<()> {
     let knows_logs = !damage.lacks_meta && damage.appended_since.is_none();
     let mut restorer =
         Restorer { db, knows_logs, outlines: damage.has_exact_meta().then(HashMap::new) };
@@ -39,6 +41,11 @@ pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &Damage) -> Result<
     // A group with several frames has its rows in only one of the files.
     for file in db.payloads.sizes().into_keys() {
         recovery::all_rows(&db.payloads, file, |rows| {
+            if let Some((store, end)) = &damage.journal_end
+                && Stamp::of(rows, store).is_some_and(|stamp| *end <= stamp.synced)
+            {
+                damage.appended_since = Some(BTreeSet::new());
+            }
             let puts: Vec<_> = write_batch::puts(rows).collect();
             let ends = puts.iter().filter(|put| put.key.first() == Some(&(Tag::PayloadFile as u8)));
             let written = ends.filter_map(|put| keys::bucket_id(put.key));

@@ -29,6 +29,8 @@ pub(super) struct Damage {
     pub(super) seams: BTreeMap<PartitionId, u64>,
     /// If writes are lost, the logs that were appended to afterwards. Any other may have lost its end.
     pub(super) appended_since: Option<BTreeSet<PartitionId>>,
+    /// If the WAL was rewritten, the store's id and the first sequence number that neither it nor an SST file has.
+    pub(super) journal_end: Option<([u8; 36], u64)>,
     /// Rows of `meta` and `default` that could be read before their file was set aside.
     pub(super) salvaged: Vec<Row>,
 }

@@ -73,9 +73,11 @@ pub(super) fn rewrite(dir: &Path, damage: &mut Damage) -> Result<()> {
         format::replace(&path, &contents).map_err(unusable(dir, &path))?;
     }
     let is_marked = matches!(watermark::read(dir), Ok(Stated::Mark(_)));
-    if !is_marked || replay.next.max(unflushed) <= replay.synced {
+    let end = replay.next.max(unflushed);
+    if !is_marked || end <= replay.synced {
         damage.appended_since = Some(BTreeSet::new());
     }
+    damage.journal_end = Some((id, end));
     Ok(())
 }
 
