@@ -60,6 +60,8 @@ struct Outcome {
     /// Of the last round that succeeded, with its start.
     found: Option<(Instant, Vec<Finding>)>,
     running_since: Option<Instant>,
+    /// The start of this node's first round.
+    due_since: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -121,7 +123,10 @@ impl Runner {
             if !is_own {
                 self.following.outcomes.lock().remove(&part);
             } else if self.is_due(part) {
-                self.outcome(part, |outcome| outcome.running_since = Some(begun));
+                self.outcome(part, |outcome| {
+                    outcome.running_since = Some(begun);
+                    outcome.due_since.get_or_insert(begun);
+                });
                 let factor = match part {
                     _ if self.is_ended() => 0,
                     // Their rounds mostly wait, and their pace bounds what a failover repeats.
@@ -236,7 +241,7 @@ impl Runner {
                 }
                 continue;
             }
-            let (problem, checked, running_since) = self.outcome(part, |it| {
+            let (problem, checked, due_since) = self.outcome(part, |it| {
                 let is_overdue = it.running_since.is_some_and(|since| since.elapsed() >= OVERDUE);
                 let overdue = || {
                     format!(
@@ -247,7 +252,7 @@ impl Runner {
                 (
                     it.problem.clone().or_else(|| is_overdue.then(overdue)),
                     it.found.as_ref().map(|(at, _)| *at),
-                    it.running_since,
+                    it.due_since,
                 )
             });
             status
@@ -259,7 +264,7 @@ impl Runner {
             status.findings.extend(findings);
             if !self.skips(part) {
                 status.checks.push(self.check_of(part, checked));
-                let since = checked.or(running_since).filter(|_| !self.is_paused());
+                let since = checked.or(due_since).filter(|_| !self.is_paused());
                 status.findings.extend(since.and_then(|at| stale(part, at)));
             }
         }

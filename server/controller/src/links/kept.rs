@@ -22,6 +22,8 @@ pub enum Item {
     RevokedAcl(Acl),
     /// A group that is further in the mirror with this id than the source's group of that name.
     GroupAhead(String, Uuid),
+    /// A group whose positions in the mirror with this id were deleted here, and are not copied again yet.
+    DeletedGroup { group: String, topic: Uuid, is_share: bool },
     /// The id or GUID of a schema that stored records name, and that could not be copied; `*` for any.
     MissingSchema(String),
 }
@@ -34,6 +36,14 @@ impl Item {
             }
             Self::GroupAhead(name, id) => {
                 (kept::Item::GroupAhead(name.clone()), id.as_bytes().to_vec())
+            }
+            Self::DeletedGroup { group, topic, is_share } => {
+                let item = if *is_share {
+                    kept::Item::DeletedShareGroup
+                } else {
+                    kept::Item::DeletedGroup
+                };
+                (item(group.clone()), topic.as_bytes().to_vec())
             }
             Self::MissingSchema(name) => (kept::Item::MissingSchema(name.clone()), Vec::new()),
             Self::Subject(name) => (kept::Item::Subject(name.clone()), Vec::new()),
@@ -50,6 +60,13 @@ impl Item {
             }
             kept::Item::GroupAhead(name) => {
                 Self::GroupAhead(name.clone(), Uuid::from_slice(&stored.topic_id).ok()?)
+            }
+            item @ (kept::Item::DeletedGroup(group) | kept::Item::DeletedShareGroup(group)) => {
+                Self::DeletedGroup {
+                    group: group.clone(),
+                    topic: Uuid::from_slice(&stored.topic_id).ok()?,
+                    is_share: matches!(item, kept::Item::DeletedShareGroup(_)),
+                }
             }
             kept::Item::MissingSchema(name) => Self::MissingSchema(name.clone()),
             kept::Item::Subject(name) => Self::Subject(name.clone()),

@@ -4,10 +4,11 @@
 //! repeat input, but never skips it.
 //!
 //! Not here: reading them (`groups/read.rs`), those ends (`groups/barrier.rs`), the rules for one group (`groups/plan.rs`),
-//! drills (`groups/ahead.rs`), failovers (`groups/settle.rs`).
+//! drills (`groups/ahead.rs`, `groups/deleted.rs`), failovers (`groups/settle.rs`).
 
 mod ahead;
 mod barrier;
+mod deleted;
 mod plan;
 mod read;
 mod settle;
@@ -79,7 +80,10 @@ impl Runner {
     async fn settle_and_record(&self) -> Result<()> {
         // In this order, a group stays recorded until a failover of its topic is settled.
         let open = self.open_mirrors();
+        self.recall_groups(&open);
         self.settle_again().await?;
+        // First, because the record of a drill ends with its group.
+        self.record_deleted(&open).await?;
         self.record_ahead(&open).await
     }
 
@@ -117,6 +121,7 @@ impl Runner {
         }
         let begun = ReadAt { time, shards: self.node.coordinators.groups.led_shards() };
         let reads = self.read_groups(&mut memory, mirrors.clone(), listed, false).await?;
+        self.release_deleted(&reads).await?;
         findings.extend(self.orphans(mirrors, &reads));
         findings.extend(reads.failed.iter().map(|(group, reason)| failure(group, reason)));
         findings.extend(self.copy_safe(&mut memory, &reads, begun, Barrier::new(promoted)).await?);

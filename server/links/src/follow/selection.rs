@@ -99,15 +99,28 @@ impl Runner {
         Ok(findings)
     }
 
-    /// Probes the filter's patterns, and those of the copied ACLs that cover no visible topic.
+    /// Probes the filter's patterns, and those of the source's ACLs that cover no visible topic.
     pub(super) async fn hidden_topics(&self, layout: &Layout) -> Result<Vec<Finding>> {
         let probe = async {
-            let acls = self.copied_acls().into_iter();
+            let mut findings = Vec::new();
+            let acls = match self.link.spec.skips_acls {
+                false => Vec::from_iter(self.copied_acls()),
+                true => self.source().await?.acls().await.unwrap_or_else(|reason| {
+                    let detail = format!(
+                        "cannot check whether a Deny hides topics from the link; give its user Describe on the source's cluster: {reason:.300}"
+                    );
+                    findings.push(finding(Kind::Rights, Severity::Notice, "", &detail));
+                    None
+                }).into_iter().flatten().collect(),
+            };
             let pattern = |acl: Acl| {
                 acl.name + if acl.pattern_type == PatternType::Prefixed { "*" } else { "" }
             };
-            let named: BTreeSet<_> =
-                acls.filter(|acl| acl.resource_type == ResourceType::Topic).map(pattern).collect();
+            let named: BTreeSet<_> = acls
+                .into_iter()
+                .filter(|acl| acl.resource_type == ResourceType::Topic)
+                .map(pattern)
+                .collect();
             let selected = or_all(&self.link.spec.topics);
             let probes = selected.iter().chain(named.difference(&selected));
             let probes = probes.map(|pattern| (pattern, pattern.replace('*', ANY)));
@@ -120,7 +133,6 @@ impl Runner {
             };
             let probes: Vec<_> =
                 probes.filter(|(_, name)| is_unseen(name)).take(PROBES_MAX).collect();
-            let mut findings = Vec::new();
             for some in probes.chunks(PARALLEL_MAX) {
                 let asked = some.iter().map(|(_, name)| self.metadata(Some(name)));
                 for ((pattern, _), response) in some.iter().zip(try_join_all(asked).await?) {

@@ -204,6 +204,29 @@ fn a_failover_covers_uncommitted_topics_and_groups_that_were_deleted_without_the
 }
 
 #[test]
+fn a_failover_undoes_drills_and_deletions_around_a_restart_without_the_source() {
+    let (mut old, mut new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\nb\nc\n");
+    old.ok("topic trim orders --before-offset 1");
+    let groups = ["early", "late", "drill"];
+    groups.into_iter().for_each(|group| old.commit(group, "orders", 2));
+    new.link_to(&old);
+    groups.into_iter().for_each(|group| new.reaches(group, "orders", 2));
+    new.ok("link failover old --dry-run");
+    old.0.kill(0);
+    new.ok("group delete early");
+    // Several rounds have passed by then.
+    new.lists("group", "were last checked over 15s ago");
+    new.0.kill(0);
+    new.0.restart(0);
+    new.lists("acl", "were last checked over 15s ago");
+    new.ok("group delete late");
+    new.commit("drill", "orders", 3);
+    new.ok("link failover old");
+    assert_eq!(groups.map(|group| new.position(group, "orders")), [1, 2, 2].map(Some));
+}
+
+#[test]
 fn a_topic_without_a_working_mirror_holds_positions_back_until_it_is_excluded() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     old.put("produce orders", "a\nb\n");

@@ -237,6 +237,17 @@ fn rights_that_hide_topics_are_listed() {
 }
 
 #[test]
+fn a_denial_that_hides_a_topic_is_listed_even_if_acls_are_skipped() {
+    let old =
+        Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);
+    let new = Side::start(&[]);
+    old.put("produce orders", "a\n");
+    old.ok("acl add --deny-principal ANONYMOUS --operation all --topic secrets");
+    new.ok(&format!("link create old --source {} --skip acls", old.0.brokers()));
+    new.lists("rights", "may hide topic secrets");
+}
+
+#[test]
 fn a_dry_run_refuses_a_stalled_mirror() {
     let old =
         Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);

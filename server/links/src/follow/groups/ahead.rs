@@ -1,7 +1,7 @@
 //! Groups that have read further in a mirror than on the source, such as in a drill.
 //!
-//! A mirror cannot store their output. So a failover moves each back to the last safe position. That is
-//! kept in memory. The metadata has only the group's name, so a coordinator that has never reached the source uses the start.
+//! A mirror cannot store their output. So a failover moves each back to the last safe position. That is kept in memory. A new
+//! coordinator recalls it from the copied positions. If those are gone, the metadata has the group's name, and it uses the start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +9,19 @@ use jangbu_base::config::links::selects_group;
 use jangbu_base::protocol::link_status;
 use jangbu_controller::Topic;
 use jangbu_controller::links::Item;
-use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Origin, Place, Write};
+use jangbu_coordinator::groups::copies::{Mirrors, Origin, Place};
 use uuid::Uuid;
 
 use super::plan::{Fallback, reads};
+use crate::layout;
 use crate::runner::{Runner, state_of};
 use crate::source::Result;
 
 /// Pairs of a group and a topic that the metadata records.
-const RECORDED_MAX: usize = 10_000;
+pub(super) const RECORDED_MAX: usize = 10_000;
 
 /// A group as the last round has seen it.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(in crate::follow) struct Known {
     pub(super) is_share: bool,
     /// Empty if the source does not have the group.
@@ -36,6 +37,38 @@ impl Runner {
         let pair =
             |item| if let Item::GroupAhead(group, id) = item { Some((group, id)) } else { None };
         self.kept().into_iter().filter_map(pair).collect()
+    }
+
+    /// Fills in the groups that this node has not read on the source yet.
+    pub(super) fn recall_groups(&self, mirrors: &Mirrors) {
+        let (coordinator, mut recalled) = (&self.node.coordinators.groups, Fallbacks::new());
+        for (group, held) in coordinator.holdings(mirrors) {
+            let copies = held.positions.into_iter().filter(|(_, it)| it.origin == Origin::Link);
+            let fallback = copies.map(|(place, it)| (place, it.offset)).collect();
+            recalled.insert(group, Known { is_share: held.is_share, fallback });
+        }
+        let topics = self.topics(&[]);
+        for item in self.kept() {
+            let (known, id) = match item {
+                Item::GroupAhead(group, topic) => (recalled.get_mut(&group), topic),
+                Item::DeletedGroup { group, topic, is_share }
+                    if coordinator.coordinates(&group) =>
+                {
+                    let new = Known { is_share, ..Known::default() };
+                    (Some(recalled.entry(group).or_insert(new)), topic)
+                }
+                _ => continue,
+            };
+            if let Some((known, topic)) = known.zip(topics.iter().find(|it| it.id == id)) {
+                for place in layout::places(&topic.name, topic.partitions.len()) {
+                    known.fallback.entry(place).or_insert(0);
+                }
+            }
+        }
+        let mut fallbacks = self.following.fallbacks.lock();
+        for (group, known) in recalled.into_iter().filter(|(_, it)| !it.fallback.is_empty()) {
+            fallbacks.entry(group).or_insert(known);
+        }
     }
 
     /// The last safe offset of a group in a partition of `topic`, unless the group is this cluster's alone. The source's group may
@@ -60,37 +93,6 @@ impl Runner {
             }
             None => ahead.contains(&(group.to_owned(), topic.id)).then_some(0),
         }
-    }
-
-    /// Adds the groups whose positions in `mirrors` were deleted here and not copied again. Returns those positions.
-    pub(super) fn deleted_positions(
-        &self,
-        mirrors: &Mirrors,
-        all: &mut BTreeMap<String, Holdings>,
-    ) -> BTreeMap<String, Vec<(Place, Write)>> {
-        let coordinator = &self.node.coordinators.groups;
-        let is_open = |name: &String| {
-            mirrors.get(name).is_some_and(|it| !link_status::is_decided(state_of(it)))
-        };
-        let mut deleted = BTreeMap::new();
-        for (group, Known { is_share, fallback }) in &*self.following.fallbacks.lock() {
-            let is_held = |place| all.get(group).is_some_and(|it| it.positions.contains_key(place));
-            let missing =
-                fallback.iter().filter(|(place, _)| is_open(&place.0) && !is_held(*place));
-            let copy = |(place, offset): (&Place, &i64)| {
-                (place.clone(), Write::Copy(*offset, String::new()))
-            };
-            let writes: Vec<_> = missing.map(copy).collect();
-            if !writes.is_empty() {
-                deleted.insert(group.clone(), (*is_share, writes));
-            }
-        }
-        deleted.retain(|group, _| coordinator.coordinates(group));
-        let add = |(group, (is_share, writes)): (String, _)| {
-            all.entry(group.clone()).or_insert(Holdings { is_share, ..Holdings::default() });
-            (group, writes)
-        };
-        deleted.into_iter().map(add).collect()
     }
 
     /// Updates the record of this node's groups. It needs no source, which may be lost before the drill.

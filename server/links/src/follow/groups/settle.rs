@@ -8,7 +8,7 @@ use jangbu_base::protocol::proto::links::{Part, PeerResponse};
 use jangbu_controller::Topic;
 use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Origin, Place, Write};
 
-use super::ahead::Ahead;
+use super::ahead::{Ahead, Known};
 use super::plan::Settlement;
 use super::{by_name, id_of, moved_back};
 use crate::follow::topics::is_refilling;
@@ -22,6 +22,7 @@ impl Runner {
         names: &[String],
         is_failover: bool,
     ) -> Result<PeerResponse> {
+        self.recall_groups(&self.open_mirrors());
         self.settle(&by_name(self.named(names)), is_failover).await
     }
 
@@ -39,11 +40,16 @@ impl Runner {
         let mut all =
             if topics.is_empty() { BTreeMap::new() } else { coordinator.holdings(topics) };
         let mut deleted =
-            if is_failover { self.deleted_positions(topics, &mut all) } else { BTreeMap::new() };
+            if is_failover { self.deleted_positions(topics, &all) } else { BTreeMap::new() };
+        for (group, Known { is_share, .. }) in &deleted {
+            all.entry(group.clone())
+                .or_insert(Holdings { is_share: *is_share, ..Holdings::default() });
+        }
         let has_removed_records = self.read(|link| link.has_removed_records) == Some(true);
         let ids = all
             .values()
             .flat_map(|held| held.positions.keys())
+            .chain(deleted.values().flat_map(|known| known.fallback.keys()))
             .filter_map(|place| id_of(topics, place));
         let ranges = self.broker().reported_ranges(&ids.collect()).await;
         let (ahead, mut refills) = (self.groups_ahead(), self.topics(&[]));
@@ -55,7 +61,12 @@ impl Runner {
             if is_failover && is_selected && topics.values().any(|it| it.is_mirror()) {
                 response.warnings.extend(self.undecided(group, held, &ahead));
             }
-            let mut writes = deleted.remove(group).unwrap_or_default();
+            let restore = |(place, safe): (Place, i64)| {
+                let range = id_of(topics, &place).and_then(|id| ranges.get(&id));
+                (place, Write::Copy(range.map_or(safe, |it| safe.max(it.start)), String::new()))
+            };
+            let restored = deleted.remove(group).unwrap_or_default().fallback;
+            let mut writes: Vec<_> = restored.into_iter().map(restore).collect();
             for (place, position) in &held.positions {
                 let Some((topic, id)) = topics.get(&place.0).zip(id_of(topics, place)) else {
                     continue;
