@@ -42,7 +42,8 @@ pub(super) fn mend(db: &Db, damage: &Damage) -> Result<()> {
         };
         let found = areas.get(&id).and_then(|of| of.get(&old.area)).copied().unwrap_or_default();
         let differs = found.bytes != old.bytes || found.offset_sum.contradicts(old.offset_sum);
-        let is_lost = damage.is_unknown && differs;
+        // If `meta` lacks rows, this one may just be outdated.
+        let is_lost = differs && (damage.has_lost_writes() || !damage.lacks_meta);
         let TableRow { bytes, offset_sum, .. } = if is_lost { found } else { old };
         let start =
             db.row(&keys::one(Tag::LogStart, id))?.and_then(|row| rows::decode_offset(&row));

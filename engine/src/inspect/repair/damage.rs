@@ -17,6 +17,8 @@ pub(super) struct Damage {
     pub(super) reasons: Vec<String>,
     /// Whether any column family may lack rows, because the list of its files or part of the WAL is gone.
     pub(super) is_unknown: bool,
+    /// Whether the list of files is gone.
+    pub(super) lacks_manifest: bool,
     pub(super) lacks_meta: bool,
     pub(super) lacks_node_values: bool,
     /// Whether an SST file was set aside that the store could not run with.
@@ -41,7 +43,7 @@ impl Damage {
         let (path, mut damage) = (dir.join(REPAIRING), Self::default());
         if path.exists() {
             damage.reasons.push("an earlier repair was interrupted".to_owned());
-            damage.is_unknown = true;
+            (damage.is_unknown, damage.lacks_manifest) = (true, true);
         }
         for line in std::fs::read_to_string(path).unwrap_or_default().lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
@@ -73,6 +75,11 @@ impl Damage {
     /// Whether `meta` is as it was written. It then tells which entries every log has.
     pub(super) fn has_exact_meta(&self) -> bool {
         !self.is_unknown && !self.lacks_meta
+    }
+
+    /// Whether files or journal records are known or likely to be missing. Damage to `meta` alone can also cause a rewrite of the WAL.
+    pub(super) fn has_lost_writes(&self) -> bool {
+        self.lacks_manifest || self.appended_since.is_some()
     }
 
     /// Whether a bucket has lost an SST file.

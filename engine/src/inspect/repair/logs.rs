@@ -62,7 +62,7 @@ pub(super) fn rebuild(db: &Db, scan: &Scan, which: &Forgotten, damage: &Damage) 
         let runs = log.retained(scan.runs(id).to_vec(), gaps_are_purged)?;
         log.note.is_start_guessed |= log.purged != purged;
         let lacks_batches = lost_rows.iter().any(|lost| lost.is_compacted && lost.affects(id));
-        if damage.is_unknown || (damage.lacks_meta && lacks_batches) {
+        if damage.has_lost_writes() || (damage.lacks_meta && lacks_batches) {
             log.doubt_compacted(recorded);
         }
         let unproven = log.first_unproven(&runs, is_whole.then(|| scan.runs(id)));

@@ -31,7 +31,7 @@ pub(super) fn is_interrupted(dir: &Path) -> bool {
 
 pub(super) fn rebuild(dir: &Path, damage: &mut Damage) -> Result<()> {
     let store = format::store(dir);
-    damage.is_unknown = true;
+    (damage.is_unknown, damage.lacks_manifest) = (true, true);
     let tables = format::files(dir, "sst")?;
     for path in &tables {
         // RocksDB would set a file aside for any error.
