@@ -471,6 +471,19 @@ fn entries_that_are_not_proven_can_be_donated_after_their_log_is_emptied() {
 }
 
 #[test]
+fn a_manifest_record_with_the_type_of_a_wal_record_is_corrected() {
+    let mut files = killed(&[1; 2]).0;
+    let manifest =
+        files.iter_mut().find(|(path, bytes)| is_of("MANIFEST", (path, bytes))).unwrap().1;
+    let second = 7 + usize::from(u16::from_le_bytes([manifest[4], manifest[5]]));
+    manifest[second + 6] ^= 4;
+    let dir = directory(&files);
+    assert!(matches!(start(dir.path(), false), Err(Error::Damaged { .. })));
+    let engine = start(dir.path(), true).unwrap();
+    assert_eq!((served(&engine, 1).len(), engine.forgotten().unwrap()), (2, None));
+}
+
+#[test]
 fn a_lock_and_a_newer_format_are_not_damage() {
     let dir = directory(&killed(&[1]).0);
     let running = start(dir.path(), true).unwrap();

@@ -97,6 +97,17 @@ pub(crate) fn scan(path: &Path, each: impl FnMut(Record)) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether RocksDB would meet a fragment of a recyclable type in this MANIFEST. It tests the type before the checksum, and then
+/// reads that fragment again forever (`Reader::ReadPhysicalRecord`).
+pub(super) fn has_recyclable(manifest: &[u8]) -> bool {
+    manifest.chunks(BLOCK_BYTES).any(|mut rest| {
+        while let Some((_, bytes)) = fragment(rest, None) {
+            rest = &rest[HEADER_BYTES + bytes.len()..];
+        }
+        matches!(rest.get(HEADER_BYTES - 1), Some(5..=8 | 11 | 131))
+    })
+}
+
 /// The first record of a WAL file, if it is intact and has exactly `bytes`.
 pub(super) fn first_record(path: &Path, bytes: usize) -> Option<Vec<u8>> {
     let mut start = vec![0; RECYCLABLE_HEADER_BYTES + bytes];
@@ -163,7 +174,8 @@ impl<F: FnMut(Record)> Scan<F> {
 
     fn end_record(&mut self, has_end: bool) {
         let record = std::mem::take(&mut self.record);
-        if !record.bytes.is_empty() {
+        // A MANIFEST has empty records.
+        if !record.bytes.is_empty() || !record.corrections.is_empty() {
             (self.each)(Record { is_whole: record.is_whole && has_end, ..record });
         }
     }

@@ -5,10 +5,11 @@ use std::path::Path;
 use rocksdb::{DBRecoveryMode, ErrorKind, WriteBufferManager};
 
 use super::DB;
+use super::manifest::Manifest;
 use super::options::{Kinds, database_options, node_options};
 use super::reopen::SHARED;
 use super::trash::Trash;
-use super::{COMPACTED, Db, KEYS, failed, merge, preflight, released, tables};
+use super::{COMPACTED, Db, KEYS, failed, log_file, merge, preflight, released, tables};
 use crate::encoding::keys::{BucketId, META};
 use crate::error::{Error, Result};
 use crate::options::Options;
@@ -87,7 +88,7 @@ impl Db {
         let database_options = node_options(direct_io, options, budget, &memtables)
             .map_err(failed("building RocksDB options"))?;
         let existing = if store.join("CURRENT").exists() {
-            DB::list_cf(&database_options, &store).map_err(|error| refused(dir, error))?
+            family_names(&database_options, dir)?
         } else {
             Vec::new()
         };
@@ -142,7 +143,7 @@ impl Db {
             database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
         }
         let mut names = match store.join("CURRENT").exists() {
-            true => DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?,
+            true => family_names(&database, dir)?,
             false => Vec::new(),
         };
         names.retain(|name| BucketId::from_family(name).is_some());
@@ -208,7 +209,7 @@ impl Db {
         if let Some(wal_dir) = &wal_dir {
             database.set_wal_dir(wal_dir.path());
         }
-        let names = DB::list_cf(&database, &store).map_err(|error| refused(dir, error))?;
+        let names = family_names(&database, dir)?;
         let buckets = names.iter().filter_map(|name| BucketId::from_family(name)).collect();
         let names = names.into_iter().filter(|name| match shown {
             Shown::All => true,
@@ -221,6 +222,19 @@ impl Db {
         let payloads = Payloads::open(dir, false)?;
         Ok((Self::new((inner, payloads), kinds, memtables, budget), buckets))
     }
+}
+
+/// Every opening begins with this, so RocksDB reads no MANIFEST on which it would hang.
+fn family_names(options: &rocksdb::Options, dir: &Path) -> Result<Vec<String>> {
+    let store = format::store(dir);
+    // RocksDB reports a file that cannot be read.
+    if Manifest::current(&store)
+        .and_then(std::fs::read)
+        .is_ok_and(|it| log_file::has_recyclable(&it))
+    {
+        return Err(preflight::damaged(dir, "a record of the MANIFEST is damaged"));
+    }
+    DB::list_cf(options, store).map_err(|error| refused(dir, error))
 }
 
 /// Checks that the store holds what the watermark says it held, and keeps the watermark from now on. Returns

@@ -354,6 +354,6 @@ impl Db {
     }
 }
 
-fn damaged(dir: &Path, reason: &str) -> Error {
+pub(super) fn damaged(dir: &Path, reason: &str) -> Error {
     Error::Damaged { dir: dir.to_owned(), reason: reason.to_owned() }
 }
