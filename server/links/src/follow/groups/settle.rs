@@ -9,6 +9,7 @@ use jangbu_controller::Topic;
 use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Origin, Place, Write};
 
 use super::ahead::{Ahead, Known};
+use super::barrier::Ranges;
 use super::plan::Settlement;
 use super::{by_name, id_of, moved_back};
 use crate::follow::topics::is_refilling;
@@ -61,12 +62,7 @@ impl Runner {
             if is_failover && is_selected && topics.values().any(|it| it.is_mirror()) {
                 response.warnings.extend(self.undecided(group, held, &ahead));
             }
-            let restore = |(place, safe): (Place, i64)| {
-                let range = id_of(topics, &place).and_then(|id| ranges.get(&id));
-                (place, Write::Copy(range.map_or(safe, |it| safe.max(it.start)), String::new()))
-            };
-            let restored = deleted.remove(group).unwrap_or_default().fallback;
-            let mut writes: Vec<_> = restored.into_iter().map(restore).collect();
+            let mut writes = restoring(deleted.remove(group).unwrap_or_default(), topics, &ranges);
             for (place, position) in &held.positions {
                 let Some((topic, id)) = topics.get(&place.0).zip(id_of(topics, place)) else {
                     continue;
@@ -150,6 +146,15 @@ impl Runner {
         }
         Ok(warnings)
     }
+}
+
+/// The writes that give a deleted group its safe positions again.
+fn restoring(deleted: Known, topics: &Mirrors, ranges: &Ranges) -> Vec<(Place, Write)> {
+    let restore = |(place, safe): (Place, i64)| {
+        let range = id_of(topics, &place).and_then(|id| ranges.get(&id));
+        (place, Write::Copy(range.map_or(safe, |it| safe.max(it.start)), String::new()))
+    };
+    deleted.fallback.into_iter().map(restore).collect()
 }
 
 /// When a topic's failover was decided: the maximum if that is `imminent`, and the minimum if it is not recorded.
