@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DescriptorPool, FileDescriptor};
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor};
 
 use super::relax::PROTO3_MARKER;
 use super::shape::Totals;
@@ -18,6 +18,7 @@ use crate::limits::REFERENCE_DEPTH_MAX;
 
 /// The name of the schema's own file, as in Confluent's registry.
 pub(super) const ROOT: &str = "default";
+const FILE_TYPE: &str = "google.protobuf.FileDescriptorProto";
 /// A chain of imports: registered schemas, then built-in files.
 const IMPORT_DEPTH_MAX: usize = REFERENCE_DEPTH_MAX + 4;
 /// The imports of all files, after public ones are expanded.
@@ -129,7 +130,20 @@ impl<'a> Linker<'a> {
         let imports = marker.into_iter().chain(visible).map(|path| (path, Visibility::Plain));
         let is_proto3 = source.header.is_proto3 && !source.needs_marker;
         self.exports.insert(name.to_owned(), exports);
-        self.add_leniently(source, name, &Header { is_proto3, imports: imports.collect() })
+        let header = Header { is_proto3, imports: imports.collect() };
+        let set_aside = self.add_leniently(source, name, &header)?;
+        if source.is_descriptor && name == ROOT {
+            self.check_options(&source.bytes)?;
+        }
+        Ok(set_aside)
+    }
+
+    /// A descriptor's custom options are opaque until it is linked, and `prost-reflect` panics when it reads a malformed one.
+    fn check_options(&self, file: &[u8]) -> Result<(), String> {
+        let find = |pool: &DescriptorPool| pool.get_message_by_name(FILE_TYPE);
+        let kind = find(&self.pool).or_else(|| find(&DescriptorPool::global()));
+        let decoded = DynamicMessage::decode(kind.ok_or("descriptor.proto is missing")?, file);
+        decoded.map(drop).map_err(|error| format!("an option is malformed: {error}"))
     }
 
     /// `prost-reflect` undoes a failed attempt, but cuts the extensions of each message at the number of messages.

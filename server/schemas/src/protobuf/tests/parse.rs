@@ -239,6 +239,16 @@ fn confluents_options_need_no_import() {
 }
 
 #[test]
+fn a_malformed_custom_option_of_a_descriptor_is_refused_without_a_panic() {
+    let schema = proto3("message A { option (confluent.message_meta).doc = 'text'; }");
+    let mut bytes = schema.descriptor.clone();
+    let at = bytes.windows(4).position(|window| window == b"text").unwrap();
+    bytes[at] = 0xff;
+    let reason = Protobuf::compile(&BASE64_STANDARD.encode(bytes), &[]).unwrap_err();
+    assert!(reason.starts_with("an option is malformed"), "{reason}");
+}
+
+#[test]
 fn a_list_in_an_option_is_one_assignment_for_each_item() {
     for list in ["['a,]', 'b']", "[]"] {
         let schema = |value: String| {
