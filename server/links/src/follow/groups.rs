@@ -4,13 +4,14 @@
 //! repeat input, but never skips it.
 //!
 //! Not here: reading them (`groups/read.rs`), those ends (`groups/barrier.rs`), the rules for one group (`groups/plan.rs`),
-//! drills (`groups/ahead.rs`, `groups/deleted.rs`), failovers (`groups/settle.rs`).
+//! drills (`groups/ahead.rs`, `groups/deleted.rs`, `groups/record.rs`), failovers (`groups/settle.rs`).
 
 mod ahead;
 mod barrier;
 mod deleted;
 mod plan;
 mod read;
+mod record;
 mod settle;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,9 +83,7 @@ impl Runner {
         let open = self.open_mirrors();
         self.recall_groups(&open);
         self.settle_again().await?;
-        // First, because the record of a drill ends with its group.
-        self.record_deleted(&open).await?;
-        self.record_ahead(&open).await
+        self.record_groups(&open).await
     }
 
     /// Repeats that part on its own, because a round waits for a source that is slow or silent.

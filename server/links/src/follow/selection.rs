@@ -75,21 +75,21 @@ impl Runner {
         probes.found.clear();
     }
 
+    /// `clean_interval` applies after a probe without findings.
     async fn probed(
         &self,
         part: Part,
+        clean_interval: Duration,
         probe: impl Future<Output = Result<Vec<Finding>>>,
     ) -> Result<Vec<Finding>> {
         let (generation, known) = {
             let probes = self.following.probes.lock();
             (probes.generation, probes.found.get(&part).cloned())
         };
-        if let Some((at, findings)) = known {
-            // The probe of groups can begin with a denial.
-            let was_allowed = part == Part::Topics && findings.is_empty();
-            if at.elapsed() < if was_allowed { ALLOWED_INTERVAL } else { PROBE_INTERVAL } {
-                return Ok(findings);
-            }
+        if let Some((at, findings)) = known
+            && at.elapsed() < if findings.is_empty() { clean_interval } else { PROBE_INTERVAL }
+        {
+            return Ok(findings);
         }
         let findings = probe.await?;
         let mut probes = self.following.probes.lock();
@@ -107,7 +107,7 @@ impl Runner {
                 false => Vec::from_iter(self.copied_acls()),
                 true => self.source().await?.acls().await.unwrap_or_else(|reason| {
                     let detail = format!(
-                        "cannot check whether a Deny hides topics from the link; give its user Describe on the source's cluster: {reason:.300}"
+                        "cannot check whether a Deny hides topics from the link, which needs Describe on the source's Cluster resource: {reason:.300}"
                     );
                     findings.push(finding(Kind::Rights, Severity::Notice, "", &detail));
                     None
@@ -144,7 +144,7 @@ impl Runner {
             }
             Ok(findings)
         };
-        self.probed(Part::Topics, probe).await
+        self.probed(Part::Topics, ALLOWED_INTERVAL, probe).await
     }
 
     /// Describe on the cluster lists every group, and a link that copies ACLs has it or reports that.
@@ -160,6 +160,7 @@ impl Runner {
             }
             Ok(findings)
         };
-        self.probed(Part::Groups, probe).await
+        // Even a probe without findings can begin with a denial.
+        self.probed(Part::Groups, PROBE_INTERVAL, probe).await
     }
 }

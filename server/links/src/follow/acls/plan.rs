@@ -268,7 +268,7 @@ impl Sides<'_> {
         let is_open = self.allows_if_no_acl
             && !self.local.iter().chain(&plan.create).any(|acl| is_on_cluster(&acl));
         if let Some(acl) = self.source.iter().find(is_on_cluster).filter(|_| is_open) {
-            let detail = "is not copied, and this cluster has no ACL on itself, so any user can change its ACLs; add one here";
+            let detail = "is not copied, and there is no ACL on the Cluster resource here, so any user can change ACLs; add one";
             plan.list(Severity::Notice, acl, detail);
         }
     }

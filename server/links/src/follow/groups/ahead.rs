@@ -9,16 +9,12 @@ use jangbu_base::config::links::selects_group;
 use jangbu_base::protocol::link_status;
 use jangbu_controller::Topic;
 use jangbu_controller::links::Item;
-use jangbu_coordinator::groups::copies::{Mirrors, Origin, Place};
+use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Origin, Place};
 use uuid::Uuid;
 
 use super::plan::{Fallback, reads};
 use crate::layout;
 use crate::runner::{Runner, state_of};
-use crate::source::Result;
-
-/// Pairs of a group and a topic that the metadata records.
-pub(super) const RECORDED_MAX: usize = 10_000;
 
 /// A group as the last round has seen it.
 #[derive(Debug, Default, Clone)]
@@ -95,27 +91,24 @@ impl Runner {
         }
     }
 
-    /// Updates the record of this node's groups. It needs no source, which may be lost before the drill.
-    pub(super) async fn record_ahead(&self, mirrors: &Mirrors) -> Result<()> {
-        let (coordinator, recorded) = (&self.node.coordinators.groups, self.groups_ahead());
-        // Before and after the positions are read, because those of a coordinator that is loading are missing.
-        let mut gone = recorded.clone();
-        gone.retain(|(group, _)| coordinator.coordinates(group));
-        let mut found = Ahead::new();
-        for (group, held) in coordinator.holdings(mirrors) {
+    /// A record for each group of `all` and each topic in which it has read beyond its safe position.
+    pub(super) fn ahead_items(
+        &self,
+        mirrors: &Mirrors,
+        all: &BTreeMap<String, Holdings>,
+    ) -> BTreeSet<Item> {
+        let (recorded, mut found) = (self.groups_ahead(), BTreeSet::new());
+        for (group, held) in all {
             let own =
                 held.positions.iter().filter(|(_, it)| matches!(it.origin, Origin::Own { .. }));
             for (place, position) in own {
                 let topic = &mirrors[&place.0];
-                let safe = self.fallback(&recorded, &group, topic, place);
+                let safe = self.fallback(&recorded, group, topic, place);
                 if safe.is_some_and(|safe| safe < position.end) {
-                    found.insert((group.clone(), topic.id));
+                    found.insert(Item::GroupAhead(group.clone(), topic.id));
                 }
             }
         }
-        gone.retain(|pair| !found.contains(pair) && coordinator.coordinates(&pair.0));
-        let item = |(group, id): &(String, Uuid)| Item::GroupAhead(group.clone(), *id);
-        let new = found.difference(&recorded).take(RECORDED_MAX.saturating_sub(recorded.len()));
-        self.keep(&Vec::from_iter(new.map(item)), &Vec::from_iter(gone.iter().map(item))).await
+        found
     }
 }

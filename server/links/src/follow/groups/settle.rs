@@ -24,7 +24,12 @@ impl Runner {
         is_failover: bool,
     ) -> Result<PeerResponse> {
         self.recall_groups(&self.open_mirrors());
-        self.settle(&by_name(self.named(names)), is_failover).await
+        // Every node settles its groups, and one warning is enough.
+        let warns = is_failover && self.broker().controller.leads();
+        let unrecorded = self.unrecorded_groups().filter(|_| warns);
+        let mut response = self.settle(&by_name(self.named(names)), is_failover).await?;
+        response.warnings.extend(unrecorded);
+        Ok(response)
     }
 
     /// Repeats what a command may have left undone.
