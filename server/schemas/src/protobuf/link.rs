@@ -100,6 +100,7 @@ impl<'a> Linker<'a> {
     pub(super) fn finish(mut self, source: &Source) -> Result<Linked, String> {
         let set_aside = self.add(ROOT, source)?;
         let file = self.pool.get_file_by_name(ROOT).ok_or("the file was not linked")?;
+        check_options(&file)?;
         Ok(Linked {
             file,
             files: self.files,
@@ -130,20 +131,7 @@ impl<'a> Linker<'a> {
         let imports = marker.into_iter().chain(visible).map(|path| (path, Visibility::Plain));
         let is_proto3 = source.header.is_proto3 && !source.needs_marker;
         self.exports.insert(name.to_owned(), exports);
-        let header = Header { is_proto3, imports: imports.collect() };
-        let set_aside = self.add_leniently(source, name, &header)?;
-        if source.is_descriptor && name == ROOT {
-            self.check_options(&source.bytes)?;
-        }
-        Ok(set_aside)
-    }
-
-    /// A descriptor's custom options are opaque until it is linked, and `prost-reflect` panics when it reads a malformed one.
-    fn check_options(&self, file: &[u8]) -> Result<(), String> {
-        let find = |pool: &DescriptorPool| pool.get_message_by_name(FILE_TYPE);
-        let kind = find(&self.pool).or_else(|| find(&DescriptorPool::global()));
-        let decoded = DynamicMessage::decode(kind.ok_or("descriptor.proto is missing")?, file);
-        decoded.map(drop).map_err(|error| format!("an option is malformed: {error}"))
+        self.add_leniently(source, name, &Header { is_proto3, imports: imports.collect() })
     }
 
     /// `prost-reflect` undoes a failed attempt, but cuts the extensions of each message at the number of messages.
@@ -194,6 +182,19 @@ impl<'a> Linker<'a> {
         self.pool.decode_file_descriptor_proto(&bytes[..]).map_err(|error| error.to_string())?;
         self.files.push(bytes);
         Ok(())
+    }
+}
+
+/// `prost-reflect` encodes some custom options wrongly, such as a group that is a map entry, and panics when it reads them.
+fn check_options(file: &FileDescriptor) -> Result<(), String> {
+    // Without that type, nothing can define a custom option.
+    let Some(kind) = file.parent_pool().get_message_by_name(FILE_TYPE) else { return Ok(()) };
+    match DynamicMessage::decode(kind, &file.encode_to_vec()[..]).map_err(|it| it.to_string()) {
+        // Text may be nested deeper than `prost` reads.
+        Err(reason) if !reason.contains("recursion limit") => {
+            Err(format!("an option is malformed: {reason}"))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -239,13 +239,14 @@ fn confluents_options_need_no_import() {
 }
 
 #[test]
-fn a_malformed_custom_option_of_a_descriptor_is_refused_without_a_panic() {
-    let schema = proto3("message A { option (confluent.message_meta).doc = 'text'; }");
-    let mut bytes = schema.descriptor.clone();
-    let at = bytes.windows(4).position(|window| window == b"text").unwrap();
-    bytes[at] = 0xff;
+fn an_option_of_a_malformed_type_is_refused_without_a_panic() {
+    let mut bytes = parse(PROTO2).descriptor;
+    // The map `Rule.labels`, whose type changes from a message to a group.
+    let field = b"labels\x18\x02\x20\x03\x28\x0b";
+    let at = bytes.windows(field.len()).position(|window| window == field).unwrap();
+    bytes[at + field.len() - 1] ^= 1;
     let reason = Protobuf::compile(&BASE64_STANDARD.encode(bytes), &[]).unwrap_err();
-    assert!(reason.starts_with("an option is malformed"), "{reason}");
+    assert!(reason.contains("an option is malformed"), "{reason}");
 }
 
 #[test]
