@@ -41,7 +41,7 @@ static int step; /* 0: topics are made with all their partitions at once */
 static double *latencies; /* not NULL while latency is what is measured */
 static long delivered, failed;
 static double delivered_bytes;
-static long warm; /* records of the first second of a latency load, which connects */
+static long warm; /* records of the first second of a latency load */
 static double last_ack, longest_gap; /* seconds; counted after the first second of a latency load */
 
 double now(void) {
@@ -92,7 +92,8 @@ static rd_kafka_t *client(rd_kafka_type_t type, const char *broker, const char *
 static void on_delivery(rd_kafka_t *rk, const rd_kafka_message_t *m, void *opaque) {
         (void)rk, (void)opaque;
         if (m->err) {
-                failed++;
+                if (!failed++)
+                        fprintf(stderr, "delivery: %s\n", rd_kafka_err2str(m->err));
                 return;
         }
         if (latencies) {
@@ -138,7 +139,10 @@ static size_t send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int partitions, 
                                 NULL, 0, due) == -1) {
                 if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL)
                         die("produce", rd_kafka_err2str(rd_kafka_last_error()));
-                rd_kafka_poll(rk, 10);
+                if (latencies) /* a second thread in on_delivery would lose counts */
+                        sleep_until(now() + 0.001);
+                else
+                        rd_kafka_poll(rk, 10);
         }
         if (!latencies) /* else a thread of its own does it */
                 rd_kafka_poll(rk, 0);
@@ -217,6 +221,10 @@ static int latency(const char *broker, const char *name, int partitions, size_t 
         warm = (long)rate;
         long total = warm + count;
         payload_prepare(size, total);
+        /* One uncounted record. The backlog from connecting could otherwise outlast the warm-up. */
+        send_one(rk, topic, partitions, total - 1, NULL);
+        rd_kafka_flush(rk, 300000);
+        delivered = 0;
         double *due = malloc(sizeof(double) * total);
         latencies = malloc(sizeof(double) * total);
         pthread_t taker;
@@ -231,7 +239,7 @@ static int latency(const char *broker, const char *name, int partitions, size_t 
         pthread_join(taker, NULL);
         rd_kafka_flush(rk, 300000);
         double seconds = now() - start;
-        long measured = delivered - warm; /* the first second connects and warms up */
+        long measured = delivered - warm; /* the first second warms up */
         qsort(latencies + warm, measured, sizeof(double), ascending);
 #define AT(q) (latencies[warm + (long)(measured * (q))] * 1e3)
         printf("{\"seconds\": %.3f, \"records_per_s\": %.0f, \"p50_ms\": %.3f, \"p99_ms\": %.3f, \"p999_ms\": %.3f, "
