@@ -149,6 +149,13 @@ static size_t send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int partitions, 
         return value.size;
 }
 
+/* Sends record `i` uncounted, so that the connection and the producer id exist beforehand. */
+static void prime(rd_kafka_t *rk, rd_kafka_topic_t *topic, int partitions, long i) {
+        send_one(rk, topic, partitions, i, NULL);
+        rd_kafka_flush(rk, 300000);
+        delivered = delivered_bytes = 0;
+}
+
 int ascending(const void *a, const void *b) {
         double x = *(double *)a, y = *(double *)b;
         return (x > y) - (x < y);
@@ -183,11 +190,8 @@ static int produce(const char *broker, const char *name, int partitions, size_t 
         const struct rd_kafka_metadata *m;
         rd_kafka_metadata(rk, 0, topic, &m, 60000); /* connected and informed before the clock starts */
         payload_prepare(size, count);
-        if (time_limit) { /* one uncounted record, so that the connection and the producer id exist beforehand */
-                send_one(rk, topic, partitions, count - 1, NULL);
-                rd_kafka_flush(rk, 300000);
-                delivered = delivered_bytes = 0;
-        }
+        if (time_limit)
+                prime(rk, topic, partitions, count - 1);
         double start = now(), cpu_start = cpu(), sent_bytes = 0;
         long sent = 0;
         while (sent < count && !failed && (!byte_limit || sent_bytes < byte_limit)) {
@@ -221,10 +225,7 @@ static int latency(const char *broker, const char *name, int partitions, size_t 
         warm = (long)rate;
         long total = warm + count;
         payload_prepare(size, total);
-        /* One uncounted record. The backlog from connecting could otherwise outlast the warm-up. */
-        send_one(rk, topic, partitions, total - 1, NULL);
-        rd_kafka_flush(rk, 300000);
-        delivered = 0;
+        prime(rk, topic, partitions, total - 1); /* the backlog from connecting could outlast the warm-up */
         double *due = malloc(sizeof(double) * total);
         latencies = malloc(sizeof(double) * total);
         pthread_t taker;
