@@ -48,6 +48,8 @@ pub(super) struct Linker<'a> {
     expanded_imports: usize,
     rebuilt_bytes: usize,
     totals: Totals,
+    /// Whether the schema was given as a descriptor. Stored schemas are text, and must keep loading.
+    is_descriptor: bool,
 }
 
 impl<'a> Linker<'a> {
@@ -61,11 +63,14 @@ impl<'a> Linker<'a> {
             expanded_imports: 0,
             rebuilt_bytes: 0,
             totals: Totals::default(),
+            is_descriptor: false,
         }
     }
 
     pub(super) fn read(&mut self, text: &str) -> Result<Source, String> {
-        Source::read(text, &mut self.totals)
+        let source = Source::read(text, &mut self.totals)?;
+        self.is_descriptor = source.is_descriptor;
+        Ok(source)
     }
 
     /// Links what `source` imports, directly or not.
@@ -100,7 +105,9 @@ impl<'a> Linker<'a> {
     pub(super) fn finish(mut self, source: &Source) -> Result<Linked, String> {
         let set_aside = self.add(ROOT, source)?;
         let file = self.pool.get_file_by_name(ROOT).ok_or("the file was not linked")?;
-        check_options(&file)?;
+        if self.is_descriptor {
+            check_options(&file)?;
+        }
         Ok(Linked {
             file,
             files: self.files,

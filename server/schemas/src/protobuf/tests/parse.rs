@@ -250,6 +250,12 @@ fn an_option_of_a_malformed_type_is_refused_without_a_panic() {
 }
 
 #[test]
+fn text_may_define_its_own_descriptor_type() {
+    let text = "package google.protobuf; message FileDescriptorProto { optional int32 name = 1; }";
+    assert_eq!(parse(text).text(), text);
+}
+
+#[test]
 fn a_list_in_an_option_is_one_assignment_for_each_item() {
     for list in ["['a,]', 'b']", "[]"] {
         let schema = |value: String| {
