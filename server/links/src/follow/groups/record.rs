@@ -54,7 +54,7 @@ impl Runner {
     /// The warning of a failover for which some groups may not have been recorded.
     pub(super) fn unrecorded_groups(&self) -> Option<String> {
         (self.record_count() >= RECORDED_MAX).then(|| format!(
-            "the link has reached its limit of {RECORDED_MAX} pairs of a topic and a drilled or deleted group; check those groups' positions, because they can skip input"
+            "the link has reached its limit of {RECORDED_MAX} pairs of a topic and a group that was used in a drill or deleted; check the positions of such groups, because they can skip input"
         ))
     }
 }

@@ -26,7 +26,7 @@ impl Runner {
         self.recall_groups(&self.open_mirrors());
         // Every node settles its groups, and one warning is enough.
         let warns = is_failover && self.broker().controller.leads();
-        let unrecorded = self.unrecorded_groups().filter(|_| warns);
+        let unrecorded = if warns { self.unrecorded_groups() } else { None };
         let mut response = self.settle(&by_name(self.named(names)), is_failover).await?;
         response.warnings.extend(unrecorded);
         Ok(response)
