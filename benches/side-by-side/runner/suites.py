@@ -9,11 +9,13 @@ import hashlib
 import subprocess
 import time
 import traceback
+from contextlib import nullcontext
 from pathlib import Path
 
 from brokers import kafka
 from generators import programs
 from host.machine import machine
+from host.memory import resident
 from host.tools import ROOT, progress, shell
 from method.harness import FAILURES, Journal
 from reports import page
@@ -90,10 +92,11 @@ def measure(options, work):
         journal.add([head(options, work)])
     progress(f"raw results: {raw} (if interrupted, rerun the same command to resume)")
     problems = []
-    for at, (bench, sides) in enumerate(chosen.items(), 1):
-        progress(f"=== suite {at} of {len(chosen)}: {bench.part}")
-        if not run_part(bench, sides):
-            problems.append(f"the {bench.part} suite failed")
+    with nullcontext() if options.smoke else resident():
+        for at, (bench, sides) in enumerate(chosen.items(), 1):
+            progress(f"=== suite {at} of {len(chosen)}: {bench.part}")
+            if not run_part(bench, sides):
+                problems.append(f"the {bench.part} suite failed")
     text = page.write_report(journal.rows, out)
     if options.smoke:
         problems += [f"{step} was not measured on {side}" for _, step, side in failures(journal.rows)]

@@ -10,6 +10,7 @@ import os
 import struct
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -22,6 +23,7 @@ from brokers.sides import Side
 from generators import kafka_load, programs
 from generators.programs import Program
 from host import disk
+from host.memory import resident
 from host.tools import certificates, free_address, progress
 from method import warmup
 from method.rounds import about_run, alternate
@@ -135,7 +137,8 @@ def measure_acls(binary: str, work: str, load: Load) -> dict[str, Any]:
 def measure(options: argparse.Namespace, work: str) -> Row:
     settings = SMOKE if options.smoke else Settings()
     began, load = time.monotonic(), Load(work, settings)
-    results = {"tls": measure_tls(options.jangbu, work, load), "acls": measure_acls(options.jangbu, work, load)}
+    with nullcontext() if options.smoke else resident():
+        results = {"tls": measure_tls(options.jangbu, work, load), "acls": measure_acls(options.jangbu, work, load)}
     return about_run(settings, began) | results
 
 
