@@ -355,6 +355,20 @@ impl Db {
         let id = keys::partition(key).unwrap_or_default();
         self.inner.get_cf(&self.meta(), key).map_err(self.unreadable(id, Index(0)))
     }
+
+    /// Reads a row of the key index.
+    ///
+    /// It seeks, because a repaired file can have empty blocks (`shared/rebuild.rs`), and `Get` can crash on those.
+    pub(crate) fn key_index_row(
+        &self,
+        key: &[u8],
+    ) -> std::result::Result<Option<Vec<u8>>, rocksdb::Error> {
+        let mut options = rocksdb::ReadOptions::default();
+        options.set_iterate_upper_bound([key, &[0]].concat());
+        let mut rows = self.inner.raw_iterator_cf_opt(&self.keys(), options);
+        rows.seek(key);
+        rows.status().map(|()| rows.value().map(<[u8]>::to_vec))
+    }
 }
 
 /// An error as RocksDB gives it, for fault points: opening what is not there.

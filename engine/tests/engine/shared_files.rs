@@ -222,6 +222,23 @@ fn any_damage_is_repaired_from_a_donor_with_any_cleaning_schedule() {
 }
 
 #[test]
+fn a_store_opens_and_verifies_with_any_part_of_its_key_index_emptied() {
+    for percent in (0..90).step_by(15) {
+        let mut victim = replica(1, 0b101);
+        for file in files(&victim, "keys") {
+            damage(&file, Damage::Flip, percent);
+        }
+        start(&mut victim);
+        victim.log();
+        scrub(&victim.engine);
+        assert!(victim.engine.shared_files_repaired() > 0);
+        victim.stop().verify(|_, _| ()).unwrap();
+        start(&mut victim);
+        check(&mut victim);
+    }
+}
+
+#[test]
 fn replicas_with_different_damaged_blocks_repair_each_other() {
     for has_index in [true, false] {
         let mut replicas = [20, 80].map(|percent| {

@@ -117,8 +117,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
 
     /// What is wrong with the row of a record.
     fn row_problem(&self, (key, value): (&[u8], &[u8]), settled: bool) -> Option<&'static str> {
-        let db = &self.store.db;
-        match db.raw().get_cf(&db.keys(), key) {
+        match self.store.db.key_index_row(key) {
             Ok(Some(mut stored)) => {
                 if settled && let Some(place) = stored.get_mut(INDEX_AT) {
                     place.copy_from_slice(&value[INDEX_AT]);

@@ -66,8 +66,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let Some(rows) = self.rows.get_mut(&area.id).filter(|rows| rows.has_row(offset)) else {
             return;
         };
-        let db = &self.store.db;
-        match db.raw().get_cf(&db.keys(), row::part_key(area, producer_id, offset)) {
+        match self.store.db.key_index_row(&row::part_key(area, producer_id, offset)) {
             Ok(Some(value)) if value == part.encode() => rows.entered += 1,
             _ => self.report.add(
                 format!("partition {}, offset {offset}", area.id),

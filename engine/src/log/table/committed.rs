@@ -163,7 +163,7 @@ fn cursor_row(area: Area, cursor: Option<Offset>) -> RowChange {
 
 /// The stored cursor of an area.
 pub(crate) fn stored_cursor(db: &Db, area: Area) -> Result<Option<Offset>> {
-    let value = db.raw().get_cf(&db.keys(), row::cursor_key(area));
+    let value = db.key_index_row(&row::cursor_key(area));
     let Some(value) = value.map_err(db.unreadable(area.id, Index(0)))? else { return Ok(None) };
     let what = "key index cursor row".into();
     let corrupt = Error::Corrupt { partition: area.id, index: Index(0), what };

@@ -2,6 +2,7 @@
 //!
 //! RocksDB reads a block of zeros as one without entries (`Block::NewDataIterator`), and its iterators skip such blocks. A compaction
 //! compares the entries that it has read with the file's properties (`CompactionJob::VerifyInputRecordCount`), so those are corrected.
+//! `Get` must not be used on such a file: for an empty block, it follows the uninitialised `DataBlockIter::data_block_hash_index_`.
 //!
 //! Invariant: the damaged file is never modified.
 
