@@ -363,9 +363,7 @@ impl Db {
         &self,
         key: &[u8],
     ) -> std::result::Result<Option<Vec<u8>>, rocksdb::Error> {
-        let mut options = rocksdb::ReadOptions::default();
-        options.set_iterate_upper_bound([key, &[0]].concat());
-        let mut rows = self.inner.raw_iterator_cf_opt(&self.keys(), options);
+        let mut rows = self.key_rows([key, &[0]].concat());
         rows.seek(key);
         rows.status().map(|()| rows.value().map(<[u8]>::to_vec))
     }
