@@ -505,8 +505,8 @@ impl State {
         next_offset: Offset,
     ) -> Change {
         let mut table = self.reset_table(id, boundary, next_offset);
-        // With settled batches the log begins wherever they do, until its start is set.
-        let has_settled = self.table.settled == next_offset && self.table.bytes > 0;
+        // A compacted part begins at 0 until the log start is set, even if no batch is left of it.
+        let has_settled = self.table.settled == next_offset;
         let log_start = if has_settled { Offset(0) } else { next_offset };
         self.append_times.rewind();
         self.append_times.unknown_ms = if has_settled { clock::now_ms() } else { 0 };

@@ -20,6 +20,26 @@ fn send(from: &PartitionLog, to: &PartitionLog) -> Settled {
 }
 
 #[test]
+fn a_replica_that_is_sent_an_empty_compacted_part_keeps_the_log_start() {
+    let case = Case::new(small());
+    let boundary =
+        jangbu_engine::LogId { term: jangbu_engine::Term(1), index: jangbu_engine::Index(9) };
+    crate::fixture::durable(|done| case.log().stage(true, Vec::new(), Some(Offset(34)), done))
+        .unwrap();
+    crate::fixture::durable(|done| case.log().reset(boundary, Offset(34), done)).unwrap();
+    let record = batch(&[(vec![3], Some(vec![0]))], 5, Compression::None);
+    append(&case.log(), vec![entry(10, 1, record)]);
+    let assert_starts_at_0 = |log: PartitionLog| {
+        assert_eq!(log.state().log_start_offset, Offset(0));
+        let read = records_of(&read_all(&log, 0, 1 << 20));
+        assert_eq!(read.iter().map(|record| record.offset).collect::<Vec<_>>(), [34]);
+    };
+    assert_starts_at_0(case.log());
+    case.engine.close().unwrap();
+    assert_starts_at_0(log(&open(case.dir.path(), small()), 1));
+}
+
+#[test]
 fn another_replica_goes_on_with_what_it_is_given() {
     let mut leader = Case::new(small());
     leader.ready();

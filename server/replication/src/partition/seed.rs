@@ -214,8 +214,10 @@ impl Seed {
             (&self.plan, self.local_start());
         // The first batch may begin before the log start.
         let first = Offset(next.min(local_start.max(chain.compacted_end)));
-        if self.staged.is_some() {
-            let staged = self.log.stage(false, Vec::new(), Some(first), Box::new(|_| {}));
+        // Compaction may have left no batch before it.
+        if self.staged.is_some() || first.0 > local_start {
+            let staged =
+                self.log.stage(self.staged.is_none(), Vec::new(), Some(first), Box::new(|_| {}));
             staged.map_err(io::Error::other)?;
         }
         let tier = (!remote.is_empty()).then(|| proto::Tier {
@@ -250,4 +252,33 @@ fn entry(term: Term, header: &Header, payload: Bytes) -> Seeded {
 
 fn missing(offset: i64) -> io::Error {
     io::Error::other(format!("the backup has no valid batch at offset {offset}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use jangbu_engine::{Engine, Options, PartitionId, RetentionClass};
+
+    use super::*;
+
+    #[test]
+    fn a_restored_log_keeps_its_start_if_compaction_has_emptied_the_first_offsets() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), Options::default(), Arc::new(|_| ())).unwrap();
+        let log = engine.log(PartitionId(1), RetentionClass::from_retention_ms(-1)).unwrap();
+        let replica = ReplicaId::new(1, 0);
+        let plan = SeedPlan {
+            chain: Arc::new(Chain { start: 5, compacted_end: 34, end: 36, ..Chain::default() }),
+            remote: Vec::new(),
+            replica,
+            voters: vec![replica],
+            term: Term(2),
+            keeps_producers: true,
+            is_mirror: false,
+        };
+        let mut seed = Seed::open(log.clone(), plan).unwrap();
+        seed.push(placeholders(34..36, 1).map(|it| Batch::parse(it).unwrap()).collect()).unwrap();
+        seed.finish(&Point::default(), |_| Ok(Vec::new())).unwrap();
+        let state = log.state();
+        assert_eq!((state.log_start_offset, state.end_offset), (Offset(5), Offset(36)));
+    }
 }
