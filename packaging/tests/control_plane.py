@@ -4,7 +4,7 @@ import json
 import os
 from pathlib import Path
 
-from machine import BASE, INPUT, build_image, run, succeeds, until
+from machine import BASE, INPUT, SOURCE, build_image, run, succeeds, until
 
 HOST = "10.244.0.1"
 HOME = Path("/srv/k8s")
@@ -12,6 +12,8 @@ CONFIG = HOME / "config"
 NODES = (1, 2, 3)
 VOLUMES_PER_NODE = 12
 os.environ["KUBECONFIG"] = str(CONFIG)
+# The tags of the images that today's chart and the previous release's use.
+NEW, RELEASED = (run(f"sed -n 's/^appVersion: //p' {it}/helm/Chart.yaml") for it in (SOURCE / "packaging", INPUT))
 
 
 def apply(namespace, *objects):
@@ -66,12 +68,13 @@ def start_control_plane():
 
 
 def save_images():
-    build_image("docker.io/library/jangbu:0.5.0")
-    build_image("docker.io/library/jangbu:0.3.0", INPUT / "released")
+    new, released = (f"docker.io/library/jangbu:{tag}" for tag in (NEW, RELEASED))
+    build_image(new)
+    build_image(released, INPUT / "released")
     pause = f'FROM {BASE}\nCOPY catatonit /pause\nUSER 65535\nENTRYPOINT ["/pause", "-P"]\n'
     run(f"cd {HOME}; mkdir pause; cp /usr/bin/catatonit pause; cat >pause/Containerfile", pause)
     run(f"""cd {HOME}; podman build -q --pull-never --network none -t localhost/pause:1 pause
-        podman save -q -m -o images.tar localhost/pause:1 docker.io/library/jangbu:0.{{3,5}}.0""")
+        podman save -q -m -o images.tar localhost/pause:1 {new} {released}""")
 
 
 def start_node(node):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import argo
 import control_plane
-from control_plane import HOST, apply, create_namespace, volume
+from control_plane import HOST, NEW, RELEASED, apply, create_namespace, volume
 from ledger import PARTITIONS, Ledger
 from machine import INPUT, SOURCE, attempt, check, install_package, main, refused, run, succeeds, until
 from release import CHART, Release
@@ -27,7 +27,7 @@ VALUES = {
     **STORE,
     "objectStore": {"url": "file:///backup/old"},
     "external": {"enabled": True, "type": "NodePort", "brokers": ADDRESSES},
-    "operator": {"image": "jangbu:0.5.0"},
+    "operator": {"image": f"jangbu:{NEW}"},
     "clusterFile": {
         "secret": "passwords",
         "content": {
@@ -57,7 +57,7 @@ def ledgers():
         {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backup"}, "spec": claim},
     )
     run(f"chown 10001 /srv/backup; {kubectl} create secret generic passwords --from-literal APP=app-password")
-    release.install({**VALUES, "image": {"tag": "0.3.0" if "upgrade" in steps else "0.5.0"}})
+    release.install({**VALUES, "image": {"tag": RELEASED if "upgrade" in steps else NEW}})
     outside = release.client(",".join(f"{HOST}:{it['port']}" for it in ADDRESSES[:3]), "app", "app-password")
     return [Ledger("inside", release.client()), Ledger("outside", outside)]
 
@@ -89,15 +89,15 @@ def metadata_version():
 def upgrade():
     ledgers()
     before = metadata_version()
-    held = "--set image.tag=0.5.0,holdVersion=true"
+    held = f"--set image.tag={NEW},holdVersion=true"
     release.upgrade(held)
     check(
         "every pod is upgraded, and the version is held",
-        (release.images(), metadata_version()) == ({"jangbu:0.5.0"}, before),
+        (release.images(), metadata_version()) == ({f"jangbu:{NEW}"}, before),
     )
-    check_writes("upgraded from 0.3.0")
+    check_writes(f"upgraded from {RELEASED}")
     run("helm rollback jangbu -n streams --timeout 12m")
-    check("every pod is rolled back", release.images() == {"jangbu:0.3.0"})
+    check("every pod is rolled back", release.images() == {f"jangbu:{RELEASED}"})
     check_writes("rolled back")
     release.upgrade(held)
     release.cli("cluster finalize")
@@ -208,7 +208,7 @@ def restore():
 def released_chart():
     create_namespace("released")
     old = Release("released")
-    old.install({**SMALL, "image": {"tag": "0.5.0"}, "storage": {"size": "10Gi"}}, INPUT / "helm")
+    old.install({**SMALL, "image": {"tag": NEW}, "storage": {"size": "10Gi"}}, INPUT / "helm")
     old.cli(f"topic create orders --partitions {PARTITIONS}")
     ledger = Ledger("orders", old.client())
     old.upgrade("")
@@ -266,9 +266,10 @@ def argo_sync():
 
 
 def over_release(name, target, settings):
-    """Applies today's manifests over those of release 0.3.0."""
+    """Applies today's manifests over those of the previous release."""
     old = (INPUT / f"{name}.yaml").read_text().replace("cpu: 500m", "cpu: 10m")
-    run(f"{target.kubectl} apply -f -; {target.kubectl} rollout status statefulset/jangbu --timeout 5m", old)
+    run(f"{target.kubectl} apply -f -; {target.kubectl} rollout status deploy/jangbu-operator", old)
+    target.cli("kubernetes wait")
     ledger = Ledger("orders", settings())
     claims = f"{target.kubectl} get pvc -o jsonpath='{{.items[*].metadata.uid}}'"
     before = run(claims)
@@ -277,7 +278,7 @@ def over_release(name, target, settings):
     target.cli("kubernetes wait")
     check(
         f"{name}.yaml upgrades every pod, and keeps the volumes",
-        (target.images(), run(claims)) == ({"jangbu:0.5.0"}, before),
+        (target.images(), run(claims)) == ({f"jangbu:{NEW}"}, before),
     )
     ledger.check(f"applied {name}.yaml")
     return ledger

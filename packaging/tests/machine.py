@@ -9,8 +9,6 @@ from pathlib import Path
 SOURCE = Path("/opt/source")
 INPUT = Path("/opt/input")
 BASE = "docker.io/library/debian:bookworm-slim"
-# As in the image of 0.3.0, which needs a host in each address.
-ADD_HOSTS = "sed -i '/^ENV/s/=:/=0.0.0.0:/g'"
 # Finds the libraries of a binary that links a prebuilt RocksDB.
 INSTALL_LIBRARIES = "echo /usr/local/lib/jangbu >/etc/ld.so.conf.d/00-jangbu.conf && ldconfig"
 
@@ -70,9 +68,8 @@ def build_image(tag, binary=None):
             tar -C /srv/base -c . | podman import --change ENV=PATH=/usr/sbin:/usr/bin - {BASE}""")
     run(f"""rm -rf /srv/stage; dpkg-deb -x {INPUT}/jangbu.deb /srv/stage
         install -D /etc/ssl/certs/ca-certificates.crt /srv/stage/etc/ssl/certs/ca-certificates.crt
-        cp {SOURCE}/packaging/Containerfile /srv/Containerfile
-        {f"install {binary} /srv/stage/usr/bin/jangbu; {ADD_HOSTS} /srv/Containerfile" if binary else ""}
-        podman build -q --pull-never --network none -f /srv/Containerfile \\
+        {f"install {binary} /srv/stage/usr/bin/jangbu" if binary else ""}
+        podman build -q --pull-never --network none -f {SOURCE}/packaging/Containerfile \\
           --build-context build=/srv/stage -t {tag} /srv/empty""")
 
 

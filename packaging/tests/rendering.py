@@ -100,7 +100,7 @@ def the_fixed_ids_can_be_left_to_the_platform() -> None:
         assert contexts(render(values, *flags)) == [{**RESTRICTED, **ids}] * 6, (values, flags)
 
 
-def the_reused_defaults_of_the_released_chart_keep_the_ids() -> None:
+def the_reused_defaults_of_an_earlier_chart_keep_the_ids() -> None:
     added = "enabled podSecurityContext openshift hooks service ingress networkPolicyPorts defaultsVersion".split()
     with tempfile.TemporaryDirectory() as directory:
         chart = Path(shutil.copytree(CHART, f"{directory}/chart"))
@@ -154,7 +154,7 @@ for test in (
     argo_cd_can_run_the_first_sync_and_sees_no_drift,
     every_pod_has_the_annotations_and_labels,
     the_fixed_ids_can_be_left_to_the_platform,
-    the_reused_defaults_of_the_released_chart_keep_the_ids,
+    the_reused_defaults_of_an_earlier_chart_keep_the_ids,
     a_parent_chart_can_switch_and_alias_it,
     the_ingress_reaches_brokers_that_accept_its_hosts,
     a_console_without_a_login_is_published_only_by_choice,

@@ -21,10 +21,9 @@ CLUSTER = f'{CLIENTS}/cluster.sh "$JANGBU"'
 POWER_CUTS = f'{CLIENTS}/powercut.sh "$JANGBU"'
 STANDBY = f'{CLIENTS}/standby.sh "$JANGBU"'
 BENCH = 'benches/side-by-side/bench {} --jangbu "$JANGBU"'
-RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 DEPLOYMENTS = ("systemd", "compose", "kubernetes")
 FRESH_SEED = "$((RANDOM * 32768 + RANDOM))"
-# What a part may take beyond its share: a last round, and the build of an earlier release.
+# What a part may take beyond its share: a last round, and the build of the previous release.
 OVERRUN_MINUTES = 180
 
 
@@ -42,8 +41,8 @@ def again(shell: str) -> str:
     return f"end=$((SECONDS + SHARE_SECONDS)); while :; do {shell} || exit; ((SECONDS < end)) || break; done"
 
 
-def released(version: str, shell: str) -> str:
-    return f'RELEASED="$(scripts/build-released {version})"; {shell}'
+def released(shell: str) -> str:
+    return f'RELEASED="$(scripts/build-released)"; {shell}'
 
 
 def rust_part(name: str, percent: int, settings: str, targets: str, filters: Sequence[str]) -> Step:
@@ -94,12 +93,10 @@ def faults() -> list[Step]:
 
 def upgrades() -> list[Step]:
     upgrade, rollback = (again(f'{CLUSTER} {name} --released "$RELEASED"') for name in ("upgrade", "rollback"))
-    shrink = f'{CLUSTER} space --minutes "$MINUTES" --released "$RELEASED" --steps churn'
     return [
-        *(part(f"rolling upgrade from {each}", released(each, upgrade), 1) for each in RELEASES),
-        *(part(f"rollback of one node to {each}", released(each, rollback), 1) for each in RELEASES[1:]),
-        *(part(f"a store of {each} shrinks", released(each, shrink), 1) for each in RELEASES[:2]),
-        part("links that 0.4.0 stored keep running", released("0.4.0", f'{STANDBY} --released "$RELEASED"')),
+        part("rolling upgrade from the previous release", released(upgrade), 1),
+        part("rollback of one node to the previous release", released(rollback), 1),
+        part("upgrade of a link from the previous release", released(f'{STANDBY} --released "$RELEASED"')),
     ]
 
 

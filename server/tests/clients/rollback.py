@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""With `--hold-version`, a single node can change between this version and a release at any time, also after kill -9.
+"""With `--hold-version`, a single node can change between this version and the previous release at any time, also after kill -9.
 
 Each turn writes, aborts, deletes and compacts at random. After every change of binary, the node must serve exactly
-what the model holds. In the end the upgrade is finalized. If that raises the metadata version, the release must be
-refused, and otherwise it must still serve the data.
+what the model holds. In the end the upgrade is finalized, and the release must be refused.
 
 Example:
-  cluster.sh target/release/jangbu rollback --released "$(scripts/build-released 0.3.0)"
+  cluster.sh target/release/jangbu rollback --released "$(scripts/build-released)"
 """
 
 import argparse
@@ -25,6 +24,7 @@ from cluster.network import enter_own_namespaces, run
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import PATIENCE_SECONDS, Failed, Node, wait_while
+from upgrade import NEW_VERSION, RELEASED_VERSION
 
 KAFKA, HTTP = "127.0.0.1:9092", "127.0.0.1:9600"
 CLIENT = {"bootstrap.servers": KAFKA, "log_level": 0}
@@ -52,8 +52,8 @@ class Rollback:
         return done.stdout
 
     def set_binary(self, binary):
-        held = ["--hold-version", "--erase-deadline", f"{ERASE_SECONDS}s"] if binary == self.new else []
-        self.node.binary, self.node.flags = binary, ["--memory", "64MiB", *held]
+        held = ["--hold-version"] * (binary == self.new)
+        self.node.binary, self.node.flags = binary, ["--memory=64MiB", f"--erase-deadline={ERASE_SECONDS}s", *held]
 
     def start(self, binary):
         self.set_binary(binary)
@@ -69,8 +69,9 @@ class Rollback:
     def stop(self):
         self.rng.choice([self.node.kill, partial(self.node.stop, PATIENCE_SECONDS)])()
 
-    def metadata_version(self):
-        return int(self.node.metric("jangbu_metadata_version", PATIENCE_SECONDS))
+    def wrong_version(self):
+        found = self.node.metric("jangbu_metadata_version", PATIENCE_SECONDS)
+        return None if found == RELEASED_VERSION else f"it is {found}"
 
     def write(self):
         rng, producer = self.rng, Producer({**CLIENT, "transactional.id": "writer"})
@@ -122,10 +123,7 @@ class Rollback:
         self.start(self.released)
         for topic, configs in TOPICS.items():
             self.run("topic", "create", topic, "--brokers", KAFKA, *(f"--config={it}" for it in configs))
-        wait_while(
-            lambda: "it is the first" if self.metadata_version() == 1 else None, "the release raises its version"
-        )
-        released_version = self.metadata_version()
+        wait_while(self.wrong_version, "the release has its metadata version")
         for binary in [self.new, self.released] * turns + [self.new]:
             self.write()
             self.trim()
@@ -133,15 +131,11 @@ class Rollback:
             self.start(binary)
             self.check()
         raised = json.loads(self.run("cluster", "finalize", "--json", "--brokers", KAFKA))
-        if raised["previous_version"] != released_version:
-            raise Failed(f"the version was not held at {released_version}: {raised}")
+        if (raised["previous_version"], raised["metadata_version"]) != (RELEASED_VERSION, NEW_VERSION):
+            raise Failed(f"finalizing has not raised the version from {RELEASED_VERSION} to {NEW_VERSION}: {raised}")
         self.stop()
         self.set_binary(self.released)
-        if raised["metadata_version"] == released_version:
-            self.start(self.released)
-            self.check()
-            self.stop()
-        elif "install a newer release" not in (refusal := self.command(*self.node.arguments()).stderr):
+        if "install a newer release" not in (refusal := self.command(*self.node.arguments()).stderr):
             raise Failed(f"the release is not refused after finalizing: {refusal}")
         self.start(self.new)
         self.check()
@@ -156,7 +150,7 @@ def latest(records):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jangbu")
-    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of release 0.2.0 or later")
+    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of the previous release")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30))
     parser.add_argument("--turns", type=int, default=5, help="how often the node is rolled back")
     options = parser.parse_args()

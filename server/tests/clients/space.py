@@ -8,14 +8,13 @@ erasure cannot do the work of reclamation.
 Examples:
   cluster.sh target/release/jangbu space
   cluster.sh target/release/jangbu space --seeds 7 --steps share,fill
-  cluster.sh target/release/jangbu space --minutes 30 --released "$(scripts/build-released 0.2.0)"
+  cluster.sh target/release/jangbu space --minutes 30
 """
 
 import argparse
 import contextlib
 import datetime
 import multiprocessing
-import os
 import random
 import shlex
 import shutil
@@ -73,13 +72,11 @@ def test(options: argparse.Namespace, seed: int, home: Path) -> None:
         network, nodes = Network(), []
         cleanup.callback(network.remove)
         for number, size in enumerate(sizes, 1):
-            nodes.append(Machine(options.released or options.jangbu, home, network.place(number), size, settings))
+            nodes.append(Machine(options.jangbu, home, network.place(number), size, settings))
             cleanup.callback(nodes[-1].remove)
         scenario = Scenario(nodes, options.patience, options.skip, partial(note, home))
         try:
             scenario.start()
-            if options.released:
-                scenario.run("upgrade", str(seed), options.jangbu)
             for number, step in enumerate(options.steps or random.Random(seed).sample(STEPS, len(STEPS))):
                 scenario.run(step, f"{seed} {number}")
             scenario.finish()
@@ -90,7 +87,7 @@ def test(options: argparse.Namespace, seed: int, home: Path) -> None:
 
 def replay_command(options: argparse.Namespace, seed: int) -> str:
     command = [str(Path(__file__).with_name("cluster.sh")), options.jangbu, "space", f"--seeds={seed}"]
-    given = {"steps": ",".join(options.steps), "skip": ",".join(options.skip), "released": options.released}
+    given = {"steps": ",".join(options.steps), "skip": ",".join(options.skip)}
     return shlex.join(command + [f"--{name}={value}" for name, value in given.items() if value])
 
 
@@ -118,7 +115,6 @@ def main() -> int:
     which.add_argument("--minutes", type=float, default=0, help="run new seeds for this long")
     add("--steps", type=names(STEPS), default=[], help=f"run these in order, from {','.join(STEPS)}")
     add("--skip", type=names(["bound", "erasure"]), default=[], help="checks to omit: bound, erasure")
-    add("--released", type=os.path.abspath, help="a released binary that writes and deletes first")
     add("--patience", type=float, default=PATIENCE_SECONDS, help="seconds to wait for anything (default: %(default)s)")
     add("--verbose", action="store_true", help="print the whole history of each seed")
     options = parser.parse_args()

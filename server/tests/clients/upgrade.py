@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """A rolling upgrade under load, as docs/guides/upgrade.md describes it, loses, duplicates and reorders nothing.
 
-Three nodes of an earlier release are replaced one by one with the version held, rolled back, and upgraded for good.
+Three nodes of the previous release are replaced one by one with the version held, rolled back, and upgraded for good.
 After each step, topics and configs are changed through each node and a consumer group commits. Needs root.
 
 Example:
-  cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released 0.3.0)"
+  cluster.sh target/release/jangbu upgrade --released "$(scripts/build-released)"
 """
 
 import argparse
@@ -26,15 +26,14 @@ from cluster.rig import SMALL_MEMORY, Rig, Server, open_rig
 from harness import PATIENCE_SECONDS, Failed, wait_while
 
 VERSION_METRIC = "jangbu_metadata_version"
-# Release 0.1.0 has the first version, and does not export the metric.
-FIRST_VERSION, NEW_VERSION = 1, 13
+RELEASED_VERSION, NEW_VERSION = 13, 14
 # How long an old binary is watched for taking part. An accepted one is ready within a few seconds.
 REFUSAL_SECONDS = 20
 
 
 class Upgrade:
-    def __init__(self, rig: Rig, released: str, versioned: bool) -> None:
-        self.rig, self.released, self.versioned, self.note = rig, released, versioned, History().note
+    def __init__(self, rig: Rig, released: str) -> None:
+        self.rig, self.released, self.note = rig, released, History().note
         for node in rig.nodes:
             node.binary = released
         rig.start()
@@ -87,43 +86,27 @@ class Upgrade:
         wait_while(self.wrong_config, "all nodes have the configs")
         self.load.progress(consumers=True)
 
-    def released_version(self) -> int:
-        """The metadata version of the cluster before any upgrade."""
-        exporting = [node for node in self.rig.nodes if VERSION_METRIC in node.get("/metrics")]
-
-        def versions() -> set[int]:
-            return {int(node.metric(VERSION_METRIC) or FIRST_VERSION) for node in exporting}
-
-        wait_while(lambda: "it is the first" if FIRST_VERSION in versions() else None, "the release raises its version")
-        return max(versions(), default=FIRST_VERSION)
-
     def wrong_version(self, expected: int) -> str | None:
-        upgraded = [node for node in self.rig.running() if node.binary != self.released]
-        found = {str(node): node.metric(VERSION_METRIC) for node in upgraded}
+        found = {str(node): node.metric(VERSION_METRIC) for node in self.rig.running()}
         return f"{VERSION_METRIC} is {found}, not {expected}" if set(found.values()) - {expected} else None
 
-    def check_new_config_refused(self) -> None:
-        """An old node would reject every later change of the same resource."""
-        for node in (node for node in self.rig.nodes if node.binary != self.released):
-            # Its own config, because a cluster-wide one may be sent to an old node.
-            done = self.rig.command("config", "set", "broker", str(node.number), "jangbu.scrub.interval.ms=60000")
-            if "upgrade every broker first" not in done.stderr:
-                raise Failed(f"{node} does not refuse a config that an old node does not know: {done.stderr}")
-
-    def check_http(self, is_partial: bool) -> None:
-        """A node of 0.1.0 cannot run relayed requests, so a list names it instead of failing."""
-        for node in (node for node in self.rig.nodes if node.binary != self.released):
+    def check_http(self) -> None:
+        """Each node relays requests of the HTTP API to the others, whatever their release."""
+        for node in self.rig.nodes:
             page = json.loads(node.get("/api/v1/brokers"))
-            if page["total"] != len(self.rig.nodes) or ("older release" in str(page.get("warnings"))) != is_partial:
+            if page["total"] != len(self.rig.nodes) or "older release" in str(page.get("warnings")):
                 raise Failed(f"{node} lists the brokers as {page}")
 
     def wait_healthy(self, *options: str) -> None:
-        if self.versioned:
-            self.rig.run("cluster", "health", *options, "--wait", f"{PATIENCE_SECONDS}s")
+        self.rig.run("cluster", "health", *options, "--wait", f"{PATIENCE_SECONDS}s")
 
     def check_cannot_stop(self, node: Server) -> None:
-        if self.versioned and not self.rig.command("cluster", "health", "--can-stop", str(node.number)).returncode:
+        if not self.rig.command("cluster", "health", "--can-stop", str(node.number)).returncode:
             raise Failed(f"`jangbu cluster health --can-stop` allows stopping {node} while another node is down")
+
+    def check_cannot_finalize(self) -> None:
+        if "older release" not in (done := self.rig.command("cluster", "finalize")).stderr:
+            raise Failed(f"finalizing is not refused while versions are mixed: {done}")
 
     def set_binary(self, node: Server, binary: str) -> None:
         is_holding = node is self.holder and binary == self.rig.binary
@@ -179,27 +162,20 @@ class Upgrade:
         old, new = self.released, self.rig.binary
         self.holder = rng.choice(self.rig.nodes)
         self.administer()
-        old_version = self.released_version()
-        # A release that has the current version leaves nothing to finalize, and is never refused.
-        is_older = old_version < NEW_VERSION
+        wait_while(lambda: self.wrong_version(RELEASED_VERSION), "the release has its metadata version")
         for binary, node in itertools.product((new, old, new), (first, second, last)):
             self.install(node, binary)
             # This also makes old and new nodes lead each other.
             self.audit()
-            if self.versioned and (problem := self.wrong_version(old_version)):
+            if problem := self.wrong_version(RELEASED_VERSION):
                 raise Failed(f"before the upgrade is finalized, {problem}")
-            if self.versioned and node is not last:
-                self.check_http(is_partial=old_version == FIRST_VERSION)
-                if is_older and "older release" not in (done := self.rig.command("cluster", "finalize")).stderr:
-                    raise Failed(f"finalizing is not refused while versions are mixed: {done}")
-            if self.versioned and old_version == FIRST_VERSION:
-                self.check_new_config_refused()
-        if self.versioned:
-            self.rig.run("cluster", "finalize")
-            wait_while(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
-            if is_older:
-                self.check_no_way_back(rng.choice(self.rig.nodes))
-            self.administer()
+            if node is not last:
+                self.check_http()
+                self.check_cannot_finalize()
+        self.rig.run("cluster", "finalize")
+        wait_while(lambda: self.wrong_version(NEW_VERSION), "the metadata version rises")
+        self.check_no_way_back(rng.choice(self.rig.nodes))
+        self.administer()
         self.audit()
         self.load.stopping.set()
         self.rig.stop_and_verify()
@@ -208,14 +184,13 @@ class Upgrade:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jangbu")
-    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of an earlier release")
+    parser.add_argument("--released", required=True, type=os.path.abspath, help="the binary of the previous release")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30), help="fixes the order of the nodes")
-    parser.add_argument("--data-only", action="store_true", help="skip the checks of versions and `cluster health`")
     options = parser.parse_args()
 
     def test() -> None:
         with open_rig(options.jangbu, "upgrade") as rig:
-            Upgrade(rig, options.released, not options.data_only).run(random.Random(options.seed))
+            Upgrade(rig, options.released).run(random.Random(options.seed))
 
     return int(not conclude("rolling-upgrade-under-load", test, f"(repeat with --seed {options.seed})"))
 

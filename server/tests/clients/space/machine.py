@@ -5,7 +5,6 @@ import contextlib
 import errno
 import os
 import shutil
-import subprocess
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -35,11 +34,8 @@ class Machine(Node):
         threading.Thread(target=self.watch, daemon=True).start()
 
     def start(self) -> None:
-        """Omits the erasure deadline for a release without one, so that it is judged by what it does."""
-        settings, path = dict(self.settings), self.log.with_suffix(".toml")
-        if b"--erase" not in subprocess.check_output([self.binary, "serve", "--help"]):
-            settings.pop("erase_deadline_ms", None)
-        path.write_text("".join(f"{key} = {value}\n" for key, value in settings.items()))
+        path = self.log.with_suffix(".toml")
+        path.write_text("".join(f"{key} = {value}\n" for key, value in self.settings.items()))
         self.flags = ["--config", str(path)]
         super().start()
 

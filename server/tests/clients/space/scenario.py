@@ -234,31 +234,11 @@ class Scenario:
         node.remove_foreign_file()
         self.resume()
 
-    def upgrade(self, binary: str) -> None:
-        """The release leaves stores above the bound. Values are random, since format 4 has no compression at rest."""
-        table = self.load.create("table", Shape(200, 5), COMPACTED, updates=0.5, rate=0.3)
-        busy, quiet = self.load.create_pair()
-        topics = [busy, quiet, table]
-        self.client.write(self.draw, topics, 0.8 * self.load.capacity)
-        # The release needs more space, so it may refuse writes before that.
-        while self.client.stored_bytes() < 1.1 * self.load.capacity:
-            if self.client.offer(self.client.draw_request(self.draw, topics)):
-                break
-        self.draw.choice([self.load.delete, self.load.expire])(busy)
-        oracles.read_back(self.client, awaits_cleaner=False)
-        if not (excess := oracles.over_bound(self.small, self.client.stored_bytes())):
-            raise Failed("the release's store is within the bound, so the upgrade proves nothing")
-        self.note(f"before the upgrade, {excess}")
-        for node in self.nodes:
-            self.stop(node)
-            node.binary = binary
-            self.await_start(node)
-
-    def run(self, name: str, seed: str, *arguments: str) -> None:
+    def run(self, name: str, seed: str) -> None:
         """Each step has its own seed, so that the timing of one changes little in the next."""
         self.note(f"step {name}")
         self.draw.seed(seed)
-        getattr(self, name)(*arguments)
+        getattr(self, name)()
         self.check()
 
 

@@ -104,9 +104,9 @@ class Deployment:
         if self.active.is_up:
             self.oracle.note_positions(self.active)
         status = self.standby.status(command)
-        if (listed := sorted({(it["kind"] or "", it["name"]) for it in status.not_protected})) != self.listed:
+        if (listed := sorted({(it["kind"], it["name"]) for it in status.not_protected})) != self.listed:
             self.listed = listed
-            details = [f"{it['kind'] or 'problem'} {it['name']}: {it['detail']}" for it in status.not_protected]
+            details = [f"{it['kind']} {it['name']}: {it['detail']}" for it in status.not_protected]
             self.say(f"  not protected: {'; '.join(details) or 'nothing'}")
         self.oracle.believe(status, self.standby)
         return status
@@ -190,7 +190,7 @@ class Deployment:
 
     def fail_over(self):
         """Returns the users whose revocation is lost. The former source is left as it is."""
-        self.observe("failover --dry-run" if self.standby.has_flag("link failover", "--dry-run") else "status")
+        self.observe("failover --dry-run")
         self.say(f"fail over to {self.standby}")
         self.standby.run(f"link failover {LINK}")
         self.application.kill()

@@ -112,7 +112,7 @@ def failover(deployment, rng):
     change(deployment, rng)
     deployment.standby.recover()
     stray = deployment.write_to_former_source(former_schema) if rng.random() < 0.4 else set()
-    sets_aside = rng.random() < 0.75 and deployment.active.has_flag("link reverse", "--set-aside")
+    sets_aside = rng.random() < 0.75
     deployment.reverse(deployment.active, "--set-aside" if sets_aside else "--discard-diverged")
     deployment.wait_for_mirrors()
     deployment.delete_tails(stray if sets_aside else set())

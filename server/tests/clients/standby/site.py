@@ -21,8 +21,6 @@ from .records import GROUP, ORDERS, PARTITIONS, decode, revision_of
 LINK = "main"
 REQUEST_SECONDS = 5
 COPIED_PARTS = ("acls", "schemas", "groups")
-# Release 0.4.0 does not say when it last copied a part. It promises a round every 3 s.
-RELEASED_ROUND_SECONDS = 12
 # The lag in seconds is measured on the standby, so it lacks the time that the source's response took.
 RESPONSE_SECONDS = 1
 
@@ -44,14 +42,14 @@ def answer(request, what):
 class Status:
     """What `link status` claims."""
 
-    # Each has a kind, a name and a detail. Release 0.4.0 gives only the detail.
+    # Each has a kind, a name and a detail.
     not_protected: list[dict]
     # By part, the time before which every change on the source has reached the standby. Empty without such a claim.
     covered: dict[str, float]
     states: dict[str, str]
 
     def lists(self, kind, text=""):
-        return any(it["kind"] in (kind, None) and text in f"{it['name']} {it['detail']}" for it in self.not_protected)
+        return any(it["kind"] == kind and text in f"{it['name']} {it['detail']}" for it in self.not_protected)
 
 
 class Site(Jangbu):
@@ -161,8 +159,6 @@ class Site(Jangbu):
         if not done.stdout:
             return Status([{"kind": "error", "name": command, "detail": done.stderr.strip()}], {}, {})
         link = json.loads(done.stdout)
-        if "not_protected" not in link:
-            link |= self.released_claims(link)
         ages = {part: link["checked"].get(part) for part in COPIED_PARTS}
         ages["records"] = None if link["lag_records"] is None else link["lag_seconds"] + RESPONSE_SECONDS
         covered = {part: asked - age for part, age in ages.items() if age is not None and not link["not_protected"]}
@@ -170,17 +166,3 @@ class Site(Jangbu):
             # A mirror that has never caught up counts its lag from the link's start, and may lack older records.
             del covered["records"]
         return Status(link["not_protected"], covered, {it["topic"]: it["state"] for it in link["topics"]})
-
-    def released_claims(self, link):
-        """Derives `not_protected` and `checked` from what release 0.4.0 reports."""
-        health = json.loads(self.attempt("cluster health --json").stdout or '{"checks": []}')
-        findings = [it["reason"] for check in health["checks"] if check["name"] == "links" for it in check["findings"]]
-        problems = [*link["problems"], *(it["problem"] for it in link["topics"] if it["problem"]), *findings]
-        problems += ["paused"] * (link["state"] == "paused")
-        return {
-            "not_protected": [{"kind": None, "name": "", "detail": problem} for problem in problems],
-            "checked": dict.fromkeys(COPIED_PARTS, link["lag_seconds"] + RELEASED_ROUND_SECONDS),
-        }
-
-    def has_flag(self, command, flag):
-        return flag in self.run(f"{command} --help")

@@ -1,4 +1,4 @@
-"""A link that release 0.4.0 stored keeps running through the steps of docs/guides/upgrade.md."""
+"""A link that the previous release stored keeps running through the steps of docs/guides/upgrade.md."""
 
 import random
 
@@ -30,17 +30,6 @@ def check_following(deployment, revoked):
     deployment.say(f"{deployment.standby} follows")
 
 
-def fail_over_to_upgraded(deployment):
-    """The application stops first, because the release cannot set a diverged topic aside."""
-    deployment.application.stop()
-    wait_while(deployment.difference, "convergence: the link follows")
-    deployment.active.interrupt("kill")
-    deployment.fail_over()
-    deployment.standby.recover()
-    deployment.reverse(deployment.active)
-    deployment.wait_for_mirrors()
-
-
 def run(deployment, program, seed):
     """Both sites run the release at first."""
     released = deployment.standby.program
@@ -59,14 +48,13 @@ def run(deployment, program, seed):
     check_following(deployment, copied.pop())
     deployment.settle()
 
-    fail_over_to_upgraded(deployment)
-    # The release removes only the grants that its link has added.
-    added = deployment.grant()
+    # The release now mirrors this version.
+    rng = random.Random(seed)
+    incidents.failover(deployment, rng)
     check_following(deployment, deployment.grant())
-    check_following(deployment, added)
 
     install(deployment, deployment.standby, program)
     deployment.settle()
     deployment.swap_roles()
-    incidents.failover(deployment, random.Random(seed))
+    incidents.failover(deployment, rng)
     deployment.settle()
