@@ -31,7 +31,7 @@ test: ## Tier 1: Rust tests, simulation seeds, real clients, a kill and a failov
 test-one: ## Run the Rust tests whose name contains TEST=name
 	@scripts/test one '$(TEST)'
 
-test-system: ## Tier 2, which .ci/run adds: the linters and one run of each kind of system test; needs root; STEP=text
+test-system: ## Tier 2, which .ci/run adds: the linters and the short system tests; needs root; STEP=text
 	@scripts/test system '$(STEP)'
 
 sim: ## Simulate whole clusters: SEED=7 prints one timeline, SEED=1-100 runs a range; OPTIONS=--help

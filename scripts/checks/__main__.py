@@ -26,9 +26,9 @@ NEED_ROOT = ("system", "soak")
 def budget_of(name: str) -> Budget | None:
     """What a tier may take on two slow cores with the prebuilt RocksDB. Exceeding it is reported, and is no failure."""
     if name == "test":
-        return Budget(15 if os.path.exists(rust.JANGBU) else 30)
+        return Budget(25 if os.path.exists(rust.JANGBU) else 40)
     if name == "system":
-        return Budget(50, spent_seconds=float(os.environ.get("JANGBU_TIER_SPENT_SECONDS", 0)))
+        return Budget(60, spent_seconds=float(os.environ.get("JANGBU_TIER_SPENT_SECONDS", 0)))
     return None
 
 

@@ -27,7 +27,6 @@ CORE_FOLDERS = ("engine", "server")
 # and a careless operator.
 QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
-SYSTEM_CLIENTS = ["java", "franz-go", "frames"]
 
 
 def cargo(name: str, *command: str) -> Step:
@@ -118,24 +117,14 @@ def lint() -> list[Step]:
 
 
 def system() -> list[Step]:
+    """What is cheap and broad, and a short run of the durability suites. A long run belongs in soak.py."""
     return [
         BUILD,
-        BUILD_SIMULATION,
-        suite("console in a browser", "scripts/test-console", JANGBU, minutes=60),
-        script("TLS, SASL and ACLs", "security.sh"),
         *rust_tests("the client and the tools", folders(is_core=False)),
-        *rust_tests("the tools with mounts and other clients", ["--workspace", "--test=system"]),
         replace(cargo("doctests", "cargo", "test", "--locked", "--workspace", "--doc"), has_tests=True),
-        clients(SYSTEM_CLIENTS),
-        simulation("cluster simulation, seeds that have failed", "--fixed"),
-        script("bank transfers under faults", "cluster.sh", "bank"),
-        script("cluster faults", "cluster.sh", "--faults", "hang,isolate,full,wiped"),
-        script("damage to one node", "cluster.sh", "damage"),
-        script("an application fails over to a standby", "standby.sh", "--seed", "177", "--steps", "4"),
+        script("cluster faults", "cluster.sh", "--faults", "isolate,wiped"),
         script("power cuts", "powercut.sh", "--cuts", "8", "--memory", "32MiB"),
         script("power cuts under an embedded store", "powercut.sh", "--embedded", "--cuts", "14"),
-        script("backup and tiered storage on S3", "s3.sh"),
-        script("object store providers", "providers.sh"),
         script("responses compared with Kafka's", "responses.sh"),
         suite("commands in the docs", "scripts/test-docs", JANGBU),
         replace(suite("demo", "scripts/demo", "demo", JANGBU), has_tests=False),

@@ -1,7 +1,7 @@
 """The third tier: every test that the first two leave out, one part after the other.
 
 The mixed faults take all of MINUTES. The other randomised parts share as many minutes again; the rest have a fixed size.
-Processes run the release binary, unless a part needs test hooks.
+Processes run the release binary, unless a part needs test hooks or debug assertions.
 """
 
 import os
@@ -52,6 +52,24 @@ def rust_part(name: str, percent: int, settings: str, targets: str, filters: Seq
     )
     shell = again(f'settings="{settings}"; echo "$settings"; env $settings {tests}')
     return replace(part(name, shell, percent, BUILD_OPTIMISED_TESTS), has_tests=True)
+
+
+def with_assertions() -> list[Step]:
+    """The runs on the shared build, with its debug assertions, that are too long for the second tier."""
+    steps = [
+        plan.suite("console in a browser", "scripts/test-console", rust.JANGBU, minutes=60),
+        plan.script("TLS, SASL and ACLs", "security.sh"),
+        *plan.rust_tests("the tools with mounts and other clients", ["--workspace", "--test=system"]),
+        plan.clients(["java", "franz-go", "frames"]),
+        plan.simulation("cluster simulation, seeds that have failed", "--fixed"),
+        plan.script("bank transfers under faults", "cluster.sh", "bank"),
+        plan.script("cluster faults: a hung node and a full disk", "cluster.sh", "--faults", "hang,full"),
+        plan.script("damage to one node", "cluster.sh", "damage"),
+        plan.script("an application fails over to a standby", "standby.sh", "--seed", "177", "--steps", "4"),
+        plan.script("backup and tiered storage on S3", "s3.sh"),
+        plan.script("object store providers", "providers.sh"),
+    ]
+    return [replace(step, resource="cargo") for step in steps]
 
 
 def faults() -> list[Step]:
@@ -161,4 +179,4 @@ def randomised() -> list[Step]:
 
 def soak() -> list[Step]:
     builds = [BUILD_RELEASE, BUILD, plan.BUILD_SIMULATION, BUILD_OPTIMISED_TESTS]
-    return [*builds, *faults(), *upgrades(), *compatibility(), *delivery(), *randomised()]
+    return [*builds, *with_assertions(), *faults(), *upgrades(), *compatibility(), *delivery(), *randomised()]
