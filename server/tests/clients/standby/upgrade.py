@@ -51,6 +51,7 @@ def run(deployment, program, seed):
     # The release now mirrors this version.
     rng = random.Random(seed)
     incidents.failover(deployment, rng)
+    deployment.lift_throttle()
     check_following(deployment, deployment.grant())
 
     install(deployment, deployment.standby, program)
