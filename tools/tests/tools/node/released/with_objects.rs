@@ -1,84 +1,26 @@
 //! The data directory and the object store of each release from 0.3.0 on open whole, together and the object store alone.
 //!
-//! `scripts/write-store-fixture` says what they hold. The tests pass on any date: no record or group offset expires, and
+//! `scripts/fixtures/node` says what they hold. The tests pass on any date: no record or group offset expires, and
 //! the only old restore point that a running node must keep is the newest.
 
 use std::path::PathBuf;
-use std::process::Output;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::{
-    AUTHORIZE, assert_alice_writes_only_to_hourly, assert_prints_the_same, assert_verifies, covers,
-    extract, start,
+    Fixture, ask, assert_alice_writes_only_to_hourly, assert_is_upgraded, assert_prints_the_same,
+    assert_verifies, covers, json_lines,
 };
-use crate::harness::{Cli, Node, jangbu, until};
+use crate::harness::{Cli, Node, until};
 
 const DATA: &str = "release-0.3.0";
 const OBJECTS: &str = "release-0.3.0-objects";
 
-/// Unpacked archives.
-struct Fixture {
-    dir: TempDir,
-    /// Of the object store.
-    url: String,
-}
-
-impl Fixture {
-    fn unpack(archives: &[&str]) -> Self {
-        let dir = TempDir::new().unwrap();
-        archives.iter().for_each(|name| extract(name, dir.path()));
-        Self { url: format!("file://{}/objects", dir.path().display()), dir }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.path(name)).unwrap()
-    }
-
-    /// Starts a node on the release's data directory and object store.
-    fn start(&self, flags: &[&str]) -> Node {
-        let flags = [AUTHORIZE, &["--object-store", &self.url], flags].concat();
-        start(&self.path("data"), &flags)
-    }
-
-    /// Runs a command that reads the object store without a node.
-    fn run(&self, args: &[&str]) -> Output {
-        let mut command = jangbu();
-        command.args(args).args(["--json", "--from", &self.url]).output().unwrap()
-    }
-
-    fn ok(&self, args: &[&str]) -> Vec<Value> {
-        let output = self.run(args);
-        assert!(output.status.success(), "{args:?}: {output:?}");
-        json_lines(&String::from_utf8(output.stdout).unwrap())
-    }
-
-    /// Restores a cluster into an empty directory, and starts it without an object store.
-    fn restore(&self, flags: &[&str]) -> Node {
-        let data = self.path("restored");
-        self.ok(&[&["restore", "--data", data.to_str().unwrap()], flags].concat());
-        start(&data, AUTHORIZE)
-    }
-
-    /// The files in a directory of the cluster's prefix.
-    fn objects(&self, directory: &str) -> Vec<PathBuf> {
-        let children = |dir| std::fs::read_dir(dir).unwrap().map(|child| child.unwrap().path());
-        let cluster = children(self.path("objects")).find(|child| child.is_dir()).unwrap();
-        children(cluster.join(directory)).collect()
-    }
-}
-
-fn json_lines(text: &str) -> Vec<Value> {
-    text.lines().map(|line| line.parse().unwrap()).collect()
-}
-
-fn ask(node: &Node, command: &str) -> Vec<Value> {
-    json_lines(&node.ok(&command.split(' ').chain(["--json"]).collect::<Vec<_>>()))
+/// The files in a directory of the cluster's prefix.
+fn objects(fixture: &Fixture, directory: &str) -> Vec<PathBuf> {
+    let children = |dir| std::fs::read_dir(dir).unwrap().map(|child| child.unwrap().path());
+    let cluster = children(fixture.path("objects")).find(|child| child.is_dir()).unwrap();
+    children(cluster.join(directory)).collect()
 }
 
 fn back_up(node: &Node) -> Value {
@@ -109,25 +51,29 @@ fn assert_share_groups_continue(node: &Node) {
 
 #[test]
 fn the_store_of_0_3_0_opens_whole_with_its_remote_tier_users_and_acls() {
-    assert_opens_whole(&Fixture::unpack(&[DATA, OBJECTS]), 10);
+    assert_opens_whole(&Fixture::unpack(&[DATA, OBJECTS]));
 }
 
 #[test]
 fn the_store_of_0_4_0_opens_whole_with_its_remote_tier_users_and_acls() {
-    assert_opens_whole(&Fixture::unpack(&["release-0.4.0", "release-0.4.0-objects"]), 12);
+    assert_opens_whole(&Fixture::unpack(&["release-0.4.0", "release-0.4.0-objects"]));
 }
 
-fn assert_opens_whole(fixture: &Fixture, metadata_version: u64) {
+#[test]
+fn the_store_of_0_5_0_opens_whole_with_its_remote_tier_users_and_acls() {
+    assert_opens_whole(&Fixture::unpack(&["release-0.5.0", "release-0.5.0-objects"]));
+}
+
+fn assert_opens_whole(fixture: &Fixture) {
     let data = fixture.path("data");
     assert!(std::fs::read_dir(data.join("payloads")).unwrap().count() > 0);
-    let node = fixture.start(&["--hold-version"]);
+    let node = fixture.start(&[]);
     let tiers = json!({"earliest": 0, "local_start": 126, "end": 131});
     let partition = &ask(&node, "topic describe tiered")[0]["partitions"][0];
     assert!(covers(partition, &tiers), "{partition}");
     assert_prints_the_same(&node, &fixture.read("expected.jsonl"));
-    assert_eq!(node.metric("jangbu_metadata_version"), metadata_version);
+    assert_is_upgraded(&node, &data);
     drop(node);
-    assert_eq!(fixture.read("data/jangbu-format"), "jangbu storage format 5\n");
 
     assert_alice_writes_only_to_hourly(&data, &["--object-store", &fixture.url]);
     assert_verifies(&data);
@@ -150,8 +96,8 @@ fn the_restore_points_of_0_3_0_are_listed_and_verify_until_an_object_is_missing(
     assert!(covers(&listed, &points.into()), "{listed}");
 
     for kind in ["pack", "segment", "page"] {
-        let objects = fixture.objects("data").into_iter();
-        let object = objects.filter(|path| path.extension().unwrap() == kind).min().unwrap();
+        let stored = objects(&fixture, "data").into_iter();
+        let object = stored.filter(|path| path.extension().unwrap() == kind).min().unwrap();
         std::fs::rename(&object, fixture.path("removed")).unwrap();
         let output = fixture.run(&["backup", "verify"]);
         assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -175,7 +121,7 @@ fn the_backup_of_0_3_0_continues_and_outlives_its_old_points() {
     drop(node);
 
     // The collector must see that the new points and the remote tier still need objects of the release.
-    let old = fixture.objects("points");
+    let old = objects(&fixture, "points");
     let node = fixture.start(&["--backup-interval", "1s", "--backup-retention", "1s"]);
     let configure = ["backup", "configure", "--retention", "1s", "--skip-delay"];
     until("the shorter window", || node.run(&configure).status.success().then_some(()));
@@ -197,11 +143,17 @@ fn the_object_store_of_0_4_0_alone_restores_the_cluster() {
     assert_restores_whole(&Fixture::unpack(&["release-0.4.0-objects"]));
 }
 
+#[test]
+fn the_object_store_of_0_5_0_alone_restores_the_cluster() {
+    assert_restores_whole(&Fixture::unpack(&["release-0.5.0-objects"]));
+}
+
 fn assert_restores_whole(fixture: &Fixture) {
     let node = fixture.restore(&[]);
     assert_prints_the_same(&node, &fixture.read("restored.jsonl"));
     assert_eq!(node.ok(&["consume", "tail", "--from-beginning"]), "backed up\n");
     assert_share_groups_continue(&node);
+    assert_is_upgraded(&node, &fixture.path("restored"));
     drop(node);
     assert_alice_writes_only_to_hourly(&fixture.path("restored"), &[]);
     assert_verifies(&fixture.path("restored"));
