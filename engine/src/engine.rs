@@ -67,9 +67,9 @@ impl Engine {
         descriptors: usize,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
-        let format = format::prepare(dir)?;
+        format::prepare(dir)?;
         hard_links::separate(dir)?;
-        let open = || Self::start(dir, format, &options, descriptors, Arc::clone(&on_failure));
+        let open = || Self::start(dir, &options, descriptors, Arc::clone(&on_failure));
         let (engine, repaired) =
             shared::open_repaired(dir, open, || Ballast::release_if_needed(dir, &options))?;
         repaired.iter().for_each(|reason| engine.note_incident(reason));
@@ -80,7 +80,6 @@ impl Engine {
 
     fn start(
         dir: &Path,
-        format: u32,
         options: &Options,
         descriptors: usize,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
@@ -94,7 +93,7 @@ impl Engine {
         let load = |opening| {
             let (db, families) = Db::open(dir, options, Budget::new(descriptors), opening)?;
             let buckets = Buckets::load(&db, dir, &families, options)?;
-            let groups = Groups::open(&db, format, &buckets.ids(), options.accept_loss)?;
+            let groups = Groups::open(&db, &buckets.ids(), options.accept_loss)?;
             Ok((db, buckets, groups))
         };
         let resume = |loaded: (Db, Buckets, Groups)| {
@@ -137,11 +136,17 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Sets whether large batches are written once, to payload files, or inline like all others: to the journal and
-    /// again to an SST file. Stored batches stay where they are.
+    /// Gives a store of an earlier release the current storage format, which releases before 0.4.0 refuse. Call it before
+    /// the first batch is appended. Until then, the release that wrote the store can still open it. Blocks.
     ///
-    /// It is on after opening, except in a store of format 4. Such a store is upgraded to format 5, which earlier releases cannot
-    /// open, when it first writes a payload file or a batch that is [compressed at rest](crate::at_rest).
+    /// # Errors
+    /// [`Error::Directory`], [`Error::Closed`].
+    pub fn raise_format(&self) -> Result<()> {
+        format::raise(self.handle.core.read()?.payloads.data_dir())
+    }
+
+    /// Sets whether large batches are written once, to payload files, or inline like all others: to the journal and
+    /// again to an SST file. Stored batches stay where they are. It is on after opening.
     pub fn set_payload_files(&self, enabled: bool) {
         self.handle.core.uses_payload_files.store(enabled, Ordering::Relaxed);
     }

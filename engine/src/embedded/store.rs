@@ -113,6 +113,7 @@ impl Store {
         let engine = Ballast::lend(&dir, needed, open).map_err(Error::of)?;
         engine.complete_appends_early();
         engine.create_buckets_ahead().map_err(failed)?;
+        engine.raise_format().map_err(Error::of)?;
         let shared = Arc::new(Shared {
             catalog: Catalog::load(&engine, sizing.engine.accept_loss)?,
             budget: Budget::new(dir, sizing, Some(engine.clone()), volume),

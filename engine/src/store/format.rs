@@ -11,17 +11,10 @@ use crate::error::{Error, NO_FORMAT, Result};
 use crate::store::db::version;
 use crate::store::read_error::is_file_damage;
 
-/// The newest format that this version reads. A store gets it with the first entry whose batch is thinned, which earlier releases
-/// would take for damage.
+/// The format that this version writes.
 pub(crate) const FORMAT: u32 = 6;
-/// The format of a new store.
-pub(crate) const PAYLOAD_FORMAT: u32 = 5;
-/// The format without payload files and compression at rest. A store keeps it until it needs either, so that the release that wrote it
-/// can still open it during a rolling upgrade.
-const INLINE_FORMAT: u32 = 4;
-/// Formats that become [`INLINE_FORMAT`] by opening the store. 2 lacks only families that are empty at first, 3 has rows of tables that
-/// are still read.
-const EARLIER: [u32; 2] = [2, 3];
+/// The format of the first release. Each one since has only added to it, so [`raise`] is the whole migration.
+const FIRST: u32 = 4;
 /// Added to the number of an embedded store. Releases that know no such stores then refuse it, instead of running a broker on it.
 const EMBEDDED_BASE: u32 = 1000;
 
@@ -119,33 +112,32 @@ pub(crate) fn unusable(dir: &Path, path: &Path) -> impl FnOnce(io::Error) -> Err
     }
 }
 
-/// Makes `dir` if it is not there, and checks or writes its format, which is returned.
-pub(crate) fn prepare(dir: &Path) -> Result<u32> {
+/// Makes `dir` if it is not there, and checks or writes its format.
+pub(crate) fn prepare(dir: &Path) -> Result<()> {
     let unusable =
         |error: io::Error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() };
     version::check(dir)?;
     fs::create_dir_all(dir).map_err(unusable)?;
     match fs::read_to_string(dir.join(FILE)) {
-        Ok(text) if stated(&text).parse().is_ok_and(|stated| EARLIER.contains(&stated)) => {
-            let from = stated(&text);
-            tracing::info!(dir = %dir.display(), from, to = INLINE_FORMAT, "upgrading the storage format");
-            // First of all: a version that does not know what is new must touch nothing once that may be there.
-            write(dir, INLINE_FORMAT).map_err(unusable)?;
-            Ok(INLINE_FORMAT)
+        Ok(text) => check(dir, &text).map(drop),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            check(dir, "not text").map(drop)
         }
-        Ok(text) => check(dir, &text),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => check(dir, "not text"),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(error)),
-        Err(_) if store(dir).exists() => check(dir, "none"),
-        Err(_) => write(dir, PAYLOAD_FORMAT).map(|()| PAYLOAD_FORMAT).map_err(unusable),
+        Err(_) if store(dir).exists() => check(dir, "none").map(drop),
+        Err(_) => write(dir).map_err(unusable),
     }
 }
 
-/// Raises the format of an open store by one.
-pub(crate) fn upgrade(dir: &Path, to: u32) -> Result<()> {
-    tracing::info!(dir = %dir.display(), from = to - 1, to, "upgrading the storage format");
-    write(dir, to)
-        .map_err(|error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() })
+/// Gives an open store the current format; durable on return.
+pub(crate) fn raise(dir: &Path) -> Result<()> {
+    let file = dir.join(FILE);
+    let from = check(dir, &fs::read_to_string(&file).map_err(unusable(dir, &file))?)?;
+    if from == FORMAT {
+        return Ok(());
+    }
+    tracing::info!(dir = %dir.display(), from, to = FORMAT, "upgrading the storage format");
+    write(dir).map_err(unusable(dir, &file))
 }
 
 /// Checks the format of a directory that must exist, and changes nothing.
@@ -168,14 +160,14 @@ pub(crate) fn restore(dir: &Path) -> Result<bool> {
         Ok(text) => {
             let number = text.strip_prefix(PREFIX).and_then(|rest| rest.lines().next());
             let is_newer = number.and_then(|number| number.parse().ok()) > Some(FORMAT);
-            is_newer || stated(&text).parse().is_ok_and(|format: u32| format >= EARLIER[0])
+            is_newer || stated(&text).parse().is_ok_and(|format: u32| format >= FIRST)
         }
         Err(error) => !is_file_damage(&error),
     };
     if is_intact || !store(dir).exists() {
         return Ok(false);
     }
-    write(dir, PAYLOAD_FORMAT).map(|()| true).map_err(unusable(dir, &dir.join(FILE)))
+    write(dir).map(|()| true).map_err(unusable(dir, &dir.join(FILE)))
 }
 
 /// The number that a format file states.
@@ -186,16 +178,16 @@ fn stated(text: &str) -> &str {
 fn check(dir: &Path, text: &str) -> Result<u32> {
     let stated = stated(text);
     let number = stated.parse().map(|it: u32| it.checked_sub(EMBEDDED_BASE).unwrap_or(it));
-    if let Ok(format @ INLINE_FORMAT..=FORMAT) = number {
+    if let Ok(format @ FIRST..=FORMAT) = number {
         return Ok(format);
     }
     let found = if text == "none" { NO_FORMAT } else { stated };
     Err(Error::UnknownFormat { dir: dir.to_owned(), found: found.to_owned(), known: FORMAT })
 }
 
-fn write(dir: &Path, format: u32) -> io::Result<()> {
+fn write(dir: &Path) -> io::Result<()> {
     let path = dir.join(FILE_NEW);
-    let format = if is_embedded(dir) { EMBEDDED_BASE + format } else { format };
+    let format = if is_embedded(dir) { EMBEDDED_BASE + FORMAT } else { FORMAT };
     let mut file = File::create(&path)?;
     writeln!(file, "{PREFIX}{format}")?;
     file.sync_all()?;

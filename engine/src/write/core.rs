@@ -164,7 +164,7 @@ impl Core {
             syncing: Mutex::new(()),
             completing: Mutex::new(()),
             unsynced: Unsynced::new(options.queue_bytes_max),
-            uses_payload_files: AtomicBool::new(groups.last.is_some()),
+            uses_payload_files: AtomicBool::new(true),
             groups: Mutex::new(groups),
             unapplied: Unapplied::default(),
             checkpoints: Checkpoints::default(),

@@ -38,7 +38,6 @@ use crate::options::RetentionClass;
 use crate::state::command::{Command, Home, Op, RowChange, StoredRecord};
 use crate::state::partition::Partition;
 use crate::store::db::{Db, Family};
-use crate::store::format;
 use crate::store::groups::Changes;
 use crate::write::apply::{self, Effects};
 use crate::write::core::Core;
@@ -158,13 +157,10 @@ fn is_applied(command: &Command) -> bool {
 
 /// What has come since the turn began, if it is little. The caller holds the sync lock.
 fn latecomers(core: &Core, turn: &Turn<'_, Command>) -> Vec<Command> {
-    // An upgrade takes that lock.
-    let may_upgrade = !core.groups.lock().has_format(format::PAYLOAD_FORMAT);
     let late = turn.take_along(|waiting| {
         waiting.len() <= LATE_COMMANDS_MAX
             && bytes_of(waiting) <= LATE_BYTES_MAX
             && !waiting.iter().any(|it| matches!(it.op, Op::Relocate(_)) || awaits_relocation(it))
-            && !(may_upgrade && waiting.iter().any(frames::may_need_format_5))
     });
     if !late.is_empty() {
         observe_wait(core, &late);
@@ -354,7 +350,7 @@ impl<'db> Writer<'db> {
             "a relocation takes effect before the next command of its log is written"
         );
         let arranged = placement::arrange(commands);
-        self.place(&arranged)?;
+        self.place(&arranged);
         let has_relaxed = commands.iter().any(Command::is_relaxed);
         let route = match &*commands {
             [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] => {

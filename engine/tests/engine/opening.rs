@@ -91,11 +91,11 @@ fn a_directory_that_cannot_be_made_is_named() {
 
 #[test]
 fn an_unknown_format_is_refused_and_left_alone() {
-    for text in ["jangbu storage format 7\n", "jangbu storage format 1\n", "something else", ""] {
+    for text in ["jangbu storage format 7\n", "jangbu storage format 3\n", "something else", ""] {
         let dir = tempfile::tempdir().unwrap();
         open(dir.path(), small()).close().unwrap();
         let file = dir.path().join("jangbu-format");
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), "jangbu storage format 5\n");
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "jangbu storage format 6\n");
         std::fs::write(&file, text).unwrap();
         let error = refused(dir.path());
         assert!(matches!(error, Error::UnknownFormat { known: 6, .. }), "{error}");
@@ -106,16 +106,19 @@ fn an_unknown_format_is_refused_and_left_alone() {
 }
 
 #[test]
-fn an_earlier_format_is_upgraded_before_anything_is_written() {
-    for earlier in ["jangbu storage format 2\n", "jangbu storage format 3\n"] {
+fn an_earlier_format_stays_until_it_is_raised() {
+    for earlier in ["jangbu storage format 4\n", "jangbu storage format 5\n"] {
         let dir = tempfile::tempdir().unwrap();
-        let engine = open(dir.path(), small());
-        append(&log(&engine, 1), vec![batch_entry(0, 1, 1, 10)]);
-        engine.close().unwrap();
         let file = dir.path().join("jangbu-format");
         std::fs::write(&file, earlier).unwrap();
-        assert_eq!(log(&open(dir.path(), small()), 1).state().end_offset, Offset(1));
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), "jangbu storage format 4\n");
+        append(&log(&open(dir.path(), small()), 1), vec![batch_entry(0, 1, 1, 10)]);
+        let engine = open(dir.path(), small());
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), earlier);
+        engine.raise_format().unwrap();
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "jangbu storage format 6\n");
+        append(&log(&engine, 1), vec![batch_entry(1, 1, 1, 40_000)]);
+        drop(engine);
+        assert_eq!(log(&open(dir.path(), small()), 1).state().end_offset, Offset(2));
     }
 }
 

@@ -15,7 +15,7 @@ use jangbu_engine::{
 
 use crate::fixture::{
     PowerCut, append, append_lazily, batch_entry, durable, indexes, log, open, payload_files,
-    plain_and_stored, segments,
+    segments,
 };
 
 const LARGE: usize = 200_000;
@@ -47,10 +47,6 @@ fn size(file: &Path) -> u64 {
 
 fn overwrite(file: &Path, position: u64) {
     OpenOptions::new().write(true).open(file).unwrap().write_all_at(b"damage", position).unwrap();
-}
-
-fn format(dir: &Path) -> String {
-    fs::read_to_string(dir.join("jangbu-format")).unwrap()
 }
 
 /// A closed store with four large batches in one payload file.
@@ -346,23 +342,4 @@ fn relocation_copies_batches_and_a_dropped_bucket_takes_its_file_along() {
     assert_eq!(read_all(&kept), [0, 1]);
     engine.close().unwrap();
     assert_eq!(problems(dir.path()), []);
-}
-
-#[test]
-fn a_store_of_format_4_keeps_it_until_it_needs_format_5() {
-    for by_compression in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("jangbu-format"), "jangbu storage format 4\n").unwrap();
-        append_large(&log(&open(dir.path(), uncached()), 1), 0..2);
-        assert_eq!(format(dir.path()), "jangbu storage format 4\n");
-        assert_eq!(problems(dir.path()), []);
-        let engine = open(dir.path(), uncached());
-        engine.set_payload_files(!by_compression);
-        let (plain, compressed) = plain_and_stored(batch_entry(2, 1, 1, LARGE));
-        append(&log(&engine, 1), vec![if by_compression { compressed } else { plain }]);
-        assert_eq!(format(dir.path()), "jangbu storage format 5\n");
-        assert_eq!(payload_files(dir.path()).len(), usize::from(!by_compression));
-        drop(engine);
-        assert_eq!(read_all(&log(&open(dir.path(), uncached()), 1)), [0, 1, 2]);
-    }
 }

@@ -1,8 +1,5 @@
 //! Appends of batches with fewer records than offsets. `table.rs` covers their compaction.
 
-use std::fs;
-use std::path::Path;
-
 use jangbu_engine::batch::{self, Marker};
 use jangbu_engine::inspect::Store;
 use jangbu_engine::{Error, Offset};
@@ -11,26 +8,18 @@ use kafka_protocol::records::Compression;
 use crate::fixture::{PowerCut, append, durable, log, open, small};
 use crate::keyed::{self, consume, entry, records_of, thinned};
 
-fn format(dir: &Path) -> String {
-    fs::read_to_string(dir.join("jangbu-format")).unwrap()
-}
-
 #[test]
-fn the_first_thinned_batch_raises_the_format_and_survives_a_power_cut() {
-    // The large one goes to a payload file, unless the store has format 4.
-    for (from, value_bytes) in [(4, 10), (4, 40_000), (5, 10), (5, 40_000)] {
-        let (dir, before) =
-            (tempfile::tempdir().unwrap(), format!("jangbu storage format {from}\n"));
-        fs::write(dir.path().join("jangbu-format"), &before).unwrap();
+fn a_thinned_batch_survives_a_power_cut() {
+    // The large one goes to a payload file.
+    for value_bytes in [10, 40_000] {
+        let dir = tempfile::tempdir().unwrap();
         let records = [b"a", b"b"].map(|key| (key.to_vec(), Some(vec![1; value_bytes])));
         let engine = open(dir.path(), small());
         let whole = keyed::batch(&records, 1, Compression::None);
         let gap = batch::placeholder(3).to_vec().into();
         append(&log(&engine, 1), vec![entry(0, 1, whole.clone()), entry(1, 1, gap)]);
-        assert_eq!(format(dir.path()), before);
         let emptied = batch::with_records(&whole, 0, 1, &[]).into();
         append(&log(&engine, 1), vec![entry(2, 1, thinned(&records, 1, Compression::None))]);
-        assert_eq!(format(dir.path()), "jangbu storage format 6\n");
         append(&log(&engine, 1), vec![entry(3, 1, emptied), entry(4, 1, whole)]);
         let cut = PowerCut::keep_wal(dir.path()).keep_frames(dir.path());
         let engine = open(cut.path(), small());
@@ -40,7 +29,6 @@ fn the_first_thinned_batch_raises_the_format_and_survives_a_power_cut() {
             [0, 1, 5, 7, 12, 13]
         );
         engine.close().unwrap();
-        assert_eq!(format(cut.path()), "jangbu storage format 6\n");
         assert_eq!(Store::open(cut.path()).unwrap().verify(|_, _| ()).unwrap().problems, []);
     }
 }
@@ -59,5 +47,4 @@ fn more_records_than_offsets_and_a_marker_without_its_record_are_refused() {
         assert!(matches!(appended, Err(Error::InvalidAppend { .. })), "{appended:?}");
     }
     assert_eq!(log(&engine, 1).state().end_offset, Offset(0));
-    assert_eq!(format(dir.path()), "jangbu storage format 5\n");
 }

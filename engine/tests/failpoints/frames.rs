@@ -221,44 +221,21 @@ fn an_interrupted_drop_leaves_no_payload_file() {
 }
 
 #[test]
-fn the_upgrade_to_format_5_can_follow_a_group_that_awaits_its_sync() {
-    let scenario = FailScenario::setup();
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("jangbu-format"), "jangbu storage format 4\n").unwrap();
-    let engine = open(dir.path(), options());
-    let log = log(&engine, 1);
-    append(&log, vec![batch_entry(0, 1, 1, 10)]);
-    let (arrivals, release) = gate("engine-write-after");
-    let first = send(&log, 1, 10);
-    arrivals.recv().unwrap();
-    let (sender, second) = mpsc::channel();
-    let (_, compressed) = plain_and_stored(batch_entry(2, 1, 1, 9_000));
-    log.append(vec![compressed], Box::new(move |result| sender.send(result).unwrap())).unwrap();
-    drop(release);
-    for result in [first, second] {
-        result.recv_timeout(Duration::from_secs(60)).expect("the writer is not stuck").unwrap();
-    }
-    drop((log, engine));
-    scenario.teardown();
-}
-
-#[test]
-fn an_interrupted_upgrade_to_format_5_loses_nothing() {
-    for point in
-        ["engine-format-before-rename", "engine-format-after-rename", "engine-reopen-before-sync"]
-    {
+fn an_interrupted_upgrade_of_the_format_loses_nothing_and_can_be_repeated() {
+    for point in ["engine-format-before-rename", "engine-format-after-rename"] {
         let scenario = FailScenario::setup();
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("jangbu-format"), "jangbu storage format 4\n").unwrap();
-        let engine = open_failing(dir.path(), options()).unwrap();
-        let log = log(&engine, 1);
-        append(&log, vec![batch_entry(0, 1, 1, LARGE)]);
-        engine.set_payload_files(true);
+        let file = dir.path().join("jangbu-format");
+        std::fs::write(&file, "jangbu storage format 4\n").unwrap();
+        let engine = open(dir.path(), options());
+        append(&log(&engine, 1), vec![batch_entry(0, 1, 1, 10)]);
         fail::cfg(point, "return").unwrap();
-        assert!(durable(|done| log.append(vec![batch_entry(1, 1, 1, LARGE)], done)).is_err());
+        assert!(engine.raise_format().is_err());
         fail::remove(point);
-        assert!(engine.close().is_err());
-        assert_eq!((batches(dir.path()), payload_files(dir.path()).len()), (1, 0), "{point}");
+        drop(engine);
+        open(dir.path(), options()).raise_format().unwrap();
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "jangbu storage format 6\n");
+        assert_eq!(batches(dir.path()), 1, "{point}");
         scenario.teardown();
     }
 }

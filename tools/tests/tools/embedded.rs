@@ -51,7 +51,7 @@ fn a_store_without_its_empty_files_is_still_known_as_embedded() {
     Store::open(&dir).unwrap().log("orders").unwrap().append("a").unwrap();
     // Release 0.4.0 refuses any number above its own.
     let format = fs::read_to_string(dir.path().join("jangbu-format")).unwrap();
-    assert_eq!(format, "jangbu storage format 1005\n");
+    assert_eq!(format, "jangbu storage format 1006\n");
     fs::remove_file(dir.path().join("jangbu-embedded")).unwrap();
     let (_, text) = run(&["serve", "--listen=127.0.0.1:0", "--http=127.0.0.1:0", "--data"], &dir);
     assert!(text.contains("embeds the engine"), "{text}");

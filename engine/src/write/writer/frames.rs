@@ -13,9 +13,8 @@ use std::time::{Duration, Instant};
 use rocksdb::WriteBatch;
 
 use super::Writer;
-use super::placement::{Placement, is_eligible, records};
+use super::placement::Placement;
 use crate::encoding::at_rest;
-use crate::encoding::batch;
 use crate::encoding::keys::{self, BucketId};
 use crate::encoding::record::{self, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{self, GroupRow};
@@ -25,7 +24,6 @@ use crate::state::command::{Command, Op, StoredRecord};
 use crate::state::partition::Partition;
 use crate::store::db::Family;
 use crate::store::db::commit::Batch;
-use crate::store::format;
 use crate::store::groups::{Changes, Groups};
 use crate::store::payload::buffer::Buffer;
 use crate::store::payload::frame::Frame;
@@ -60,21 +58,6 @@ pub(super) enum Route {
     Frame,
 }
 
-fn is_thinned(record: &StoredRecord) -> bool {
-    record::stored_batch(&record.value)
-        .is_some_and(|stored| batch::Header::parse_prefix(stored).is_ok_and(|it| it.is_thinned()))
-}
-
-/// Whether format 4 cannot hold it, even inline.
-fn needs_upgrade(record: &StoredRecord) -> bool {
-    record::is_compressed(&record.value) || is_thinned(record)
-}
-
-/// Whether a command has a batch that format 4 cannot hold, or one that may go to a payload file.
-pub(super) fn may_need_format_5(command: &Command) -> bool {
-    records(command).iter().any(|record| is_eligible(record) || needs_upgrade(record))
-}
-
 impl Contents {
     /// Counts an entry that is stored in `bucket` as `row`.
     fn count(&mut self, bucket: BucketId, record: &StoredRecord, row: &[u8]) {
@@ -90,13 +73,9 @@ impl Contents {
 }
 
 impl Writer<'_> {
-    /// Decides where the batches of the next group go, and upgrades the storage format if they need it.
-    pub(super) fn place(&mut self, commands: &[&Command]) -> Result<()> {
-        let groups = self.core.groups.lock();
-        let until = groups.relaxed_inline_until;
-        let [has_frames, has_thinned] =
-            [format::PAYLOAD_FORMAT, format::FORMAT].map(|format| groups.has_format(format));
-        drop(groups);
+    /// Decides where the batches of the next group go.
+    pub(super) fn place(&mut self, commands: &[&Command]) {
+        let until = self.core.groups.lock().relaxed_inline_until;
         self.placement = match self.core.uses_payload_files.load(Ordering::Relaxed) {
             true => Placement::of(
                 commands,
@@ -107,19 +86,6 @@ impl Writer<'_> {
         };
         self.contents.has_table_rows =
             commands.iter().any(|command| matches!(command.op, Op::Rows(_) | Op::Truncate { .. }));
-        let any =
-            |test: fn(&StoredRecord) -> bool| commands.iter().flat_map(|it| records(it)).any(test);
-        if !has_frames && (self.placement.has_frames() || any(needs_upgrade)) {
-            let _syncing = self.core.syncing.lock();
-            // A sync that failed meanwhile must not be repeated.
-            self.core.failure().map_or_else(|| self.upgrade(format::PAYLOAD_FORMAT), Err)?;
-        }
-        if !has_thinned && any(is_thinned) { self.upgrade(format::FORMAT) } else { Ok(()) }
-    }
-
-    fn upgrade(&self, format: u32) -> Result<()> {
-        let buckets = self.core.buckets.lock().ids();
-        self.core.groups.lock().upgrade(self.db, format, &buckets)
     }
 
     /// Puts an entry into `bucket`, as a pointer if it suits a payload file and `is_framed`.
@@ -179,15 +145,16 @@ impl Writer<'_> {
         }
         let (mut batch, mut groups) = (Batch::of(rows), self.core.groups.lock());
         let is_change = !batch.rows.is_empty() || !changes.is_empty();
-        if let Some(group) = groups.last.as_mut().filter(|_| is_change) {
-            group.number += 1;
-            changes.set(&keys::GROUP, &rows::group(*group));
+        if is_change {
+            groups.last.number += 1;
+            changes.set(&keys::GROUP, &rows::group(groups.last));
         }
         groups.bookkeeping.add(changes, self.db.meta_id(), &mut batch.bookkeeping);
-        let Some(group) = groups.last.filter(|_| !frames.is_empty()) else {
+        if frames.is_empty() {
             self.db.stamp(&mut batch, groups.framed);
             return self.db.log(batch, false).map(|()| Route::Journal);
-        };
+        }
+        let group = groups.last;
         let mut ends = Vec::with_capacity(frames.len());
         for (at, frame) in frames.iter().enumerate() {
             let is_last = at + 1 == frames.len();

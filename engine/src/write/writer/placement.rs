@@ -54,7 +54,7 @@ pub(super) fn by_log<'a>(commands: &'a [&'a Command]) -> impl Iterator<Item = &'
     commands.chunk_by(|a, b| appended_log(a).is_some_and(|log| appended_log(b) == Some(log)))
 }
 
-pub(super) fn records(command: &Command) -> &[StoredRecord] {
+fn records(command: &Command) -> &[StoredRecord] {
     match &command.op {
         Op::Append { records, .. } => records,
         Op::Relocate(piece) => &piece.records,
@@ -63,7 +63,7 @@ pub(super) fn records(command: &Command) -> &[StoredRecord] {
 }
 
 /// Whether it may go to a payload file, alone or in a run. A control batch never does: reads of headers return it whole.
-pub(super) fn is_eligible(record: &StoredRecord) -> bool {
+fn is_eligible(record: &StoredRecord) -> bool {
     record.value.len() >= RUN_BATCH_BYTES_MIN
         && record::stored_batch(&record.value).is_some_and(|stored| !batch::is_control(stored))
 }
