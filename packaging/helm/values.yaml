@@ -13,7 +13,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Keeps the metadata version and storage format after an upgrade, so that `helm rollback` works.
+# Keeps the metadata version after an upgrade, so that `helm rollback` works.
 holdVersion: false
 
 # A broker's default memory budget follows the limit.

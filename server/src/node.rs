@@ -21,6 +21,7 @@ pub mod simulation;
 mod store;
 #[cfg(test)]
 mod tests;
+mod version;
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -360,10 +361,6 @@ impl Node {
         local::open_port(&services, opened);
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
         self.tasks.spawn(platform::task(security::warn_of_unapplied_acls(Arc::clone(broker))));
-        self.tasks.spawn(platform::task(security::complete(
-            Arc::clone(broker),
-            opened.address(broker.id()),
-        )));
         self.tasks.spawn(platform::task(topic_restore::run(Arc::clone(broker))));
         let (doorbell, draining) = (broker.peers.doorbell().clone(), broker.draining.clone());
         self.tasks.spawn(platform::task(async move {
@@ -423,11 +420,10 @@ impl Node {
         &self.listeners
     }
 
-    /// Resolves once the cluster can store users and ACLs, and this node knows the listeners of every live broker. A new
-    /// cluster gets there a moment after its last node has started, an older one once every node is upgraded.
+    /// Waits until this node has applied every metadata change that was committed before the call. False without a quorum.
     #[boxed]
-    pub async fn security_ready(&self) {
-        security::ready(&self.broker).await;
+    pub async fn catch_up(&self) -> bool {
+        self.broker.controller.linearize().await.is_ok()
     }
 
     /// Reads the certificates, keys and token signing keys again. A failure is logged, and leaves the previous ones in use.

@@ -235,7 +235,7 @@ impl Data {
             holder: holder.broker,
             share_defaults: ShareSettings::new(&BTreeMap::new(), &own_configs),
             own_configs,
-            metadata_version: version::OLDEST,
+            metadata_version: version::FIRST,
             ..Self::default()
         }
     }

@@ -263,13 +263,14 @@ impl Controller {
         self.image.changes()
     }
 
-    /// Gives a new cluster its id; an existing cluster keeps its own. Ids up to `last_broker` are not given to nodes
-    /// that join.
+    /// Gives a new cluster the current metadata version, and then its id, unless another node was faster. Ids up to
+    /// `last_broker` are not given to nodes that join.
     ///
     /// # Errors
     /// [`Error::Consensus`].
     #[boxed]
     pub async fn init_cluster(&self, cluster_id: String, last_broker: i32) -> Result<(), Error> {
+        self.set_version(jangbu_base::protocol::version::CURRENT).await?;
         let command = proto::InitCluster { cluster_id, last_broker };
         self.submit(Command::InitCluster(command)).await.map(|_| ())
     }

@@ -19,7 +19,7 @@ use jangbu_engine::{Index, Offset, Term};
 
 pub use placement::Loss;
 pub use placement::PartitionPlan;
-pub use replay::replay;
+pub use replay::{replay, stored_version};
 
 use super::image::{Broker, Data, Holder, SharedImage};
 use super::machine::MetadataMachine;

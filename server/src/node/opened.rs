@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use super::listeners::{self, Bound};
 use super::parts::{self, bind, host_port, peer_address};
-use super::{fence, reported, security};
+use super::{fence, reported, security, version};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
 use jangbu_base::config::Config;
@@ -25,7 +25,6 @@ use jangbu_base::config::memory::Sizes;
 use jangbu_base::config::security::SecurityConfig;
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::platform::{self, spawn_blocking};
-use jangbu_base::protocol::version;
 use jangbu_base::resources::disk::Disk;
 use jangbu_broker::endpoints::ListenerView;
 use jangbu_controller::replica_id;
@@ -109,6 +108,9 @@ impl Opened {
             sizes.log();
             status.security().tls_buffers.add_permits(sizes.tls);
             let options = parts::engine_options(&config, &sizes)?;
+            if storage.hold_version {
+                version::check_held(&config.data).await?;
+            }
             let engine = parts::open_engine(&config, options, failed.clone()).await?;
             engine.set_read_cache_limit(sizes.read_cache);
             let disk = Arc::new(parts::open_disk(&config, &sizes, engine.clone()));
@@ -169,8 +171,7 @@ impl Opened {
             kafka: host_port(&primary(&views)),
             peer: peer_address(&config, &role, node, listening),
             rack: config.rack.clone(),
-            // A new node has no release to go back to, and would keep a new cluster at the first version.
-            holds_version: storage.hold_version && !engine.partitions().is_empty(),
+            holds_version: storage.hold_version,
         };
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
@@ -214,7 +215,7 @@ impl Opened {
         self.cluster.take_part(&standing);
         let mut address = self.address(standing.node);
         let controller = self.start_controller(&standing, &address).await?;
-        let _discovery = self.cluster.discover(&controller, &address);
+        let _discovery = self.cluster.discover(&controller);
         self.wait_for_metadata(&controller, &standing).await?;
         let found = self.agree_on_cluster(&controller, &standing).await?;
         if standing.cluster_id.is_empty() {
@@ -222,7 +223,8 @@ impl Opened {
             standing.cluster_id = found;
             self.cluster.take_part(&standing);
         }
-        check_version(&controller)?;
+        version::check_supported(&controller)?;
+        version::upgrade(self, &controller).await?;
         if self.cluster.nodes().len() < 2
             && let Some(known) =
                 controller.image().brokers.get(&standing.node).map(|known| known.directory)
@@ -233,7 +235,6 @@ impl Opened {
         self.register(&controller, &address).await?;
         if controller.leads() && self.cluster.nodes().len() < 2 {
             self.retried(controller.raise_version().await)?;
-            self.register(&controller, &address).await?;
         }
         self.cluster.renew(&controller).await?;
         let security = self.status.security();
@@ -283,7 +284,7 @@ impl Opened {
         self.tasks.spawn(platform::task(
             Arc::clone(self.cluster.supervisor(&controller)).run(self.draining.clone()),
         ));
-        check_version(&controller)?;
+        version::check_supported(&controller)?;
         self.cluster.peers.require_version(controller.image().metadata_version);
         // A rebuilt replica is empty too, but its group exists.
         if !standing.voters.is_empty() && controller.replica().epoch() == 0 {
@@ -329,9 +330,13 @@ impl Opened {
             let missing = removed
                 .or_else(|| controller.lost_majority())
                 .map_or_else(|| self.cluster.missing(), |advice| format!("an operator: {advice}"));
-            self.status.wait_for(match missing.as_str() {
-                "" => "the metadata quorum to elect a leader".to_owned(),
-                _ => missing,
+            let awaited = match missing.as_str() {
+                "" => "the metadata quorum to elect a leader",
+                missing => missing,
+            };
+            self.status.wait_for(match version::advice(controller) {
+                Some(advice) => format!("{awaited}; {advice}"),
+                None => awaited.to_owned(),
             });
             // Nothing above waits while the replica is stopped for a rebuild.
             tokio::time::sleep(LOOK_EVERY / 100).await;
@@ -362,7 +367,7 @@ impl Opened {
 
     /// Makes the metadata know where this node is, if it does not.
     async fn register(&self, controller: &Controller, address: &Address) -> Result<(), Error> {
-        while !security::is_registered(controller, address) {
+        while !is_registered(controller, address) {
             let registered = controller.register_broker(address).await;
             match &registered {
                 Err(jangbu_controller::Error::OtherDirectory) => {
@@ -378,7 +383,10 @@ impl Opened {
     }
 
     /// A command of the start that found no leader is given again.
-    fn retried(&self, result: Result<(), jangbu_controller::Error>) -> Result<(), Error> {
+    pub(super) fn retried(
+        &self,
+        result: Result<(), jangbu_controller::Error>,
+    ) -> Result<(), Error> {
         match result {
             Ok(()) => Ok(()),
             Err(jangbu_controller::Error::Consensus(consensus::Error::Stopped)) => Err(stopped()),
@@ -408,6 +416,12 @@ impl Opened {
     }
 }
 
+/// Whether the metadata has `own`.
+fn is_registered(controller: &Controller, own: &Address) -> bool {
+    let is_own = |known: &Address| *known == Address { draining: known.draining, ..own.clone() };
+    controller.image().brokers.get(&own.id).is_some_and(is_own)
+}
+
 /// The names under which clients and other nodes reach this node.
 fn host_names(config: &Config, kafka: &[Bound]) -> Result<Vec<String>, Error> {
     let stored = inspect::identity_value(&config.data, "node.id")
@@ -425,18 +439,6 @@ fn endpoints(kafka: &[Bound]) -> Vec<Endpoint> {
 fn primary(views: &[ListenerView]) -> (String, u16) {
     let view = views.iter().find(|view| view.is_primary).expect("a node has a listener");
     (view.own.host.clone(), view.own.port)
-}
-
-/// Refuses metadata that may contain commands this release would skip.
-fn check_version(controller: &Controller) -> Result<(), Error> {
-    let (found, supported) = (controller.image().metadata_version, version::CURRENT);
-    if found <= supported {
-        return Ok(());
-    }
-    Err(Error::Start(format!(
-        "the cluster uses metadata version {found}, but this release supports up to {supported}; \
-         install a newer release"
-    )))
 }
 
 fn stopped() -> Error {

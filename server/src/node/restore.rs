@@ -226,9 +226,9 @@ impl Restore {
             &required_topic(&source.metadata),
         );
         let mut metadata = metadata.map_err(failed)?;
-        if let Some(root) =
-            target.as_ref().filter(|_| metadata.metadata_version >= version::BACKUP_POLICY)
-        {
+        // A node of this release serves no older one, and the previous release computes the same.
+        metadata.metadata_version = metadata.metadata_version.max(version::OLDEST);
+        if let Some(root) = &target {
             // The nodes may reach it through different endpoints.
             let store = root.for_cluster(&plan.cluster_id).address().0;
             metadata.backup.policy = Some(BackupPolicy { store, ..BackupPolicy::default() });

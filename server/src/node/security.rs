@@ -1,22 +1,16 @@
-//! Loads a node's security settings, and stores what the metadata can hold only from version 6 on: the node's listeners
-//! and the bootstrap user.
+//! Loads a node's security settings, and stores its bootstrap user.
 //!
 //! Invariant: the bootstrap user is retired before a client is served, if the cluster has users by then.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::listeners;
 use crate::node::error::Error;
 use jangbu_base::config::Config;
 use jangbu_base::config::security::{ListenerConfig, SecurityConfig};
-use jangbu_base::protocol::version;
 use jangbu_base::security::Security;
 use jangbu_broker::Broker;
 use jangbu_controller::Controller;
-
-/// The pause after a command that failed.
-const RETRY: Duration = Duration::from_secs(1);
 
 /// Checks the settings and reads the files that they name.
 ///
@@ -36,19 +30,7 @@ pub(super) fn load(
     Ok((Arc::new(security), configs))
 }
 
-/// Whether the metadata has `own`, as far as its version can hold it.
-pub(super) fn is_registered(controller: &Controller, own: &jangbu_controller::Broker) -> bool {
-    let image = controller.image();
-    image.brokers.get(&own.id).is_some_and(|known| {
-        let mut expected = jangbu_controller::Broker { draining: known.draining, ..own.clone() };
-        if image.metadata_version < version::SECURITY {
-            expected.listeners.clear();
-        }
-        *known == expected
-    })
-}
-
-/// Stores the bootstrap user if the cluster has no user or no administrator and can hold one, and retires it once the cluster has users.
+/// Stores the bootstrap user if the cluster has no user or no administrator, and retires it once the cluster has users.
 ///
 /// # Errors
 /// Those of [`Controller::bootstrap_user`].
@@ -57,16 +39,10 @@ pub(super) async fn store_bootstrap_user(
     security: &Security,
 ) -> Result<(), jangbu_controller::Error> {
     let Some((name, user)) = security.sasl.bootstrap() else { return Ok(()) };
-    let (has_users, found) = {
-        let image = controller.image();
-        (!image.users.is_empty(), image.metadata_version)
-    };
-    if found < version::SECURITY {
-        return Ok(());
-    }
+    let has_users = !controller.image().users.is_empty();
     if !has_users && controller.bootstrap_user(name, user).await? {
         jangbu_log::info!(user = ?name, "created the bootstrap user as a super user");
-    } else if found >= version::RESTORE_USER && is_locked_out(controller, security).await? {
+    } else if is_locked_out(controller, security).await? {
         controller.restore_user(name, user).await?;
         jangbu_log::warn!(user = ?name, "the cluster had no administrator; restored the bootstrap user");
     } else {
@@ -93,19 +69,6 @@ async fn is_locked_out(
     Ok(has_none())
 }
 
-/// Waits for the metadata version, then registers the listeners and stores the bootstrap user.
-pub(super) async fn complete(broker: Arc<Broker>, own: jangbu_controller::Broker) {
-    let controller = &broker.controller;
-    let completing = async {
-        wait_until(controller, |image| image.metadata_version >= version::SECURITY).await;
-        while let Err(error) = store(&broker, &own).await {
-            jangbu_log::debug!(%error, "failed to store the listeners or the bootstrap user; will retry");
-            tokio::time::sleep(RETRY).await;
-        }
-    };
-    broker.draining.run_until_cancelled(completing).await;
-}
-
 /// Warns once the cluster has ACLs that this node does not apply.
 pub(super) async fn warn_of_unapplied_acls(broker: Arc<Broker>) {
     let authorizer = &broker.security.authorizer;
@@ -126,29 +89,6 @@ pub(super) async fn warn_of_unapplied_acls(broker: Arc<Broker>) {
     if has_one(&broker.controller.image()) {
         jangbu_log::warn!("{text}");
     }
-}
-
-async fn store(
-    broker: &Broker,
-    own: &jangbu_controller::Broker,
-) -> Result<(), jangbu_controller::Error> {
-    let controller = &broker.controller;
-    store_bootstrap_user(controller, &broker.security).await?;
-    let known = controller.image().brokers.get(&own.id).map(|known| known.listeners.clone());
-    if known.is_some_and(|known| known != own.listeners) {
-        controller.register_broker(own).await?;
-    }
-    Ok(())
-}
-
-/// Returns once the local metadata has the listeners of every live broker, and a user if this node has one to store.
-pub(super) async fn ready(broker: &Broker) {
-    let is_ready = |image: &jangbu_controller::Data| {
-        image.metadata_version >= version::SECURITY
-            && image.brokers.values().all(|one| one.dead || !one.listeners.is_empty())
-            && (broker.security.sasl.bootstrap().is_none() || !image.users.is_empty())
-    };
-    wait_until(&broker.controller, is_ready).await;
 }
 
 async fn wait_until(controller: &Controller, holds: impl Fn(&jangbu_controller::Data) -> bool) {

@@ -73,7 +73,7 @@ pub(crate) async fn start_cluster_with(plan: &Plan, security: &SecurityConfig) -
         nodes.push(started(starting).await);
     }
     for node in &nodes {
-        tokio::time::timeout(PATIENCE, node.security_ready()).await.expect("security in time");
+        assert!(node.catch_up().await, "it knows the other brokers");
     }
     nodes
 }

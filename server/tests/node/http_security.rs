@@ -95,7 +95,6 @@ fn settings() -> SecurityConfig {
 }
 
 async fn add_users(node: &Node, users: &[&str]) -> Client {
-    node.security_ready().await;
     let mut admin = Client::connect(node).await;
     for user in users {
         set_password(&mut admin, user, &format!("{user}:secret")).await;

@@ -106,7 +106,7 @@ async fn a_broker_without_the_callers_listener_is_left_out_until_it_restarts_wit
     for starting in [start(1, &["OLD", "NEW"]), start(2, &["OLD", "NEW"]), start(3, &["OLD"])] {
         nodes.push(started(starting).await);
     }
-    tokio::time::timeout(PATIENCE, nodes[0].security_ready()).await.unwrap();
+    assert!(nodes[0].catch_up().await);
     assert_eq!(create(&nodes[0], topic("t", 3, 1)).await.0, 0);
     let mut leaders = Vec::new();
     for partition in 0..3 {

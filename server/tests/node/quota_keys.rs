@@ -38,7 +38,6 @@ const QUOTA_EXCEEDED: i16 = 89;
 async fn single() -> (TempDir, Node, Client) {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
-    node.security_ready().await;
     let mut admin = Client::connect(&node).await;
     admin.create_topic("t", 1).await;
     assert_eq!(

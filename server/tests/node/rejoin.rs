@@ -37,7 +37,7 @@ pub(crate) async fn in_sync(node: &Node, name: &str, brokers: &[i32]) {
 
 /// Creates a topic on these brokers, with its name as its first record.
 pub(crate) async fn place(nodes: &[Node], name: &str, brokers: &[i32]) {
-    nodes[0].security_ready().await;
+    assert!(nodes[0].catch_up().await);
     let ids = brokers.iter().copied().map(BrokerId).collect();
     let assignment = CreatableReplicaAssignment::default().with_broker_ids(ids);
     assert_eq!(

@@ -89,7 +89,7 @@ pub struct ServeArgs {
     /// Erase deleted, expired and compacted records from all files within this time, for example 12h or 30d [default: 7d]
     #[arg(long, env = "JANGBU_ERASE_DEADLINE", value_name = "DURATION", value_parser = jangbu_base::config::parse_duration_ms)]
     pub erase_deadline: Option<u64>,
-    /// After an upgrade, keep the metadata version and storage format until `jangbu cluster finalize`, to allow a rollback
+    /// After an upgrade, keep the metadata version until `jangbu cluster finalize`, to allow a rollback
     #[arg(long, env = "JANGBU_HOLD_VERSION", value_name = "BOOL", hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]

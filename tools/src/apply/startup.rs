@@ -127,8 +127,6 @@ impl Startup {
 }
 
 async fn connect(node: &Node) -> anyhow::Result<Applier> {
-    // The bootstrap user is stored only in a cluster without users.
-    node.security_ready().await;
     let security = in_process::security(Arc::new(Own(node.local().clone())));
     let config = Config::for_brokers(&node.kafka_addr().to_string()).with_client_id("jangbu");
     let url = format!("http://{}/registry", node.http_addr());

@@ -3,29 +3,19 @@
 //! Two brokers use the highest version that both support. The cluster's *metadata version* rises once every broker supports
 //! the next one, and brokers that do not are refused from then on.
 //!
-//! | Version | Adds |
-//! |--:|---|
-//! | 1 | The first release |
-//! | 2 | Version negotiation, health reports, replica checksums, recovery, client metrics subscriptions |
-//! | 3 | Batches that are compressed at rest, appends without a second checksum, storage format 5 |
-//! | 4 | The schema registry and its topic configs |
-//! | 5 | Transactions: markers, their partition state, and the peer requests of the coordinator |
-//! | 6 | Users, ACLs and the brokers' listeners in the metadata |
-//! | 7 | Relayed requests of the HTTP API, and the peer connection that carries them; detours of transaction requests |
-//! | 8 | Request ids of metadata commands; detours of all forwarded requests; routing and commit progress in health reports |
-//! | 9 | Backups, topic restores and tiered storage |
-//! | 10 | Share groups: their records in `__consumer_offsets`, their configs and their peer requests |
-//! | 11 | The backup's policy and writer in the metadata; topic restores with gaps and producer state |
-//! | 12 | Cluster links: their metadata, partition commands and peer requests; thinned batches in Raft entries (storage format 6); streams groups; isolation and requeuing in share groups |
-//! | 13 | Reports of replica sizes, and automatic balancing; what links keep, their checkpoints, and tails that are set aside; the groups of sessions; voters that have missed a topic's restore |
+//! A release shares a cluster only with the one before it. Send a new peer request only if `Peers::version` is [`CURRENT`].
+//! Propose a new command, or store a new record, only if `Image::metadata_version` is. Delete that gate in the next release.
 //!
-//! Send a new peer request only if `Peers::version` allows it. Propose a new command, or store a new format, only if
-//! `Image::metadata_version` does.
+//! A stored command always applies as it did, so the constants that the metadata state machine reads stay for good.
 
-/// The oldest version that this release can run with.
-pub const OLDEST: u32 = 1;
-/// The newest version that this release supports.
-pub const CURRENT: u32 = 13;
+/// The version of metadata whose log has set none yet.
+pub const FIRST: u32 = 1;
+/// The version of the previous release, and the oldest at which a node serves.
+pub const OLDEST: u32 = 13;
+/// The release whose version is [`OLDEST`].
+pub const PREVIOUS_RELEASE: &str = "0.5.0";
+/// The version of this release.
+pub const CURRENT: u32 = 14;
 
 /// The first version with health reports, replica checksums, metadata rebuilds and high watermark requests.
 pub const OPERATIONS: u32 = 2;
@@ -91,5 +81,5 @@ pub const DRAINED_VOTERS: u32 = 13;
 
 /// The version in a protobuf field that version 1 does not set.
 pub fn decode(field: u32) -> u32 {
-    field.max(1)
+    field.max(FIRST)
 }

@@ -16,6 +16,15 @@ use jangbu_replication::consensus::{Committed, StateMachine};
 /// # Errors
 /// Why the node has no usable metadata.
 pub fn replay(store: &Store) -> Result<proto::Metadata, String> {
+    rebuild(store).map(|(metadata, _)| metadata)
+}
+
+/// The metadata version after the last entry of the log, if [`replay`] succeeds.
+pub fn stored_version(store: &Store) -> Option<u32> {
+    rebuild(store).ok().map(|(_, version)| version)
+}
+
+fn rebuild(store: &Store) -> Result<(proto::Metadata, u32), String> {
     let (image, mut machine) = super::machine();
     let checkpoint = store.checkpoint(METADATA).map_err(|e| e.to_string())?;
     let stored = checkpoint.as_deref().map(force::stored).transpose();
@@ -36,16 +45,18 @@ pub fn replay(store: &Store) -> Result<proto::Metadata, String> {
     if stored.applied < log.last {
         return Err("entries are missing from the metadata log".to_owned());
     }
-    if image.read().metadata_version > version::CURRENT {
+    let found = image.read().metadata_version;
+    if found > version::CURRENT {
         return Err("it was written by a newer release".to_owned());
     }
     let last = stored.applied.filter(|_| !image.read().cluster_id.is_empty());
     let last = last.ok_or("the metadata log is empty")?;
-    Ok(proto::Metadata {
+    let metadata = proto::Metadata {
         last: Some(proto::LogId { term: last.term.0, index: last.index.0 }),
         state: machine.checkpoint().into(),
         voters: stored.voters.iter().map(|voter| voter.broker()).collect(),
-    })
+    };
+    Ok((metadata, found))
 }
 
 fn apply(machine: &mut MetadataMachine, stored: &mut Stored, entry: &Entry) -> Result<(), String> {

@@ -15,7 +15,6 @@ use super::join::ASSIGN;
 use crate::node::error::Error;
 use jangbu_base::config::parse_host_port;
 use jangbu_base::protocol::proto::peer::{Join, Joined};
-use jangbu_base::protocol::version;
 use jangbu_controller::{Broker, Controller, Data};
 use jangbu_replication::peer::{self, Lane, NO_NODE, Request, Response};
 
@@ -101,9 +100,8 @@ impl Cluster {
 
     /// Asks the controller on behalf of a former member, whose own link to it may be broken.
     async fn relay_join(&self, leader: Option<i32>, join: Join) -> Option<Result<Joined, String>> {
-        let is_able =
-            |id: &i32| self.peers.is_direct(*id) && self.peers.version(*id) >= version::RENEWAL;
-        let (leader, request) = (leader.filter(is_able)?, Request::Join(join));
+        let leader = leader.filter(|id| self.peers.is_direct(*id))?;
+        let request = Request::Join(join);
         match self.peers.call(leader, Lane::Control, request, Vec::new(), RELAY_TIMEOUT).await {
             Ok(Response::Joined(joined)) if !joined.not_leader || !joined.conflict.is_empty() => {
                 Some(Ok(joined))
@@ -121,15 +119,14 @@ impl Cluster {
         join: &Join,
     ) -> Result<Option<String>, String> {
         let node = broker.id;
-        let incarnation =
-            join.incarnation.ok_or("upgrade this node to rejoin under its former ID")?;
         let known = controller.image().brokers.get(&node).cloned();
         let is_other = |known: &Broker| ![broker.directory, [0; 16]].contains(&known.directory);
         if !join.cluster_id.is_empty() && known.as_ref().is_some_and(is_other) {
             return Ok(Some(Error::OtherDirectory { node }.to_string()));
         }
         let peer = self.peers.states().borrow().get(&node).copied().filter(|peer| peer.alive);
-        if node == controller.broker() || peer.is_some_and(|peer| peer.incarnation != incarnation) {
+        let is_twin = peer.is_some_and(|peer| Some(peer.incarnation) != join.incarnation);
+        if node == controller.broker() || is_twin {
             return Ok(Some(twin(node)));
         }
         if peer.is_none() && known.is_some_and(|known| !known.dead) {

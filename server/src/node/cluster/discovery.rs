@@ -12,17 +12,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use prost::Message;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Cluster;
 use jangbu_base::config::Role;
 use jangbu_base::platform;
-use jangbu_base::protocol::proto::metadata::{Command, RegisterBroker, command};
-use jangbu_base::protocol::proto::peer::{Forward, Locate};
-use jangbu_base::protocol::version;
-use jangbu_controller::{Broker, Controller};
-use jangbu_replication::peer::{Lane, Request, Response, is_address};
+use jangbu_base::protocol::proto::peer::Locate;
+use jangbu_controller::Controller;
+use jangbu_replication::peer::{Request, Response, is_address};
 
 /// Before each round. Most starts are over before the first one.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -34,26 +31,21 @@ const REQUESTS_MAX: usize = 16;
 const NODES_MAX: usize = 1024;
 
 impl Cluster {
-    /// Looks for the other nodes until the handle is dropped. `own` is what this node is about to register.
+    /// Looks for the other nodes until the handle is dropped.
     pub(crate) fn discover(
         self: &Arc<Self>,
         controller: &Arc<Controller>,
-        own: &Broker,
     ) -> AbortOnDropHandle<()> {
         // `Cluster::open` has read the same value and reported any error.
         let stored = self.directory.nodes().ok().flatten().unwrap_or_default();
-        let has_moved = stored.get(&own.id).is_some_and(|address| *address != own.peer);
         self.learn(stored.clone());
         // As hints, the listed addresses outlast older ones in the metadata.
         self.learn(self.role.nodes());
-        let (cluster, controller, own) = (Arc::clone(self), Arc::clone(controller), own.clone());
+        let (cluster, controller) = (Arc::clone(self), Arc::clone(controller));
         AbortOnDropHandle::new(platform::spawn(async move {
             loop {
                 tokio::time::sleep(PAUSE).await;
                 cluster.learn(registered(&controller));
-                if has_moved {
-                    cluster.register_with_old_peers(&own).await;
-                }
                 for seeds in cluster.seeds(&stored).chunks(REQUESTS_MAX) {
                     join_all(seeds.iter().map(|seed| cluster.locate(seed))).await;
                 }
@@ -100,21 +92,6 @@ impl Cluster {
         if nodes.len() > count {
             self.peers.set_addresses(nodes.clone());
         }
-    }
-
-    /// A controller of version 1 ignores announced addresses, and this node cannot learn who the controller is until it is
-    /// reachable. So the registration goes to every such peer; those that do not lead decline it.
-    async fn register_with_old_peers(&self, own: &Broker) {
-        let register = RegisterBroker { broker: Some(own.to_proto()) };
-        let command =
-            Command { request: None, command: Some(command::Command::RegisterBroker(register)) };
-        let request = Request::Forward(Forward { command: command.encode_to_vec().into() });
-        let is_old = |node: &i32| self.peers.version(*node) == version::OLDEST;
-        let send =
-            |node| self.peers.call(node, Lane::Control, request.clone(), Vec::new(), TIMEOUT);
-        let calls: Vec<_> = self.nodes().into_keys().filter(is_old).map(send).collect();
-        // The regular registration follows and reports errors.
-        join_all(calls).await;
     }
 }
 

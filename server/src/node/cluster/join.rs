@@ -30,9 +30,6 @@ const ADDRESSES_MAX: usize = 64;
 /// How long another process must keep the id until this one gives up. One that has just died still counts as running.
 const CONFLICT_MAX: Duration = Duration::from_secs(4);
 
-const OLDER_RELEASE: &str = "that node runs an older release, which cannot take back a node with an \
-    empty or salvaged data directory; upgrade every broker first";
-
 impl Cluster {
     /// Asks the nodes at these addresses, and those they name, until the one that leads has given this node a place.
     pub(super) async fn join(
@@ -123,14 +120,6 @@ impl Cluster {
     }
 
     async fn ask_to_join(&self, address: &str, join: Join) -> Result<Asked, (Rank, String)> {
-        // An older controller would assign a new id to node 0, and would admit a salvaged node without renewing it.
-        if join.salvaged || self.own.node == ASSIGN {
-            let probe =
-                self.peers.ask(address, Request::Form(Default::default()), ANSWER_MAX).await;
-            if !matches!(probe.map_err(reason)?, Response::Formed(formed) if formed.renews) {
-                return Err((Rank::Refused, OLDER_RELEASE.to_owned()));
-            }
-        }
         let answer = self.peers.ask(address, Request::Join(join), ANSWER_MAX).await;
         let mut joined = match answer.map_err(reason)? {
             Response::Joined(joined) => joined,
@@ -209,9 +198,6 @@ fn reason(error: peer::Error) -> (Rank, String) {
         peer::Error::Unreachable { reason, .. } => (Rank::Unreachable, reason),
         peer::Error::Refused { reason, .. } if reason.starts_with(peer::DUPLICATE_ID) => {
             (Rank::Conflict, reason)
-        }
-        peer::Error::Refused { reason, .. } if reason.contains(peer::OTHER_DIRECTORY) => {
-            (Rank::Refused, OLDER_RELEASE.to_owned())
         }
         peer::Error::Refused { reason, .. } => {
             (Rank::Refused, format!("the request was rejected: {reason}"))

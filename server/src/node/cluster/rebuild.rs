@@ -18,7 +18,6 @@ use super::Cluster;
 use crate::node::error::Error;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::peer::{ReplaceReplica, ReplicaReplaced};
-use jangbu_base::protocol::version;
 use jangbu_broker::tasks::conflicts::fork;
 use jangbu_controller::{Controller, Holder, METADATA};
 use jangbu_replication::consensus::repaired;
@@ -200,9 +199,7 @@ impl Rebuilder {
     /// One attempt; whether the replica was replaced.
     async fn rebuild(&self, controller: &Controller, epoch: u32) -> Result<bool, Error> {
         let states = self.cluster.peers.states().borrow().clone();
-        let is_able = |id| {
-            states.get(&id).is_some_and(|peer| peer.alive && peer.version >= version::OPERATIONS)
-        };
+        let is_able = |id| states.get(&id).is_some_and(|peer| peer.alive);
         let voters = controller.voters();
         // Without such a majority the next leader would refuse, and leadership would move for nothing.
         if 2 * voters.iter().filter(|id| is_able(**id)).count() > voters.len() {
@@ -221,11 +218,7 @@ impl Rebuilder {
     /// Asks the other nodes, `leader` first, until the controller confirms the replica with this epoch.
     async fn ask(&self, epoch: u32, leader: Option<i32>) -> Option<Index> {
         let peers = &self.cluster.peers;
-        let states = peers.states().borrow().clone();
-        let is_able = |id: &i32| match states.get(id).filter(|peer| peer.alive) {
-            Some(peer) => peer.version >= version::OPERATIONS,
-            None => *id != self.holder.broker && peers.is_within_two_hops(*id),
-        };
+        let is_able = |id: &i32| *id != self.holder.broker && peers.is_within_two_hops(*id);
         let mut nodes: Vec<i32> = self.cluster.nodes().into_keys().filter(is_able).collect();
         nodes.sort_by_key(|id| (Some(*id) != leader, !peers.is_direct(*id)));
         for node in nodes {

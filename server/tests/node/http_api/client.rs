@@ -230,7 +230,6 @@ pub(crate) fn secured() -> SecurityConfig {
 
 /// Creates users with the password `NAME:secret`, and waits until all `nodes` accept them.
 pub(crate) async fn add_users(nodes: &[Node], users: &[&str]) {
-    nodes[0].security_ready().await;
     let mut admin = Client::connect(&nodes[0]).await;
     for user in users {
         set_password(&mut admin, user, &format!("{user}:secret")).await;

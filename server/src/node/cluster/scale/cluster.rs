@@ -29,7 +29,6 @@ impl Cluster {
         for id in 1..=size.nodes {
             cluster.join(id).await?;
         }
-        cluster.controller().raise_version().await?;
         cluster.settle().await?;
         Ok(cluster)
     }
@@ -39,6 +38,7 @@ impl Cluster {
         let (first, node) = (&self.nodes[&CONTROLLER], &self.nodes[&id]);
         if id == CONTROLLER {
             first.controller.bootstrap(&[replica_id(id)]).await?;
+            first.controller.set_version(jangbu_base::protocol::version::CURRENT).await?;
         } else {
             first.connect(self.nodes.values()).await?;
             node.connect([first].into_iter()).await?;
