@@ -330,12 +330,7 @@ fn summary(report: &verify::Report) -> Verification {
 }
 
 fn damage(problems: &[Error]) -> Damage {
-    Damage {
-        objects: problems.iter().filter_map(data_object).collect(),
-        count: problems.len() as u64,
-        example: problems.first().map(Error::to_string).unwrap_or_default(),
-        gives_up: false,
-    }
+    Damage { objects: problems.iter().filter_map(data_object).collect(), gives_up: false }
 }
 
 pub(crate) fn data_object(problem: &Error) -> Option<ObjectId> {

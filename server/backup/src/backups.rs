@@ -8,7 +8,6 @@ use jangbu_base::history::Run;
 use jangbu_base::platform;
 use jangbu_base::protocol::proto::backup::request::Kind;
 use jangbu_base::protocol::proto::backup::{Damage, Status};
-use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_coordinator::{Coordinators, transactions};
@@ -96,17 +95,6 @@ impl Backups {
 
     pub(crate) fn interval(&self) -> Duration {
         Duration::from_millis(self.broker.object_store.backup_interval_ms)
-    }
-
-    pub(crate) fn check_version(&self) -> Result<(), String> {
-        let needed = version::OBJECT_STORE;
-        match self.broker.controller.image().metadata_version {
-            current if current < needed => Err(format!(
-                "backups need metadata version {needed}, but the cluster has {current}; \
-                 start every broker with this release and finalize the upgrade"
-            )),
-            _ => Ok(()),
-        }
     }
 }
 

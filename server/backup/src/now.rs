@@ -81,7 +81,6 @@ impl Backups {
     }
 
     pub(crate) async fn ask_controller(&self, orders: Now) -> Result<Finished, String> {
-        self.check_version()?;
         let controller = &self.broker.controller;
         let leader = controller.leader().ok_or("the cluster has no controller")?;
         let replaced = async {

@@ -80,7 +80,6 @@ impl Backups {
                 tokio::task::yield_now().await;
                 return self.dispatch(round, kind).await;
             }
-            self.check_version()?;
             let request = Request { round, kind: Some(kind) }.encode_to_vec().into();
             let sent = self.broker.peers.forward(node, peer::Request::Backup(request), timeout);
             let reply = match sent.await.map_err(|error| error.to_string())? {

@@ -10,7 +10,6 @@ use jangbu_base::config::ObjectStoreConfig;
 use jangbu_base::protocol::proto::admin::PolicyChange;
 use jangbu_base::protocol::proto::backup::Description;
 use jangbu_base::protocol::proto::metadata::BackupPolicy;
-use jangbu_base::protocol::version;
 use jangbu_broker::backup::policy::{self, address, is_same_store};
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_remote::catalog::Catalog;
@@ -92,7 +91,7 @@ impl Backups {
                 let differs = address(policy) != address(&own) || *given != own.window;
                 differs && controller.image().brokers.values().all(|broker| !broker.dead)
             }
-            _ => controller.image().metadata_version >= version::BACKUP_POLICY,
+            _ => true,
         };
         if !may_change {
             return Ok(());

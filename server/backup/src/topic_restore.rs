@@ -18,7 +18,6 @@ pub(crate) use self::source::topics_at;
 pub use self::worker::run;
 use crate::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::proto::metadata as proto;
-use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_broker::{Broker, now_ms};
@@ -103,8 +102,7 @@ pub async fn start(
     check_name(broker, name)?;
     let source::Incarnation { last: point, topic: source, .. } = source::only(found)?;
     let ends = find_ends(store, &request, (point, &source)).await?;
-    let gaps = find_gaps(broker, store, &request, (point, &source), progress).await?;
-    let has_policy = broker.controller.image().metadata_version >= version::BACKUP_POLICY;
+    let gaps = find_gaps(store, &request, (point, &source), progress).await?;
     let id = Uuid::new_v4();
     let term = first_term(&source);
     let restore = TopicRestore {
@@ -120,7 +118,7 @@ pub async fn start(
         retention_paused_until_ms: now_ms().saturating_add_unsigned(request.pause_retention_ms),
         term,
         gaps,
-        keeps_producers: has_policy && *name == request.name,
+        keeps_producers: *name == request.name,
         ..TopicRestore::default()
     };
     let mut started = Started::of(&restore);
@@ -163,7 +161,6 @@ async fn find_ends(
 }
 
 async fn find_gaps(
-    broker: &Broker,
     store: &Store,
     request: &Request,
     (point, source): (PointId, &proto::Topic),
@@ -189,9 +186,7 @@ async fn find_gaps(
         Some(_) if ranges.len() > GAPS_MAX => Err(store_failed(format!(
             "the topic has more than {GAPS_MAX} gaps; use `jangbu restore`"
         ))),
-        Some(_) => {
-            Ok(broker.controller.wait_for_version(version::BACKUP_POLICY).await.map(|()| ranges)?)
-        }
+        Some(_) => Ok(ranges),
     }
 }
 

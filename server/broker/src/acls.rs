@@ -68,8 +68,8 @@ pub(crate) async fn guarded<F: Future<Output = Result<(), Error>>>(
             check(&image)?;
             image.access_guard()
         };
-        match submit(guard).await {
-            Err(Error::Stale) if guard.is_some() => {}
+        match submit(Some(guard)).await {
+            Err(Error::Stale) => {}
             submitted => return Ok(submitted?),
         }
     }

@@ -18,7 +18,6 @@ use crate::Broker;
 use jangbu_base::config::kafka::AUTO_BALANCE;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::peer::{ReadSizes, SizesRead};
-use jangbu_base::protocol::version;
 use jangbu_replication::peer::{Request, Response};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -117,9 +116,6 @@ impl Broker {
     async fn read_sizes_of(&self, node: i32) -> Option<SizesRead> {
         if node == self.id() {
             return self.read_sizes().await.ok();
-        }
-        if self.controller.image().metadata_version < version::BALANCING {
-            return None;
         }
         match self.peers.forward(node, Request::ReadSizes(ReadSizes {}), TIMEOUT).await {
             Ok(Response::SizesRead(report)) => Some(report),

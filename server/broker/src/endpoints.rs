@@ -1,7 +1,7 @@
 //! The brokers' addresses as the clients of one listener see them.
 //!
-//! A broker without the client's listener has no address, as in Kafka. Below metadata version 6 a broker registers only
-//! its primary address; clients of this node's primary listener are given that one.
+//! A broker without the client's listener has no address, as in Kafka. A registration that was stored below metadata
+//! version 6 has only the primary address; clients of this node's primary listener are given that one.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub struct ListenerView {
 }
 
 impl ListenerView {
-    /// A view for each listener. The primary one is PLAINTEXT, which older releases have too, or else the first.
+    /// A view for each listener. The primary one is PLAINTEXT, or else the first.
     pub fn of(endpoints: &[Endpoint]) -> Vec<Self> {
         let primary = endpoints.iter().position(|own| own.name == PLAINTEXT).unwrap_or(0);
         let view =

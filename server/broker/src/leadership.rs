@@ -11,7 +11,6 @@
 
 mod decide;
 mod history;
-mod legacy;
 mod line;
 mod transfers;
 mod view;
@@ -90,7 +89,6 @@ pub struct Supervisor {
     broker: OnceLock<Weak<Broker>>,
     started: Instant,
     state: Mutex<State>,
-    legacy: legacy::Legacy,
     transfers: Semaphore,
     /// Cancelled when a stopping node begins to transfer its leaderships.
     leaving: CancellationToken,
@@ -106,7 +104,6 @@ impl Supervisor {
             broker: OnceLock::new(),
             started: Instant::now(),
             state: Mutex::default(),
-            legacy: legacy::Legacy::default(),
             transfers: Semaphore::new(transfers::PARALLEL_MAX),
             leaving: CancellationToken::new(),
         }
@@ -127,9 +124,7 @@ impl Supervisor {
     /// Runs until the node drains.
     #[boxed]
     pub async fn run(self: Arc<Self>, draining: CancellationToken) {
-        draining
-            .run_until_cancelled(async { tokio::join!(self.supervise(), self.poll_legacy()) })
-            .await;
+        draining.run_until_cancelled(self.supervise()).await;
     }
 
     async fn supervise(self: &Arc<Self>) {
@@ -274,7 +269,7 @@ impl Supervisor {
                 replica.stand();
             }));
         } else if decision.heartbeat || (is_metadata && decision.claim.role == Role::Leads) {
-            // DescribeQuorum reports the controller's heartbeats, and voters of release 0.2.0 elect without them.
+            // DescribeQuorum reports the controller's heartbeats.
             if is_metadata {
                 history.tries = 0;
             }

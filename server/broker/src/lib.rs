@@ -21,7 +21,6 @@ pub mod ignored_configs;
 pub mod isolation;
 pub mod leadership;
 pub mod lookup;
-mod new_configs;
 pub mod offsets;
 pub mod replicas;
 mod sizer;

@@ -33,7 +33,6 @@ use crate::tasks::repair::log_of;
 use jangbu_base::config::kafka::PAYLOAD_FILES;
 use jangbu_base::platform::hash::FastMap;
 use jangbu_base::platform::{self, spawn_blocking};
-use jangbu_base::protocol::version;
 use jangbu_base::resources::journal::Cursor;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_controller::{Controller, TopicPartition, replica_id};
@@ -217,11 +216,10 @@ impl Replicas {
         Ok(done)
     }
 
-    /// Payload files wait for the metadata version, because a release from before them cannot open the store afterwards.
     fn configure_engine(&self) {
         let image = self.controller.image();
         let is_wanted = image.own_configs().boolean(PAYLOAD_FILES).unwrap_or(true);
-        self.engine.set_payload_files(is_wanted && image.metadata_version >= version::STORAGE);
+        self.engine.set_payload_files(is_wanted);
     }
 
     /// In the order of their ids: neighbours share blocks on disk, so that what one start reads serves the next.

@@ -45,7 +45,7 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// Clients wait for eight seconds.
 const SURVEY_MAX: Duration = Duration::from_secs(7);
 /// How long a follower may take to catch up, a leader to commit, and a connection to respond. It allows for round trips of a
-/// second, and is less than the two seconds for which earlier releases wait for a report.
+/// second.
 const CATCH_UP: Duration = Duration::from_millis(1500);
 /// The interval at which its progress is checked.
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);

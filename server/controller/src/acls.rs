@@ -20,45 +20,40 @@ impl Controller {
     /// Stores all of these ACLs or none. One that exists is not an error.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::TooManyAcls`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
+    /// [`Error::TooManyAcls`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
     #[boxed]
     pub async fn create_acls(&self, acls: &[&Acl], guard: Option<u64>) -> Result<(), Error> {
-        self.wait_for_version(version::SECURITY).await?;
         self.submit(Command::CreateAcls(proto::Acls { guard, ..list(acls) })).await.map(|_| ())
     }
 
     /// Deletes these ACLs. One that does not exist is not an error.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
+    /// [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
     #[boxed]
     pub async fn delete_acls(&self, acls: &[&Acl], guard: Option<u64>) -> Result<(), Error> {
-        self.wait_for_version(version::SECURITY).await?;
         self.submit(Command::DeleteAcls(proto::Acls { guard, ..list(acls) })).await.map(|_| ())
     }
 }
 
 impl Data {
     /// A digest of what makes administrators: the users, their mechanisms, and the ACLs on the cluster. A change that was checked
-    /// against this state passes it along, and so fails if another has come first. `None` until the upgrade is finalized.
-    pub fn access_guard(&self) -> Option<u64> {
+    /// against this state passes it along, and so fails if another has come first.
+    pub fn access_guard(&self) -> u64 {
         let acls = self.acls.iter().filter(|acl| acl.resource_type == ResourceType::Cluster);
         let acls = acls.map(|acl| crc32c::crc32c(&to_proto(acl).encode_to_vec()));
         let users = self.users.iter().map(|(name, user)| {
             let flags = [user.is_super, user.sha256.is_some(), user.sha512.is_some()].map(u8::from);
             crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), &flags)
         });
-        (self.metadata_version >= version::GUARDED_ACCESS)
-            .then(|| acls.chain(users).map(u64::from).sum())
+        acls.chain(users).map(u64::from).sum()
     }
 }
 
 pub(super) fn check_guard(data: &Data, guard: Option<u64>) -> Result<(), outcome::Error> {
-    if guard.is_some() && guard != data.access_guard() {
-        Err(outcome::Error::Stale)
-    } else {
-        Ok(())
-    }
+    let current =
+        || (data.metadata_version >= version::GUARDED_ACCESS).then(|| data.access_guard());
+    if guard.is_some() && guard != current() { Err(outcome::Error::Stale) } else { Ok(()) }
 }
 
 pub(super) fn create(data: &mut Data, command: &proto::Acls) -> Result<(), outcome::Error> {
@@ -201,7 +196,7 @@ pub(super) mod tests {
             proto::Acls { acls: vec![acl], guard: None }
         };
         ["a", "b"].into_iter().for_each(|user| create(&mut data, &on_cluster(user)).unwrap());
-        let guard = data.access_guard();
+        let guard = Some(data.access_guard());
         create(&mut data, &command(&["unrelated"])).unwrap();
         assert_eq!(delete(&mut data, &proto::Acls { guard, ..on_cluster("a") }), Ok(()));
         assert_eq!(

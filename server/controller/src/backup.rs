@@ -29,7 +29,7 @@ impl Controller {
     /// Records that the cluster is about to write a manifest.
     ///
     /// # Errors
-    /// [`Error::Stale`] below the metadata version, [`Error::Consensus`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn claim_manifest(&self, claim: proto::ClaimManifest) -> Result<(), Error> {
         self.submit(Command::ClaimManifest(claim)).await.map(drop)
@@ -38,7 +38,7 @@ impl Controller {
     /// Replaces the policy if it still is `seen`.
     ///
     /// # Errors
-    /// [`Error::Stale`], [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::Stale`], [`Error::Consensus`].
     #[boxed]
     pub async fn set_backup_policy(
         &self,
@@ -46,7 +46,6 @@ impl Controller {
         policy: Option<proto::BackupPolicy>,
         flags: Option<Window>,
     ) -> Result<(), Error> {
-        self.wait_for_version(version::BACKUP_POLICY).await?;
         let command = proto::SetBackupPolicy { seen, policy, flags };
         self.submit(Command::SetBackupPolicy(command)).await.map(drop)
     }

@@ -61,7 +61,7 @@ pub use placement::{Candidate, Sizes, candidates, describe, place};
 pub use renewal::lost_majority;
 pub use reports::{Behind, Damaged};
 pub use sessions::SessionTable;
-pub use subscriptions::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Subscriptions};
+pub use subscriptions::{SUBSCRIPTIONS_MAX, Subscriptions};
 pub use top_up::plan as top_up_plan;
 pub use users::CredentialChange;
 
@@ -166,7 +166,6 @@ pub struct Controller {
     position: AtomicU64,
     stopping: AtomicBool,
     rejoining: renewal::Rejoining,
-    rejoin_requests: renewal::Requests,
 }
 
 impl Controller {
@@ -195,7 +194,6 @@ impl Controller {
             position: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             rejoining: Mutex::default(),
-            rejoin_requests: Mutex::default(),
         })
     }
 
@@ -331,12 +329,7 @@ impl Controller {
     #[boxed]
     pub async fn delete_topic(&self, id: Uuid, last_term: Term) -> Result<(), Error> {
         let command = proto::DeleteTopic { id: id.as_bytes().to_vec(), last_term: last_term.0 };
-        let answer = self.submit_once(Command::DeleteTopic(command)).await;
-        match answer.outcome {
-            // It was the first attempt that deleted it.
-            Err(Error::UnknownTopic) if answer.given_twice => Ok(()),
-            outcome => outcome.map(|_| ()),
-        }
+        self.submit(Command::DeleteTopic(command)).await.map(drop)
     }
 
     /// Adds partitions to a topic that has `existing` of them.
@@ -351,16 +344,9 @@ impl Controller {
         partitions: Vec<Vec<i32>>,
     ) -> Result<(), Error> {
         let id_bytes = id.as_bytes().to_vec();
-        let wanted = partitions.len() + existing as usize;
         let partitions = to_replicas(partitions);
         let command = proto::CreatePartitions { id: id_bytes, existing, partitions };
-        let answer = self.submit_once(Command::CreatePartitions(command)).await;
-        let count = self.image().topic_by_id(id).map(|topic| topic.partitions.len());
-        match answer.outcome {
-            // It was the first attempt that added them.
-            Err(Error::Stale) if answer.given_twice && count == Some(wanted) => Ok(()),
-            outcome => outcome.map(|_| ()),
-        }
+        self.submit(Command::CreatePartitions(command)).await.map(drop)
     }
 
     /// Replaces what is set on a topic, `seen` being set so far.
@@ -412,23 +398,17 @@ impl Controller {
     /// Sets quotas of an entity, or takes those without a limit away.
     ///
     /// # Errors
-    /// [`Error::Consensus`], [`Error::MetadataVersion`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn alter_quotas(
         &self,
         of: &Entity,
         changes: &[(Kind, Option<f64>)],
     ) -> Result<(), Error> {
-        let needed = jangbu_base::protocol::version::CLIENT_LIMITS;
-        let is_new = |kind: &Kind| matches!(kind, Kind::Mutation | Kind::Connection);
-        if changes.iter().any(|(kind, limit)| is_new(kind) && limit.is_some()) {
-            self.wait_for_version(needed).await?;
-        }
-        // Below that version there is no such quota to remove, and an older replica would reject the command.
-        let knows_new = self.image().metadata_version >= needed;
-        let known = changes.iter().filter(|(kind, _)| knows_new || !is_new(kind));
-        let changes =
-            known.map(|(kind, limit)| machine::quotas::to_proto(of, *kind, *limit)).collect();
+        let changes = changes
+            .iter()
+            .map(|(kind, limit)| machine::quotas::to_proto(of, *kind, *limit))
+            .collect();
         let command = proto::AlterQuotas { changes };
         self.submit(Command::AlterQuotas(command)).await.map(|_| ())
     }

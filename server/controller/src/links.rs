@@ -130,10 +130,9 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::Stale`], [`Error::InUse`], [`Error::TopicExists`], [`Error::Exhausted`], [`Error::TooManyAcls`],
-    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn change_link(&self, name: &str, id: u64, step: Step) -> Result<(), Error> {
-        self.wait_for_version(first_version(&step)).await?;
         let command = proto::ChangeLink { name: name.to_owned(), id, step: Some(step) };
         self.submit(Command::ChangeLink(command)).await.map(drop)
     }

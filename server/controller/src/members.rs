@@ -16,7 +16,6 @@ use super::racks::Racks;
 use super::{Broker, Controller};
 use crate::replica_id;
 use jangbu_base::config::voter_count;
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus::{self, Members, ReplicaId};
 use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::peer::PeerState;
@@ -46,8 +45,6 @@ struct Seen<'a> {
     alive: BTreeSet<i32>,
     /// Those that have nearly all of the group's log.
     level: BTreeSet<i32>,
-    /// The metadata version.
-    version: u32,
 }
 
 impl Controller {
@@ -77,8 +74,7 @@ impl Controller {
             let image = self.image();
             let brokers: Vec<&Broker> = image.brokers.values().collect();
             let (brokers, removed) = (brokers.as_slice(), &image.removed);
-            let (own, version) = (self.broker, image.metadata_version);
-            step(&members, &Seen { own, brokers, removed, lost, alive, level, version })
+            step(&members, &Seen { own: self.broker, brokers, removed, lost, alive, level })
         };
         match step {
             Some(Step::AddLearner(replica)) => self.group.add_learner(replica).await,
@@ -184,7 +180,7 @@ fn voters(members: &Members, seen: &Seen<'_>) -> Vec<ReplicaId> {
     let is_ready = |one: &ReplicaId| {
         lives(one) && (one.broker() == seen.own || seen.level.contains(&one.broker()))
     };
-    if kept.len() <= leaving.len() && seen.version >= version::DRAINED_VOTERS {
+    if kept.len() <= leaving.len() {
         let wanted = voter_count(staying().filter(|id| !seen.lost.contains(id)).count());
         let (kept, mut next) = (Vec::from_iter(kept.into_iter().filter(is_ready)), Vec::new());
         fill(&mut next, &kept, wanted);
@@ -284,8 +280,8 @@ mod tests {
         let set = |ids: &[i32]| ids.iter().copied().collect::<BTreeSet<_>>();
         let alive = &set(of.registered) - &set(of.dead);
         let (removed, lost) = (&set(of.removed), &set(of.lost));
-        let (level, version) = (alive.clone(), version::CURRENT);
-        step(members, &Seen { own: 1, brokers: &brokers, removed, lost, alive, level, version })
+        let level = alive.clone();
+        step(members, &Seen { own: 1, brokers: &brokers, removed, lost, alive, level })
     }
 
     fn all(registered: &[i32]) -> Brokers<'_> {

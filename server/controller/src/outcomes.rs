@@ -64,7 +64,7 @@ pub(super) fn once(
     request: Option<proto::RequestId>,
     apply: impl FnOnce(&mut Data) -> proto::Outcome,
 ) -> proto::Outcome {
-    // A replica of an older release ignores the id, and all replicas must agree.
+    // Releases below this version ignored the id, and their logs must replay as they applied.
     let Some(request) = request.filter(|_| data.metadata_version >= version::REQUEST_IDS) else {
         return apply(data);
     };

@@ -28,7 +28,7 @@ pub struct TopicPartition {
     pub target: Vec<i32>,
     /// The epoch of each of `target`.
     pub target_epochs: Vec<u32>,
-    /// Where it moves on to from the target. Only controllers of release 0.2.0 and earlier set it, to rebuild a replica.
+    /// Where it moves on to from the target. Only commands and snapshots that release 0.2.0 or earlier has stored set it.
     pub then: Vec<i32>,
     /// Replicas of targets given up, which may be members of the group until the target is reached.
     pub leaving: Vec<(i32, u32)>,

@@ -25,7 +25,6 @@ use super::image::{Broker, Data, Holder, SharedImage};
 use super::machine::MetadataMachine;
 use jangbu_base::config::voter_count;
 use jangbu_base::protocol::proto::recovery::{Metadata, Survey};
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus::StateMachine;
 use placement::Logs;
 
@@ -153,7 +152,7 @@ fn remove_lost_brokers(data: &mut Data, surveys: &[Survey], plan: &mut Plan) {
     for id in &plan.lost {
         data.brokers.remove(id);
         data.removed.insert(*id);
-        data.vacant.extend((data.metadata_version >= version::RENEWAL).then_some(*id));
+        data.vacant.insert(*id);
         data.set_broker_configs(Some(*id), BTreeMap::new());
     }
     for survey in surveys {

@@ -14,16 +14,12 @@ use std::collections::BTreeMap;
 use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
-use tokio::time::Instant;
 
 use super::{Broker, Command, Controller, Data, Error, TopicPartition, proto};
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus::ReplicaId;
 
 /// The metadata voters in whose place a process has asked to rejoin, and the incarnation of that process.
 pub(super) type Rejoining = Mutex<BTreeMap<ReplicaId, u64>>;
-/// When each broker that waits for the metadata version last asked to rejoin.
-pub(super) type Requests = Mutex<BTreeMap<i32, Instant>>;
 
 /// What an operator is told if the metadata quorum cannot continue without `nodes`.
 pub fn lost_majority(nodes: &[i32]) -> String {
@@ -66,14 +62,9 @@ impl Controller {
     /// Registers the empty or salvaged data directory of a broker, and renews all of its replicas.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Stale`] unless `generation` is the next, [`Error::UnknownBroker`], [`Error::Consensus`].
+    /// [`Error::Stale`] unless `generation` is the next, [`Error::UnknownBroker`], [`Error::Consensus`].
     #[boxed]
     pub async fn renew_broker(&self, broker: &Broker, generation: u32) -> Result<(), Error> {
-        self.rejoin_requests.lock().insert(broker.id, Instant::now());
-        // The broker cannot connect yet, but its request shows that it supports renewals.
-        self.raise_version_with(Some((broker.id, version::RENEWAL))).await?;
-        self.wait_for_version(version::RENEWAL).await?;
-        self.rejoin_requests.lock().remove(&broker.id);
         let command = proto::RenewBroker { broker: Some(broker.to_proto()), generation };
         self.submit(Command::RenewBroker(command)).await.map(drop)
     }
@@ -81,10 +72,9 @@ impl Controller {
     /// Renews one replica.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Stale`] unless [`Data::is_dispensable`] holds, [`Error::Consensus`].
+    /// [`Error::Stale`] unless [`Data::is_dispensable`] holds, [`Error::Consensus`].
     #[boxed]
     pub async fn renew_replica(&self, group: PartitionId, replica: ReplicaId) -> Result<(), Error> {
-        self.wait_for_version(version::RENEWAL).await?;
         let command = proto::RenewReplica { group: group.0, replica: replica.0 };
         self.submit(Command::RenewReplica(command)).await.map(drop)
     }

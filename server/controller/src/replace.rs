@@ -3,7 +3,7 @@
 //! To Raft the new replica is another node, so it inherits no vote and no acknowledgement.
 //!
 //! Invariants:
-//! - The new replica is a learner until it has caught up, unless its broker runs release 0.2.0.
+//! - The new replica is a learner until it has caught up.
 //! - The image never goes back while the new replica catches up.
 //!
 //! Not here: noticing the damage and asking the controller (`node/cluster/rebuild.rs`).
@@ -127,61 +127,37 @@ impl Controller {
         (!members.joint && voters != members.voters).then_some(voters)
     }
 
-    /// Adds `new` to the group, and returns an index at which that is committed. Unless it is added `as_learner`, it replaces its
-    /// predecessor at once. Safe to repeat.
+    /// Adds `new` as a learner, and returns an index at which that is committed. Safe to repeat.
     ///
     /// # Errors
     /// Why it cannot be done now.
     #[boxed]
-    pub async fn replace_member(&self, new: ReplicaId, as_learner: bool) -> Result<Index, String> {
+    pub async fn replace_member(&self, new: ReplicaId) -> Result<Index, String> {
         if !self.leads() {
             return Err("it is not the controller".to_owned());
         }
-        let is_other = |id: &ReplicaId| id.broker() == new.broker() && *id != new;
-        let others = || {
-            let Members { voters, learners, .. } = self.group.members();
-            voters.into_iter().chain(learners).filter(is_other).collect::<Vec<_>>()
-        };
-        if others().iter().any(|other| *other > new) || self.image().removed.contains(&new.broker())
-        {
+        let is_own = |id: &ReplicaId| id.broker() == new.broker();
+        let Members { voters, learners, .. } = self.group.members();
+        let has_successor = voters.iter().chain(&learners).any(|id| is_own(id) && *id > new);
+        if has_successor || self.image().removed.contains(&new.broker()) {
             return Err("the replica is obsolete".to_owned());
         }
-        let voters = self.voters_with(new, is_other)?;
-        let changed = async {
-            self.group.add_learner(new).await?;
-            if as_learner {
-                return self.group.settle().await;
-            }
-            if let Some(voters) = voters {
-                jangbu_log::warn!(broker = new.broker(), "replacing a corrupt metadata replica");
-                self.group.change_members(&voters).await?;
-            }
-            for old in others() {
-                self.group.remove_learner(old).await?;
-            }
-            self.group.settle().await
-        };
-        changed.await.map_err(|error| error.to_string())?;
-        let index =
-            self.applied_index().filter(|_| (as_learner || others().is_empty()) && self.leads());
+        self.check_quorum_without_predecessor(new)?;
+        self.group.add_learner(new).await.map_err(|error| error.to_string())?;
+        self.group.settle().await.map_err(|error| error.to_string())?;
+        let index = self.applied_index().filter(|_| self.leads());
         index.ok_or_else(|| "the metadata quorum changed meanwhile".to_owned())
     }
 
-    /// The voters with `new` in place of the one that `is_old`; `None` if there is no such voter.
-    fn voters_with(
-        &self,
-        new: ReplicaId,
-        is_old: impl Fn(&ReplicaId) -> bool,
-    ) -> Result<Option<Vec<ReplicaId>>, String> {
+    fn check_quorum_without_predecessor(&self, new: ReplicaId) -> Result<(), String> {
         let Members { voters, joint, .. } = self.group.members();
         if joint {
             return Err("the metadata quorum is being changed".to_owned());
         }
-        if !voters.iter().any(&is_old) {
-            return Ok(None);
+        let is_old = |id: &ReplicaId| id.broker() == new.broker() && *id != new;
+        if !voters.iter().any(is_old) {
+            return Ok(());
         }
-        let voters: Vec<_> =
-            voters.into_iter().map(|id| if is_old(&id) { new } else { id }).collect();
         // The new replica starts only after the change, so the others must commit it; else the group would be stuck.
         let (answered, states) = (self.group.answered(), self.peers.states().borrow().clone());
         let is_up = |id: &&ReplicaId| {
@@ -189,9 +165,9 @@ impl Controller {
                 || (answered.get(*id).is_some_and(|ago| *ago < RECENT)
                     && states.get(&id.broker()).is_some_and(|state| state.alive))
         };
-        if 2 * voters.iter().filter(is_up).count() <= voters.len() {
+        if 2 * voters.iter().filter(|id| !is_old(id)).filter(is_up).count() <= voters.len() {
             return Err("too few other metadata voters are up".to_owned());
         }
-        Ok(Some(voters))
+        Ok(())
     }
 }

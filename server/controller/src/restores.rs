@@ -119,10 +119,9 @@ impl Controller {
     ///
     /// # Errors
     /// [`Error::TopicExists`], [`Error::Exhausted`], [`Error::UnknownTopic`] once it has ended,
-    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn restore_topic(&self, id: Uuid, step: Step) -> Result<(), Error> {
-        self.wait_for_version(version::OBJECT_STORE).await?;
         let command = proto::RestoreTopic { id: id.as_bytes().to_vec(), step: Some(step) };
         self.submit(Command::RestoreTopic(command)).await.map(drop)
     }
@@ -175,7 +174,7 @@ fn begin(data: &mut Data, mut restore: TopicRestore) -> Result<(), outcome::Erro
 fn finish(data: &mut Data, id: Uuid) {
     let Some(restore) = data.restores.get(id).filter(|r| data.is_restored(r)) else { return };
     let mut topic = data.restored_topic(restore);
-    // Earlier releases renew them, after which one lost disk leaves no majority. All brokers must apply this alike.
+    // Releases below this version renewed them, and their logs must replay as they applied.
     if data.metadata_version < version::RESTORED_VOTERS {
         for broker in brokers(restore).into_iter().filter(|id| !data.has_seeded(restore, *id)) {
             topic.partitions.iter_mut().for_each(|placed| placed.renew(broker));

@@ -97,10 +97,9 @@ impl Controller {
     /// Stores logins and logouts.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn merge_sessions(&self, sessions: proto::Sessions) -> Result<(), Error> {
-        self.wait_for_version(needed_version(&sessions)).await?;
         self.submit(Command::MergeSessions(sessions)).await.map(|_| ())
     }
 }

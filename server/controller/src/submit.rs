@@ -1,7 +1,6 @@
 //! The way of a command: proposed here when this node leads the metadata group, else sent to the one that does.
 //!
-//! A command whose response is lost is retried under the same request id, and takes effect once (`outcomes.rs`). Below
-//! metadata version 8 it is applied again, which is harmless unless another command has undone it in between.
+//! A command whose response is lost is retried under the same request id, and takes effect once (`outcomes.rs`).
 //!
 //! A node that gets a response has applied the command too, so that it reads what it wrote, unless the controller cannot
 //! send it the log.
@@ -18,7 +17,6 @@ use uuid::Uuid;
 
 use super::{Command, Controller, Error, outcome, proto};
 use jangbu_base::protocol::proto::peer::{Forward, Forwarded};
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus;
 use jangbu_replication::peer::{self, ForwardError, Request, Response};
 
@@ -43,29 +41,16 @@ enum Missed {
     Stopped,
 }
 
-/// What a command was answered.
-pub(super) struct Answer {
-    pub(super) outcome: Result<proto::Outcome, Error>,
-    /// An earlier attempt may have been carried out, so that this one was refused for what that one did. Never set
-    /// for a command with a request id.
-    pub(super) given_twice: bool,
-}
-
 impl Controller {
     /// Has the group carry out a command.
     pub(super) async fn submit(&self, command: Command) -> Result<proto::Outcome, Error> {
-        self.submit_once(command).await.outcome
-    }
-
-    /// The same for commands that are refused when they are given twice.
-    pub(super) async fn submit_once(&self, command: Command) -> Answer {
         let deadline = self.deadline();
         let mut command = proto::Command { command: Some(command), request: None };
         loop {
-            command.request = self.request_id();
+            command.request = Some(self.request_id());
             let payload: Bytes = command.encode_to_vec().into();
             if payload.len() > peer::PAYLOAD_BYTES_MAX {
-                return Answer { outcome: Err(Error::TooLarge), given_twice: false };
+                return Err(Error::TooLarge);
             }
             let (reply, in_doubt) = self.carry_out(&payload, deadline).await;
             let outcome = reply.map(|reply| proto::Outcome::decode(reply).unwrap_or_default());
@@ -79,25 +64,19 @@ impl Controller {
                     continue;
                 }
             }
-            if outcome == Err(consensus::Error::NotLeader) && in_doubt && command.request.is_some()
-            {
+            if outcome == Err(consensus::Error::NotLeader) && in_doubt {
                 // Clients take NOT_CONTROLLER to mean that nothing happened, and send the change again.
-                return Answer {
-                    outcome: Err(consensus::Error::Timeout.into()),
-                    given_twice: false,
-                };
+                return Err(consensus::Error::Timeout.into());
             }
-            let given_twice = in_doubt && command.request.is_none();
-            return Answer { outcome: outcome.map_err(Error::from).and_then(judge), given_twice };
+            return outcome.map_err(Error::from).and_then(judge);
         }
     }
 
-    fn request_id(&self) -> Option<proto::RequestId> {
+    fn request_id(&self) -> proto::RequestId {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         let image = self.image();
         let position = image.outcomes.position().max(self.position.load(Ordering::Relaxed));
-        let request = proto::RequestId { id: high ^ low, position };
-        (image.metadata_version >= version::REQUEST_IDS).then_some(request)
+        proto::RequestId { id: high ^ low, position }
     }
 
     fn deadline(&self) -> Instant {
@@ -124,17 +103,17 @@ impl Controller {
         command: &Bytes,
         deadline: Instant,
     ) -> (Result<Bytes, consensus::Error>, bool) {
-        let (mut pause, mut given_twice) = (PAUSE.start, false);
+        let (mut pause, mut in_doubt) = (PAUSE.start, false);
         loop {
             match self.attempt(command, pause == PAUSE.start, deadline).await {
-                Ok(reply) => return (Ok(reply), given_twice),
-                Err(Missed::Stopped) => return (Err(consensus::Error::Stopped), given_twice),
-                Err(Missed::CutOff) => return (Err(consensus::Error::NotLeader), given_twice),
+                Ok(reply) => return (Ok(reply), in_doubt),
+                Err(Missed::Stopped) => return (Err(consensus::Error::Stopped), in_doubt),
+                Err(Missed::CutOff) => return (Err(consensus::Error::NotLeader), in_doubt),
                 Err(Missed::NotDone) => {}
-                Err(Missed::Unknown) => given_twice = true,
+                Err(Missed::Unknown) => in_doubt = true,
             }
             if Instant::now() + pause >= deadline {
-                return (Err(consensus::Error::NotLeader), given_twice);
+                return (Err(consensus::Error::NotLeader), in_doubt);
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE.end);

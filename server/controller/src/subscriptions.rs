@@ -1,6 +1,6 @@
 //! Client metrics subscriptions (KIP-714) in the metadata: the command, its effect, and their stored form.
 //!
-//! The command needs metadata version [`SUBSCRIPTIONS_VERSION`]. Applying it twice changes nothing more.
+//! Applying the command twice changes nothing more.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,6 @@ use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::config::kafka::Subscription;
 use jangbu_boxed::boxed;
 
-/// The first metadata version with subscriptions.
-pub const SUBSCRIPTIONS_VERSION: u32 = 2;
 /// Subscriptions in a cluster. Every telemetry request is matched against all of them.
 pub const SUBSCRIPTIONS_MAX: usize = 256;
 

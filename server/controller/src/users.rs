@@ -29,10 +29,9 @@ impl Controller {
     /// Stores the first user. Returns false, and changes nothing, if the cluster has other users.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn bootstrap_user(&self, name: &str, user: &User) -> Result<bool, Error> {
-        self.wait_for_version(version::SECURITY).await?;
         match self.submit(Command::BootstrapUser(user_to_proto(name, user))).await {
             Ok(_) => Ok(true),
             Err(Error::Stale) => Ok(false),
@@ -43,24 +42,22 @@ impl Controller {
     /// Stores the bootstrap user again, in place of any user of that name.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::Consensus`].
+    /// [`Error::Consensus`].
     #[boxed]
     pub async fn restore_user(&self, name: &str, user: &User) -> Result<(), Error> {
-        self.wait_for_version(version::RESTORE_USER).await?;
         self.submit(Command::RestoreUser(user_to_proto(name, user))).await.map(drop)
     }
 
     /// Makes all of these changes or none.
     ///
     /// # Errors
-    /// [`Error::MetadataVersion`], [`Error::TooManyUsers`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
+    /// [`Error::TooManyUsers`], [`Error::Consensus`], and [`Error::Stale`] if the [`Data::access_guard`] has changed.
     #[boxed]
     pub async fn alter_credentials(
         &self,
         changes: &[&CredentialChange],
         guard: Option<u64>,
     ) -> Result<(), Error> {
-        self.wait_for_version(version::SECURITY).await?;
         let to_proto = |change: &&CredentialChange| proto::alter_credentials::Change {
             user: change.user.clone(),
             mechanism: change.mechanism.code().into(),

@@ -2,8 +2,7 @@
 //!
 //! The controller decides from its live connections, not from the metadata: an older broker drops unknown fields from its
 //! snapshots, and a broker may have been rolled back since it registered. So a broker that is down delays the upgrade
-//! until it returns or is removed. If any broker holds the version, it rises only on request. A request does not
-//! wait for a broker that needs the new version to rejoin.
+//! until it returns or is removed. If any broker holds the version, it rises only on request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +14,6 @@ use jangbu_replication::peer::PeerState;
 
 /// How long a change waits for its version. The controller of a new cluster raises it a moment after the last broker connects.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A broker counts as waiting to rejoin for this long after its last request.
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Controller {
     /// Waits briefly until the metadata version is at least `needed`.
@@ -41,31 +38,19 @@ impl Controller {
     /// [`Error::Consensus`].
     #[boxed]
     pub async fn raise_version(&self) -> Result<(), Error> {
-        self.raise_version_with(None).await
-    }
-
-    /// The same, given the version of a broker that is not connected.
-    pub(super) async fn raise_version_with(&self, known: Option<(i32, u32)>) -> Result<(), Error> {
         if self.image().metadata_version >= version::CURRENT
             || self.peers.version_holder().is_some()
         {
             return Ok(());
         }
-        let mut peers = BTreeMap::clone(&self.peers.states().borrow());
-        peers.extend(
-            known.map(|(id, version)| {
-                (id, PeerState { alive: true, version, ..PeerState::default() })
-            }),
-        );
+        let peers = BTreeMap::clone(&self.peers.states().borrow());
         let oldest = oldest(&self.other_members(), &peers);
         self.set_version(oldest.map_or(u32::MAX, |(found, _)| found).min(version::CURRENT)).await
     }
 
-    /// A broker that does not support `version`, or is neither connected nor waiting to rejoin.
+    /// A broker that does not support `version`, or is not connected.
     pub fn version_blocker(&self, version: u32) -> Option<i32> {
-        let mut members = self.other_members();
-        let requests = self.rejoin_requests.lock().clone();
-        members.retain(|id| requests.get(id).is_none_or(|at| at.elapsed() > REJOIN_TIMEOUT));
+        let members = self.other_members();
         let peers = BTreeMap::clone(&self.peers.states().borrow());
         oldest(&members, &peers).filter(|(found, _)| *found < version).map(|(_, id)| id)
     }

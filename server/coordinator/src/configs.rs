@@ -28,7 +28,7 @@ use jangbu_broker::configs::{
 };
 use jangbu_broker::ignored_configs::warn_of_change;
 use jangbu_broker::topics::{OFFSETS_TOPIC, Refusal, TRANSACTIONS_TOPIC, is_valid_name};
-use jangbu_controller::{Error, SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_VERSION, Topic};
+use jangbu_controller::{Error, SUBSCRIPTIONS_MAX, Topic};
 
 /// How often a change that somebody else got in front of is tried again: each time somebody else's has
 /// succeeded.
@@ -88,7 +88,6 @@ async fn change_topic(
     };
     let (scope, seen) = (Scope::Topic, topic.configs.clone());
     let configs = wish.changed(scope, &seen)?;
-    broker.check_known_to_all(&configs)?;
     jangbu_broker::topics::check_protected(&topic, &configs)?;
     jangbu_broker::configs::check_tiering(broker, &topic.name, &seen, &configs)?;
     if validate_only {
@@ -141,7 +140,6 @@ async fn change_broker(
         configs.insert(DRAINING.to_owned(), draining.clone());
     }
     check_limits(broker, id, &configs)?;
-    broker.check_known_to_all(&configs)?;
     if validate_only {
         return Ok(Ok(()));
     }
@@ -195,7 +193,6 @@ async fn change_group(
     let configs = wish.changed(Scope::Group, &seen)?;
     check_group(&configs, broker.controller.image().own_configs())
         .map_err(|text| Refusal::new(ResponseError::InvalidConfig, text))?;
-    broker.check_known_to_all(&configs)?;
     if validate_only {
         return Ok(Ok(()));
     }
@@ -214,22 +211,14 @@ async fn change_client_metrics(
         };
         return Err(Refusal::new(ResponseError::InvalidRequest, text));
     }
-    let (seen, count, version) = {
+    let (seen, count) = {
         let image = broker.controller.image();
-        (image.subscription_configs(wish.name), image.subscriptions.len(), image.metadata_version)
+        (image.subscription_configs(wish.name), image.subscriptions.len())
     };
     let configs = change_subscription(&wish.change, &seen).map_err(|invalid| match invalid {
         InvalidSubscription::Request(text) => Refusal::new(ResponseError::InvalidRequest, text),
         InvalidSubscription::Config(text) => Refusal::new(ResponseError::InvalidConfig, text),
     })?;
-    if version < SUBSCRIPTIONS_VERSION {
-        let text = format!(
-            "client metrics subscriptions need metadata version {SUBSCRIPTIONS_VERSION}, but the \
-             cluster has version {version}; upgrade every broker first, \
-             then run `jangbu cluster finalize`"
-        );
-        return Err(Refusal::new(ResponseError::UnsupportedVersion, text));
-    }
     let result = if seen.is_empty() && !configs.is_empty() && count >= SUBSCRIPTIONS_MAX {
         Err(Error::Exhausted)
     } else if validate_only {

@@ -19,7 +19,6 @@ pub mod runtime;
 pub mod schemas;
 pub mod share;
 pub mod transactions;
-pub mod versions;
 
 use std::sync::Arc;
 

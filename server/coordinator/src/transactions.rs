@@ -44,8 +44,8 @@ pub use self::state::{Partitions, Producer, State, Transaction};
 pub use self::verify::Verify;
 use super::runtime::{self, Shard, Shards, partition_of};
 use crate::outbox::Outbox;
+use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::protocol::proto::peer::TransactionMarker;
-use jangbu_base::protocol::{STRING_BYTES_MAX, version};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
 use jangbu_replication::partition::Partition;
@@ -222,7 +222,6 @@ impl Coordinator {
 
     fn shard(&self, id: &str) -> Result<Arc<Shard<Driver>>, ResponseError> {
         check_id(id)?;
-        check_enabled(&self.broker)?;
         self.shards.find(id).map_err(crate::runtime::Error::code)
     }
 
@@ -260,17 +259,6 @@ impl Coordinator {
                 }
             }
         }
-    }
-}
-
-/// Checks that every broker supports transactions.
-///
-/// # Errors
-/// `COORDINATOR_NOT_AVAILABLE`.
-pub fn check_enabled(broker: &Broker) -> Result<(), ResponseError> {
-    match broker.lacking(version::TRANSACTIONS) {
-        None => Ok(()),
-        Some(_) => Err(ResponseError::CoordinatorNotAvailable),
     }
 }
 

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use jangbu_engine::at_rest::LARGE_BATCH_BYTES;
 
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::protocol::version;
 use jangbu_base::resources::effort::Effort;
 use jangbu_broker::Broker;
 use jangbu_controller::{Topic, TopicPartition};
@@ -37,10 +36,7 @@ pub async fn stored_form(
         || (batch.len() >= LARGE_BATCH_BYTES
             && (has_own_level || crosses_racks(broker, partition))
             && !partition.compressor.skips_next());
-    if !is_wanted
-        || !partition.compressor.is_promising(&batch)
-        || broker.controller.image().metadata_version < version::STORAGE
-    {
+    if !is_wanted || !partition.compressor.is_promising(&batch) {
         return batch;
     }
     // Boxed, so that other batches do not pay for the size of this future.

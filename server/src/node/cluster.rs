@@ -45,7 +45,7 @@ pub(crate) use rebuild::{EPOCH as METADATA_EPOCH, Rebuilder};
 use crate::node::error::Error;
 use jangbu_base::config::{Config, Role};
 use jangbu_base::protocol::proto::peer::{
-    Detour, Get, Got, Leading, Led, Prefer, Preferred, Relay, Schemas, VerifyTransaction,
+    Detour, Get, Got, Prefer, Preferred, Relay, Schemas, VerifyTransaction,
 };
 use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
@@ -239,11 +239,6 @@ impl Cluster {
         self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")
     }
 
-    fn answer_leading(&self, leading: &Leading) -> Result<Led, String> {
-        let broker = self.broker()?;
-        Ok(Led { groups: broker.supervisor.led(leading.groups.clone()) })
-    }
-
     /// The supervisor of this node's Raft groups, which is created with the first of them.
     pub(crate) fn supervisor(&self, controller: &Arc<Controller>) -> &Arc<Supervisor> {
         self.supervisor.get_or_init(|| {
@@ -432,9 +427,6 @@ impl Service for Answers {
                     cluster.answer_get(get).await.map(Response::Got)
                 });
             }
-            Request::Leading(leading) => cluster.spawn(incoming, async move |cluster| {
-                cluster.answer_leading(&leading).map(Response::Led)
-            }),
             Request::Checksum(checksum) => cluster.spawn(incoming, async move |cluster| {
                 scrub::serve(cluster.broker()?, checksum).await.map(Response::Checksummed)
             }),

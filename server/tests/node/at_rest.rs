@@ -28,12 +28,6 @@ async fn metric(node: &Node, name: &str) -> i64 {
     whole_samples(node).await.get(name).copied().unwrap_or(0)
 }
 
-/// Waits until the node knows that every broker can read the new forms.
-async fn upgraded(node: &Node) {
-    let is_current = async || (metric(node, "jangbu_metadata_version").await >= 3).then_some(());
-    until("the metadata version", is_current).await;
-}
-
 /// Whether the batch at `offset` is `sent`, but for the base offset and leader epoch.
 async fn is_served(client: &mut Client, offset: i64, sent: &Bytes) -> bool {
     let served = record_bytes(&client.fetch("t", offset, 1, Duration::from_millis(100)).await);
@@ -44,7 +38,6 @@ async fn is_served(client: &mut Client, offset: i64, sent: &Bytes) -> bool {
 async fn json_is_compressed_at_a_topics_own_level_and_served_as_produced_also_after_a_restart() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
-    upgraded(&node).await;
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     set(&mut client, TOPIC, "t", LEVEL, "3").await;
@@ -72,7 +65,6 @@ async fn json_is_compressed_at_a_topics_own_level_and_served_as_produced_also_af
 async fn by_default_batches_are_compressed_only_when_they_are_flushed() {
     let dir = tempdir().unwrap();
     let node = Node::start(Config { idle_ms: 2_000, ..config(dir.path()) }).await.unwrap();
-    upgraded(&node).await;
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     let sent = json_batch(100);
@@ -93,7 +85,6 @@ async fn by_default_batches_are_compressed_only_when_they_are_flushed() {
 async fn configs_turn_off_compression_and_payload_files() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
-    upgraded(&node).await;
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     set(&mut client, TOPIC, "t", "jangbu.storage.compression", "none").await;
@@ -116,7 +107,6 @@ async fn followers_receive_batches_compressed_and_serve_the_original() {
     assert_eq!(create(&nodes[0], topic("t", 1, 3)).await.0, 0);
     let first = leader(&nodes[0], "t", 0, &[1, 2, 3]).await;
     let first = nodes.remove(nodes.iter().position(|node| node.id() == first).unwrap());
-    upgraded(&first).await;
     let sent = json_batch(10_000);
     let mut client = Client::connect(&first).await;
     set(&mut client, TOPIC, "t", LEVEL, "3").await;
@@ -140,7 +130,6 @@ async fn followers_receive_batches_compressed_and_serve_the_original() {
 async fn keys_in_a_batch_that_is_compressed_at_rest_are_indexed() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
-    upgraded(&node).await;
     assert_eq!(create(&node, compacted("t", 1, 1)).await.0, 0);
     set(&mut Client::connect(&node).await, TOPIC, "t", LEVEL, "3").await;
     let value = "value ".repeat(5_000);

@@ -21,7 +21,6 @@ use super::replication::until;
 const CLIENT_METRICS: i8 = 16;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
-const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_CONFIG: i16 = 40;
 const INVALID_REQUEST: i16 = 42;
 const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
@@ -30,14 +29,10 @@ const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
 const UNKNOWN_SUBSCRIPTION_ID: i16 = 117;
 const TELEMETRY_TOO_LARGE: i16 = 118;
 
-/// Sets configs of a subscription, as soon as the metadata version allows it.
+/// Sets configs of a subscription.
 async fn subscribe(client: &mut Client, name: &str, configs: &[(&str, &str)]) {
     let edits: Vec<_> = configs.iter().map(|(name, value)| (*name, SET, *value)).collect();
-    let answer = until("metadata version 2", async || {
-        let answer = edit(client, CLIENT_METRICS, name, &edits).await;
-        (answer.0 != UNSUPPORTED_VERSION).then_some(answer)
-    });
-    assert_eq!(answer.await, (0, String::new()));
+    assert_eq!(edit(client, CLIENT_METRICS, name, &edits).await, (0, String::new()));
 }
 
 async fn listed(client: &mut Client) -> Vec<String> {

@@ -12,7 +12,7 @@ use super::forming::{PATIENCE, Plan, start, started, stop_all, tells};
 use super::harness::{Client, FETCH_VERSION, fetch_request, noise, records};
 use super::keys::key_client;
 use super::metrics::samples;
-use super::replication::{create, leader, produce, topic, until, values};
+use super::replication::{create, leader, produce, topic, values};
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
@@ -134,10 +134,6 @@ async fn batches_of_any_size_cross_racks_compressed_and_unchanged() {
     let (_plan, mut nodes, led) = near().await;
     let leading = nodes.iter().position(|node| node.id() == led).unwrap();
     let metric = async |name: &str| samples(&nodes[leading]).await[name];
-    until("the metadata version", async || {
-        (metric("jangbu_metadata_version").await >= 3.0).then_some(())
-    })
-    .await;
     let mut sent = vec!["one".to_owned(), "two".to_owned()];
     for (seed, bytes) in [200, 3_000, 60_000, 200, 3_000].into_iter().enumerate() {
         sent.extend([r#"{"origin":"EWR"}"#.repeat(bytes / 16), noise(seed, bytes)]);

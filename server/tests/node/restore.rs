@@ -3,7 +3,6 @@
 //! The consistency of every point under faults is tested in the cluster simulation.
 
 use jangbu_base::protocol::proto::metadata::State;
-use jangbu_base::protocol::version;
 use jangbu_remote::points;
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_server::restore::{Error, Request, Restore};
@@ -315,50 +314,5 @@ async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as
     produce(&nodes, "t", batch(&["after"], NO_SEQUENCE)).await;
     let values = committed(&nodes, "t", 0).await;
     assert!(values[0] == "t" && values[values.len() - 1] == "after", "{values:?}");
-    stop_all(nodes).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_loses_its_disk_in_a_held_upgrade_rejoins_when_that_is_finalized() {
-    // An edited point gives a cluster with the metadata version of the previous release.
-    let (objects, mut cluster) = (Memory::new(), Plan::new());
-    let (_original, nodes) = original(&objects).await;
-    back_up(&objects).await;
-    stop_all(nodes).await;
-    let source = objects.store().for_cluster(&objects.store().clusters().await.unwrap()[0]);
-    let id = points::list(&source).await.unwrap().pop().unwrap();
-    let mut point = points::load(&source, id).await.unwrap();
-    let state = State::decode(&point.metadata[..]).unwrap();
-    let state = State { metadata_version: version::RENEWAL - 1, ..state };
-    point.metadata = state.encode_to_vec();
-    source.delete(&id.name()).await.unwrap();
-    points::write(&source, &point).await.unwrap();
-    let mut plan = None;
-    for node in 1..=3 {
-        let request = Request { plan, ..Request::new(cluster.config(node), store(&objects)) };
-        let restore = Restore::prepare(request).await.unwrap();
-        restore.run().await.unwrap();
-        plan = Some(restore.summary.plan.clone());
-    }
-    let held = |node| {
-        let mut settings = Settings::default();
-        (settings.node, settings.storage.hold_version) = (node, true);
-        settings
-    };
-    let mut nodes = launch_three(|node| held(cluster.config(node))).await;
-    place(&nodes, "u", &[1, 2, 3]).await;
-    let share =
-        Client::connect(&nodes[0]).await.ask(&super::share_offsets::alteration(&[0]), 0).await;
-    assert!(share.error_message.unwrap().contains("share groups need metadata version 10"));
-
-    nodes.remove(2).shutdown().await;
-    cluster.replace_disk(3);
-    let rejoining = launch(held(cluster.config(3)));
-    cluster.waits_for(3, "cluster finalize").await;
-    let brokers = jangbu_client::Config::for_brokers(&nodes[0].kafka_addr().to_string());
-    let admin = jangbu_client::Client::connect(brokers).await.unwrap();
-    until("finalizing", async || admin.finalize_upgrade().await.ok()).await;
-    nodes.push(started(rejoining).await);
-    in_sync(&nodes[2], "u", &[1, 2, 3]).await;
     stop_all(nodes).await;
 }

@@ -49,7 +49,7 @@ impl Queue {
         let configs = format!("share.auto.offset.reset=earliest {TARGET}=dlq.jobs {COPY}={copies}");
         let command = format!("config set group {group} {configs}");
         let args: Vec<_> = command.split(' ').collect();
-        until("the metadata version", || self.cluster.run(&args).status.success().then_some(()));
+        self.cluster.ok(&args);
     }
 
     fn create_target(&self, partitions: usize) {

@@ -11,7 +11,6 @@ use jangbu_base::history::Run;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::backup::Now;
 use jangbu_base::protocol::proto::metadata::ClaimManifest;
-use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
 use jangbu_remote::catalog::{self, Catalog};
 use jangbu_remote::{Store, names};
@@ -45,10 +44,7 @@ impl Writer {
         &mut self,
         broker: &Broker,
         catalog: &Catalog,
-    ) -> Result<Option<Run>, Failure> {
-        if broker.controller.image().metadata_version < version::BACKUP_POLICY {
-            return Ok(None);
-        }
+    ) -> Result<Run, Failure> {
         self.0.ticks += 1;
         // A deposed controller that has not seen the upgrade may still write the next one.
         let with_next = |head: Run| Run { ticks: head.ticks + u64::from(head.id == 0), ..head };
@@ -57,7 +53,7 @@ impl Writer {
         let claimed = broker.controller.claim_manifest(claim).await;
         claimed
             .map_err(|error| Failure::Transient(format!("cannot write the metadata: {error}")))?;
-        Ok(run)
+        Ok(self.0)
     }
 }
 

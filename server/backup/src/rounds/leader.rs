@@ -75,12 +75,7 @@ pub(crate) async fn run(backups: &Backups, store: &Store, mut requests: Requests
 async fn follow(backups: &Backups) {
     loop {
         let mut wait = ROLE_POLL;
-        if let Err(error) = backups.check_version() {
-            sleep(PROBE_EVERY).await;
-            if backups.check_version().is_err() {
-                backups.update_status(|own| failed(own, error)).await;
-            }
-        } else if let Some(node) = backups.broker.controller.leader()
+        if let Some(node) = backups.broker.controller.leader()
             && let Ok(Reply::Description(theirs)) =
                 backups.call(node, Kind::Describe(Describe {}), STEP_TIMEOUT).await
         {
@@ -222,7 +217,6 @@ impl<'a> Leader<'a> {
         round: &mut Round<'_>,
         orders: Option<Now>,
     ) -> Result<Completed, Failure> {
-        self.backups.check_version().map_err(Failure::Transient)?;
         let takes_over = orders.as_ref().is_some_and(|orders| orders.takes_over);
         let (slot, tenure) = (&mut self.session, &mut self.tenure);
         let session = Session::resume(slot, tenure, self.backups, self.store, takes_over).await?;

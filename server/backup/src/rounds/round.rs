@@ -17,7 +17,6 @@ use jangbu_base::protocol::proto::backup::{
     Begin, Damage, Outcome, Publish, Status, Target, Upload,
 };
 use jangbu_base::protocol::proto::metadata::State;
-use jangbu_base::protocol::version;
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
 use jangbu_controller::{Topic, TopicPartition};
@@ -103,7 +102,7 @@ impl<'a> Round<'a> {
         let broker = &self.backups.broker;
         let (objects, gives_up) = (session.upkeep.losses.report(), self.accepts_loss);
         if gives_up || !objects.is_empty() {
-            self.backups.report_damage(Damage { objects, gives_up, ..Damage::default() }).await;
+            self.backups.report_damage(Damage { objects, gives_up }).await;
         }
         let nodes = self.begin(session).await?;
         let cut = Cut::take(self.backups, self.id, nodes, pause).await;
@@ -119,7 +118,6 @@ impl<'a> Round<'a> {
         self.omit_deleted(&mut point).await?;
         let may_collect = !is_restoring && self.parts.values().all(|part| part.is_checked);
         self.commit(session, writer, may_collect.then_some(floor)).await?;
-        self.may_lack &= broker.controller.image().metadata_version >= version::INCOMPLETE_POINTS;
         self.check_complete()?;
         (point.lacking, self.lacking) = self.lacks(&session.catalog);
         session.upkeep.losses.set_complete(session.catalog.sequence(), point.lacking.is_empty());

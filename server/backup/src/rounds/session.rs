@@ -107,7 +107,7 @@ impl Session {
         update: Update,
     ) -> Result<Vec<Refused>, Failure> {
         self.fingerprint.clear();
-        let writer = writer.claim(&backups.broker, &self.catalog).await?;
+        let writer = Some(writer.claim(&backups.broker, &self.catalog).await?);
         let update = self.upkeep.complete(backups, &self.catalog, Update { writer, ..update });
         let refused = self.catalog.commit(update).await?;
         *backups.writer.lock() = writer;

@@ -7,9 +7,10 @@ use jangbu_engine::PartitionId;
 use tokio::time::Instant;
 
 use super::Supervisor;
-use super::decide::{DRAINING, ISOLATED, Member, Situation};
+use super::decide::{DEGRADED, DRAINING, ISOLATED, Member, Situation, UNFIT};
 use jangbu_controller::METADATA;
 use jangbu_replication::consensus::{Observation, Phase};
+use jangbu_replication::peer::{Claim, Role};
 
 /// After startup, a node that has never responded counts as reachable for this long.
 const GRACE: Duration = Duration::from_millis(1500);
@@ -24,8 +25,8 @@ pub(super) struct Node {
     stable: bool,
     steps_back: bool,
     dead: bool,
-    /// `None` if it sends no status.
-    pub(super) reaches_back: Option<bool>,
+    /// `None` if it has not sent its status yet.
+    reaches_back: Option<bool>,
 }
 
 /// The inputs that all groups share. When they change, every group is decided again.
@@ -97,9 +98,7 @@ impl Supervisor {
         let member = |node: &i32| {
             let state = view.nodes.get(node)?;
             let claim = match state.reaches_back {
-                None if *node != own => {
-                    Some(self.legacy.claim(*node, group, &raft, state.steps_back))
-                }
+                None if *node != own => Some(presumed_claim(*node, &raft, state.steps_back)),
                 _ => self.peers.claim(*node, group),
             };
             Some(Member {
@@ -121,4 +120,12 @@ impl Supervisor {
         nodes.retain(|node| *node != own);
         (situation, nodes)
     }
+}
+
+/// The claim of a node whose first status has not arrived. A replica that has just started must not depose its leader.
+fn presumed_claim(node: i32, raft: &Observation, steps_back: bool) -> Claim {
+    let role = if raft.phase == Phase::Following(node) { Role::Leads } else { Role::Follows };
+    let needs_all = raft.configs.iter().any(|voters| voters.len() <= 2);
+    let handicap = (UNFIT * u32::from(steps_back)) | (DEGRADED * u32::from(needs_all));
+    Claim { term: raft.term, role, handicap }
 }

@@ -12,7 +12,6 @@ use super::Replicas;
 use super::delta::Wanted;
 use crate::{now_ms, topics};
 use jangbu_base::platform::spawn_blocking;
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus::force;
 
 /// The start of a loss's node value, before the id of its log.
@@ -117,8 +116,7 @@ impl Replicas {
         // A mirror fetches the same records again, and coordinators keep no offsets of their own topics.
         let has_own_offsets = (image.partition(id))
             .is_some_and(|(topic, _)| !topic.is_mirror() && !topics::is_internal(&topic.name));
-        // After a rollback, 0.2.0 would take the gap for corruption.
-        if has_own_offsets && image.metadata_version >= version::REPAIR {
+        if has_own_offsets {
             force::skip_offsets(log, SKIPPED_OFFSETS)?;
         }
         Ok(())

@@ -7,7 +7,6 @@ use jangbu_engine::PartitionId;
 use super::poll::Polled;
 use super::report::replica_key;
 use jangbu_base::protocol::proto::health::{Partition, Topic};
-use jangbu_base::protocol::version;
 use jangbu_controller::{Data, TopicPartition};
 
 /// From this sync latency on, the client reports a slow disk, which explains slow commits.
@@ -16,8 +15,7 @@ const SYNC_SLOW_MS: u64 = 500;
 /// A node's report, indexed.
 #[derive(Debug)]
 struct Indexed {
-    /// Whether it includes the progress of followers, which an older release does not report.
-    has_progress: bool,
+    /// A node that is down or starting names no leaders.
     has_routing: bool,
     is_disk_slow: bool,
     stalled: HashSet<u32>,
@@ -64,9 +62,7 @@ impl<'a> Reports<'a> {
                 *latest = (*term, *node).max(*latest);
             }
             let indexed = Indexed {
-                has_progress: report.vitals.is_some(),
-                has_routing: report.vitals.is_some()
-                    && report.version_max >= version::ROUTING_REPORTS,
+                has_routing: report.vitals.is_some(),
                 is_disk_slow: report.vitals.as_ref().is_some_and(|v| v.sync_ms >= SYNC_SLOW_MS),
                 stalled: report.stalled.iter().copied().collect(),
                 changing: report.changing.iter().copied().collect(),
@@ -125,15 +121,14 @@ impl<'a> Reports<'a> {
             partition.corrupt.extend((corrupt || incomplete).then_some(node));
             let Some(led) = led.filter(|_| !corrupt) else { continue };
             // Clients and min.insync.replicas go by the ISR in the metadata, so that counts too unless it is stale.
-            let excluded = (self.is_current || !led.has_progress)
+            let excluded = self.is_current
                 && leader != Some(node)
                 && (!image.lives(node)
                     || placed.is_renewing(node)
                     || image.behind(group).contains(&replica));
-            let unknown = !led.has_progress && !placed.brokers.contains(&node);
             let key = replica_key(group, node);
             let stalled = partition.stalled && leader != Some(node);
-            if !(excluded || stalled || unknown || led.out_of_sync.contains(&key)) {
+            if !(excluded || stalled || led.out_of_sync.contains(&key)) {
                 partition.in_sync.push(node);
                 partition.catching_up.extend(led.catching_up.contains(&key).then_some(node));
             }
@@ -203,7 +198,7 @@ mod tests {
 
     #[test]
     fn nodes_that_do_not_name_the_leader_or_compete_with_it_are_found() {
-        let unaware = Report { led: Vec::new(), version_max: version::CURRENT, ..leading(0) };
+        let unaware = Report { led: Vec::new(), ..leading(0) };
         let naming =
             |id| Report { rerouted: vec![GROUP.0], rerouted_to: vec![id], ..unaware.clone() };
         for wrong in [naming(-1), naming(2), leading(4), unaware.clone()] {

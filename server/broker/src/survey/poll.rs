@@ -1,15 +1,13 @@
 //! Obtains one node's report, and measures its clock against the local one.
 
-use jangbu_engine::Term;
 use prost::Message;
 
 use super::{Observer, TIMEOUT, report};
 use crate::now_ms;
-use jangbu_base::protocol::proto::health::{Report, node::State};
-use jangbu_base::protocol::proto::peer::{Health, Leading};
-use jangbu_base::protocol::version;
+use jangbu_base::protocol::proto::health::Report;
+use jangbu_base::protocol::proto::peer::Health;
 use jangbu_controller::Controller;
-use jangbu_replication::peer::{self, Lane, Peers, Request, Response};
+use jangbu_replication::peer::{Peers, Request, Response};
 
 /// What a node reported; the default stands for a node that is down.
 #[derive(Debug, Default)]
@@ -24,15 +22,8 @@ pub(super) async fn poll(observer: &Observer<'_>, controller: &Controller, node:
     }
     let peers = observer.peers;
     let state = peers.states().borrow().get(&node).copied().filter(|state| state.alive);
-    let version_max = peers.version(node);
-    let report = if state.is_none() || version_max >= version::OPERATIONS {
-        request_report(peers, node).await
-    } else {
-        let report = request_leadership(peers, controller, node).await;
-        report.map(|report| Report { version_max, ..report })
-    };
     Polled {
-        report: report.unwrap_or_default(),
+        report: request_report(peers, node).await.unwrap_or_default(),
         refuses_leadership: state.is_some_and(|state| state.steps_back),
     }
 }
@@ -49,29 +40,6 @@ async fn request_report(peers: &Peers, node: i32) -> Option<Report> {
         (vitals.clock_offset_ms, vitals.clock_error_ms) = clock;
     }
     Some(report)
-}
-
-/// A node with an older peer protocol reports only which groups it leads.
-async fn request_leadership(peers: &Peers, controller: &Controller, node: i32) -> Option<Report> {
-    let groups = {
-        let image = controller.image();
-        let hosted = image.hosted(node).filter(|placed| placed.replica_of(node).is_some());
-        hosted.map(|placed| placed.group.0).collect()
-    };
-    let request = Request::Leading(Leading { groups });
-    match peers.call(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
-        Ok(Response::Led(led)) => Some(Report {
-            state: State::Running.into(),
-            terms: vec![Term::default().0; led.groups.len()],
-            changing: led.groups.clone(),
-            led: led.groups,
-            ..Report::default()
-        }),
-        Err(peer::Error::Refused { .. }) => {
-            Some(Report { state: State::Starting.into(), ..Report::default() })
-        }
-        _ => None,
-    }
 }
 
 /// The peer's clock minus the local one, and the error bound, from the four timestamps of an exchange (RFC 5905, section 8).

@@ -10,7 +10,6 @@ use jangbu_engine::{BackgroundCompression, EngineStats};
 
 use crate::Broker;
 use jangbu_base::platform::{cores, is_simulated, spawn_blocking};
-use jangbu_base::protocol::version;
 use jangbu_base::resources::cpu::{CpuTimes, FlushThreads};
 use jangbu_base::resources::effort::{Controller, Effort, Load, WINDOW};
 
@@ -91,7 +90,7 @@ async fn control(broker: &Broker) {
         };
         let is_due =
             counts.engine.changes != before.engine.changes || window.is_multiple_of(IDLE_WINDOWS);
-        if is_due && broker.controller.image().metadata_version >= version::STORAGE {
+        if is_due {
             let engine = broker.engine.clone();
             if let Ok(Err(error)) = spawn_blocking(move || engine.tune_compression(mode)).await {
                 jangbu_log::debug!(%error, "failed to tune compression");

@@ -110,7 +110,6 @@ pub async fn create(
         .collect();
     let configs = configs::normal(Scope::Topic, configs);
     crate::configs::check_tiering(broker, topic.name, &BTreeMap::new(), &configs)?;
-    broker.check_known_to_all(&configs)?;
     let partitions = assignments(broker, topic)?;
     let replication_factor = partitions.first().map_or(0, Vec::len);
     let count = partitions.len();

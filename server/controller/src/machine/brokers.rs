@@ -9,7 +9,7 @@ use jangbu_base::protocol::version;
 
 /// Takes a broker's addresses, and gives it an id if it has none. Asking again gets the same id.
 pub(super) fn register(data: &mut Data, mut broker: proto::Broker) -> Result<i32, Error> {
-    // A replica that runs an older release drops the field, and all replicas must agree.
+    // Releases below this version dropped the field, and their logs must replay as they applied.
     if data.metadata_version < version::SECURITY {
         broker.listeners.clear();
     }

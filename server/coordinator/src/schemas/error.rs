@@ -3,7 +3,6 @@
 use jangbu_schemas::InvalidSchema;
 
 use crate::runtime;
-use jangbu_base::protocol::version::CONTRACTS;
 
 /// An error code. Its first three digits are the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,14 +65,6 @@ impl Error {
 
     pub(super) fn no_subject(subject: &str) -> Self {
         Code::SubjectNotFound.error(format!("Subject '{subject}' not found."))
-    }
-
-    pub(super) fn not_upgraded(what: &str, broker: i32) -> Self {
-        Code::NotPermitted.error(format!(
-            "{what} needs metadata version {CONTRACTS}, but broker {broker} is down, holds the version or runs an \
-             older release; upgrade every broker first, \
-             then run `jangbu cluster finalize`"
-        ))
     }
 
     pub(super) fn no_leader() -> Self {

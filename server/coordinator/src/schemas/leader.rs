@@ -9,7 +9,6 @@ use super::queries::query;
 use super::records::json;
 use super::request::{Query, Request};
 use super::{Registry, names, register};
-use jangbu_base::protocol::version;
 use jangbu_panics::contained;
 
 impl Registry {
@@ -48,10 +47,9 @@ impl Registry {
                 self.compute(work).await
             }
             Request::Register { subject, candidate } => {
-                let older = self.broker.lacking(version::CONTRACTS);
                 let link = self.broker.controller.image().schema_link().map(str::to_owned);
                 let plan = move |store: &Store| {
-                    register::plan(store, &subject, &candidate, older, link.as_deref())
+                    register::plan(store, &subject, &candidate, link.as_deref())
                 };
                 self.write(store, plan).await
             }

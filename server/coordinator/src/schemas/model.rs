@@ -183,20 +183,6 @@ impl Config {
             [&self.alias, &self.compatibility_group, &self.alias_for_deks].into_iter().flatten();
         names.map(String::len).chain(self.layers().map(|json| json.get().len())).sum()
     }
-
-    /// A setting that brokers before `version::CONTRACTS` would drop.
-    pub(super) fn newer_setting(&self) -> Option<&'static str> {
-        let settings = [
-            ("alias", self.alias.is_some()),
-            ("compatibilityGroup", self.compatibility_group.is_some()),
-            ("validateNewSchemas", self.validate_new_schemas.is_some()),
-            ("defaultMetadata", self.default_metadata.is_some()),
-            ("overrideMetadata", self.override_metadata.is_some()),
-            ("defaultRuleSet", self.default_rule_set.is_some()),
-            ("overrideRuleSet", self.override_rule_set.is_some()),
-        ];
-        settings.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
-    }
 }
 
 /// Which writes a subject accepts.

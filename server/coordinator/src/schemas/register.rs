@@ -149,12 +149,11 @@ fn compare(
 
 /// Plans a registration. The table must not change until the plan is committed.
 ///
-/// `older` is a broker that may still have the strict parser. `link` is one whose source assigns the ids.
+/// `link` is one whose source assigns the ids.
 pub(super) fn plan(
     store: &Store,
     subject: &str,
     candidate: &Candidate,
-    older: Option<i32>,
     link: Option<&str>,
 ) -> Result<Plan, Error> {
     if let Some(plan) = store.read(|table| Ok(copies::reserve(table, subject, candidate)))? {
@@ -179,11 +178,6 @@ pub(super) fn plan(
         admit(store, subject, &submission)?;
         submission.inherited.clone().numbered(Some(number))
     };
-    if let Some(broker) = older
-        && let Err(error) = submission.schema.check_strict()
-    {
-        return Err(Error::not_upgraded(&format!("This schema ({error})"), broker));
-    }
     let mut records = Vec::new();
     let reattached = match imported.filter(|_| candidate.is_copy) {
         Some(id) => copies::reattach(store, &submission, id)?.map(|stored| (id, Some(stored))),

@@ -96,7 +96,7 @@ pub enum Query {
     },
     /// What a node needs to check records against a schema.
     Binding(Wanted),
-    /// What a node needs to authorize [`Query::SchemaByGuid`]. Leaders before `version::SECURITY` refuse it.
+    /// What a node needs to authorize [`Query::SchemaByGuid`].
     SubjectsOfGuid {
         guid: Uuid,
     },
@@ -121,7 +121,6 @@ pub enum Change {
         subject: String,
         config: Config,
         /// The settings to remove, by their JSON names.
-        #[serde(default)]
         unset: Vec<String>,
     },
     DeleteConfig {
@@ -135,7 +134,7 @@ pub enum Change {
     DeleteMode {
         subject: String,
     },
-    /// After a link's failover: the source may have assigned more ids. Needs `version::LINKS`.
+    /// After a link's failover: the source may have assigned more ids.
     SkipIds,
 }
 
@@ -154,7 +153,6 @@ pub struct Candidate {
     pub version: Option<i32>,
     pub guid: Option<Uuid>,
     /// It comes from a link, and is imported in any mode.
-    #[serde(default)]
     pub is_copy: bool,
 }
 
@@ -187,11 +185,9 @@ pub struct Form {
     pub is_serialized: bool,
     /// Only its text, without the JSON object around it.
     pub is_bare: bool,
-    /// Avro with its references inline. Leaders before `version::CONTRACTS` ignore this and the next.
-    #[serde(default)]
+    /// Avro with its references inline.
     pub is_resolved: bool,
     /// With the registry's highest id.
-    #[serde(default)]
     pub has_max_id: bool,
 }
 
@@ -203,11 +199,10 @@ pub struct Listing {
     pub visibility: Visibility,
     pub offset: usize,
     pub limit: Option<usize>,
-    /// The subjects that the caller may read, if ACLs are enforced. Leaders before `version::SECURITY` ignore it, but then
-    /// there are no ACLs, so a caller may read every subject or none.
+    /// The subjects that the caller may read, if ACLs are enforced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub among: Option<BTreeSet<String>>,
-    /// A list of subjects includes those that have only settings. Leaders of 0.4.0 ignore it.
+    /// A list of subjects includes those that have only settings.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_configured: bool,
 }
@@ -264,16 +259,6 @@ impl Request {
                 | Query::SchemaByGuid { form, .. }
                 | Query::Version { form, .. },
             ) => Some(form),
-            _ => None,
-        }
-    }
-
-    /// What in it needs `version::CONTRACTS`.
-    pub(super) fn newer_feature(&self) -> Option<&'static str> {
-        match self {
-            Self::Search { .. } => Some("A look-up by metadata"),
-            Self::Query(Query::IdsOfGuid { .. }) => Some("Listing the ids of a GUID"),
-            Self::Change(Change::SetConfig { config, .. }) => config.newer_setting(),
             _ => None,
         }
     }

@@ -17,7 +17,6 @@ use super::records::json;
 use super::request::{Query, Request};
 use crate::runtime::StateMachine;
 use jangbu_base::protocol::proto::peer::{Schemas, SchemasResult};
-use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_broker::topics::SCHEMAS_TOPIC;
 use jangbu_replication::peer::{self, ForwardError};
@@ -50,11 +49,6 @@ impl Registry {
     }
 
     async fn call_leader(self: &Arc<Self>, request: &Request) -> Result<Bytes, Error> {
-        if let Some(feature) = request.newer_feature()
-            && let Some(broker) = self.broker.lacking(version::CONTRACTS)
-        {
-            return Err(Error::not_upgraded(feature, broker));
-        }
         let started = Instant::now();
         loop {
             let attempt = timeout_at(started + REQUEST_TIMEOUT, self.attempt(request)).await;
@@ -83,14 +77,6 @@ impl Registry {
         if broker.topic(SCHEMAS_TOPIC).is_none() {
             if !request.needs_topic() {
                 return self.execute(Store::Empty, request.clone()).await.map(Bytes::from);
-            }
-            if let Some(id) = broker.lacking(version::SCHEMAS) {
-                return Err(Code::NoLeader.error(format!(
-                    "the schema registry needs metadata version {}, but broker {id} is down, holds the version or \
-                     runs an older release; upgrade every broker first, \
-                     then run `jangbu cluster finalize`",
-                    version::SCHEMAS
-                )));
             }
             Machine::TOPIC.find_or_create(broker).await?;
         }

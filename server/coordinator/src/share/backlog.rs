@@ -21,7 +21,6 @@ use uuid::Uuid;
 use super::store::{Store, key_of, source_of};
 use crate::outbox::Route;
 use jangbu_base::protocol::proto::share::{self as proto, Measure, Range, State};
-use jangbu_base::protocol::version;
 use jangbu_controller::Topic;
 
 /// How long a leader may take to respond.
@@ -88,9 +87,7 @@ impl Store {
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, and those of the shard.
     pub fn states(&self, group: &str) -> Result<States, ResponseError> {
-        let may_ask = self.broker.controller.image().metadata_version >= version::SHARE_RECOVERY;
         let unstarted = self.groups.share_unstarted(group).into_iter();
-        let unstarted = unstarted.filter(|it| it.is_added || may_ask);
         let mut states: BTreeMap<_, _> =
             unstarted.map(|it| ((it.topic, it.index), it.is_added.then(State::default))).collect();
         for (topic, index, state) in self.groups.share_states(group)? {

@@ -16,7 +16,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use jangbu_base::platform;
 use jangbu_base::protocol::proto::share::Isolate;
-use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_panics::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -142,9 +141,9 @@ impl Deliveries {
     /// Returns whether no broker reports that the member holds records there.
     async fn broadcast(&self, request: &Isolate) -> bool {
         let peers = Arc::clone(&self.broker.peers.states().borrow());
-        let able = peers.iter().filter(|(_, it)| it.alive && it.version >= version::SHARE_RECOVERY);
+        let alive = peers.iter().filter(|(_, it)| it.alive);
         let sent =
-            able.map(|(node, _)| self.store.isolations.send(Route::to(*node), request.clone()));
+            alive.map(|(node, _)| self.store.isolations.send(Route::to(*node), request.clone()));
         join_all(sent).await.into_iter().all(|is_busy| is_busy != Some(true))
     }
 

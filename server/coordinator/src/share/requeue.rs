@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_wire::messages::{REQUEUE_FORGET, REQUEUE_ONCE, RequeuedRecord};
 use kafka_protocol::ResponseError;
@@ -13,7 +12,6 @@ use uuid::Uuid;
 use super::partition::{Demand, Inner};
 use super::window::UNFINISHED_MAX;
 use super::{Deliveries, Ticket};
-use crate::versions;
 
 const LOAD_WAIT: Duration = Duration::from_secs(5);
 
@@ -30,9 +28,6 @@ impl Deliveries {
         records: &[RequeuedRecord],
         mode: i8,
     ) -> Result<(), (ResponseError, String)> {
-        versions::require(&self.broker, version::SHARE_RECOVERY, "redrives to one group").await?;
-        let remembers =
-            self.broker.controller.image().metadata_version >= version::RESUMED_REDRIVES;
         let explain = |code| {
             let text = match code {
                 ResponseError::GroupIdNotFound => "the group has no offsets in this partition",
@@ -60,7 +55,7 @@ impl Deliveries {
             let mut inner = share.inner.lock();
             let version = share.update(&mut inner, |window, _| match mode {
                 REQUEUE_FORGET => Ok(window.forget_requeued(records)),
-                REQUEUE_ONCE if remembers => window.requeue_once(records),
+                REQUEUE_ONCE => window.requeue_once(records),
                 _ => window.requeue(records),
             });
             let version = version.unwrap_or(Err(ResponseError::NotLeaderOrFollower));

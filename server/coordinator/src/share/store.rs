@@ -1,8 +1,6 @@
 //! Connects partition leaders with the coordinators that store the delivery state of share groups.
 //!
-//! Invariants:
-//! - A call is one attempt. If it fails, the operation may still take effect.
-//! - Nothing is sent or stored below the metadata version of share groups.
+//! Invariant: a call is one attempt. If it fails, the operation may still take effect.
 //!
 //! Not here: fencing and ordering of writes (`groups`), retries (the callers).
 
@@ -23,13 +21,12 @@ use uuid::Uuid;
 
 use super::Deliveries;
 use super::backlog::measure::Measurer;
+use crate::groups;
 use crate::outbox::{Outbox, Route, deposed};
 use crate::runtime::{log_of, partition_of};
-use crate::{groups, versions};
 use jangbu_base::protocol::proto::share::{
     Isolate, Key, Measure, Operation, Outcome, Response, State,
 };
-use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::OFFSETS_TOPIC;
 
@@ -72,9 +69,6 @@ impl Store {
     #[boxed]
     pub async fn call(self: &Arc<Self>, operation: Operation) -> Result<State, ResponseError> {
         let (broker, unavailable) = (&self.broker, ResponseError::CoordinatorNotAvailable);
-        if !is_enabled(broker) {
-            return Err(ResponseError::UnsupportedVersion);
-        }
         let key = operation.key.as_ref().ok_or(ResponseError::InvalidRequest)?;
         let shard = self.shard_of(&key.group).ok_or(unavailable)?;
         let leader = broker.leader_of(shard).ok_or(unavailable)?;
@@ -175,17 +169,4 @@ pub(super) fn key_of(group: &str, topic: Uuid, partition: i32) -> Key {
 /// The partition whose records `key` is about.
 pub(super) fn source_of(broker: &Broker, key: &Key) -> Option<PartitionId> {
     log_of(broker, Uuid::from_slice(&key.topic_id).ok()?, key.partition)
-}
-
-fn is_enabled(broker: &Broker) -> bool {
-    broker.controller.image().metadata_version >= version::SHARE_GROUPS
-}
-
-/// Checks that the metadata version allows share groups.
-///
-/// # Errors
-/// As [`versions::require`].
-#[boxed]
-pub async fn require_version(broker: &Broker) -> Result<(), (ResponseError, String)> {
-    versions::require(broker, version::SHARE_GROUPS, "share groups").await
 }

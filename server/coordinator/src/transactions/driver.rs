@@ -7,7 +7,6 @@ use kafka_protocol::ResponseError;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::check_enabled;
 use super::machine::{self, Effects, Limits, Machine, Reply, Step, Then};
 use super::records::Record;
 use super::rules::Operation;
@@ -208,9 +207,8 @@ pub(super) fn expiry_interval(broker: &Broker) -> Duration {
 /// The topic `__transaction_state`, created if there is none.
 ///
 /// # Errors
-/// `COORDINATOR_NOT_AVAILABLE` when it cannot be created now, or a broker does not support transactions; clients retry.
+/// `COORDINATOR_NOT_AVAILABLE` when it cannot be created now; clients retry.
 #[boxed]
 pub async fn find_or_create(broker: &Broker) -> Result<Arc<Topic>, ResponseError> {
-    check_enabled(broker)?;
     Driver::TOPIC.find_or_create(broker).await.map_err(Error::code)
 }

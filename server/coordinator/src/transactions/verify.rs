@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep};
 
-use super::{Coordinator, Operation, Outcome, Producer, REQUEST_TIMEOUT, check_enabled, check_id};
+use super::{Coordinator, Operation, Outcome, Producer, REQUEST_TIMEOUT, check_id};
 use crate::outbox::deposed;
 use jangbu_base::protocol::proto::peer::{ErrorCodes, TransactionPartition, VerifyTransaction};
 use jangbu_boxed::boxed;
@@ -69,7 +69,6 @@ impl Coordinator {
         request: &VerifyTransaction,
     ) -> Result<Results, ResponseError> {
         check_id(&request.transactional_id)?;
-        check_enabled(&self.broker)?;
         let started = Instant::now();
         loop {
             let results = self.verify_at_leader(request).await;

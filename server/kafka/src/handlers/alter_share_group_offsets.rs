@@ -18,7 +18,6 @@ use super::groups::text;
 use crate::call::Call;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
-use jangbu_coordinator::share::store::require_version;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -39,7 +38,6 @@ async fn alter(
     call: &Call,
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<ResponseTopic>, (ResponseError, String)> {
-    require_version(broker).await?;
     let (group, mut offsets) = (request.group_id.as_str(), BTreeMap::new());
     let topics =
         request.topics.into_iter().map(|topic| check(broker, call, topic, &mut offsets)).collect();

@@ -23,7 +23,7 @@ pub(super) async fn change_all(
     let twice = named_twice(wishes.iter().map(|wish| (wish.resource_type, wish.name)));
     let kinds = [RESOURCE_TOPIC, RESOURCE_CLIENT_METRICS];
     if wishes.iter().any(|wish| kinds.contains(&wish.resource_type)) {
-        // A topic may have been recreated through another broker, or the metadata version raised.
+        // A topic may have been recreated through another broker.
         catch_up(broker).await;
     }
     let mut results = Vec::with_capacity(wishes.len());

@@ -14,7 +14,6 @@ use super::topics::each_once;
 use crate::call::Call;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
-use jangbu_coordinator::share::store::require_version;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -36,7 +35,6 @@ async fn delete(
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<ResponseTopic>, (ResponseError, Option<String>)> {
     let explained = |(error, message): (ResponseError, String)| (error, Some(message));
-    require_version(broker).await.map_err(explained)?;
     let group = request.group_id.as_str();
     let stored = stored_topics(call, group).map_err(|error| (error, None))?;
     let (mut responses, mut deleted) = (Vec::new(), Vec::new());

@@ -28,7 +28,6 @@ use jangbu_base::protocol::legacy::share::encode_offsets_v1;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_coordinator::share::backlog::{Backlog, by_topic};
-use jangbu_coordinator::share::store::require_version;
 
 /// An offset or lag that is not known.
 const UNKNOWN: i64 = -1;
@@ -37,7 +36,6 @@ const UNKNOWN: i64 = -1;
 /// [`Refused`] when the request does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let request = call.decode_by(|body| DescribeShareGroupOffsetsRequest::decode(body, 0))?;
-    let enabled = require_version(&broker).await;
     // Repeating a group must multiply neither the work nor a response with all its partitions.
     let key = |(at, group): &(usize, RequestGroup)| {
         (group.group_id.clone(), group.topics.is_some().then_some(*at))
@@ -46,14 +44,12 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     for ((_, asked), _) in each_once(request.groups.into_iter().enumerate(), key) {
         let id = asked.group_id;
         if !found.contains_key(&id) {
-            let backlogs = look_up(&call, id.as_str(), &enabled).await;
+            let backlogs = look_up(&call, id.as_str()).await;
             found.insert(id.clone(), backlogs);
         }
         let group = ResponseGroup::default().with_group_id(id.clone());
         groups.push(match (&found[&id], asked.topics) {
-            (Err((error, message)), _) => {
-                group.with_error_code(error.code()).with_error_message(message.as_deref().map(text))
-            }
+            (Err(error), _) => group.with_error_code(error.code()).with_error_message(None),
             (Ok(backlogs), None) => group.with_topics(all_topics(&call, backlogs, &mut lags)),
             (Ok(backlogs), Some(topics)) => {
                 let named = |topic| named_topic(&broker, &call, topic, backlogs, &mut lags);
@@ -71,18 +67,11 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     Ok(Answer::Now(Some(encoded.with_errors_of(&response))))
 }
 
-async fn look_up(
-    call: &Call,
-    group: &str,
-    enabled: &Result<(), (ResponseError, String)>,
-) -> Result<Vec<Backlog>, (ResponseError, Option<String>)> {
-    call.access()
-        .check(Operation::Describe, Resource::Group(group))
-        .map_err(|error| (error, None))?;
-    enabled.clone().map_err(|(error, message)| (error, Some(message)))?;
+async fn look_up(call: &Call, group: &str) -> Result<Vec<Backlog>, ResponseError> {
+    call.access().check(Operation::Describe, Resource::Group(group))?;
     match call.shares().store.backlogs_of(group).await {
         Err(ResponseError::GroupIdNotFound | ResponseError::InvalidGroupId) => Ok(Vec::new()),
-        found => found.map_err(|error| (error, None)),
+        found => found,
     }
 }
 

@@ -16,7 +16,6 @@ use prost::Message;
 use crate::call::{Answer, Call, Refused};
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::health::{DiscardRequest, DiscardResponse};
-use jangbu_base::protocol::version;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::survey::METADATA_TOPIC;
@@ -86,11 +85,6 @@ async fn discard(broker: &Broker, request: &DiscardRequest) -> Result<(), Failur
 
 fn find(broker: &Broker, request: &DiscardRequest) -> Result<PartitionId, Failure> {
     let image = broker.controller.image();
-    if image.metadata_version < version::REPAIR {
-        let message = "release 0.2.0 cannot read discarded ranges; upgrade every broker first, \
-        then run `jangbu cluster finalize`";
-        return Err((ResponseError::UnsupportedVersion, message.to_owned()));
-    }
     let placed = image.topic(&request.topic).and_then(|topic| topic.partition(request.partition));
     placed.map(|placed| placed.group).ok_or_else(|| match request.topic == METADATA_TOPIC {
         true => (ResponseError::InvalidRequest, "metadata entries cannot be discarded".to_owned()),

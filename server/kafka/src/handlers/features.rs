@@ -35,26 +35,11 @@ pub(super) fn features(broker: &Broker) -> ([Feature; 6], i64) {
         },
         Feature { name: "metadata.version", min: KAFKA_4_4, max: KAFKA_4_4, finalized: KAFKA_4_4 },
         // Level 1 enables share groups (KIP-932), and level 2 their dead-letter queues (KIP-1191).
-        Feature {
-            name: "share.version",
-            min: 0,
-            max: 2,
-            finalized: if active >= version::SHARE_GROUPS { 2 } else { 0 },
-        },
+        Feature { name: "share.version", min: 0, max: 2, finalized: 2 },
         // Level 1 enables streams groups (KIP-1071).
-        Feature {
-            name: "streams.version",
-            min: 0,
-            max: 1,
-            finalized: (active >= version::STREAMS_GROUPS).into(),
-        },
-        // Level 2 makes clients use the protocol of KIP-890. Running clients notice it because the epoch rises too.
-        Feature {
-            name: "transaction.version",
-            min: 0,
-            max: 2,
-            finalized: if active >= version::TRANSACTIONS { 2 } else { 0 },
-        },
+        Feature { name: "streams.version", min: 0, max: 1, finalized: 1 },
+        // Level 2 makes clients use the protocol of KIP-890.
+        Feature { name: "transaction.version", min: 0, max: 2, finalized: 2 },
     ];
     (features, i64::from(active))
 }

@@ -99,9 +99,6 @@ async fn find(
             groups::find_or_create(broker).await.map_err(|code| (code, why))?
         }
         TRANSACTION => {
-            let why = "transactions need metadata version 5, but a broker is down, holds the version or runs an \
-                       older release; upgrade every broker first, then run `jangbu cluster finalize`";
-            transactions::check_enabled(broker).map_err(|code| (code, why))?;
             let why = "the transaction state topic cannot be created yet; retry";
             transactions::find_or_create(broker).await.map_err(|code| (code, why))?
         }

@@ -25,7 +25,7 @@ const RENEW: u8 = 4;
 /// [`Refused`] when the request does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let request = call.decode_by(|body| share::decode_acknowledge(body, call.version))?;
-    match admit(&broker, &call, &request).await {
+    match admit(&call, &request) {
         Ok(member) => answer(&broker, &call, &member, &request).await,
         Err(failure) => refuse(&call, failure),
     }

@@ -38,7 +38,7 @@ const LIMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let arrived = Instant::now();
     let request = call.decode_by(|body| share::decode_fetch(body, call.version))?;
-    let admitted = admit(&broker, &call, &request).await;
+    let admitted = admit(&call, &request);
     let member = match admitted.and_then(|member| validate(&request).map(|()| member)) {
         Ok(member) => member,
         Err(failure) => return refuse(&call, failure),

@@ -19,17 +19,15 @@ use jangbu_broker::Broker;
 use jangbu_broker::error_codes::denial_message;
 use jangbu_coordinator::groups::consumer::Refusal;
 use jangbu_coordinator::groups::{SHARE_ASSIGNOR, ShareMember};
-use jangbu_coordinator::share::store::require_version;
 
 pub(crate) async fn handle(
     broker: &Broker,
     call: &Call,
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
-    let enabled = require_version(broker).await.map_err(|(code, why)| Refusal::new(code, why));
     let operations = request.include_authorized_operations;
     let groups = each_once(request.group_ids, GroupId::clone).into_iter().map(|(group, _)| {
-        let described = match enabled.clone().and_then(|()| describe(broker, call, &group)) {
+        let described = match describe(broker, call, &group) {
             Ok(described) if operations => described
                 .with_authorized_operations(call.access().operations(Resource::Group(&group))),
             Ok(described) => described,

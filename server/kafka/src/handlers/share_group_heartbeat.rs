@@ -14,7 +14,6 @@ use jangbu_broker::Broker;
 use jangbu_broker::error_codes::denial_message;
 use jangbu_coordinator::groups::ShareBeat;
 use jangbu_coordinator::groups::consumer::{self, Heard, Refusal};
-use jangbu_coordinator::share::store::require_version;
 
 /// The longest group id, rack or topic name.
 const NAME_BYTES_MAX: usize = 1 << 10;
@@ -50,7 +49,6 @@ async fn heartbeat(
     call: &Call,
     request: ShareGroupHeartbeatRequest,
 ) -> Result<Heard, Refusal> {
-    require_version(broker).await.map_err(|(code, message)| Refusal::new(code, message))?;
     for topic in request.subscribed_topic_names.iter().flatten() {
         let allowed = call.access().check(Operation::Describe, Resource::Topic(topic));
         allowed.map_err(|code| Refusal::new(code, denial_message(code)))?;

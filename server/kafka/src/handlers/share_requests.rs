@@ -18,7 +18,6 @@ use jangbu_base::protocol::{Key, STRING_BYTES_MAX};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::error_codes::denial_message;
-use jangbu_coordinator::share::store::require_version;
 
 /// Kafka's limit, the length of a UUID.
 pub(super) const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -31,11 +30,7 @@ const NO_LEADER: (i32, i32) = (-1, -1);
 pub(super) type Rows = BTreeMap<TopicPartition, Row>;
 
 /// Validates and authorizes a request as a whole, in Kafka's order.
-pub(super) async fn admit(
-    broker: &Broker,
-    call: &Call,
-    request: &Request,
-) -> Result<Member, Failure> {
+pub(super) fn admit(call: &Call, request: &Request) -> Result<Member, Failure> {
     let group = request.group.as_deref().filter(|group| group.len() <= STRING_BYTES_MAX);
     let group = group.ok_or_else(|| invalid("the group id is null or too long"))?;
     let allowed = call.access().check(Operation::Read, Resource::Group(group));
@@ -51,7 +46,6 @@ pub(super) async fn admit(
             "the request has more than {SESSION_PARTITIONS_MAX} partitions"
         )));
     }
-    require_version(broker).await.map_err(|(code, text)| Failure::new(code, text))?;
     Ok(Member { id: id.into(), group: group.into() })
 }
 

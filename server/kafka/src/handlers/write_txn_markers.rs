@@ -15,7 +15,7 @@ use jangbu_base::protocol::proto::peer::TransactionMarker;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{OFFSETS_TOPIC, is_internal};
-use jangbu_coordinator::transactions::{append_markers, check_enabled};
+use jangbu_coordinator::transactions::append_markers;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -79,8 +79,6 @@ fn target(
     topic: &str,
     index: i32,
 ) -> Result<TransactionMarker, ResponseError> {
-    // A replica of an older release would not understand the marker.
-    check_enabled(broker).map_err(|_| ResponseError::UnsupportedVersion)?;
     if is_internal(topic) && topic != OFFSETS_TOPIC {
         return Err(ResponseError::InvalidTopicException);
     }

@@ -252,8 +252,7 @@ impl Cluster {
         let is_known = from != controller.broker() && self.nodes().contains_key(&from);
         let broker =
             u32::try_from(from).ok().filter(|_| is_known).ok_or("the sender is not a broker")?;
-        let replacing =
-            controller.replace_member(ReplicaId::new(broker, request.epoch), request.as_learner);
+        let replacing = controller.replace_member(ReplicaId::new(broker, request.epoch));
         let index =
             tokio::time::timeout(TIMEOUT, replacing).await.map_err(|error| error.to_string())??;
         Ok(ReplicaReplaced { index: index.0 })

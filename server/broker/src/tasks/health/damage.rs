@@ -1,7 +1,7 @@
 //! Tells the metadata group which replicas here cannot run, so that clients see them as offline.
 //!
 //! Those are partitions that could not be started, and groups that have ended because of what is stored of them. A replica
-//! with a fault is not reported: it keeps running, and a controller of an earlier release would delete it.
+//! with a fault is not reported: it keeps running.
 //!
 //! Not here: the repair of faults (`tasks/repair.rs`), the renewal of replicas (`replicas.rs`).
 

@@ -30,7 +30,6 @@ use super::catch_up;
 use crate::Broker;
 use headway::Headway;
 use jangbu_base::protocol::proto::peer::VerifyLog;
-use jangbu_base::protocol::version;
 use jangbu_controller::TopicPartition;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::partition::Partition;
@@ -298,7 +297,7 @@ async fn check_remaining(broker: &Broker, placed: &TopicPartition) -> Result<(),
     for node in placed.target.iter().copied() {
         if node == broker.id() {
             super::verify_log(broker, request).await?;
-        } else if peers.is_direct(node) && peers.version(node) >= version::RENEWAL {
+        } else if peers.is_direct(node) {
             let call =
                 peers.call(node, Lane::Control, Request::VerifyLog(request), Vec::new(), TIMEOUT);
             call.await.map_err(|error| error.to_string())?;

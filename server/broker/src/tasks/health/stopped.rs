@@ -14,7 +14,6 @@ use jangbu_engine::{Entry, Index, PartitionId, PartitionLog};
 use crate::Broker;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::peer::{Told, VerifyLog};
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::peer::{Lane, Request, Response};
 
@@ -35,9 +34,7 @@ pub(super) async fn run(broker: &Broker) {
         {
             jangbu_log::error!("{advice}");
         }
-        if broker.config.heal_after_ms == 0
-            || broker.controller.image().metadata_version < version::RENEWAL
-        {
+        if broker.config.heal_after_ms == 0 {
             continue;
         }
         tried.retain(|id| broker.engine.replica(*id).is_some());

@@ -11,7 +11,6 @@ use jangbu_engine::{Fault, Index, KeyIndex, PartitionLog, Result, Term};
 use super::verdict::{Answer, Verdict, judge};
 use super::{Context, blocking, donor};
 use jangbu_base::protocol::proto::peer::{EntriesRead, ReadEntries};
-use jangbu_base::protocol::version;
 use jangbu_base::resources::disk::Priority;
 use jangbu_controller::METADATA;
 use jangbu_replication::peer::{Lane, Request, Response};
@@ -96,9 +95,6 @@ impl Attempt<'_> {
 
     async fn fetch(&self, node: i32, term: Term, entries: Range<u64>) -> Result<Answer> {
         let (peers, Range { mut start, end }) = (&self.cx.peers, entries);
-        if peers.is_direct(node) && peers.version(node) < version::REPAIR {
-            return Ok(Answer::TooOld);
-        }
         // The replica may gain entries between two responses, so only the first says what it has not sent.
         let mut first = None;
         while start < end {

@@ -12,7 +12,6 @@ use jangbu_engine::{CompactedRange, Offset, PartitionId, PartitionLog, Result};
 use super::{Context, blocking, log_of};
 use crate::Broker;
 use jangbu_base::protocol::proto::peer::{CompactedRead, OffsetRange, ReadCompacted};
-use jangbu_base::protocol::version;
 use jangbu_base::resources::disk::Priority;
 use jangbu_replication::peer::{Lane, Request, Response};
 use jangbu_replication::repair::FaultState;
@@ -59,8 +58,7 @@ pub(super) async fn run(cx: &Context, log: &PartitionLog, donors: &[i32]) -> Res
     if left.is_empty() {
         jangbu_log::info!(log = %log.id(), "repaired all corrupt compacted batches");
     }
-    let is_elsewhere =
-        (is_offered && left == faults) || waiting.iter().any(|node| is_too_old(cx, *node));
+    let is_elsewhere = is_offered && left == faults;
     let state = if is_offered || left != faults || left.is_empty() {
         FaultState::Repairing
     } else if waiting.is_empty() {
@@ -73,19 +71,12 @@ pub(super) async fn run(cx: &Context, log: &PartitionLog, donors: &[i32]) -> Res
     Ok(())
 }
 
-fn is_too_old(cx: &Context, node: i32) -> bool {
-    cx.peers.is_direct(node) && cx.peers.version(node) < version::REPAIR
-}
-
 async fn ask(
     cx: &Context,
     node: i32,
     id: PartitionId,
     offsets: Range<Offset>,
 ) -> Option<CompactedRead> {
-    if is_too_old(cx, node) {
-        return None;
-    }
     let request =
         Request::ReadCompacted(ReadCompacted { group: id.0, offsets: Some(encode(offsets)) });
     match cx.peers.route(node, Lane::Control, request, Vec::new(), TIMEOUT).await {

@@ -100,11 +100,6 @@ impl Plan {
                     }
                     self.outcome.is_abandoned |= !is_applied && self.is_overdue;
                 }
-                Verdict::TooOld(_) => {
-                    self.outcome.is_elsewhere = true;
-                    // The node could not start until another one is upgraded.
-                    self.outcome.is_abandoned |= is_metadata && self.is_overdue;
-                }
                 Verdict::NoSpace => self.outcome.is_elsewhere = true,
                 Verdict::Lost => self.outcome.is_abandoned |= is_metadata && self.is_alone,
                 Verdict::Silent(_) => {}

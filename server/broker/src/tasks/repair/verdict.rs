@@ -14,8 +14,6 @@ use jangbu_replication::repair::FaultState;
 #[derive(Debug, Clone)]
 pub(super) enum Answer {
     Silent,
-    /// It is up, but its release cannot send entries.
-    TooOld,
     /// It has a copy, which does not fit on the local disk.
     NoSpace,
     Read(EntriesRead),
@@ -28,8 +26,6 @@ pub(super) enum Verdict {
     NoSpace,
     /// A replica has replaced the entries by a snapshot or by compacted batches. Its log starts at this offset.
     Purged(Offset),
-    /// One of these brokers is up and probably has a copy, but cannot send it.
-    TooOld(Vec<i32>),
     Silent(Vec<i32>),
     Lost,
 }
@@ -38,7 +34,7 @@ impl Verdict {
     pub(super) fn state(&self) -> FaultState {
         match self {
             Self::Uncommitted(_) | Self::NoSpace | Self::Purged(_) => FaultState::Repairing,
-            Self::TooOld(nodes) | Self::Silent(nodes) => FaultState::Waiting(nodes.clone()),
+            Self::Silent(nodes) => FaultState::Waiting(nodes.clone()),
             Self::Lost => FaultState::Lost,
         }
     }
@@ -51,12 +47,11 @@ pub(super) fn judge(
     entries: Range<u64>,
     answers: &BTreeMap<i32, &Answer>,
 ) -> Verdict {
-    let (mut reads, mut missing, mut has_old) = (BTreeMap::new(), Vec::new(), false);
+    let (mut reads, mut missing) = (BTreeMap::new(), Vec::new());
     for (node, answer) in answers {
-        has_old |= matches!(answer, Answer::TooOld);
         match answer {
             Answer::Read(read) => drop(reads.insert(*node, read)),
-            Answer::Silent | Answer::TooOld => missing.push(*node),
+            Answer::Silent => missing.push(*node),
             Answer::NoSpace => return Verdict::NoSpace,
         }
     }
@@ -67,7 +62,6 @@ pub(super) fn judge(
     let purged = reads.values().filter(|read| read.first > entries.start);
     match purged.map(|read| read.log_start).max() {
         Some(log_start) => Verdict::Purged(Offset(log_start)),
-        None if has_old => Verdict::TooOld(missing),
         None if missing.is_empty() => Verdict::Lost,
         None => Verdict::Silent(missing),
     }
@@ -133,7 +127,6 @@ mod tests {
         let purged = EntriesRead { first: 14, log_start: 7, ..voter(0) };
         assert_eq!(judged(voter(0), &Answer::Read(voter(14))), Verdict::Lost);
         assert_eq!(judged(voter(0), &Answer::Silent), Verdict::Silent(vec![3]));
-        assert_eq!(judged(voter(0), &Answer::TooOld), Verdict::TooOld(vec![3]));
         assert_eq!(judged(voter(0), &Answer::Read(purged)), Verdict::Purged(Offset(7)));
         assert_eq!(judged(voter(0), &Answer::Read(EntriesRead::default())), Verdict::Lost);
     }

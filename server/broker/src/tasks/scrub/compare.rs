@@ -18,7 +18,6 @@ use super::replica::Replica;
 use crate::Broker;
 use crate::state::scrub::Subject;
 use jangbu_base::protocol::proto::peer::{Checksum, Checksummed, Sum};
-use jangbu_base::protocol::version;
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::peer::{Lane, Request, Response};
 
@@ -44,9 +43,7 @@ pub(super) struct Compared {
 /// Whether the leader's pass verifies this replica's entries, so that the local pass need not.
 pub(super) fn is_left_to_leader(broker: &Broker, replica: &Replica) -> bool {
     let Some(leader) = replica.leader(broker) else { return false };
-    let state = broker.peers.states().borrow().get(&leader).copied();
-    leader != broker.id()
-        && state.is_some_and(|state| state.alive && state.version >= version::OPERATIONS)
+    leader != broker.id() && broker.peers.is_direct(leader)
 }
 
 /// Compares the entries from `start` on, whose local checksum is `own`, if this replica leads.
@@ -113,9 +110,6 @@ pub(super) async fn compare(
 }
 
 async fn ask(broker: &Broker, to: ReplicaId, request: Checksum) -> Option<Checksummed> {
-    if broker.peers.version(to.broker()) < version::OPERATIONS {
-        return None;
-    }
     let request = Request::Checksum(Checksum { replica: to.0, ..request });
     match broker.peers.call(to.broker(), Lane::Control, request, Vec::new(), TIMEOUT).await {
         Ok(Response::Checksummed(response)) => Some(response),

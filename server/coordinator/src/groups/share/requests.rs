@@ -1,6 +1,6 @@
 //! What handlers and partition leaders call on the coordinator of a share group.
 //!
-//! Not here: authorization and the metadata version, which callers check.
+//! Not here: authorization, which callers check.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! What handlers call on the coordinator of a streams group.
 
-use jangbu_base::protocol::version;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
@@ -14,7 +13,6 @@ use crate::groups::consumer::Refusal;
 use crate::groups::consumer::group::Context;
 use crate::groups::effects::Reply;
 use crate::groups::replies::reply;
-use crate::versions;
 
 fn authorize(access: &Access, operation: Operation, resource: Resource<'_>) -> Result<(), Refusal> {
     access.check(operation, resource).map_err(|code| Refusal::new(code, denial_message(code)))
@@ -35,9 +33,6 @@ impl Coordinator {
         validate::check(&mut beat.request, access, || self.record_bytes_max())?;
         let (broker, id) = (self.broker(), beat.request.group_id.as_str());
         if beat.request.member_epoch == 0 {
-            let enabled =
-                versions::require(broker, version::STREAMS_GROUPS, "streams groups").await;
-            enabled.map_err(|(code, text)| Refusal::new(code, text))?;
             self.refresh();
         }
         let waits = self.named_shard(id)?.try_ask(|ask| {

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_base::config::kafka::share::OffsetReset;
 use jangbu_base::protocol::proto::share::Key;
-use jangbu_base::protocol::version;
 use uuid::Uuid;
 
 use super::{Store, key_of};
@@ -17,9 +16,6 @@ const KEYS_MAX: usize = 256;
 
 impl Store {
     pub(super) async fn overdue(&self) -> Vec<Key> {
-        if self.broker.controller.image().metadata_version < version::SHARE_RECOVERY {
-            return Vec::new();
-        }
         let mut places = BTreeSet::new();
         self.each_start(|_, topic, index, _| _ = places.insert((topic, index)));
         let source = |topic, index| log_of(&self.broker, topic, index);
