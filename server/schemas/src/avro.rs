@@ -83,12 +83,7 @@ impl Format for Avro {
     fn check_new(&self) -> Result<(), InvalidSchema> {
         let own = &self.graph.nodes[self.graph.first_own..];
         syntax::check_names(own)?;
-        encode::check_defaults(&self.graph, own, true)
-    }
-
-    fn check_strict(&self) -> Result<(), InvalidSchema> {
-        syntax::check_names(&self.graph.nodes)?;
-        encode::check_defaults(&self.graph, &self.graph.nodes, false)
+        encode::check_defaults(&self.graph, own)
     }
 
     fn text(&self) -> &str {

@@ -145,10 +145,6 @@ pub(crate) trait Format: Sized + Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    fn check_strict(&self) -> Result<(), InvalidSchema> {
-        Ok(())
-    }
-
     fn serialized(&self) -> Option<String> {
         None
     }

@@ -86,13 +86,6 @@ impl Format for Json {
         })
     }
 
-    fn check_strict(&self) -> Result<(), InvalidSchema> {
-        if self.patterns.has_replacements() {
-            return Err(InvalidSchema("a pattern has look-around or loose syntax".to_owned()));
-        }
-        Ok(())
-    }
-
     fn text(&self) -> &str {
         &self.text
     }

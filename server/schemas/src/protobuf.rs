@@ -57,7 +57,6 @@ pub(crate) struct Protobuf {
     canonical: String,
     /// The options that `canonical` and `descriptor` lack.
     set_aside: Vec<u8>,
-    has_loose_options: bool,
     descriptor: Vec<u8>,
     table: Table,
     /// The encoded files that make up `pool`, imports first.
@@ -98,7 +97,7 @@ impl Protobuf {
     }
 
     fn link(linker: Linker<'_>, source: &Source) -> Result<Self, String> {
-        let Linked { file, files, set_aside, has_loose_options } = linker.finish(source)?;
+        let Linked { file, files, set_aside } = linker.finish(source)?;
         Ok(Self {
             text: None,
             canonical: print::file(&file, &source.header),
@@ -106,7 +105,6 @@ impl Protobuf {
             table: Table::new(&file)?,
             files,
             set_aside,
-            has_loose_options,
             pool: OnceLock::new(),
         })
     }
@@ -144,13 +142,6 @@ impl Format for Protobuf {
         jangbu_panics::contain(|| Self::compile_leniently(text, imports))
             .unwrap_or_else(|_| Err("the schema's options or defaults are malformed".to_owned()))
             .map_err(|reason| InvalidSchema(shorten(reason)))
-    }
-
-    fn check_strict(&self) -> Result<(), InvalidSchema> {
-        if self.has_loose_options {
-            return Err(InvalidSchema("an option is undefined or a list".to_owned()));
-        }
-        Ok(())
     }
 
     fn text(&self) -> &str {

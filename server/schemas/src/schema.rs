@@ -108,14 +108,6 @@ impl Schema {
         dispatch!(self, parsed => parsed.check_new())
     }
 
-    /// Applies the rules without which brokers before metadata version 8 cannot parse a schema.
-    ///
-    /// # Errors
-    /// The first construct that they refuse.
-    pub fn check_strict(&self) -> Result<(), InvalidSchema> {
-        dispatch!(self, parsed => parsed.check_strict())
-    }
-
     /// Its language.
     pub fn kind(&self) -> SchemaType {
         match self.0 {

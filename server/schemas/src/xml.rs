@@ -70,10 +70,6 @@ impl Format for Xml {
         checked.map_err(|reason| InvalidSchema(shorten(&reason)))
     }
 
-    fn check_strict(&self) -> Result<(), InvalidSchema> {
-        self.sources.check_strict().map_err(|reason| InvalidSchema(reason.to_owned()))
-    }
-
     fn text(&self) -> &str {
         &self.text
     }

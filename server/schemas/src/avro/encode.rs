@@ -50,14 +50,10 @@ pub(super) fn payload(
     Encoder::new(graph, out, PAYLOAD_STEPS_MAX).value(graph.root, value, notation, 0)
 }
 
-pub(super) fn check_defaults(
-    graph: &Graph,
-    nodes: &[Node],
-    takes_any_string: bool,
-) -> Result<(), InvalidSchema> {
+pub(super) fn check_defaults(graph: &Graph, nodes: &[Node]) -> Result<(), InvalidSchema> {
     let mut out = Vec::new();
     let mut encoder = Encoder::new(graph, &mut out, DEFAULTS_STEPS_MAX);
-    encoder.takes_any_string = takes_any_string;
+    encoder.takes_any_string = true;
     for node in nodes {
         let Kind::Record(record) = &node.kind else { continue };
         for field in &record.fields {

@@ -71,10 +71,6 @@ impl Patterns {
         Ok(Self { replaced: Arc::new(replaced), needs_walk })
     }
 
-    pub(super) fn has_replacements(&self) -> bool {
-        !self.replaced.is_empty()
-    }
-
     /// Replaces the `pattern` of one schema object.
     pub(super) fn apply(&self, mut schema: Value) -> Value {
         match schema["pattern"].as_str().and_then(|pattern| self.replaced.get(pattern)) {

@@ -33,7 +33,6 @@ pub(super) struct Linked {
     pub(super) files: Vec<Vec<u8>>,
     /// The result of [`options::set_aside`].
     pub(super) set_aside: Vec<u8>,
-    pub(super) has_loose_options: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -108,12 +107,7 @@ impl<'a> Linker<'a> {
         if self.is_descriptor {
             check_options(&file)?;
         }
-        Ok(Linked {
-            file,
-            files: self.files,
-            set_aside,
-            has_loose_options: self.totals.has_loose_options,
-        })
+        Ok(Linked { file, files: self.files, set_aside })
     }
 
     /// Returns the options that were set aside.
@@ -174,7 +168,6 @@ impl<'a> Linker<'a> {
                 .map_err(|error| error.to_string())?;
             let removed = options::set_aside(&mut file, keep);
             if removed != set_aside {
-                self.totals.has_loose_options = true;
                 self.repair_pool()?;
                 (result, set_aside) =
                     (self.add_to_pool(&file.encode_to_vec(), name, header), removed);

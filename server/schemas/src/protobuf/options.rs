@@ -47,10 +47,6 @@ pub(super) struct Lists {
 }
 
 impl Lists {
-    pub(super) fn has_any(&self) -> bool {
-        !self.separator.is_empty()
-    }
-
     /// What replaces `token`, which follows `text`.
     pub(super) fn replace(&mut self, token: &str, text: &str) -> Option<&str> {
         match (self.depth, token) {

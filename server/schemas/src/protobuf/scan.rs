@@ -9,8 +9,8 @@ use crate::limits::SCHEMA_DEPTH_MAX;
 /// The parser copies the options of an `extensions` statement for each of its ranges, and a list repeats its option's name.
 const COPIED_OPTION_BYTES_MAX: usize = 1 << 20;
 
-/// The text without comments and with lists expanded, and whether it had any list. Line numbers are kept.
-pub(super) fn clean(text: &str) -> Result<(String, bool), String> {
+/// The text without comments and with lists expanded. Line numbers are kept.
+pub(super) fn clean(text: &str) -> Result<String, String> {
     let mut clean = String::with_capacity(text.len());
     let mut depth = 0_usize;
     let mut copies = Copies::default();
@@ -53,7 +53,7 @@ pub(super) fn clean(text: &str) -> Result<(String, bool), String> {
             reserved.push(token, &mut clean);
         }
     }
-    Ok((clean, lists.has_any()))
+    Ok(clean)
 }
 
 /// The nesting of an option's value in the text format; `None` if a string is not closed or

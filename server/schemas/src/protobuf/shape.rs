@@ -38,8 +38,6 @@ pub(super) struct Totals {
     pub(super) extensions: usize,
     named_defaults: usize,
     largest_enum: usize,
-    /// Whether a file has an option that `protoc` refuses.
-    pub(super) has_loose_options: bool,
 }
 
 macro_rules! check_options {

@@ -56,8 +56,7 @@ impl Source {
                 .map_err(neither)?;
             return Self::from_descriptor(bytes, totals);
         }
-        let (clean, has_lists) = scan::clean(text)?;
-        totals.has_loose_options |= has_lists;
+        let clean = scan::clean(text)?;
         if clean.trim_start().starts_with("edition") {
             return Err(shape::EDITIONS.to_owned());
         }

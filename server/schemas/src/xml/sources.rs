@@ -2,7 +2,7 @@
 //!
 //! Invariant: every location that the library sees is `memory:INDEX`. It would look others up in the file system.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::ops::Range;
 
 use roxmltree::{Document, NS_XML_URI, Node};
@@ -36,20 +36,13 @@ pub(super) struct Source {
     /// The name of its reference.
     pub(super) name: String,
     text: String,
-    had_doctype: bool,
     /// The replacements that give the library's text, in order.
     edits: Vec<(Range<usize>, String)>,
 }
 
 impl Source {
     fn new(name: &str, text: &str) -> Self {
-        let plain = document::without_doctype(text);
-        Self {
-            name: name.to_owned(),
-            had_doctype: !text.ends_with(&plain),
-            text: plain,
-            edits: Vec::new(),
-        }
+        Self { name: name.to_owned(), text: document::without_doctype(text), edits: Vec::new() }
     }
 
     /// The text with resolved locations and translated patterns.
@@ -131,22 +124,6 @@ impl Sources {
         sources.ambiguity = measured.ambiguity;
         sources.patterns = translator.originals;
         Ok(sources)
-    }
-
-    /// Refuses what brokers before metadata version 8 cannot compile.
-    pub(super) fn check_strict(&self) -> Result<(), &'static str> {
-        let (mut names, mut texts) = (HashSet::new(), HashSet::new());
-        if self.incomplete.is_some() {
-            Err("it is a fragment")
-        } else if self.documents.iter().any(|each| each.had_doctype) {
-            Err("it has a DOCTYPE")
-        } else if (self.documents.iter().filter(|each| each.text != XML_SCHEMA))
-            .all(|each| names.insert(&each.name) && texts.insert(&each.text))
-        {
-            Ok(())
-        } else {
-            Err("its references repeat a name or a document")
-        }
     }
 
     /// The schema without its DOCTYPE.

@@ -76,10 +76,7 @@ fn an_invalid_default_fails_in_a_new_schema_and_when_it_is_needed() {
         let schema = defaulted(schema, default);
         assert_refused(try_parse(&schema, &[]), "R.f: invalid default");
         assert_refused(encode(&parse(&schema), &json!({})), "its default is unusable");
-        assert_refused(
-            try_parse(&json!("R"), &[&schema]).unwrap().check_strict(),
-            "invalid default",
-        );
+        try_parse(&json!("R"), &[&schema]).unwrap();
     }
 }
 
@@ -224,7 +221,6 @@ fn any_string_may_be_the_default_of_an_enum_or_a_fixed() {
     for schema in [fixed("F", 2), json!([fixed("F", 2), "null"]), json!([symbols, "null"]), symbols]
     {
         let schema = try_parse(&defaulted(schema, json!("")), &[]).unwrap();
-        assert_refused(schema.check_strict(), "invalid default");
         assert_refused(encode(&schema, &json!({})), "its default is unusable");
     }
 }

@@ -85,7 +85,7 @@ fn fuzz_a_compatible_reader_resolves_the_data_of_the_writer() {
         let ours = parse(&writer);
         assert_eq!(ours.incompatibilities(&ours, Policy::Strict), []);
         let Ok(evolved) = Avro::parse(&reader.to_string(), &[]) else { return };
-        if evolved.check_strict().is_err() {
+        if evolved.check_new().is_err() {
             return;
         }
         if !evolved.incompatibilities(&ours, Policy::Strict).is_empty() {

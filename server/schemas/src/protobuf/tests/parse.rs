@@ -283,7 +283,6 @@ fn undefined_options_count_for_identity_and_change_no_encoding() {
     let mut identities = std::collections::HashSet::new();
     for changed in 0..=template.matches('@').count() {
         let schema = parse(&template.replacen('@', "2", changed).replace('@', "1"));
-        assert!(schema.check_strict().is_err());
         assert!(identities.insert(schema.identity()));
         assert_eq!(parse(&schema.text().replace(' ', "  ")).identity(), schema.identity());
         assert_eq!(encode(&schema, &json!({"n": [7]})).unwrap(), [0, 10, 1, 7]);
