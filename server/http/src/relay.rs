@@ -25,7 +25,6 @@ pub use self::serve::{cancel, serve};
 use super::v1::context::Context;
 use super::v1::error::ApiError;
 use jangbu_base::protocol::proto::peer::{Relay, Relayed};
-use jangbu_base::protocol::version;
 use jangbu_replication::peer::{ForwardError, Peers, Request, Response};
 
 /// How long the response of an operation that ran until its timeout may take to arrive.
@@ -87,7 +86,7 @@ impl Context {
     /// Runs `operation` on broker `node`, which may be this one.
     ///
     /// # Errors
-    /// The operation's; 503 at once if the broker is down or too old; 503 or 504, in doubt, if the response is lost or late.
+    /// The operation's; 503 at once if the broker is down; 503 or 504, in doubt, if the response is lost or late.
     pub async fn call<O: Operation>(
         &self,
         node: i32,
@@ -144,11 +143,6 @@ async fn send(
     relay: Relay,
     timeout: Duration,
 ) -> Result<Relayed, ApiError> {
-    if (1..version::RELAY).contains(&peers.version(node)) {
-        return Err(ApiError::unavailable(format!(
-            "broker {node} runs an older release without the HTTP API; upgrade it"
-        )));
-    }
     let lost = match peers.forward(node, Request::Relay(relay), timeout + RESPONSE_TIME).await {
         Ok(Response::Relayed(relayed)) => return Ok(relayed),
         Ok(_) => "an unexpected response".to_owned(),

@@ -1070,7 +1070,7 @@ export interface components {
              */
             share_bytes: number | null;
         };
-        /** @description What occupies a broker's disk. Releases up to 0.2.0 do not report it. */
+        /** @description What occupies a broker's disk. */
         BrokerSpace: {
             /**
              * Format: int64

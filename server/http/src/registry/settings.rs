@@ -1,7 +1,7 @@
 //! The body of `PUT /config`.
 //!
-//! Invariant: each field takes effect, is refused by name, or causes a warning. Earlier releases ignored any field beside
-//! a supported one, so unsupported fields are refused only if the request has nothing else.
+//! Invariant: each field takes effect, is refused by name, or causes a warning. Unsupported fields are refused
+//! only if the request has nothing else.
 
 use std::collections::BTreeMap;
 

@@ -47,7 +47,7 @@ pub(super) struct BrokerSummary {
     space: Option<BrokerSpace>,
 }
 
-/// What occupies a broker's disk. Releases up to 0.2.0 do not report it.
+/// What occupies a broker's disk.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 struct BrokerSpace {
     /// The retained records as stored, with entry headers and key indexes.

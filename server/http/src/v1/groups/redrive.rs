@@ -17,7 +17,6 @@ pub use crate::relay::tunnel::Tunnel;
 use crate::v1::context::Context;
 use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path};
-use jangbu_base::protocol::version;
 
 /// Redrives that a node runs at the same time.
 const RUNS_MAX: usize = 2;
@@ -106,12 +105,6 @@ pub(super) async fn redrive(
     let redriver = REDRIVER.get().ok_or_else(embedded)?;
     if options.limit == Some(0) {
         return Err(ApiError::invalid("limit must be at least 1"));
-    }
-    let brokers: Vec<_> = context.broker.controller.image().brokers.keys().copied().collect();
-    let is_older = |id: &i32| (1..version::LINKS).contains(&context.broker.peers.version(*id));
-    if let Some(id) = brokers.into_iter().find(is_older) {
-        let text = format!("broker {id} runs an older release; use `jangbu group redrive`");
-        return Err(ApiError::conflict(text));
     }
     let busy = |_| ApiError::busy(format!("this node already runs {RUNS_MAX} redrives; retry"));
     let _turn = context.services.redrives.0.try_acquire().map_err(busy)?;

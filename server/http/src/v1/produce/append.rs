@@ -43,8 +43,6 @@ const MESSAGE_CHARS_MAX: usize = 300;
 /// Appends batches, which follow each other in the payload. The output has an [`Outcome`] for each.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Append {
-    /// Since version 10.
-    #[serde(default)]
     pub(super) author: Author,
     pub(super) topic: Uuid,
     /// The partition and size of each batch. Those of one partition are adjacent and in order.

@@ -1,5 +1,5 @@
-//! Brings logins and logouts to the other nodes: through the metadata, or directly while it cannot store them, which is
-//! without a quorum and below its version 8, or 13 for a session with groups. Every node that holds one retries until it is stored.
+//! Brings logins and logouts to the other nodes: through the metadata, or directly while there is no quorum.
+//! Every node that holds one retries until it is stored.
 
 use std::time::Duration;
 
@@ -7,41 +7,22 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use super::store::QUORUM_TIMEOUT;
 use crate::relay::Operation;
 use crate::v1::context::Context;
 use crate::v1::error::ApiError;
 use jangbu_base::protocol::proto::metadata::{Session, Sessions};
-use jangbu_base::protocol::version;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// For sessions that wait for a metadata version, which can be held for days. They are repeated for nodes that restart.
-const HELD_INTERVAL: Duration = Duration::from_secs(10);
 /// Sessions in one command, which is applied under the metadata lock.
 const BATCH_MAX: usize = 64;
 
 /// Makes `sessions` take effect here and on every reachable node.
 pub(super) async fn publish(context: &Context, sessions: Vec<Session>) {
     context.services.sessions.hold(&sessions);
-    let (held, sessions): (Vec<_>, Vec<_>) =
-        sessions.into_iter().partition(|session| waits_for_upgrade(context, session));
-    if !sessions.is_empty() {
-        store(context, Sessions { sessions }).await;
-    }
-    if !held.is_empty() {
-        hand_over(context, &Sessions { sessions: held }).await;
-    }
-}
-
-fn waits_for_upgrade(context: &Context, session: &Session) -> bool {
-    session.groups.is_some()
-        && context.broker.controller.image().metadata_version < version::SESSION_GROUPS
-}
-
-async fn store(context: &Context, sessions: Sessions) {
+    let sessions = Sessions { sessions };
     let storing = context.broker.controller.merge_sessions(sessions.clone());
     if !matches!(tokio::time::timeout(QUORUM_TIMEOUT, storing).await, Ok(Ok(()))) {
         hand_over(context, &sessions).await;
@@ -50,13 +31,11 @@ async fn store(context: &Context, sessions: Sessions) {
 
 async fn hand_over(context: &Context, sessions: &Sessions) {
     let broker = &context.broker;
-    let has_groups = sessions.sessions.iter().any(|session| session.groups.is_some());
-    let needed = if has_groups { version::SESSION_GROUPS } else { version::SESSIONS };
     let payload = Bytes::from(sessions.encode_to_vec());
     let nodes: Vec<i32> = broker.controller.image().brokers.keys().copied().collect();
     let mut calls = Vec::new();
     for node in nodes {
-        if node != broker.id() && broker.peers.version(node) >= needed {
+        if node != broker.id() {
             calls.push(context.call(node, HoldSessions, payload.clone(), PEER_TIMEOUT));
         }
     }
@@ -67,17 +46,10 @@ async fn hand_over(context: &Context, sessions: &Sessions) {
 pub(crate) async fn retry(context: Context) {
     let sessions = &context.services.sessions;
     let retrying = async {
-        let mut repeat_held = Instant::now();
         loop {
             sessions.has_pending.notified().await;
             tokio::time::sleep(RETRY_INTERVAL).await;
-            let mut pending = sessions.still_pending(&context.broker);
-            if Instant::now() >= repeat_held {
-                repeat_held = Instant::now() + HELD_INTERVAL;
-            } else if !pending.is_empty() {
-                pending.retain(|session| !waits_for_upgrade(&context, session));
-                sessions.has_pending.notify_one();
-            }
+            let pending = sessions.still_pending(&context.broker);
             for batch in pending.chunks(BATCH_MAX) {
                 publish(&context, batch.to_vec()).await;
             }

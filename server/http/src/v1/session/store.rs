@@ -6,8 +6,8 @@
 //! Invariants:
 //! - A session is valid only if neither the metadata nor a pending logout closes it.
 //! - A session is reported as unknown only by a node that has caught up with the controller.
-//! - A session never counts without its groups: older releases cannot find one that has any, and a node that reads groups refuses a
-//!   token's or sign-on's session whose groups were not read, or were read from another claim.
+//! - A session never counts without its groups: a node that reads groups refuses a token's or sign-on's session whose
+//!   groups were not read, or were read from another claim.
 
 use std::time::{Duration, SystemTime};
 
@@ -32,7 +32,7 @@ pub(super) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// A token can name any principal, and the name is stored.
 const NAME_BYTES_MAX: usize = 1024;
-/// Ends the id of a session with groups. Base64 does not produce it.
+/// Ends the id of a session with groups that release 0.5.0 has opened. Base64 does not produce it.
 const WITH_GROUPS: char = '.';
 
 /// This node's view of the sessions.
@@ -58,9 +58,8 @@ pub(super) fn create(
     }
     let mut random = [0; 32];
     rand::fill(&mut random).expect("AWS-LC aborts if the system has no entropy source");
-    let (mut id, now) = (URL_SAFE_NO_PAD.encode(random), SystemTime::now());
+    let (id, now) = (URL_SAFE_NO_PAD.encode(random), SystemTime::now());
     let groups = principal.groups().filter(|_| grant.credentials.is_none()).map(Groups::encode);
-    id.extend(groups.is_some().then_some(WITH_GROUPS));
     // Of the logins with groups, only a token has an expiry.
     let is_sign_on = groups.is_some() && grant.expires_ms.is_none();
     let claim = groups.as_ref().and(config.groups_claim(is_sign_on));
@@ -78,7 +77,7 @@ pub(super) fn create(
     Ok((session, id))
 }
 
-/// With groups it is one byte longer than any digest that an older release looks up.
+/// Release 0.5.0 appends a byte for an id that ends in [`WITH_GROUPS`], and finds the session of any other id as this one does.
 fn digest(id: &str) -> Vec<u8> {
     Sha256::digest(id).into_iter().chain(id.ends_with(WITH_GROUPS).then_some(1)).collect()
 }
@@ -174,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_keeps_its_groups_under_a_digest_that_older_releases_do_not_look_up() {
+    fn a_session_keeps_its_groups() {
         for groups in [None, Some(""), Some("a\nb")].map(|lines| lines.map(Groups::decode)) {
             let login = Principal::with_groups("dana", groups.clone());
             let (session, id) =
@@ -183,8 +182,13 @@ mod tests {
                 (principal(&session).groups(), &session.digest),
                 (groups.as_ref(), &digest(&id))
             );
-            assert_eq!(session.digest.len() > Sha256::output_size(), groups.is_some());
         }
+    }
+
+    #[test]
+    fn ids_have_the_digests_that_release_0_5_stores() {
+        assert_eq!(digest("id"), Sha256::digest("id").to_vec());
+        assert_eq!(digest("id."), [&Sha256::digest("id.")[..], &[1]].concat());
     }
 
     #[test]
