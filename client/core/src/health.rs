@@ -114,7 +114,7 @@ pub struct HealthFinding {
 
 impl ClusterHealth {
     /// Requests the state from the bootstrap brokers, all at once. One that responds is enough, even if it is still starting
-    /// or the cluster has lost its quorum. Kafka and jangbu 0.1.0 do not report disks, clocks, versions and the scrub.
+    /// or the cluster has lost its quorum. Kafka does not report disks, clocks, versions and the scrub.
     ///
     /// # Errors
     /// [`crate::Error::Unreachable`] if no broker responds, and those of the connection.

@@ -52,7 +52,7 @@ pub struct KeyAnswer {
     pub next: Option<Bytes>,
 }
 
-/// The answer of one partition, and the topic's partition count at its broker (0 from an older broker).
+/// The answer of one partition, and the topic's partition count at its broker.
 struct Reply {
     answer: KeyAnswer,
     partition_count: usize,
@@ -259,7 +259,7 @@ impl Client {
             count,
         })?;
         let Reply { answer, partition_count } = self.ask_partition(topic, placed, query).await?;
-        if query.partition.is_none() && ![0, count].contains(&partition_count) {
+        if query.partition.is_none() && partition_count != count {
             // The key was hashed with an outdated count. A retry refreshes the metadata first.
             return Err(Error::refused(about(topic, None), ErrorCode::LeaderNotAvailable));
         }

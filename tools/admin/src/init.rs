@@ -13,7 +13,7 @@ mod nodes;
 use std::borrow::Cow;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Context, bail};
@@ -82,10 +82,6 @@ fn write(dir: &Path, file: &File) -> anyhow::Result<()> {
         .create(parent)
         .with_context(|| format!("cannot create {}", parent.display()))?;
     secret::create(&path, file.text.as_bytes())?;
-    if path.ends_with(files::NODE_CONFIG) {
-        symlink(files::NODE_CONFIG, parent.join(files::NODE_CONFIG_LINK))
-            .with_context(|| format!("cannot link to {}", path.display()))?;
-    }
     if !file.is_secret {
         fs::set_permissions(&path, Permissions::from_mode(0o644))
             .with_context(|| format!("cannot set the mode of {}", path.display()))?;

@@ -86,18 +86,6 @@ async fn send_to(
     loop {
         let error = match links::manage(client, request).await {
             Ok(response) => {
-                // An older broker ignores the field.
-                let minimum =
-                    |spec: &Option<Spec>| spec.as_ref().map_or(0, |it| it.retention_min_ms);
-                if request.spec.is_some()
-                    && response.links.iter().any(|it| minimum(&it.spec) != minimum(&request.spec))
-                {
-                    output::labelled(
-                        "warning",
-                        "the broker is too old for a minimum retention, and the link has none",
-                        json,
-                    );
-                }
                 response.warnings.iter().for_each(|it| {
                     output::labelled("warning", &output::visible(&format!("{side}{it}")), json)
                 });

@@ -262,11 +262,9 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
         Error::Unsupported { api: "GetKeys", .. } => Some(
             "key lookups require a jangbu broker; with other brokers, read the topic with `jangbu consume`",
         ),
-        Error::Unsupported { api: "ManageBackup", .. } => Some(
-            "the broker is Kafka or an older release of jangbu, and has no backups; upgrade every jangbu broker first",
-        ),
+        Error::Unsupported { api: "ManageBackup", .. } => Some("backups require a jangbu broker"),
         Error::Unsupported { api: "ManageLinks", .. } => Some(
-            "the broker is Kafka or an older release of jangbu; links are managed on the jangbu cluster that holds the copy",
+            "the broker is not jangbu; links are managed on the jangbu cluster that holds the copy",
         ),
         Error::Unsupported { api: "jangbu.draining", .. } => {
             Some("only jangbu brokers have a draining state, so there is nothing to cancel")

@@ -55,8 +55,6 @@ fn secrets_are_private_new_and_not_printed() {
     let [first, second] = ["it's one", "two"].map(|name| temp.path().join(name));
     let printed = stdout(init(&first, &["--nodes", "a.example,b.example,c.example"]));
     assert!(printed.contains(r"it'\''s one/node-3/jangbu.toml'"), "{printed}");
-    let config = |name: &str| fs::read(first.join("node-3").join(name)).unwrap();
-    assert_eq!(config("node.toml"), config("jangbu.toml"));
     stdout(init(&second, &[]));
     assert_eq!([mode(&first), mode(&first.join("node-1"))], [0o700; 2]);
     assert_eq!(mode(&first.join("ca.pem")), 0o644);

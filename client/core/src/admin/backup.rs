@@ -28,7 +28,7 @@ const RESTARTS_MAX: u32 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct RestorePoint {
-    /// Later points have higher ids, whatever the clocks do. 0 from earlier releases.
+    /// Later points have higher ids, whatever the clocks do.
     pub id: u64,
     /// Milliseconds since the Unix epoch. Restoring to this time selects exactly this point.
     pub time_ms: i64,
@@ -110,7 +110,7 @@ impl Client {
     /// The restore points, oldest first. It needs Alter on the cluster.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] with Kafka and earlier releases. [`Error::Broker`] with `InvalidConfig` without an object store,
+    /// [`Error::Unsupported`] with Kafka. [`Error::Broker`] with `InvalidConfig` without an object store,
     /// and with `KafkaStorageError` if the store fails.
     pub async fn restore_points(&self) -> Result<Vec<RestorePoint>> {
         let outcome = self.run_job(request(Action::List), "list restore points", |_| {}).await?;
@@ -239,8 +239,7 @@ impl Client {
     /// It omits the groups that the caller may not describe. [`Client::commit_offsets`] and [`Client::reset_share_offsets`] restore them.
     ///
     /// # Errors
-    /// As [`Client::restore_topic`]. `InvalidRequest` if the topic `restored_as` does not come from a restore, and from
-    /// release 0.4.0.
+    /// As [`Client::restore_topic`]. `InvalidRequest` if the topic `restored_as` does not come from a restore.
     pub async fn restore_point_positions(
         &self,
         topic: &str,

@@ -110,23 +110,10 @@ impl Client {
     }
 
     /// Has a share group alone receive finished records again. Each is an offset, and how often it has been requeued.
+    /// It skips the records of earlier calls until [`Client::forget_requeued`].
     ///
     /// # Errors
     /// [`Error::Unsupported`] from other brokers than jangbu, and the code of a leader that refuses.
-    #[doc(hidden)]
-    pub async fn requeue(
-        &self,
-        group: &str,
-        at: &TopicPartition,
-        records: &[(i64, u16)],
-    ) -> Result<()> {
-        self.requeue_in(0, group, at, records).await
-    }
-
-    /// As [`Client::requeue`], but skips the records of earlier calls until [`Client::forget_requeued`].
-    ///
-    /// # Errors
-    /// As [`Client::requeue`].
     #[doc(hidden)]
     pub async fn requeue_once(
         &self,
@@ -140,7 +127,7 @@ impl Client {
     /// Lets [`Client::requeue_once`] take these records again.
     ///
     /// # Errors
-    /// As [`Client::requeue`].
+    /// As [`Client::requeue_once`].
     #[doc(hidden)]
     pub async fn forget_requeued(
         &self,
@@ -148,7 +135,7 @@ impl Client {
         at: &TopicPartition,
         records: &[(i64, u16)],
     ) -> Result<()> {
-        // Release 0.4.0 does not know the mode, and ignores negative offsets.
+        // Release 0.5.0 sends and expects complemented offsets in this mode.
         let records: Vec<_> =
             records.iter().map(|&(offset, redrives)| (!offset, redrives)).collect();
         self.requeue_in(REQUEUE_FORGET, group, at, &records).await

@@ -20,9 +20,7 @@ impl Client {
         self.retry(about, async || {
             // A broker of the older release would report that there is nothing to do.
             let (mut newest, mut target, mut previous) = (self.cluster().controller().await?, 1, 1);
-            let mut cluster = self.describe_cluster().await?;
-            // Only the controller knows which brokers are waiting to rejoin.
-            cluster.brokers.sort_by_key(|broker| Some(broker.id) != cluster.controller);
+            let cluster = self.describe_cluster().await?;
             for broker in cluster.brokers.iter().filter(|it| it.alive) {
                 let connection = self.cluster().connection(broker.id).await?;
                 let features = connection.call(&versions_request()).await?;

@@ -2,7 +2,7 @@
 
 use super::HealthFinding;
 use super::HealthStatus::{Notice, Warning};
-use super::brokers::{about_vitals, too_old, unchecked};
+use super::brokers::{about_vitals, unchecked};
 use super::view::View;
 
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
@@ -36,7 +36,6 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
         wider,
         unfetched(Warning, "bearer tokens are refused for lack of a key set", false),
         unfetched(Notice, "the key set for bearer tokens cannot be refreshed", true),
-        too_old(view, |vitals| vitals.access.is_none()),
         unchecked(view),
     ];
     findings.into_iter().flatten().collect()

@@ -58,7 +58,7 @@ impl ClusterHealth {
     /// The state of the backup; `None` if no broker has an object store.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] with Kafka and earlier releases, and [`Error::Broker`] while all brokers are starting.
+    /// [`Error::Unsupported`] with Kafka, and [`Error::Broker`] while all brokers are starting.
     pub fn backup(&self) -> Result<Option<BackupStatus>> {
         let view = &self.view;
         if view.vitals().all(|(_, vitals)| vitals.backup.is_none()) {

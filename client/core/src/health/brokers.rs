@@ -105,7 +105,6 @@ pub(super) fn versions(view: &View) -> Vec<HealthFinding> {
     let Some(((supported, _), oldest)) = releases.first_key_value() else { return Vec::new() };
     if releases.len() > 1 {
         let each = releases.iter().map(|((version, release), ids)| {
-            let release = if release.is_empty() { "an earlier release" } else { *release };
             format!("{release} with protocol version {version} ({})", brokers(ids))
         });
         let reason = format!("mixed versions: {}", list(&each.collect::<Vec<_>>()));
@@ -145,15 +144,6 @@ pub(super) fn about_vitals(
 
 fn unreported(view: &View) -> impl Iterator<Item = &Node> {
     view.snapshot.nodes.iter().filter(|node| node.vitals.is_none())
-}
-
-/// The brokers whose report `lacks` a part. An older broker also drops that part from the reports that it passes on.
-pub(super) fn too_old(view: &View, lacks: impl Fn(&Vitals) -> bool) -> Option<HealthFinding> {
-    about_vitals(view, (Unknown, "not checked", ""), |vitals| {
-        lacks(vitals).then(|| {
-            "an older release runs there, or on the broker that collected this report".to_owned()
-        })
-    })
 }
 
 pub(super) fn unchecked(view: &View) -> Option<HealthFinding> {

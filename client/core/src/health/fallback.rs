@@ -1,4 +1,4 @@
-//! Builds a view from Kafka's own APIs, for Kafka and for jangbu releases without DescribeHealth.
+//! Builds a view from Kafka's own APIs, for brokers without DescribeHealth.
 //!
 //! A broker's metadata is stale without a quorum, so the client also connects to every broker to see which ones respond.
 
@@ -17,8 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use super::view::{Source, View};
-use super::wire::{self, Node, Partition, Snapshot, State, Topic};
-use crate::api::GET_KEYS;
+use super::wire::{Node, Partition, Snapshot, State, Topic};
 use crate::client::topic_name;
 use crate::cluster::format_address;
 use crate::connection::Connection;
@@ -34,13 +33,6 @@ const CAUGHT_UP_MS: i64 = 2_000;
 const RESOURCE_TOPIC: i8 = 2;
 const MIN_INSYNC: &str = "min.insync.replicas";
 
-#[derive(Debug)]
-pub(super) enum Observed {
-    View(View),
-    /// A connection to another broker, which supports DescribeHealth.
-    Upgraded(Connection),
-}
-
 /// # Errors
 /// Those of `connection`, which leads to `address`.
 pub(super) async fn observe(
@@ -48,18 +40,13 @@ pub(super) async fn observe(
     address: &str,
     config: &Config,
     security: &Security,
-) -> Result<Observed> {
+) -> Result<View> {
     let all = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
     let metadata = connection.call(&all).await?;
     let min_insync = min_insync(connection, &metadata).await?;
     let mut nodes = nodes(connection, &metadata).await?;
-    let (quorum, upgraded) = tokio::join!(quorum(connection), probe(&mut nodes, config, security));
-    if let Some(upgraded) = upgraded {
-        return Ok(Observed::Upgraded(upgraded));
-    }
-    let source = if connection.lists(GET_KEYS) {
-        Source::OlderRelease
-    } else if connection.version::<DescribeQuorumRequest>().is_ok() {
+    let (quorum, ()) = tokio::join!(quorum(connection), probe(&mut nodes, config, security));
+    let source = if connection.version::<DescribeQuorumRequest>().is_ok() {
         Source::Kafka
     } else {
         Source::ZooKeeper
@@ -76,7 +63,7 @@ pub(super) async fn observe(
     } else if let Some(quorum) = quorum {
         add_quorum(&mut snapshot, &quorum);
     }
-    Ok(Observed::View(View::new(snapshot, source)))
+    Ok(View::new(snapshot, source))
 }
 
 /// Every broker that is registered or holds a replica. Those that the metadata lists as alive count as running.
@@ -105,32 +92,20 @@ async fn nodes(
     Ok(nodes)
 }
 
-/// Marks the brokers that do not respond as down. Returns early with a connection to one that supports DescribeHealth.
-async fn probe(
-    nodes: &mut BTreeMap<i32, Node>,
-    config: &Config,
-    security: &Security,
-) -> Option<Connection> {
+/// Marks the brokers that do not respond as down.
+async fn probe(nodes: &mut BTreeMap<i32, Node>, config: &Config, security: &Security) {
     let config = config.clone().with_connect_timeout(TIMEOUT);
     let mut probes = Vec::new();
     for node in nodes.values_mut().filter(|node| node.state() == State::Running) {
         probes.push(probe_one(node, &config, security));
     }
-    let mut probes = stream::iter(probes).buffer_unordered(PROBES_MAX);
-    while let Some(opened) = probes.next().await {
-        if let Some(connection) = opened.filter(|connection| connection.lists(wire::KEY)) {
-            return Some(connection);
-        }
-    }
-    None
+    stream::iter(probes).buffer_unordered(PROBES_MAX).collect().await
 }
 
-async fn probe_one(node: &mut Node, config: &Config, security: &Security) -> Option<Connection> {
-    let opened = Connection::open(&node.address, config, security).await.ok();
-    if opened.is_none() {
+async fn probe_one(node: &mut Node, config: &Config, security: &Security) {
+    if Connection::open(&node.address, config, security).await.is_err() {
         node.set_state(State::Down);
     }
-    opened
 }
 
 /// `None` if no leader describes the quorum in time.

@@ -91,10 +91,7 @@ async fn observe(
     if connection.lists(wire::KEY) {
         return survey(connection).await;
     }
-    match fallback::observe(connection, address, config, security).await? {
-        fallback::Observed::View(view) => Ok(view),
-        fallback::Observed::Upgraded(connection) => survey(&connection).await,
-    }
+    fallback::observe(connection, address, config, security).await
 }
 
 async fn survey(connection: &Connection) -> Result<View> {

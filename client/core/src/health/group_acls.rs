@@ -6,22 +6,19 @@ use std::collections::BTreeSet;
 
 use super::HealthFinding;
 use super::HealthStatus::{Notice, Warning};
-use super::brokers::{about_vitals, too_old, unchecked};
+use super::brokers::{about_vitals, unchecked};
 use super::view::View;
 
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     let reports = || view.vitals().filter_map(|(_, vitals)| vitals.group_acls.as_ref());
-    if reports().next().is_none() {
-        return Vec::from_iter(too_old(view, |_| true));
-    } else if !reports().any(|report| report.exist) {
+    if !reports().any(|report| report.exist) {
         return Vec::new();
     }
     let status = if reports().any(|report| report.deny_logins) { Warning } else { Notice };
     let what = "Group: ACLs, including denials, do not apply";
     let remedy = "set --oauth-groups-claim or --oidc-groups-claim on every broker";
-    let unread = about_vitals(view, (status, what, remedy), |vitals| match &vitals.group_acls {
-        None => Some("its release reads no groups".to_owned()),
-        Some(report) => (!report.reads_groups).then(|| "no groups claim is set".to_owned()),
+    let unread = about_vitals(view, (status, what, remedy), |vitals| {
+        (!vitals.group_acls.as_ref()?.reads_groups).then(|| "no groups claim is set".to_owned())
     });
     let claims: BTreeSet<_> = reports().filter_map(|report| report.token_claim.as_ref()).collect();
     let finding = (

@@ -8,9 +8,6 @@ use super::text::{brokers, list};
 use super::view::{Source, View, majority};
 use super::wire::State;
 
-/// From this metadata version on, every controller spreads the voters over racks.
-const SPREADING_VERSION: u32 = 8;
-
 /// Whether a voter responds. Kafka's dedicated controllers are not brokers, so only the quorum's leader can tell.
 fn responds(view: &View, voter: i32) -> bool {
     match view.node(voter) {
@@ -116,9 +113,6 @@ fn rack_majority(view: &View) -> Option<HealthFinding> {
     let (status, remedy) = match racks.len() {
         1 => return None,
         2 => (Notice, "add a broker in a third rack"),
-        _ if view.snapshot.metadata_version < SPREADING_VERSION => {
-            (Notice, "finish the rolling upgrade")
-        }
         _ => (
             Warning,
             "the controller spreads the voters once brokers in three racks are up and not draining",

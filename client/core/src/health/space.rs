@@ -6,7 +6,7 @@ use crate::BrokerId;
 /// Bounds the memory that a response can claim. Brokers name five.
 const TOPICS_MAX: usize = 100;
 
-/// One broker's disk. A figure is `None` if the broker is down or its release does not report it.
+/// One broker's disk. A figure is `None` if the broker is down.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BrokerDisk {

@@ -20,8 +20,8 @@ fn cluster(brokers: i32, replicas: i32) -> Snapshot {
         id,
         address: format!("host{id}:9092"),
         state: State::Running.into(),
-        release: "0.2.0".to_owned(),
-        version_max: 2,
+        release: "0.6.0".to_owned(),
+        version_max: 14,
         vitals: Some(vitals.clone()),
         ..Node::default()
     };
@@ -39,7 +39,7 @@ fn cluster(brokers: i32, replicas: i32) -> Snapshot {
         voters_in_sync: voters.clone(),
         voters,
         controller: Some(0),
-        metadata_version: 2,
+        metadata_version: 14,
         ..Snapshot::default()
     }
 }
@@ -240,10 +240,10 @@ fn skew_is_measured_from_the_median_and_beyond_the_error() {
 
 #[test]
 fn a_rolling_upgrade_is_reported_and_healthy() {
-    let mut snapshot = Snapshot { metadata_version: 1, ..cluster(3, 3) };
-    assert!(finding(&snapshot, VERSIONS).reason.starts_with("the metadata version is 1"));
+    let mut snapshot = Snapshot { metadata_version: 13, ..cluster(3, 3) };
+    assert!(finding(&snapshot, VERSIONS).reason.starts_with("the metadata version is 13"));
     let old = &mut snapshot.nodes[2];
-    (old.version_max, old.release, old.vitals) = (1, String::new(), None);
+    (old.version_max, old.release, old.vitals) = (13, "0.5.0".to_owned(), None);
     assert_eq!(finding(&snapshot, VERSIONS).brokers, [BrokerId(2)]);
     assert_eq!(finding(&snapshot, DISKS).status, Unknown);
     assert_eq!((problems(&snapshot), obstacles(&snapshot, 1)), (vec![], vec![]));
@@ -288,16 +288,16 @@ fn an_encoded_snapshot_gives_the_same_findings() {
 
 #[test]
 fn a_rack_with_a_majority_of_the_voters_is_a_warning_if_the_controller_could_avoid_it() {
-    let status = |racks: &str, metadata_version| {
-        let mut snapshot = Snapshot { metadata_version, ..cluster(4, 3) };
+    let status = |racks: &str| {
+        let mut snapshot = cluster(4, 3);
         for (node, rack) in snapshot.nodes.iter_mut().zip(racks.split(',')) {
             node.rack = rack.to_owned();
         }
         quorum::fault_tolerance(&health(&snapshot).view).first().map(|finding| finding.status)
     };
-    assert_eq!(status("a,a,b,c", 8), Some(Warning));
-    assert_eq!([status("a,a,b,c", 7), status("a,a,b,b", 8)], [Some(Notice); 2]);
-    assert_eq!(["a,b,c,a", "a,a,a,a", ",,b,c"].map(|racks| status(racks, 8)), [None; 3]);
+    assert_eq!(status("a,a,b,c"), Some(Warning));
+    assert_eq!(status("a,a,b,b"), Some(Notice));
+    assert_eq!(["a,b,c,a", "a,a,a,a", ",,b,c"].map(status), [None; 3]);
 }
 
 #[test]
@@ -432,26 +432,22 @@ fn a_group_acl_that_cannot_apply_is_a_warning_only_if_it_denies() {
     let [groups, roles] = ["groups", "roles"]
         .map(|claim| GroupAcls { token_claim: Some(claim.to_owned()), ..reading.clone() });
     for (first, second, expected) in [
-        (&groups, Some(groups.clone()), HealthStatus::Ok),
-        (&groups, Some(roles), Warning),
-        (&reading, Some(reading.clone()), HealthStatus::Ok),
-        (&GroupAcls::default(), None, HealthStatus::Ok),
-        (&reading, None, Warning),
-        (&reading, Some(unread), Warning),
-        (&reading, Some(GroupAcls { is_misnamed: true, ..absent.clone() }), Warning),
-        (&reading, Some(absent), Notice),
-        (&allowing, None, Notice),
+        (&groups, groups.clone(), HealthStatus::Ok),
+        (&groups, roles, Warning),
+        (&reading, reading.clone(), HealthStatus::Ok),
+        (&GroupAcls::default(), GroupAcls::default(), HealthStatus::Ok),
+        (&reading, unread, Warning),
+        (&reading, GroupAcls { is_misnamed: true, ..absent.clone() }, Warning),
+        (&reading, absent, Notice),
+        (&allowing, allowing.clone(), Notice),
     ] {
         let mut snapshot = cluster(2, 1);
         vitals(&mut snapshot, 0).group_acls = Some(first.clone());
-        vitals(&mut snapshot, 1).group_acls = second;
+        vitals(&mut snapshot, 1).group_acls = Some(second);
         let checks = health(&snapshot).checks();
         let check = checks.iter().find(|check| check.name == GROUP_ACLS).unwrap();
         assert_eq!(check.status(), expected, "{check:?}");
     }
-    let mut from_old_broker = cluster(1, 1);
-    vitals(&mut from_old_broker, 0).group_acls = None;
-    assert_eq!(finding(&from_old_broker, GROUP_ACLS).status, HealthStatus::Unknown);
 }
 
 #[test]
@@ -460,19 +456,18 @@ fn unenforced_acls_and_missing_keys_are_reported() {
     let open = Access { enforces_acls: false, ..enforcing.clone() };
     let keyless = Access { key_set_error: Some("refused".to_owned()), ..enforcing.clone() };
     for (first, second, expected) in [
-        (&enforcing, Some(enforcing.clone()), HealthStatus::Ok),
-        (&enforcing, None, HealthStatus::Unknown),
-        (&enforcing, Some(open.clone()), Warning),
-        (&open, Some(open.clone()), Notice),
-        (&Access { trusts_anonymous: true, ..enforcing.clone() }, Some(open.clone()), Notice),
-        (&Access { has_acls: false, ..enforcing.clone() }, Some(Access::default()), Warning),
-        (&enforcing, Some(Access { allows_if_no_acl: true, ..enforcing.clone() }), Warning),
-        (&enforcing, Some(keyless.clone()), Warning),
-        (&enforcing, Some(Access { has_earlier_keys: true, ..keyless }), Notice),
+        (&enforcing, enforcing.clone(), HealthStatus::Ok),
+        (&enforcing, open.clone(), Warning),
+        (&open, open.clone(), Notice),
+        (&Access { trusts_anonymous: true, ..enforcing.clone() }, open.clone(), Notice),
+        (&Access { has_acls: false, ..enforcing.clone() }, Access::default(), Warning),
+        (&enforcing, Access { allows_if_no_acl: true, ..enforcing.clone() }, Warning),
+        (&enforcing, keyless.clone(), Warning),
+        (&enforcing, Access { has_earlier_keys: true, ..keyless }, Notice),
     ] {
         let mut snapshot = cluster(2, 1);
         vitals(&mut snapshot, 0).access = Some(first.clone());
-        vitals(&mut snapshot, 1).access = second;
+        vitals(&mut snapshot, 1).access = Some(second);
         let checks = health(&snapshot).checks();
         let check = checks.iter().find(|check| check.name == ACCESS).unwrap();
         assert_eq!(check.status(), expected, "{check:?}");

@@ -11,8 +11,6 @@ pub(super) const SYNC_HUNG_MS: u64 = 5_000;
 pub(super) enum Source {
     /// jangbu, through DescribeHealth.
     Survey,
-    /// jangbu without DescribeHealth.
-    OlderRelease,
     /// Kafka, whose partitions need one in-sync replica instead of a majority.
     Kafka,
     /// Kafka with ZooKeeper, which also has no metadata quorum.

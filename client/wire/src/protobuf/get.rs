@@ -55,7 +55,7 @@ pub struct GetResponse {
     /// Of a prefix: there may be more behind this key.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub next: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The topic's partition count at this broker, so that a client notices outdated metadata. 0 is unknown.
+    /// The topic's partition count at this broker, so that a client notices outdated metadata.
     #[prost(uint32, tag = "6")]
     pub partition_count: u32,
 }

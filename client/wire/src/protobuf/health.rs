@@ -124,7 +124,6 @@ pub struct Vitals {
     /// The peers that do not respond to this node, on one connection or on all.
     #[prost(int32, repeated, tag = "11")]
     pub unreachable: ::prost::alloc::vec::Vec<i32>,
-    /// Not set by release 0.2.0.
     #[prost(message, optional, tag = "12")]
     pub space: ::core::option::Option<Space>,
     #[prost(message, optional, tag = "13")]
@@ -154,10 +153,8 @@ pub struct Vitals {
     /// A length-delimited jangbu.links.Summary for each cluster link.
     #[prost(bytes = "vec", tag = "22")]
     pub links: ::prost::alloc::vec::Vec<u8>,
-    /// Not set by 0.4.0 and earlier, which read no groups.
     #[prost(message, optional, tag = "23")]
     pub group_acls: ::core::option::Option<GroupAcls>,
-    /// Not set by 0.4.0 and earlier.
     #[prost(message, optional, tag = "24")]
     pub access: ::core::option::Option<Access>,
 }
@@ -460,7 +457,7 @@ pub struct Report {
     pub release: ::prost::alloc::string::String,
     #[prost(uint32, tag = "13")]
     pub version_max: u32,
-    /// The groups it leads that have pending entries and committed none during the report. Since version 8, like the rest.
+    /// The groups it leads that have pending entries and committed none during the report.
     #[prost(uint32, repeated, tag = "14")]
     pub stalled: ::prost::alloc::vec::Vec<u32>,
     /// The groups for which it tells clients another leader than its metadata records, and that leader, or -1 for none.

@@ -34,7 +34,7 @@ pub struct Spec {
     /// Of new mirrors; 0 is the cluster's default.
     #[prost(uint32, tag = "12")]
     pub replication_factor: u32,
-    /// Mirrors keep records at least until they are this old, whatever the source deletes. Since version 13.
+    /// Mirrors keep records at least until they are this old, whatever the source deletes.
     #[prost(uint64, tag = "13")]
     pub retention_min_ms: u64,
 }
@@ -81,7 +81,7 @@ pub struct Request {
     /// Checks a definition without storing it.
     #[prost(bool, tag = "7")]
     pub validates_only: bool,
-    /// Renames the topics that do not end at their cuts, and copies from the cuts. Since version 13.
+    /// Renames the topics that do not end at their cuts, and copies from the cuts.
     #[prost(bool, tag = "8")]
     pub sets_aside: bool,
     /// For a reversal: from the response to PROMOTE. In PROMOTE it is empty, and says that a reversal follows.
@@ -402,14 +402,14 @@ pub struct Summary {
     /// The most severe of what this node knows not to be protected, except the lag, `failure` and the stranded records.
     #[prost(message, repeated, tag = "13")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
-    /// How many warnings there are of each kind, in the order of the kinds. Empty before version 13.
+    /// How many warnings there are of each kind, in the order of the kinds.
     #[prost(uint32, repeated, tag = "14")]
     pub warning_counts: ::prost::alloc::vec::Vec<u32>,
     /// The lag in records of some partition is unknown.
     #[prost(bool, tag = "15")]
     pub is_unconfirmed: bool,
 }
-/// Between nodes, since version 12. The response is a PeerResponse.
+/// Between nodes. The response is a PeerResponse.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {
     #[prost(oneof = "peer_request::Kind", tags = "1, 2, 3, 4, 5, 6")]
@@ -428,13 +428,13 @@ pub mod peer_request {
         /// Copies the final positions of the groups that the node coordinates.
         #[prost(message, tag = "3")]
         CopyGroups(super::Request),
-        /// Since version 13: moves the positions of those groups into the mirrors' ranges, and hands over those in promoted topics.
+        /// Moves the positions of those groups into the mirrors' ranges, and hands over those in promoted topics.
         #[prost(message, tag = "4")]
         SettleGroups(super::Request),
-        /// Since version 13: runs a round for those groups, and for the partitions that the node leads.
+        /// Runs a round for those groups, and for the partitions that the node leads.
         #[prost(message, tag = "5")]
         FollowGroups(super::Request),
-        /// Since version 13: compares the last batch below the cut of each partition that the node leads with the source's.
+        /// Compares the last batch below the cut of each partition that the node leads with the source's.
         #[prost(message, tag = "6")]
         CompareCuts(super::Request),
     }

@@ -14,12 +14,5 @@ export function useSession(): Session {
 /** The cluster's name, or else its id. */
 export function useClusterName(): string {
   const { cluster_name, cluster_id } = useSession();
-  // Behind a proxy, a node of release 0.4.0 may respond, which reports neither.
   return cluster_name ?? cluster_id ?? window.location.host;
-}
-
-/** The user's groups. A node of release 0.4.0 reports none. */
-export function useGroups(): string[] {
-  const session: Partial<Session> = useSession();
-  return session.groups ?? [];
 }

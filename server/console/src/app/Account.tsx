@@ -2,7 +2,7 @@
 import { Link } from 'react-router';
 import { api } from '../api/client';
 import { useAction } from '../api/hooks';
-import { useGroups, useSession } from '../api/session';
+import { useSession } from '../api/session';
 import { Button, InlineError, Name, Visible } from '../components';
 import { plural } from '../lib/format';
 import { links } from '../lib/url';
@@ -11,7 +11,7 @@ import { links } from '../lib/url';
 const OPEN_GROUPS_MAX = 3;
 
 function Groups() {
-  const groups = useGroups();
+  const { groups } = useSession();
   if (groups.length === 0) return null;
   return (
     <details className="account-groups hint" open={groups.length <= OPEN_GROUPS_MAX}>

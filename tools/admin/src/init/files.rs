@@ -16,8 +16,6 @@ pub(super) const PASSWORD: &str = "admin.password";
 pub(super) const CLUSTERS: &str = "clusters.toml";
 pub(super) const PROPERTIES: &str = "client.properties";
 pub(super) const NODE_CONFIG: &str = "jangbu.toml";
-/// A link to [`NODE_CONFIG`], for scripts that use the name of release 0.2.0.
-pub(super) const NODE_CONFIG_LINK: &str = "node.toml";
 pub(super) const NODE_CERT: &str = "tls.pem";
 pub(super) const NODE_KEY: &str = "tls.key";
 const BOOTSTRAP_USER: &str = "bootstrap-user";

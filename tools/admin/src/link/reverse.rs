@@ -62,12 +62,6 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
     (asked.validates_only, asked.discards_diverged) = (false, args.discard_diverged);
     let reversed = send_to(&former, FORMER, &asked, patience, json).await;
     let reversed = only(reversed.context("this cluster is writable, but the former source does not mirror it until the command is repeated")?)?;
-    // Release 0.4.0 does not check this itself.
-    if reversed.source_cluster_id != asked.source_cluster_id {
-        bail!(
-            "the former source now mirrors a third cluster; fail over and delete its link {name}, review its ACLs, and repeat this with the right --address"
-        );
-    }
     send(&own, &request(Action::Delete, name), patience, json).await?;
     let (source, topics) = (output::visible(&old.source), counted(reversed.topics.len(), "topic"));
     say(

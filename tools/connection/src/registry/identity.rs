@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - The first request has no login. A node tells its id in the response, or in a header if it requires a login.
-//! - A node before 0.5 lacks that header. It is asked again with the login only if no URL has shown the id, and only as
-//!   far as its [`Trust`] allows.
+//! - A proxy or a starting node can require a login without that header. It is asked again with the login only if no URL
+//!   has shown the id, and the user has named it.
 
 #[cfg(test)]
 mod tests;
@@ -36,9 +36,9 @@ const GRACE: Duration = Duration::from_millis(500);
 pub(super) enum Trust {
     /// Yes: the user gave the login for it.
     Named,
-    /// If its challenge is a jangbu node's.
+    /// No: only a broker has named it.
     Advertised,
-    /// No: it is the loopback address of another machine.
+    /// No, and it is the loopback address of another machine.
     ForeignLoopback,
 }
 
@@ -85,11 +85,7 @@ impl Candidate {
     }
 
     fn may_get_login(&self, identity: &Identity) -> bool {
-        matches!(
-            (self.trust, identity),
-            (Trust::Named, Identity::Withheld { .. })
-                | (Trust::Advertised, Identity::Withheld { is_jangbu: true })
-        )
+        self.trust == Trust::Named && matches!(identity, Identity::Withheld { .. })
     }
 }
 

@@ -28,10 +28,9 @@ impl Release {
 
     pub(super) fn check(&self, set: &Workload) -> anyhow::Result<()> {
         ensure!(self.first_ordinal.is_none_or(|it| it == set.first), "firstOrdinal cannot change");
-        // The manifests of release 0.3.0 have no settings.
         let is_secured = set.settings.login.is_some();
         ensure!(
-            !set.has_settings || self.secured.is_none_or(|it| it == is_secured),
+            self.secured.is_none_or(|it| it == is_secured),
             "security.enabled cannot change; install another release, and move the data with a cluster link or a restore"
         );
         if let Some(size) = &self.storage_size
@@ -132,7 +131,7 @@ mod tests {
             (r#"{"secured":true}"#, "20Gi", "security.enabled"),
         ] {
             let storage_size = stored.to_owned();
-            let set = Workload { has_settings: true, storage_size, ..Workload::default() };
+            let set = Workload { storage_size, ..Workload::default() };
             let checked = Release::parse(Some(release)).unwrap().check(&set);
             assert!(outcome(checked).contains(expected), "{release}");
         }

@@ -58,7 +58,6 @@ pub(super) struct Workload {
     pub(super) is_observed: bool,
     pub(super) shrink_to: Option<u32>,
     pub(super) balanced: Option<BTreeSet<i32>>,
-    pub(super) has_settings: bool,
     pub(super) settings: Settings,
     /// The quantity that a new claim requests.
     pub(super) storage_size: String,
@@ -117,7 +116,6 @@ impl Workload {
                 "/spec/volumeClaimTemplates/0/spec/resources/requests/storage",
             )
             .to_owned(),
-            has_settings: annotation(SETTINGS).is_some(),
             settings: settings
                 .with_context(|| format!("invalid annotation {SETTINGS}"))?
                 .unwrap_or_default(),

@@ -22,8 +22,7 @@ export function DiskSpace({ space }: { space: BrokerSpace | null }) {
     return (
       <Card title="Disk space">
         <p className="muted">
-          Unknown. The broker is not responding or runs an older release, or you lack Describe on
-          the cluster.
+          Unknown. The broker is not responding, or you lack Describe on the cluster.
         </p>
       </Card>
     );

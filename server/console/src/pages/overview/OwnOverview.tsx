@@ -2,7 +2,7 @@
 import { Link } from 'react-router';
 import { useApi } from '../../api/hooks';
 import { useAllows } from '../../api/permissions';
-import { useGroups, useSession } from '../../api/session';
+import { useSession } from '../../api/session';
 import type { GroupSummary, Page } from '../../api/types';
 import { Card, Empty, Name, PagedTable } from '../../components';
 import { links } from '../../lib/url';
@@ -15,8 +15,7 @@ const COLUMNS = TOPIC_COLUMNS.filter(({ header }) =>
 );
 
 function NoAccess() {
-  const { principal, authenticated } = useSession();
-  const groups = useGroups();
+  const { principal, authenticated, groups } = useSession();
   return (
     <Card>
       <Empty icon="lock" title="You have no access to topics or consumer groups">

@@ -1,4 +1,4 @@
-//! Which URLs are chosen among servers that respond as nodes of each release do, and which of them see the login.
+//! Which URLs are chosen among several servers, and which of them see the login.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-const OLD_NODE: &str = "WWW-Authenticate: Basic realm=\"jangbu\"\r\n";
+const WITHOUT_ID: &str = "WWW-Authenticate: Basic realm=\"jangbu\"\r\n";
 
 struct Server {
     url: String,
@@ -65,12 +65,14 @@ async fn the_own_node_is_chosen_without_a_login_being_sent() {
 }
 
 #[tokio::test]
-async fn an_older_node_is_checked_with_the_login_unless_it_cannot_be_the_broker() {
-    let (own, other) = (serve("own", Some(OLD_NODE)).await, serve("other", Some(OLD_NODE)).await);
-    assert!(chosen(&[&other], Trust::ForeignLoopback).await.is_err());
-    assert!(!other.saw_login.load(Ordering::SeqCst));
-    assert!(chosen(&[&other], Trust::Advertised).await.is_err());
-    assert_eq!(chosen(&[&own], Trust::Advertised).await.unwrap(), own.url);
+async fn only_a_named_url_gets_the_login_without_showing_its_cluster_id() {
+    let own = serve("own", Some(WITHOUT_ID)).await;
+    for trust in [Trust::Advertised, Trust::ForeignLoopback] {
+        assert!(chosen(&[&own], trust).await.is_err());
+    }
+    assert!(!own.saw_login.load(Ordering::SeqCst));
+    assert_eq!(chosen(&[&own], Trust::Named).await.unwrap(), own.url);
+    assert!(chosen(&[&serve("other", Some(WITHOUT_ID)).await], Trust::Named).await.is_err());
 }
 
 #[tokio::test]

@@ -18,8 +18,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(45);
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// The error codes after which another attempt may succeed.
 const TRANSIENT: [&str; 3] = ["unavailable", "timeout", "too_many_requests"];
-const NO_API: &str =
-    "--where needs the HTTP API, which an older node or one with --no-http-api does not serve";
+const NO_API: &str = "--where needs the HTTP API, which a node with --no-http-api does not serve";
 
 /// Why a request ended early.
 pub(super) enum Fault {
