@@ -4,10 +4,10 @@
 
 pub mod bytes_in_json;
 pub mod codes;
+pub mod extra_versions;
 pub mod frame;
 mod key;
 pub mod layouts;
-pub mod legacy;
 pub mod link_status;
 pub mod otlp;
 pub mod proto;

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 
-use jangbu_base::protocol::legacy::share::{Failure, Request, TopicPartition};
+use jangbu_base::protocol::extra_versions::share::{Failure, Request, TopicPartition};
 use jangbu_coordinator::share::SharePartition;
 
 pub(crate) const INITIAL_EPOCH: i32 = 0;

@@ -25,7 +25,7 @@ use kafka_protocol::messages::{
     WriteTxnMarkersResponse,
 };
 
-use crate::protocol::legacy::list_offsets::TopicV0;
+use crate::protocol::extra_versions::list_offsets::TopicV0;
 use crate::protocol::proto::get::GetResponse;
 
 /// An answer that tells its error codes.

@@ -19,7 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::topics::each_once;
 use crate::call::{Answer, Call, Refused};
 use jangbu_base::config::kafka::{self as configs, Ask};
-use jangbu_base::protocol::legacy::topics::{
+use jangbu_base::protocol::extra_versions::topics::{
     CreateVersion, decode_create_request as decode_legacy, encode_create_response as encode_legacy,
 };
 use jangbu_base::security::acl::{Operation, Resource};

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::topics::each_once;
 use crate::call::{Answer, Call, Refused};
-use jangbu_base::protocol::legacy::topics::{
+use jangbu_base::protocol::extra_versions::topics::{
     decode_delete_request_v0 as decode_legacy, encode_delete_response_v0 as encode_legacy,
 };
 use jangbu_base::security::acl::Operation;

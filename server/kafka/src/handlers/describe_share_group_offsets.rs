@@ -24,7 +24,7 @@ use kafka_protocol::protocol::Decodable;
 use super::groups::{code, text};
 use super::topics::each_once;
 use crate::call::{Answer, Call, Refused};
-use jangbu_base::protocol::legacy::share::encode_offsets_v1;
+use jangbu_base::protocol::extra_versions::share::encode_offsets_v1;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_coordinator::share::backlog::{Backlog, by_topic};

@@ -19,7 +19,9 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::topics::{each_once, named_twice};
 use crate::call::{Answer, Call, Refused};
-use jangbu_base::protocol::legacy::list_offsets::{self as legacy, PartitionV0, Segment, TopicV0};
+use jangbu_base::protocol::extra_versions::list_offsets::{
+    self as codec, PartitionV0, Segment, TopicV0,
+};
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::access::Access;
 use jangbu_broker::error_codes::partition_code;
@@ -44,16 +46,16 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let response = match call.version {
         0 => {
             let request =
-                legacy::decode_request_v0(&mut call.body.clone()).map_err(|e| call.malformed(e))?;
+                codec::decode_request_v0(&mut call.body.clone()).map_err(|e| call.malformed(e))?;
             let topics = answer_v0(&broker, call.access(), request).await;
-            legacy::encode_response_v0(&topics, &mut body).map_err(|e| call.malformed(e))?;
+            codec::encode_response_v0(&topics, &mut body).map_err(|e| call.malformed(e))?;
             call.respond_raw([body.freeze()], 0)?.with_errors_of(&topics)
         }
         11 => {
-            let request = legacy::decode_request_v11(&mut call.body.clone())
-                .map_err(|e| call.malformed(e))?;
+            let request =
+                codec::decode_request_v11(&mut call.body.clone()).map_err(|e| call.malformed(e))?;
             let response = answer(&broker, &call, request).await;
-            legacy::encode_response_v11(&response, &mut body).map_err(|e| call.malformed(e))?;
+            codec::encode_response_v11(&response, &mut body).map_err(|e| call.malformed(e))?;
             call.respond_raw([body.freeze()], 11)?.with_errors_of(&response)
         }
         _ => {
@@ -159,7 +161,7 @@ fn smallest_version(timestamp: i64) -> Option<i16> {
     }
 }
 
-async fn answer_v0(broker: &Broker, access: &Access, request: legacy::RequestV0) -> Vec<TopicV0> {
+async fn answer_v0(broker: &Broker, access: &Access, request: codec::RequestV0) -> Vec<TopicV0> {
     let mut topics = Vec::with_capacity(request.request.topics.len());
     for (asked, limits) in request.request.topics.into_iter().zip(request.max_num_offsets) {
         let topic = broker.authorized_topic(access, Operation::Describe, &asked.name);

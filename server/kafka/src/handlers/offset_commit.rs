@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::groups::{caller, code, stored};
 use crate::call::{Answer, Call, Refused, Response};
-use jangbu_base::protocol::legacy::offsets::{
+use jangbu_base::protocol::extra_versions::offsets::{
     CommitV1, decode_commit_v1, decode_commit_v10, encode_commit_v10,
 };
 use jangbu_base::security::acl::{Operation, Resource};

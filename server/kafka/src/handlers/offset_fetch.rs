@@ -27,7 +27,7 @@ use uuid::Uuid;
 use super::groups::text;
 use super::topics::each_once;
 use crate::call::{Answer, Call, Refused};
-use jangbu_base::protocol::legacy::offsets::{decode_fetch_v10, encode_fetch_v10};
+use jangbu_base::protocol::extra_versions::offsets::{decode_fetch_v10, encode_fetch_v10};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;

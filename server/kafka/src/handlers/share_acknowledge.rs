@@ -13,7 +13,9 @@ use kafka_protocol::ResponseError;
 use super::share_requests::{Rows, admit, invalid, refuse, respond};
 use crate::call::{Answer, Call, Refused};
 use crate::share_sessions::{FINAL_EPOCH, Member};
-use jangbu_base::protocol::legacy::share::{self, Batch, Failure, Request, Row, TopicPartition};
+use jangbu_base::protocol::extra_versions::share::{
+    self, Batch, Failure, Request, Row, TopicPartition,
+};
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
 use jangbu_coordinator::share::{Acknowledgement, SharePartition, Ticket};

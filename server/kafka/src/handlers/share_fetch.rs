@@ -24,7 +24,7 @@ use super::share_requests::{Rows, admit, invalid, refuse, respond};
 use crate::call::{Answer, Call, Refused, Response};
 use crate::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, Plan};
 use acquire::{Fetch, RECORD_LIMIT_MODE, confirm};
-use jangbu_base::protocol::legacy::share::{self, Failure, Limits, Request};
+use jangbu_base::protocol::extra_versions::share::{self, Failure, Limits, Request};
 use jangbu_base::resources::answers::Reserved;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;

@@ -13,7 +13,7 @@ use super::leaders::Leaders;
 use super::metadata::rack;
 use crate::call::{Answer, Call, Refused, Response};
 use crate::share_sessions::{Member, SESSION_PARTITIONS_MAX};
-use jangbu_base::protocol::legacy::share::{self, Failure, Request, Row, TopicPartition};
+use jangbu_base::protocol::extra_versions::share::{self, Failure, Request, Row, TopicPartition};
 use jangbu_base::protocol::{Key, STRING_BYTES_MAX};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;

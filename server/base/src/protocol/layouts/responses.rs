@@ -108,7 +108,7 @@ mod tests {
         version: i16,
         response: impl Fn(i32) -> T,
     ) -> (Bytes, Option<usize>) {
-        // `legacy` writes what kafka-protocol does not know: newer versions begin with it, older ones do not have it.
+        // `extra_versions` writes what kafka-protocol does not know: newer versions begin with it, older ones do not have it.
         if !(T::VERSIONS.min..=T::VERSIONS.max).contains(&version) {
             return (Bytes::from_static(&[0; 4]), (version > T::VERSIONS.max).then_some(0));
         }

@@ -47,7 +47,7 @@ fn assert_agreement(key: Key, version: i16, body: &Bytes) {
     let Ok(walker) = walk(key, version, body) else { return };
     let mut body = body.clone();
     match (key, version) {
-        // `legacy` decodes it.
+        // `extra_versions` decodes it.
         (Key::Kafka(ApiKey::ListOffsets), 0) => return,
         (Key::Kafka(ApiKey::CreateTopics), 0) => {
             body = Bytes::from([&body[..walker.at()], &[0]].concat())

@@ -19,7 +19,7 @@ use super::source::Source;
 use crate::call::Call;
 use crate::handlers::fetch::response_bytes_max;
 use crate::share_sessions::Member;
-use jangbu_base::protocol::legacy::share::Limits;
+use jangbu_base::protocol::extra_versions::share::Limits;
 use jangbu_broker::Broker;
 use jangbu_coordinator::share::{Delivery, SharePartition, Wanted};
 use jangbu_panics::contained;

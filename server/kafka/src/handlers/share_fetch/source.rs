@@ -8,7 +8,7 @@ use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
 use crate::call::Call;
 use crate::handlers::share_requests::Rows;
 use crate::share_sessions::{Member, Status};
-use jangbu_base::protocol::legacy::share::{Failure, Row, TopicPartition};
+use jangbu_base::protocol::extra_versions::share::{Failure, Row, TopicPartition};
 use jangbu_base::resources::answers::Reserved;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;

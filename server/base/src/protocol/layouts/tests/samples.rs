@@ -8,7 +8,7 @@ use kafka_protocol::messages::{self as kafka, ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, StrBytes};
 
 use crate::protocol::Key;
-use crate::protocol::legacy::{self, offsets, share};
+use crate::protocol::extra_versions::{self, offsets, share};
 
 /// Far from the tags that any request knows.
 const UNKNOWN_TAG: u64 = 77;
@@ -226,7 +226,7 @@ pub(super) fn decode_as<T: Decodable>(version: i16, bytes: &Bytes) -> Result<usi
 }
 
 fn decode_by<T>(
-    decode: impl FnOnce(&mut Bytes) -> Result<T, legacy::Error>,
+    decode: impl FnOnce(&mut Bytes) -> Result<T, extra_versions::Error>,
     bytes: &Bytes,
 ) -> Result<usize, String> {
     let mut rest = bytes.clone();
