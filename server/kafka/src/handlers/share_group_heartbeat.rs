@@ -21,11 +21,11 @@ const NAME_BYTES_MAX: usize = 1 << 10;
 const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) async fn handle(
-    broker: &Broker,
+    _: &Broker,
     call: &Call,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    match heartbeat(broker, call, request).await {
+    match heartbeat(call, request).await {
         Ok(heard) => ShareGroupHeartbeatResponse::default()
             .with_member_id(Some(text(heard.member_id)))
             .with_member_epoch(heard.epoch)
@@ -44,11 +44,7 @@ fn assignment(assigned: consumer::Assignment) -> Assignment {
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
-async fn heartbeat(
-    broker: &Broker,
-    call: &Call,
-    request: ShareGroupHeartbeatRequest,
-) -> Result<Heard, Refusal> {
+async fn heartbeat(call: &Call, request: ShareGroupHeartbeatRequest) -> Result<Heard, Refusal> {
     for topic in request.subscribed_topic_names.iter().flatten() {
         let allowed = call.access().check(Operation::Describe, Resource::Topic(topic));
         allowed.map_err(|code| Refusal::new(code, denial_message(code)))?;
