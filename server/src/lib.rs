@@ -1,20 +1,19 @@
 //! A jangbu node: Kafka protocol listener, partitions, consensus and the HTTP port.
 //!
-//! [`Node::start`] runs one; `ARCHITECTURE.md` shows how the parts stand to each other. Hold an [`ExitOnPanic`] while it
-//! runs, or a panic in a background task leaves the node without that task.
+//! This crate is internal to the `jangbu` binary and its tests. Nothing that it exports is stable.
+//!
+//! [`Node::start`] runs a node. Hold an [`ExitOnPanic`] while it runs, or a panic in a background task leaves the node
+//! without that task.
 
 mod node;
 
-pub use config::http::HttpConfig;
+pub use config::Config;
 pub use config::kafka as configs;
-pub use config::security::SecurityConfig;
-pub use config::{Config, ObjectStoreConfig, Settings, StorageConfig};
 pub use jangbu_base::config;
 pub use jangbu_base::protocol::bytes_in_json;
 pub use jangbu_controller::topic_names;
 pub use jangbu_panics::ExitOnPanic;
 pub use node::{BoundListener, DRAIN_TIMEOUT, Error, HAND_OVER_TIMEOUT, Memory, Node, recover};
-#[doc(hidden)]
 pub use node::{Local, restore};
 #[cfg(feature = "simulation")]
 pub use node::{scale, simulation};

@@ -37,9 +37,8 @@ use tokio_util::task::TaskTracker;
 pub use cluster::scale;
 pub use error::Error;
 use jangbu_backup::{Backups, topic_restore};
-use jangbu_base::config::http::HttpConfig;
-use jangbu_base::config::security::{Protocol, SecurityConfig};
-use jangbu_base::config::{Config, Settings, StorageConfig};
+use jangbu_base::config::Config;
+use jangbu_base::config::security::Protocol;
 use jangbu_base::platform;
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::resources::admission::Admission;
@@ -99,91 +98,22 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node and returns once it serves clients. A node of a cluster waits for the others as long as it takes,
-    /// and answers on its HTTP port meanwhile.
+    /// Starts a node and returns it once it serves clients. A node of a cluster waits for the others as long as it takes,
+    /// and responds on its HTTP port meanwhile.
+    ///
+    /// If `stop` resolves first, the node shuts down and the result is `None`. `stop` is first polled once the ports are
+    /// bound and the store is open.
     ///
     /// # Errors
     /// [`Error`], each with what to do about it.
-    #[boxed]
-    pub async fn start(config: Config) -> Result<Self, Error> {
-        Self::start_with(config, SecurityConfig::default()).await
-    }
-
-    /// Like [`Node::start`], with listeners, TLS, SASL and ACLs.
-    ///
-    /// # Errors
-    /// [`Error`]; [`Error::Start`] for an invalid security setting or a file that cannot be used.
-    #[boxed]
-    pub async fn start_with(config: Config, security: SecurityConfig) -> Result<Self, Error> {
-        Self::start_with_http(config, security, HttpConfig::default()).await
-    }
-
-    /// Like [`Node::start_with`], with settings for the HTTP API and the console.
-    ///
-    /// # Errors
-    /// As for [`Node::start_with`]; also [`Error::Start`] for an invalid allowed host.
-    #[boxed]
-    pub async fn start_with_http(
+    pub async fn start(
         config: Config,
-        security: SecurityConfig,
-        http: HttpConfig,
-    ) -> Result<Self, Error> {
-        let started =
-            Self::start_with_http_until(config, security, http, std::future::pending()).await?;
-        started.ok_or_else(|| Error::Start("the node was stopped during startup".to_owned()))
-    }
-
-    /// Starts a node unless `stop` resolves before it serves clients; then it ends in order, and there is none.
-    ///
-    /// # Errors
-    /// [`Error`], each with what to do about it.
-    pub async fn start_until(
-        config: Config,
-        stop: impl Future<Output = ()> + Send,
-    ) -> Result<Option<Self>, Error> {
-        Self::start_with_until(config, SecurityConfig::default(), stop).await
-    }
-
-    /// Like [`Node::start_until`], with listeners, TLS, SASL and ACLs.
-    ///
-    /// # Errors
-    /// As for [`Node::start_with`].
-    pub async fn start_with_until(
-        config: Config,
-        security: SecurityConfig,
-        stop: impl Future<Output = ()> + Send,
-    ) -> Result<Option<Self>, Error> {
-        Self::start_with_http_until(config, security, HttpConfig::default(), stop).await
-    }
-
-    /// Like [`Node::start_with_until`], with settings for the HTTP API and the console.
-    ///
-    /// # Errors
-    /// As for [`Node::start_with_http`].
-    pub async fn start_with_http_until(
-        config: Config,
-        security: SecurityConfig,
-        http: HttpConfig,
-        stop: impl Future<Output = ()> + Send,
-    ) -> Result<Option<Self>, Error> {
-        let mut settings = Settings::default();
-        (settings.node, settings.security, settings.http) = (config, security, http);
-        Self::start_with_settings(settings, stop).await
-    }
-
-    /// Like [`Node::start_until`], with every setting. Pass [`std::future::pending`] as `stop` to wait indefinitely.
-    /// `stop` is first polled once the ports are bound and the store is open.
-    ///
-    /// # Errors
-    /// As for [`Node::start_with_http`].
-    pub async fn start_with_settings(
-        settings: Settings,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<Option<Self>, Error> {
         let mut stop = std::pin::pin!(stop);
         loop {
             let restart = &mut false;
-            let started = Self::open_and_serve(settings.clone(), stop.as_mut(), restart).await;
+            let started = Self::open_and_serve(config.clone(), stop.as_mut(), restart).await;
             if !*restart {
                 return started;
             }
@@ -193,33 +123,22 @@ impl Node {
     /// Sets `restart` if the start has failed for a reason that the next one resolves.
     #[boxed]
     async fn open_and_serve(
-        settings: Settings,
+        config: Config,
         stop: std::pin::Pin<&mut (dyn Future<Output = ()> + Send)>,
         restart: &mut bool,
     ) -> Result<Option<Self>, Error> {
-        let Settings {
-            node: config,
-            security,
-            http,
-            storage,
-            object_store,
-            environment,
-            holds_readiness,
-            ..
-        } = settings;
         config.validate()?;
-        storage.validate()?;
         restore::marker::check(&config.data).map_err(Error::Start)?;
-        http.validate().map_err(Error::Start)?;
-        let remote = store::Configured::open(object_store)?;
+        config.validate_http().map_err(Error::Start)?;
+        let remote = store::Configured::open(&config)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
-        let (mut opened, ports) = Opened::open(config, security, http, &storage).await?;
+        let (opened, ports) = Opened::open(config).await?;
         opened.status.proceed("its metadata to load and its replicas to start");
-        opened.has_store = remote.config.object_store.is_some();
-        opened.broker_configs = environment.broker_configs;
-        opened.status.hold(holds_readiness.then_some("the cluster file to be applied"));
+        opened
+            .status
+            .hold(opened.config.holds_readiness.then_some("the cluster file to be applied"));
         let started = tokio::select! {
-            started = Self::serve(&opened, ports, storage, remote) => started.map(Some),
+            started = Self::serve(&opened, ports, remote) => started.map(Some),
             () = stop => Ok(None),
             () = opened.failed.cancelled() => {
                 let disk = || Error::Start("disk failure; see the log for details".to_owned());
@@ -236,7 +155,6 @@ impl Node {
     async fn serve(
         opened: &Opened,
         ports: Ports,
-        storage: StorageConfig,
         remote: store::Configured,
     ) -> Result<Self, Error> {
         let kafka = listen_while_starting(opened, ports.kafka);
@@ -269,8 +187,6 @@ impl Node {
             telemetry: Default::default(),
             watermarks: Default::default(),
             config: opened.config.clone(),
-            storage,
-            object_store: remote.config,
             store,
             security: Arc::clone(opened.status.security()),
             views: opened.views.clone(),
@@ -314,7 +230,7 @@ impl Node {
             tasks: opened.tasks.clone(),
             listeners: opened.kafka.iter().map(listeners::Bound::describe).collect(),
             http_addr: opened.http_addr,
-            registry_addr: opened.status.services().settings.registry_listen,
+            registry_addr: opened.config.registry_listen,
             failed: opened.failed.clone(),
             restart: opened.cluster.restart.clone(),
         };
@@ -438,7 +354,7 @@ impl Node {
         self.http_addr
     }
 
-    /// Where the port of [`HttpConfig::registry_listen`] listens.
+    /// Where the port of [`Config::registry_listen`] listens.
     #[must_use]
     pub fn registry_addr(&self) -> Option<SocketAddr> {
         self.registry_addr

@@ -81,18 +81,17 @@ async fn prepare(args: &RestoreArgs) -> anyhow::Result<Restore> {
 }
 
 fn request(args: &RestoreArgs) -> anyhow::Result<Request> {
+    let target = args.object_store.as_ref().map(|url| args.store.config(url)).transpose()?;
     let node = Config {
         data: args.data.clone(),
         node: args.node,
         cluster: args.cluster.clone(),
         disk_reserve_bytes: args.disk_reserve.map(|bytes| bytes as u64),
-        ..Config::default()
+        ..target.unwrap_or_default()
     };
-    let target = args.object_store.as_ref().map(|url| args.store.config(url)).transpose()?;
     Ok(Request {
         to_ms: args.to.map(|time| time.0),
         manifest: args.point,
-        object_store: target.unwrap_or_default(),
         racks: args.racks.iter().cloned().collect(),
         pause_retention_ms: args.pause_retention,
         plan: args.plan.clone(),

@@ -16,10 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use jangbu_engine::inspect::awaits_salvage;
 use jangbu_server::config::security::split_list;
-use jangbu_server::{
-    BoundListener, Config, DRAIN_TIMEOUT, ExitOnPanic, HAND_OVER_TIMEOUT, HttpConfig, Node,
-    Settings,
-};
+use jangbu_server::{BoundListener, Config, DRAIN_TIMEOUT, ExitOnPanic, HAND_OVER_TIMEOUT, Node};
 use serde_json::json;
 
 use crate::apply::startup::Startup;
@@ -41,13 +38,12 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let _exit_on_panic = ExitOnPanic::install();
     // Only a build with test hooks has fail points. `FAILPOINTS` in the environment configures them.
     let _fail_points = fail::has_failpoints().then(fail::FailScenario::setup);
-    let settings = configure(args)?;
+    let config = configure(args)?;
     crate::link_source::install();
     crate::redriver::install();
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
-    let Settings { node: config, security, http, .. } = &settings;
-    let has_console = http.has_console();
-    let http_scheme = if security.http_tls { "https" } else { "http" };
+    let has_console = config.has_console();
+    let http_scheme = if config.http_tls { "https" } else { "http" };
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let has_peers = config.cluster.is_some() || config.join.is_some();
     let mut stop = signals::Stop::listen()?;
@@ -60,8 +56,8 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
         let was_due = awaits_salvage(&data);
         let starting = systemd::starting(has_peers, signalled());
         let started = match &startup {
-            Some(startup) => startup.start(settings.clone(), starting, STOP_TIMEOUT).await,
-            None => Node::start_with_settings(settings.clone(), starting).await.map_err(Into::into),
+            Some(startup) => startup.start(config.clone(), starting, STOP_TIMEOUT).await,
+            None => Node::start(config.clone(), starting).await.map_err(Into::into),
         };
         match started {
             Ok(None) => return Ok(()),
@@ -119,23 +115,22 @@ fn raise_file_limit() {
 }
 
 /// Flag over environment over file over default.
-fn configure(args: &ServeArgs) -> anyhow::Result<Settings> {
+fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
     let environment = variables::Environment::read();
     let mut text = String::new();
     if let Some(file) = &args.config {
         text = std::fs::read_to_string(file)
             .with_context(|| format!("cannot read {}", file.display()))?;
-        Settings::from_toml(&text).with_context(|| format!("in {}", file.display()))?;
+        Config::from_toml(&text).with_context(|| format!("in {}", file.display()))?;
     }
-    environment.settings(&text, |settings| with_flags(settings, args))
+    environment.settings(&text, |config| with_flags(config, args))
 }
 
 /// Applies the flags, and their variables.
-fn with_flags(mut settings: Settings, args: &ServeArgs) -> anyhow::Result<Settings> {
+fn with_flags(mut config: Config, args: &ServeArgs) -> anyhow::Result<Config> {
     if let Some(translates) = args.kafka_variables {
-        settings.environment.kafka_variables = translates;
+        config.kafka_variables = translates;
     }
-    let Settings { node: config, security, http, storage, .. } = &mut settings;
     if let Some(data) = &args.data {
         config.data.clone_from(data);
     }
@@ -145,7 +140,7 @@ fn with_flags(mut settings: Settings, args: &ServeArgs) -> anyhow::Result<Settin
     if args.memory.is_some() {
         config.memory = args.memory;
     }
-    configure_cluster(config, args);
+    configure_cluster(&mut config, args);
     if args.disk_reserve.is_some() {
         config.disk_reserve_bytes = args.disk_reserve.and_then(|bytes| u64::try_from(bytes).ok());
     }
@@ -155,31 +150,31 @@ fn with_flags(mut settings: Settings, args: &ServeArgs) -> anyhow::Result<Settin
         config.catch_up_rate_bytes = rate;
     }
     config.accept_loss = args.accept_loss;
-    security::configure(security, args)?;
-    configure_http(http, args);
-    storage.erase_deadline_ms = args.erase_deadline.unwrap_or(storage.erase_deadline_ms);
-    storage.hold_version = args.hold_version.unwrap_or(storage.hold_version);
-    args.store.apply(&mut settings.object_store);
-    Ok(settings)
+    security::configure(&mut config, args)?;
+    configure_http(&mut config, args);
+    config.erase_deadline_ms = args.erase_deadline.unwrap_or(config.erase_deadline_ms);
+    config.hold_version = args.hold_version.unwrap_or(config.hold_version);
+    args.store.apply(&mut config);
+    Ok(config)
 }
 
-fn configure_http(http: &mut HttpConfig, args: &ServeArgs) {
+fn configure_http(config: &mut Config, args: &ServeArgs) {
     let args = &args.console;
-    http.console_read_only = args.console_read_only.unwrap_or(http.console_read_only);
-    http.registry_listen = args.registry_listen.or(http.registry_listen);
-    http.no_console = args.no_console.unwrap_or(http.no_console);
-    http.no_http_api = args.no_http_api.unwrap_or(http.no_http_api);
+    config.console_read_only = args.console_read_only.unwrap_or(config.console_read_only);
+    config.registry_listen = args.registry_listen.or(config.registry_listen);
+    config.no_console = args.no_console.unwrap_or(config.no_console);
+    config.no_http_api = args.no_http_api.unwrap_or(config.no_http_api);
     if let Some(name) = &args.cluster_name {
-        http.cluster_name.clone_from(name);
+        config.cluster_name.clone_from(name);
     }
     if let Some(prefix) = &args.http_path_prefix {
-        http.http_path_prefix.clone_from(prefix);
+        config.http_path_prefix.clone_from(prefix);
     }
     let hosts: Vec<_> = args.http_allowed_hosts.iter().flat_map(|it| split_list(it, ',')).collect();
     if !hosts.is_empty() {
-        http.http_allowed_hosts = hosts;
+        config.http_allowed_hosts = hosts;
     }
-    http.health_evaluator = Some(crate::cluster::health::evaluator::evaluate_snapshot);
+    config.health_evaluator = Some(crate::cluster::health::evaluator::evaluate_snapshot);
 }
 
 fn configure_cluster(config: &mut Config, args: &ServeArgs) {
@@ -294,7 +289,7 @@ fn client_flags(listener: &BoundListener) -> String {
 mod tests {
     use clap::Parser;
 
-    use super::{STOP_TIMEOUT, Settings, configure};
+    use super::{STOP_TIMEOUT, configure};
     use crate::cli::{Cli, Command};
 
     #[test]
@@ -314,8 +309,8 @@ mod tests {
         let path = file.path().to_str().unwrap();
         let cli = Cli::parse_from(["jangbu", "serve", "--config", path, "--http", "127.0.0.1:3"]);
         let Command::Serve(args) = cli.command else { panic!("serve was asked for") };
-        let Settings { node: config, security, .. } = configure(&args).unwrap();
-        assert_eq!(security.listen, ["127.0.0.1:1"]);
+        let config = configure(&args).unwrap();
+        assert_eq!(config.listen, ["127.0.0.1:1"]);
         assert_eq!(config.http.port(), 3);
         assert_eq!(config.data, std::path::Path::new("./jangbu-data"));
     }
@@ -332,9 +327,9 @@ mod tests {
         let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
             panic!("{line}");
         };
-        let Settings { http, .. } = configure(&args).unwrap();
-        assert!(http.has_console() && http.console_read_only);
-        assert_eq!(http.http_allowed_hosts, ["b", "*.c"]);
+        let config = configure(&args).unwrap();
+        assert!(config.has_console() && config.console_read_only);
+        assert_eq!(config.http_allowed_hosts, ["b", "*.c"]);
     }
 
     #[test]
@@ -350,11 +345,11 @@ mod tests {
         let Command::Serve(args) = Cli::parse_from(line.split(' ')).command else {
             panic!("{line}");
         };
-        let Settings { security, .. } = configure(&args).unwrap();
-        assert_eq!(security.listen, [":2", "SSL://:3", "A://:4"]);
-        assert_eq!(security.super_users, ["User:CN=a,O=b", "User:c"]);
-        assert_eq!((security.authorize, security.http_tls), (false, true));
-        assert_eq!((security.sasl_reauth_ms, security.tls_cert), (2000, Some("c".into())));
-        assert_eq!(security.peer_names, ["a"]);
+        let config = configure(&args).unwrap();
+        assert_eq!(config.listen, [":2", "SSL://:3", "A://:4"]);
+        assert_eq!(config.super_users, ["User:CN=a,O=b", "User:c"]);
+        assert_eq!((config.authorize, config.http_tls), (false, true));
+        assert_eq!((config.sasl_reauth_ms, config.tls_cert), (2000, Some("c".into())));
+        assert_eq!(config.peer_names, ["a"]);
     }
 }

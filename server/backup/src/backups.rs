@@ -94,7 +94,7 @@ impl Backups {
     }
 
     pub(crate) fn interval(&self) -> Duration {
-        Duration::from_millis(self.broker.object_store.backup_interval_ms)
+        Duration::from_millis(self.broker.config.backup_interval_ms)
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Not here: when a shorter window takes effect (`server/remote/src/expiry.rs`).
 
-use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::config::Config;
 use jangbu_base::protocol::proto::admin::PolicyChange;
 use jangbu_base::protocol::proto::backup::Description;
 use jangbu_base::protocol::proto::metadata::BackupPolicy;
@@ -55,7 +55,7 @@ impl Survey {
         let longest = windows.fold(own.window.unwrap_or_default(), expiry::union);
         let (mut window, mut given) =
             (policy.window.or(inherited).unwrap_or(longest), given.unwrap_or(longest));
-        let defaults = ObjectStoreConfig::default();
+        let defaults = Config::default();
         let mut default = Window {
             retention_ms: defaults.backup_retention_ms,
             hourly_ms: defaults.backup_keep_hourly_ms,
@@ -168,7 +168,7 @@ impl Backups {
         given: Option<Window>,
     ) -> Result<Stored, String> {
         let own = policy::flags(&self.broker).ok_or_else(|| crate::no_store(self.broker.id()))?;
-        let mut config = self.broker.object_store.clone();
+        let mut config = self.broker.config.clone();
         let mut policy = seen.clone().unwrap_or_else(|| own.clone());
         if let Some(url) = &change.store {
             let names_own = |own: &str| own.trim_end_matches('/') == url.trim_end_matches('/');
@@ -180,7 +180,7 @@ impl Backups {
         let old = policy::window(&self.broker);
         config.backup_retention_ms = change.retention_ms.unwrap_or(old.retention_ms);
         config.backup_keep_hourly_ms = change.hourly_ms.unwrap_or(old.hourly_ms);
-        config.validate().map_err(|error| error.to_string())?;
+        config.validate_object_store().map_err(|error| error.to_string())?;
         let (retention_ms, hourly_ms) = (config.backup_retention_ms, config.backup_keep_hourly_ms);
         policy.window = Some(Window { retention_ms, hourly_ms });
         Ok((
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_restored_cluster_keeps_the_window_unless_its_flags_name_a_new_one() {
-        let default = ObjectStoreConfig::default().backup_retention_ms;
+        let default = Config::default().backup_retention_ms;
         for (own, expected) in [(7, 365), (default, 365), (30, 30)] {
             let own = flags("new", own);
             let survey = Survey {

@@ -103,8 +103,7 @@ pub struct Uploader {
 
 impl Uploader {
     pub fn new(broker: Arc<Broker>, store: Store) -> Self {
-        let limits =
-            Limits::new(Sizes::of(&broker.config).memory, broker.storage.erase_deadline_ms);
+        let limits = Limits::new(Sizes::of(&broker.config).memory, broker.config.erase_deadline_ms);
         Self {
             broker,
             limits,

@@ -2,205 +2,32 @@
 //!
 //! Precedence is the caller's (`tools`): flag, environment, file, default.
 //!
-//! Beside it in this layer: Kafka's topic, broker and group configs (`config/kafka.rs`), the memory budget (`config/memory.rs`),
-//! listeners and security (`config/security.rs`), the HTTP API (`config/http.rs`), erasure (`config/storage.rs`).
+//! The fields are in `config/settings.rs`, and `config/file.rs` reads them. Beside them in this layer: Kafka's topic, broker and
+//! group configs (`config/kafka.rs`) and the memory budget (`config/memory.rs`).
 
 mod address;
 mod cgroup;
 mod cluster;
-mod environment;
+mod file;
 pub mod http;
 pub mod kafka;
-#[doc(hidden)]
 pub mod links;
-#[doc(hidden)]
 pub mod memory;
 mod object_store;
 pub mod security;
 mod settings;
-#[doc(hidden)]
 pub mod spelling;
-mod storage;
 mod units;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-
-use serde::Deserialize;
-
 pub use address::{all_interfaces, is_all_interfaces, parse_listen_address};
-#[doc(hidden)]
 pub use cluster::{Role, parse_nodes, voter_count, write_nodes};
-pub use environment::EnvironmentConfig;
-pub use object_store::ObjectStoreConfig;
-pub use settings::Settings;
-pub use storage::StorageConfig;
+pub use settings::Config;
 pub use units::{format_duration_ms, parse_bytes, parse_duration_ms};
 
 /// A topic may not have more partitions than this on one node: each is a Raft group.
-#[doc(hidden)]
 pub const PARTITIONS_MAX: u32 = 10_000;
 
-/// A node's configuration. Unknown keys are refused. In a file, a size or a duration is a number of bytes or
-/// milliseconds, or a string with a unit as the flags take it.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// Where the data lies. Default `./jangbu-data`.
-    pub data: PathBuf,
-    /// Where Kafka clients connect. Default `127.0.0.1:9092`; port 0 takes any free one.
-    #[serde(deserialize_with = "address::listen")]
-    pub listen: SocketAddr,
-    /// The `HOST:PORT` clients are told to connect to. Default: where the node listens.
-    pub advertise: Option<String>,
-    /// The HTTP port: `/healthz`, `/readyz`, `/metrics`. Default `127.0.0.1:9600`.
-    #[serde(deserialize_with = "address::listen")]
-    pub http: SocketAddr,
-    /// This node's id, 0 or more. Never changes for a data directory. Default: the data directory's, 1 for a new one; with
-    /// `join` the cluster gives it.
-    pub node: Option<i32>,
-    /// The nodes that form a cluster, `1@HOST:PORT,2@HOST:PORT,...`: their ids, and where they listen for each other. The
-    /// same on every node. Default: a cluster of one.
-    pub cluster: Option<String>,
-    /// `HOST:PORT` where any node of a cluster listens for other nodes: this one joins it and gets its id there.
-    pub join: Option<String>,
-    /// Where other nodes connect. Default: with `cluster` this node's entry there; with `join` port 9093 beside
-    /// `listen`; else no other node can connect.
-    #[serde(deserialize_with = "address::optional_listen")]
-    pub peer_listen: Option<SocketAddr>,
-    /// The `HOST:PORT` other nodes are told to connect to. Default: with `cluster` this node's entry there, else where
-    /// it listens for them.
-    pub peer_advertise: Option<String>,
-    /// The rack or zone of this node; replicas are spread over racks. Default: none.
-    pub rack: String,
-    /// Connections accepted at the same time; more are closed at once. Default 20,000.
-    pub connections_max: usize,
-    /// A connection over which nothing was asked for so long is closed, in ms; 1 ms to 1 day. Default 600,000 as in Kafka
-    /// (`connections.max.idle.ms`).
-    #[serde(deserialize_with = "units::duration_ms")]
-    pub connection_idle_ms: u64,
-    /// Largest request in bytes. Default 100 MiB as in Kafka (`socket.request.max.bytes`).
-    #[serde(deserialize_with = "units::bytes")]
-    pub request_bytes_max: usize,
-    /// Memory for memtables, queue, newest batches, requests and blocks, in bytes, at least 32 MiB. Default:
-    /// one percent of the machine, at least 256 MiB unless that is more than an eighth of it.
-    #[serde(deserialize_with = "units::optional_bytes")]
-    pub memory: Option<usize>,
-    /// Bytes of produce requests taken in and not yet answered, over all connections; above it
-    /// connections are not read from. Default: an eighth of `memory`.
-    #[serde(deserialize_with = "units::optional_bytes")]
-    pub produce_bytes_max: Option<usize>,
-    /// How long a request above 16 KiB may take to arrive, in ms, beside one second for each MiB; the
-    /// connection is closed then. Until it has arrived it takes up room of `produce_bytes_max`. In the
-    /// same time, at most 5 s, a client must take a mebibyte of an answer while others wait for its room.
-    /// Default 30,000.
-    #[serde(deserialize_with = "units::duration_ms")]
-    pub request_arrival_ms: u64,
-    /// Time without writes after which a node releases memory, in ms; 1 ms to 1 day. Default 60,000.
-    #[serde(deserialize_with = "units::duration_ms")]
-    pub idle_ms: u64,
-    /// Partitions of a topic that is created without saying how many. Default 1.
-    pub num_partitions: u32,
-    /// Replicas of topics that are created without saying how many, capped at the number of brokers that are not
-    /// draining. Default 3.
-    pub default_replication_factor: u32,
-    /// Whether producing to, or asking for, a missing topic creates it. Default true as in Kafka.
-    pub auto_create_topics: bool,
-    /// Memory for recently written batches, in bytes. Default: a quarter of `memory`.
-    #[serde(deserialize_with = "units::optional_bytes")]
-    pub cache_bytes: Option<usize>,
-    /// Memory for what look-ups by key have read of key indexes, beside `memory`, in bytes. Default: an eighth of `memory` if
-    /// that is configured, else an eighth of the machine's; at most 2 GiB.
-    #[serde(deserialize_with = "units::optional_bytes")]
-    pub key_cache_bytes: Option<usize>,
-    /// How often retention is applied and space given back, in ms. Default 30,000.
-    #[serde(deserialize_with = "units::duration_ms")]
-    pub retention_check_ms: u64,
-    /// Bytes of the file system that stay free: below it new records are refused until room comes back.
-    /// Default: 5 %, at most 5 GiB, and at least what the engine may still have to write.
-    #[serde(deserialize_with = "units::optional_bytes")]
-    pub disk_reserve_bytes: Option<u64>,
-    /// A broker that stays dead for this long has its replicas rebuilt on others, in ms; 0 rebuilds nothing. The same on
-    /// every node, since any of them may come to lead the metadata. Default 600,000.
-    #[serde(deserialize_with = "units::duration_ms")]
-    pub heal_after_ms: u64,
-    /// A replica that has not caught up with its leader for this long is not in sync, in ms. Default 30,000 as in Kafka.
-    #[serde(deserialize_with = "units::duration_ms")]
-    pub replica_lag_max_ms: u64,
-    /// Bytes a second that this node sends, as a leader, to replicas that are being added, over all partitions. Replicas
-    /// that vote are sent what they lack at full speed. Default 64 MiB.
-    #[serde(deserialize_with = "units::bytes")]
-    pub catch_up_rate_bytes: u64,
-    /// Start although acknowledged records are missing from the data directory. Not a key of the file: it is
-    /// for one start.
-    #[serde(skip)]
-    pub accept_loss: bool,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            data: PathBuf::from("./jangbu-data"),
-            listen: SocketAddr::from(([127, 0, 0, 1], 9092)),
-            advertise: None,
-            http: SocketAddr::from(([127, 0, 0, 1], 9600)),
-            node: None,
-            cluster: None,
-            join: None,
-            peer_listen: None,
-            peer_advertise: None,
-            rack: String::new(),
-            connections_max: 20_000,
-            connection_idle_ms: 600_000,
-            request_bytes_max: 100 << 20,
-            memory: None,
-            produce_bytes_max: None,
-            request_arrival_ms: 30_000,
-            idle_ms: 60_000,
-            num_partitions: 1,
-            default_replication_factor: 3,
-            auto_create_topics: true,
-            cache_bytes: None,
-            key_cache_bytes: None,
-            retention_check_ms: 30_000,
-            disk_reserve_bytes: None,
-            heal_after_ms: 600_000,
-            replica_lag_max_ms: 30_000,
-            catch_up_rate_bytes: 64 << 20,
-            accept_loss: false,
-        }
-    }
-}
-
-const KEYS: &[&str] = &[
-    "data",
-    "listen",
-    "advertise",
-    "http",
-    "node",
-    "cluster",
-    "join",
-    "peer_listen",
-    "peer_advertise",
-    "rack",
-    "connections_max",
-    "connection_idle_ms",
-    "request_bytes_max",
-    "memory",
-    "produce_bytes_max",
-    "request_arrival_ms",
-    "idle_ms",
-    "num_partitions",
-    "default_replication_factor",
-    "auto_create_topics",
-    "cache_bytes",
-    "key_cache_bytes",
-    "retention_check_ms",
-    "disk_reserve_bytes",
-    "heal_after_ms",
-    "replica_lag_max_ms",
-    "catch_up_rate_bytes",
-];
+const DAY_MS: u64 = 86_400_000;
 
 /// Why a configuration is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -235,16 +62,7 @@ impl Config {
     /// The least memory a node runs with.
     pub const MEMORY_MIN: usize = 32 << 20;
 
-    /// Reads a configuration file's text. [`Settings::from_toml`] also takes the keys of the other settings.
-    ///
-    /// # Errors
-    /// [`Error::UnknownKey`], [`Error::Syntax`].
-    pub fn from_toml(text: &str) -> Result<Self, Error> {
-        check_keys(text, KEYS, &[])?;
-        toml::from_str(text).map_err(|e| Error::Syntax(e.to_string()))
-    }
-
-    /// Checks every value once.
+    /// Checks the node's limits and its place in the cluster. Listeners, HTTP and the object store have their own checks.
     ///
     /// # Errors
     /// [`Error::OutOfBounds`] names the first value that is out of its bounds, [`Error::Cluster`] says what
@@ -307,12 +125,12 @@ impl Config {
             &self.retention_check_ms,
             "between 1 ms and 1 day",
         )?;
+        let ms = self.erase_deadline_ms;
+        let is_valid = (1_000..=3_650 * DAY_MS).contains(&ms);
+        check(is_valid, "erase_deadline_ms", &ms, "between 1 s and 3,650 days")?;
         self.validate_moving()?;
-        for (key, value) in
-            [("advertise", &self.advertise), ("peer_advertise", &self.peer_advertise)]
-        {
-            let address = value.as_deref().unwrap_or("localhost:1");
-            check(parse_host_port(address).is_some(), key, &address, "HOST:PORT")?;
+        if let Some(address) = &self.peer_advertise {
+            check(parse_host_port(address).is_some(), "peer_advertise", address, "HOST:PORT")?;
         }
         self.role().map(|_| ())
     }
@@ -341,7 +159,6 @@ impl Config {
 }
 
 /// Splits `HOST:PORT`; an IPv6 host stands in brackets.
-#[doc(hidden)]
 pub fn parse_host_port(text: &str) -> Option<(String, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -358,56 +175,9 @@ fn check(
     if ok { Ok(()) } else { Err(Error::OutOfBounds { key, value: value.to_string(), bounds }) }
 }
 
-/// Refuses a file with other keys than these. An error never suggests an alias.
-fn check_keys(text: &str, keys: &[&'static str], aliases: &[&str]) -> Result<(), Error> {
-    let is_known = |key: &str| keys.contains(&key) || aliases.contains(&key);
-    let table = toml::from_str::<toml::Table>(text).map_err(|e| Error::Syntax(e.to_string()));
-    // A dotted key such as `node.id` makes a table.
-    let is_plain =
-        table.as_ref().is_ok_and(|all| all.iter().all(|(key, it)| is_known(key) && !it.is_table()));
-    if !is_plain && let Some(explained) = kafka::fate::explain_lines(text, is_known) {
-        return Err(Error::Syntax(explained));
-    }
-    match table?.keys().find(|key| !is_known(key)) {
-        Some(key) => Err(Error::UnknownKey { key: key.clone(), nearest: nearest_key(key, keys) }),
-        None => Ok(()),
-    }
-}
-
-fn nearest_key(key: &str, keys: &[&'static str]) -> &'static str {
-    spelling::nearest(key, keys).map_or("data", |(known, _)| known)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_unknown_key_is_refused_naming_the_nearest() {
-        let error = Config::from_toml("lisen = \"127.0.0.1:1\"").unwrap_err();
-        assert_eq!(error, Error::UnknownKey { key: "lisen".into(), nearest: "listen" });
-    }
-
-    #[test]
-    fn a_file_overrides_defaults_and_leaves_the_rest() {
-        let config = Config::from_toml("num_partitions = 4").unwrap();
-        assert_eq!(config, Config { num_partitions: 4, ..Config::default() });
-    }
-
-    #[test]
-    fn every_field_is_a_known_key() {
-        let text = "data='d'\nlisten='127.0.0.1:1'\nadvertise='h:1'\nhttp='127.0.0.1:2'\nnode=2\n\
-            cluster='2@h:1'\npeer_listen='127.0.0.1:3'\npeer_advertise='h:1'\nrack='r'\n\
-            connections_max=1\nconnection_idle_ms=1\nrequest_bytes_max=1048576\nproduce_bytes_max=1048576\n\
-            request_arrival_ms=1\nmemory=33554432\nidle_ms=1\n\
-            num_partitions=1\ndefault_replication_factor=1\nauto_create_topics=false\ncache_bytes=1\n\
-            key_cache_bytes=1048576\n\
-            retention_check_ms=1\ndisk_reserve_bytes=1\nheal_after_ms=0\nreplica_lag_max_ms=1\ncatch_up_rate_bytes=1024";
-        assert!(Config::from_toml(text).unwrap().validate().is_ok());
-        let text = format!("{text}\njoin='h:1'");
-        assert_eq!(text.lines().count(), KEYS.len());
-        assert!(Config::from_toml(&text).is_ok());
-    }
 
     #[test]
     fn values_out_of_bounds_name_their_key() {
@@ -415,8 +185,17 @@ mod tests {
         assert!(config.validate().unwrap_err().to_string().contains("`node`"));
         let config = Config { num_partitions: PARTITIONS_MAX + 1, ..Config::default() };
         assert!(config.validate().unwrap_err().to_string().contains("`num_partitions`"));
-        let config = Config { advertise: Some("nowhere".into()), ..Config::default() };
-        assert!(config.validate().unwrap_err().to_string().contains("`advertise`"));
+        let config = Config { peer_advertise: Some("nowhere".into()), ..Config::default() };
+        assert!(config.validate().unwrap_err().to_string().contains("`peer_advertise`"));
+    }
+
+    #[test]
+    fn the_erasure_deadline_takes_units_and_has_bounds() {
+        let read = |value| Config::from_toml(&format!("erase_deadline_ms = {value}")).unwrap();
+        assert_eq!(read("'7d'").erase_deadline_ms, Config::default().erase_deadline_ms);
+        for (value, is_valid) in [("999", false), ("1000", true), ("'3651d'", false)] {
+            assert_eq!(read(value).validate().is_ok(), is_valid, "{value}");
+        }
     }
 
     #[test]

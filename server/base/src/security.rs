@@ -23,7 +23,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 pub use self::oauth::{AbsentClaim, KeySetFailure, oidc};
-use crate::config::security::{ClientAuth, HttpAuth, Protocol, SecurityConfig};
+use crate::config::Config;
+use crate::config::security::{ClientAuth, HttpAuth, Protocol};
 
 /// How the clients of one Kafka port authenticate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +46,7 @@ impl Listener {
 /// A node's certificates, authenticator, authorizer and audit log.
 #[derive(Debug)]
 pub struct Security {
-    pub config: SecurityConfig,
+    pub config: Config,
     /// For the Kafka and HTTP ports; `None` without a certificate.
     pub tls: Option<Arc<tls::ServerTls>>,
     /// For the peer port; `None` if nodes do not authenticate.
@@ -70,7 +71,7 @@ impl Security {
     ///
     /// # Errors
     /// A message that names the setting and the cause.
-    pub fn load(config: SecurityConfig, listeners: &[Listener]) -> Result<Self, String> {
+    pub fn load(config: Config, listeners: &[Listener]) -> Result<Self, String> {
         let has_open_listener = !listeners.iter().all(Listener::authenticates);
         let http_requires_auth = match config.http_auth {
             HttpAuth::Auto => !has_open_listener,

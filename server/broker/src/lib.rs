@@ -55,7 +55,7 @@ use crate::replicas::Replicas;
 pub use crate::state::backup;
 use crate::state::scrub::Scrub;
 use crate::state::{BehindHere, Report, Stalled};
-use jangbu_base::config::{Config, ObjectStoreConfig, StorageConfig};
+use jangbu_base::config::Config;
 use jangbu_base::resources::admission::Admission;
 use jangbu_base::resources::answers::AnswerRoom;
 use jangbu_base::resources::disk::Disk;
@@ -82,8 +82,6 @@ pub struct Broker {
     /// This node's id.
     pub node: i32,
     pub config: Config,
-    pub storage: StorageConfig,
-    pub object_store: ObjectStoreConfig,
     /// This cluster's part of the object store, if one is configured.
     pub store: Option<jangbu_remote::Store>,
     pub security: Arc<Security>,

@@ -26,7 +26,7 @@ impl Broker {
     /// The figures of the last housekeeping pass, without the largest topics. Never blocks.
     pub fn space(&self) -> Space {
         let usage = self.engine.disk_usage();
-        let due_ms = usage.erased_before_ms.saturating_add(self.storage.erase_deadline_ms);
+        let due_ms = usage.erased_before_ms.saturating_add(self.config.erase_deadline_ms);
         let is_past_due = u64::try_from(now_ms()).is_ok_and(|now| now > due_ms);
         Space {
             total_bytes: self.disk.total_bytes(),
@@ -37,7 +37,7 @@ impl Broker {
             relocated_bytes: usage.relocated_bytes,
             refused_writes: self.disk.refused_writes(),
             erased_before_ms: usage.erased_before_ms,
-            erase_deadline_ms: self.storage.erase_deadline_ms,
+            erase_deadline_ms: self.config.erase_deadline_ms,
             erasure_overdue: usage.erased_before_ms > 0 && is_past_due,
             largest_topics: None,
             largest_topic_bytes: Vec::new(),

@@ -11,14 +11,14 @@ use axum::http::HeaderValue;
 use axum::middleware::map_request;
 use percent_encoding::percent_decode_str;
 
-use jangbu_base::config::http::HttpConfig;
+use jangbu_base::config::Config;
 
 /// The prefix in the client's URL, if the proxy or [`restore`] has set it.
 pub(crate) const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 const ENCODED_PATH: &str = "x-jangbu-path";
 
 /// Serves `routes` at the root, where probes and scrapers expect them, and under the configured prefix.
-pub(super) fn mount(routes: Router, settings: &HttpConfig) -> Router {
+pub(super) fn mount(routes: Router, settings: &Config) -> Router {
     let prefix = settings.http_path_prefix.trim_end_matches('/').to_owned();
     let restoring = move |request: Request| std::future::ready(restore(&prefix, request));
     Router::new().fallback_service(routes).layer(map_request(restoring))

@@ -16,7 +16,7 @@ use super::{
     Shared, console, guard, keys, origin, prefix, proxy, readyz, readyz_replicas, registry,
     show_metrics, v1,
 };
-use jangbu_base::config::http::HttpConfig;
+use jangbu_base::config::Config;
 use jangbu_base::security::acl::Operation;
 
 /// What a caller needs.
@@ -46,7 +46,7 @@ impl Rule {
         matches!(self, Self::Console | Self::Public | Self::Api | Self::Proxy)
     }
 
-    fn is_enabled(self, settings: &HttpConfig) -> bool {
+    fn is_enabled(self, settings: &Config) -> bool {
         match self {
             Self::Console => settings.has_console(),
             _ => !(self.is_api() && settings.no_http_api),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::v1::context::Services;
 use jangbu_backup::Backups;
-use jangbu_base::config::http::HttpConfig;
+use jangbu_base::config::Config;
 use jangbu_base::security::Security;
 use jangbu_broker::Broker;
 use jangbu_coordinator::Coordinators;
@@ -41,7 +41,7 @@ struct Waiting {
 
 impl Status {
     /// The status of a node that begins to start.
-    pub fn new(security: Arc<Security>, http: HttpConfig) -> Self {
+    pub fn new(security: Arc<Security>, http: Config) -> Self {
         let text = Some("its store to open".to_owned());
         let waiting = Waiting { text, logged: Instant::now() };
         Self {
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_node_says_what_it_waits_for_until_it_is_ready() {
         let security = Arc::new(Security::load(Default::default(), &[]).unwrap());
-        let status = Status::new(security, HttpConfig::default());
+        let status = Status::new(security, Config::default());
         assert_eq!(status.waiting().as_deref(), Some("its store to open"));
         status.wait_for("node 2".to_owned());
         assert_eq!(status.waiting().as_deref(), Some("node 2"));

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::config::Config;
 use jangbu_boxed::boxed;
 pub use object_store::PutPayload as Payload;
 use object_store::path::Path;
@@ -64,8 +64,8 @@ impl fmt::Debug for Store {
 
 impl Store {
     /// The root of the configured store, if there is one. Sends no request.
-    pub fn open(config: &ObjectStoreConfig) -> Result<Option<Self>> {
-        config.validate().map_err(|error| Error::Config(error.to_string()))?;
+    pub fn open(config: &Config) -> Result<Option<Self>> {
+        config.validate_object_store().map_err(|error| Error::Config(error.to_string()))?;
         let Some(text) = &config.object_store else { return Ok(None) };
         let invalid = |reason: String| Error::Config(format!("invalid object store URL: {reason}"));
         let url = Url::parse(text).map_err(|error| invalid(error.to_string()))?;

@@ -149,12 +149,12 @@ pub(super) fn exposure(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jangbu_base::config::security::from_toml;
+    use jangbu_base::config::Config;
 
     /// The warnings of a node with this config file, and its HTTP and peer ports on `ip`.
     fn warnings(text: &str, ip: &str) -> Vec<String> {
-        let (config, settings) = from_toml(text).unwrap();
-        let configs = settings.listeners(&config).unwrap();
+        let settings = Config::from_toml(text).unwrap();
+        let configs = settings.listeners().unwrap();
         let listeners: Vec<_> = configs.iter().map(listener).collect();
         let pretend = |config: &ListenerConfig| {
             let ip = config.host.parse().unwrap_or(IpAddr::from([0; 4]));
@@ -180,8 +180,8 @@ mod tests {
     #[test]
     fn a_host_name_is_advertised_as_given_and_port_zero_as_bound() {
         let address = |text: &str| {
-            let (config, settings) = from_toml(text).unwrap();
-            let listener = settings.listeners(&config).unwrap().remove(0);
+            let settings = Config::from_toml(text).unwrap();
+            let listener = settings.listeners().unwrap().remove(0);
             let endpoint = advertised(&listener, "0.0.0.0:7".parse().unwrap());
             host_port(&(endpoint.host, endpoint.port))
         };

@@ -100,7 +100,7 @@ impl Local {
             || factor::check_registered(&self.broker, usize::MAX).is_err()
     }
 
-    /// Ends the hold of `Settings::holds_readiness`.
+    /// Ends the hold of `Config::holds_readiness`.
     pub fn release_readiness(&self) {
         self.status.hold(None);
     }

@@ -3,7 +3,6 @@
 //! A node of a cluster may be on its way for as long as the others are missing. It answers `/healthz` and `/readyz`
 //! meanwhile, and whoever stops it stops it in order.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,10 +18,7 @@ use super::{fence, reported, security, version};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
 use jangbu_base::config::Config;
-use jangbu_base::config::StorageConfig;
-use jangbu_base::config::http::HttpConfig;
 use jangbu_base::config::memory::Sizes;
-use jangbu_base::config::security::SecurityConfig;
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::resources::disk::Disk;
@@ -55,11 +51,6 @@ pub(super) struct Opened {
     pub(super) http_addr: SocketAddr,
     /// Whether other nodes can connect.
     pub(super) has_peers: bool,
-    /// Whether an object store is configured.
-    pub(super) has_store: bool,
-    /// Static values of dynamic broker configs.
-    pub(super) broker_configs: BTreeMap<String, String>,
-    deletes_topics: bool,
     pub(super) tasks: TaskTracker,
     pub(super) draining: CancellationToken,
     pub(super) failed: CancellationToken,
@@ -75,20 +66,15 @@ pub(super) struct Ports {
 
 impl Opened {
     /// Binds the ports, opens the engine and answers HTTP and other nodes.
-    pub(super) async fn open(
-        config: Config,
-        settings: SecurityConfig,
-        mut http: HttpConfig,
-        storage: &StorageConfig,
-    ) -> Result<(Self, Ports), Error> {
-        let (security, configs) = security::load(&config, settings)?;
-        let (registry, registry_addr) = match http.registry_listen {
+    pub(super) async fn open(mut config: Config) -> Result<(Self, Ports), Error> {
+        let (security, configs) = security::load(&config)?;
+        let (registry, registry_addr) = match config.registry_listen {
             Some(address) => Some(bind(address, "--registry-listen").await?),
             None => None,
         }
         .unzip();
-        http.registry_listen = registry_addr;
-        let status = Arc::new(Status::new(security, http));
+        config.registry_listen = registry_addr;
+        let status = Arc::new(Status::new(security, config.clone()));
         let (bound, kafka) = listeners::bind(&configs).await?;
         let (http, http_addr) = bind(config.http, "--http").await?;
         let names = host_names(&config, &bound)?;
@@ -108,23 +94,15 @@ impl Opened {
             sizes.log();
             status.security().tls_buffers.add_permits(sizes.tls);
             let options = parts::engine_options(&config, &sizes)?;
-            if storage.hold_version {
+            if config.hold_version {
                 version::check_held(&config.data).await?;
             }
             let engine = parts::open_engine(&config, options, failed.clone()).await?;
             engine.set_read_cache_limit(sizes.read_cache);
             let disk = Arc::new(parts::open_disk(&config, &sizes, engine.clone()));
             let (closing, running) = (engine.clone(), (tasks.clone(), draining, failed));
-            let opened = Self::with_engine(
-                config,
-                storage,
-                sizes,
-                engine,
-                (bound, http_addr),
-                status,
-                running,
-            )
-            .await;
+            let opened =
+                Self::with_engine(config, sizes, engine, (bound, http_addr), status, running).await;
             if opened.is_err() {
                 close(closing).await;
             }
@@ -147,7 +125,6 @@ impl Opened {
 
     async fn with_engine(
         config: Config,
-        storage: &StorageConfig,
         sizes: Sizes,
         engine: Engine,
         (kafka, http_addr): (Vec<Bound>, SocketAddr),
@@ -162,7 +139,7 @@ impl Opened {
         let kafka_ip = (!kafka[0].is_on_all_interfaces).then(|| kafka[0].address.ip());
         let (listener, listening) =
             parts::bind_peers(&config, &role, node, kafka_ip).await?.unzip();
-        let http = [http_addr].into_iter().chain(status.services().settings.registry_listen);
+        let http = [http_addr].into_iter().chain(config.registry_listen);
         for warning in listeners::exposure(status.security(), &kafka, http, listening) {
             jangbu_log::warn!("{warning}");
         }
@@ -171,7 +148,7 @@ impl Opened {
             kafka: host_port(&primary(&views)),
             peer: peer_address(&config, &role, node, listening),
             rack: config.rack.clone(),
-            holds_version: storage.hold_version,
+            holds_version: config.hold_version,
         };
         let (cluster, standing) = Cluster::open(&config, directory, own, Arc::clone(&status))?;
         let cluster = Arc::new(cluster);
@@ -197,9 +174,6 @@ impl Opened {
             views,
             http_addr,
             has_peers,
-            has_store: false,
-            broker_configs: BTreeMap::new(),
-            deletes_topics: storage.delete_topic_enable,
             tasks,
             draining,
             failed,
@@ -265,16 +239,15 @@ impl Opened {
         standing: &Standing,
         address: &Address,
     ) -> Result<Arc<Controller>, Error> {
-        let settings = &self.status.security().config;
         let mut started =
-            reported::broker_values(&self.config, settings, &self.kafka, self.http_addr, address);
-        if self.has_store {
+            reported::broker_values(&self.config, &self.kafka, self.http_addr, address);
+        if self.config.object_store.is_some() {
             started.set("remote.log.storage.system.enable", "true").expect("a boolean config");
         }
-        if !self.deletes_topics {
+        if !self.config.delete_topic_enable {
             started.set("delete.topic.enable", "false").expect("a boolean config");
         }
-        for (name, value) in &self.broker_configs {
+        for (name, value) in &self.config.broker_configs {
             started.set(name, value.as_str()).map_err(|error| Error::Start(error.to_string()))?;
         }
         let holder = Holder { broker: standing.node, started };

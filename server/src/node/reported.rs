@@ -9,7 +9,7 @@ use super::listeners::{Bound, BoundListener};
 use super::parts::host_port;
 use jangbu_base::config::Config;
 use jangbu_base::config::kafka::{BrokerValues, LEADER_RATE};
-use jangbu_base::config::security::{Protocol, SASL_FRAME_BYTES_MAX, SecurityConfig};
+use jangbu_base::config::security::{Protocol, SASL_FRAME_BYTES_MAX};
 use jangbu_controller::Broker;
 
 /// Tools show their ACL pages only if `authorizer.class.name` is set. This is the class whose rules jangbu follows.
@@ -18,7 +18,6 @@ const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorize
 /// The values of a node that is registered as `address`.
 pub(super) fn broker_values(
     config: &Config,
-    security: &SecurityConfig,
     kafka: &[Bound],
     http: SocketAddr,
     address: &Broker,
@@ -26,7 +25,7 @@ pub(super) fn broker_values(
     let node = address.id.to_string();
     let host =
         if http.ip().is_unspecified() { address.host.clone() } else { http.ip().to_string() };
-    let scheme = if security.http_tls { "https" } else { "http" };
+    let scheme = if config.http_tls { "https" } else { "http" };
     let registry = format!("{scheme}://{}/registry", host_port(&(host, http.port())));
     let pairs = [
         ("jangbu.schema.registry.url", registry),
@@ -50,7 +49,7 @@ pub(super) fn broker_values(
         (LEADER_RATE, config.catch_up_rate_bytes.to_string()),
     ];
     let mut values = BrokerValues::default();
-    for (name, value) in pairs.into_iter().chain(security_values(security, kafka)) {
+    for (name, value) in pairs.into_iter().chain(security_values(config, kafka)) {
         if let Err(error) = values.set(name, value) {
             jangbu_log::warn!(%error, "cannot report a broker config through DescribeConfigs");
         }
@@ -63,38 +62,35 @@ fn joined(kafka: &[Bound], item: impl Fn(BoundListener) -> String) -> String {
 }
 
 /// Only the settings that are in use; the others keep Kafka's defaults.
-fn security_values(security: &SecurityConfig, kafka: &[Bound]) -> Vec<(&'static str, String)> {
+fn security_values(config: &Config, kafka: &[Bound]) -> Vec<(&'static str, String)> {
     let listeners = || kafka.iter().map(|bound| &bound.listener);
     let has_own_names = listeners().any(|one| one.name != one.protocol.name());
     let has_sasl = listeners().any(|one| one.protocol.is_sasl());
     let ssl = listeners().find(|one| one.protocol == Protocol::Ssl);
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let pem = |path: &Option<PathBuf>| path.as_ref().map(|_| "PEM".to_owned());
-    let (reauth_ms, audience) = (security.sasl_reauth_ms, &security.oauth_audience);
+    let (reauth_ms, audience) = (config.sasl_reauth_ms, &config.oauth_audience);
     let values = [
         (
             "listener.security.protocol.map",
             has_own_names.then(|| joined(kafka, |one| format!("{}:{}", one.name, one.protocol))),
         ),
-        ("authorizer.class.name", security.authorize.then(|| AUTHORIZER.to_owned())),
-        (
-            "allow.everyone.if.no.acl.found",
-            security.allow_everyone_if_no_acl.then(|| "true".into()),
-        ),
-        ("security.inter.broker.protocol", security.has_peer_credentials().then(|| "SSL".into())),
+        ("authorizer.class.name", config.authorize.then(|| AUTHORIZER.to_owned())),
+        ("allow.everyone.if.no.acl.found", config.allow_everyone_if_no_acl.then(|| "true".into())),
+        ("security.inter.broker.protocol", config.has_peer_credentials().then(|| "SSL".into())),
         ("ssl.client.auth", ssl.map(|listener| listener.client_auth.to_string())),
-        ("ssl.keystore.location", path(&security.tls_cert)),
-        ("ssl.keystore.type", pem(&security.tls_cert)),
-        ("ssl.truststore.location", path(&security.tls_ca)),
-        ("ssl.truststore.type", pem(&security.tls_ca)),
-        ("ssl.principal.mapping.rules", security.tls_principal_rules.clone()),
-        ("sasl.enabled.mechanisms", has_sasl.then(|| security.mechanisms().join(","))),
+        ("ssl.keystore.location", path(&config.tls_cert)),
+        ("ssl.keystore.type", pem(&config.tls_cert)),
+        ("ssl.truststore.location", path(&config.tls_ca)),
+        ("ssl.truststore.type", pem(&config.tls_ca)),
+        ("ssl.principal.mapping.rules", config.tls_principal_rules.clone()),
+        ("sasl.enabled.mechanisms", has_sasl.then(|| config.mechanisms().join(","))),
         ("sasl.server.max.receive.size", has_sasl.then(|| SASL_FRAME_BYTES_MAX.to_string())),
         ("connections.max.reauth.ms", (reauth_ms > 0).then(|| reauth_ms.to_string())),
-        ("sasl.oauthbearer.jwks.endpoint.url", security.oauth_jwks.as_deref().map(public_url)),
-        ("sasl.oauthbearer.expected.issuer", security.oauth_issuer.clone()),
+        ("sasl.oauthbearer.jwks.endpoint.url", config.oauth_jwks.as_deref().map(public_url)),
+        ("sasl.oauthbearer.expected.issuer", config.oauth_issuer.clone()),
         ("sasl.oauthbearer.expected.audience", (!audience.is_empty()).then(|| audience.join(","))),
-        ("sasl.oauthbearer.sub.claim.name", security.oauth_principal_claim.clone()),
+        ("sasl.oauthbearer.sub.claim.name", config.oauth_principal_claim.clone()),
     ];
     values.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }

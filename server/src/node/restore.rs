@@ -27,7 +27,7 @@ use super::cluster::{Directory, Standing};
 use super::parts;
 use jangbu_backup::seed::{self, Replica, Seeder, Tier, gaps};
 use jangbu_base::config::memory::Sizes;
-use jangbu_base::config::{Config, ObjectStoreConfig, Role, voter_count};
+use jangbu_base::config::{Config, Role, voter_count};
 use jangbu_base::platform::{spawn_blocking, volume};
 use jangbu_base::protocol::proto::metadata::BackupPolicy;
 use jangbu_base::protocol::version;
@@ -63,18 +63,16 @@ fn failed(error: impl fmt::Display) -> Error {
 /// What to restore, and where.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// The new node: its directory, id and cluster list.
+    /// The new node: its directory, id, cluster list and object store. Without a store, tiered records become local.
     pub node: Config,
-    /// The store with the backup.
-    pub from: ObjectStoreConfig,
+    /// The settings of the store with the backup.
+    pub from: Config,
     /// The id of the original cluster, if the store has several.
     pub source: Option<String>,
     /// Chooses the newest point at or before this time.
     pub to_ms: Option<i64>,
     /// Chooses the point of this manifest.
     pub manifest: Option<u64>,
-    /// The new cluster's store. Without one, tiered records become local.
-    pub object_store: ObjectStoreConfig,
     /// The racks of the new nodes.
     pub racks: BTreeMap<i32, String>,
     /// How long retention and compaction are paused.
@@ -86,14 +84,13 @@ pub struct Request {
 impl Request {
     /// For the newest point, with retention paused for a day.
     #[must_use]
-    pub fn new(node: Config, from: ObjectStoreConfig) -> Self {
+    pub fn new(node: Config, from: Config) -> Self {
         Self {
             node,
             from,
             source: None,
             to_ms: None,
             manifest: None,
-            object_store: ObjectStoreConfig::default(),
             racks: BTreeMap::new(),
             pause_retention_ms: 86_400_000,
             plan: None,
@@ -210,7 +207,7 @@ impl Restore {
         if !plan.fits(&request, &shared) {
             return Err(mismatch());
         }
-        let target = Store::open(&request.object_store)?.map(|root| root.patient(PATIENCE));
+        let target = Store::open(&request.node)?.map(|root| root.patient(PATIENCE));
         if begun.is_none() {
             for root in target.iter().chain([&source.root]) {
                 check_unused(root, &plan.cluster_id, request.node_id()).await?;

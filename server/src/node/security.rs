@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::listeners;
 use crate::node::error::Error;
 use jangbu_base::config::Config;
-use jangbu_base::config::security::{ListenerConfig, SecurityConfig};
+use jangbu_base::config::security::ListenerConfig;
 use jangbu_base::security::Security;
 use jangbu_broker::Broker;
 use jangbu_controller::Controller;
@@ -16,17 +16,14 @@ use jangbu_controller::Controller;
 ///
 /// # Errors
 /// [`Error::Start`].
-pub(super) fn load(
-    config: &Config,
-    settings: SecurityConfig,
-) -> Result<(Arc<Security>, Vec<ListenerConfig>), Error> {
-    let configs = settings.listeners(config).map_err(Error::Start)?;
-    settings.validate(&configs).map_err(Error::Start)?;
-    for warning in settings.ineffective(&configs) {
+pub(super) fn load(config: &Config) -> Result<(Arc<Security>, Vec<ListenerConfig>), Error> {
+    let configs = config.listeners().map_err(Error::Start)?;
+    config.validate_security(&configs).map_err(Error::Start)?;
+    for warning in config.ineffective(&configs) {
         jangbu_log::warn!("{warning}");
     }
     let listeners: Vec<_> = configs.iter().map(listeners::listener).collect();
-    let security = Security::load(settings, &listeners).map_err(Error::Start)?;
+    let security = Security::load(config.clone(), &listeners).map_err(Error::Start)?;
     Ok((Arc::new(security), configs))
 }
 

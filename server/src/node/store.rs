@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::config::Config;
 use jangbu_base::platform;
 use jangbu_engine::Engine;
 use jangbu_remote::Error::{Exists, Unavailable};
@@ -30,14 +30,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The configured store, before the cluster id is known.
 pub(super) struct Configured {
-    pub(super) config: ObjectStoreConfig,
     root: Option<Store>,
 }
 
 impl Configured {
-    pub(super) fn open(config: ObjectStoreConfig) -> Result<Self, Error> {
-        config.validate()?;
-        Ok(Self { root: Store::open(&config).map_err(failed)?, config })
+    pub(super) fn open(config: &Config) -> Result<Self, Error> {
+        config.validate_object_store()?;
+        Ok(Self { root: Store::open(config).map_err(failed)? })
     }
 
     /// Checks new settings. Needs no other node.

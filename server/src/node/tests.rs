@@ -94,9 +94,14 @@ impl StateMachine for Store {
 
 /// Starts a node and returns the store's shard once it accepts requests.
 async fn start(data: &Path) -> (Node, Arc<Shard<Store>>) {
-    let port = "127.0.0.1:0".parse().unwrap();
-    let config = Config { data: data.to_owned(), listen: port, http: port, ..Config::default() };
-    let node = Node::start(config).await.unwrap();
+    let http = "127.0.0.1:0".parse().unwrap();
+    let config = Config {
+        data: data.to_owned(),
+        listen: vec!["127.0.0.1:0".to_owned()],
+        http,
+        ..Config::default()
+    };
+    let node = Node::start(config, std::future::pending()).await.unwrap().unwrap();
     let shards = Arc::new(Shards::<Store>::new(Arc::clone(&node.broker), Arc::new(())));
     let running = Arc::clone(&shards);
     node.tasks.spawn(async move { running.run().await });

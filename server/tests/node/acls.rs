@@ -2,7 +2,7 @@
 //!
 //! Not here: what ACLs allow (`authorization_*.rs`).
 
-use jangbu_server::SecurityConfig;
+use jangbu_server::Config;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -18,7 +18,7 @@ pub(crate) const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 
 /// Enforces ACLs, with every client a super user.
-pub(crate) fn authorizing() -> SecurityConfig {
+pub(crate) fn authorizing() -> Config {
     let mut settings = security(&["PLAINTEXT"]);
     settings.authorize = true;
     settings.super_users = vec!["User:ANONYMOUS".to_owned()];

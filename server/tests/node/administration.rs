@@ -23,7 +23,7 @@ use kafka_protocol::protocol::StrBytes;
 use tempfile::tempdir;
 
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, Sequence, batch, config, start, topic_name};
+use super::harness::{Client, Sequence, batch, start, start_node, topic_name};
 use super::replication::{create, described, topic, until};
 
 const INVALID_REQUEST: i16 = 42;
@@ -162,7 +162,7 @@ type Named<'a> = &'a [(i8, &'a str)];
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_creates_a_topic_may_leave_its_size_to_the_broker() {
     let dir = tempdir().unwrap();
-    let node = Node::start(Config { num_partitions: 3, ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { num_partitions: 3, ..config(dir.path()) }).await.unwrap();
     let mut client = Client::connect(&node).await;
     for version in 2..=7 {
         let name = topic_name(&format!("t{version}"));

@@ -20,7 +20,9 @@ use tempfile::tempdir;
 
 use super::configs::{BROKER, set};
 use super::groups::{commit, coordinator};
-use super::harness::{Client, NO_SEQUENCE, Sequence, config, records, timed_batch, topic_name};
+use super::harness::{
+    Client, NO_SEQUENCE, Sequence, config, records, start_node, timed_batch, topic_name,
+};
 use super::keys::keyed;
 use super::metrics::samples;
 use super::own_process::in_own_process;
@@ -62,7 +64,7 @@ fn bytes_read() -> f64 {
 impl Life {
     async fn start(dir: &Path) -> Self {
         let config = Config { retention_check_ms: 10, idle_ms: 20, ..config(dir) };
-        let node = Node::start(config).await.unwrap();
+        let node = start_node(config).await.unwrap();
         ready(&node).await;
         Self { client: Client::connect(&node).await, node }
     }

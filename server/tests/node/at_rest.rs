@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use crate::configs::{BROKER, TOPIC, set};
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, NO_SEQUENCE, batch, config, record_bytes, start};
+use crate::harness::{Client, NO_SEQUENCE, batch, record_bytes, start, start_node};
 use crate::keys::{compacted, http, keyed};
 use crate::metrics::whole_samples;
 use crate::replication::{create, leader, topic, until};
@@ -64,7 +64,7 @@ async fn json_is_compressed_at_a_topics_own_level_and_served_as_produced_also_af
 #[tokio::test(flavor = "multi_thread")]
 async fn by_default_batches_are_compressed_only_when_they_are_flushed() {
     let dir = tempdir().unwrap();
-    let node = Node::start(Config { idle_ms: 2_000, ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { idle_ms: 2_000, ..config(dir.path()) }).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     let sent = json_batch(100);

@@ -11,15 +11,15 @@ use jangbu_remote::Store;
 use jangbu_remote::catalog::{Catalog, Update};
 use jangbu_remote::testing::Memory;
 use jangbu_server::restore::{Request, Restore};
-use jangbu_server::{Config, Node, Settings};
+use jangbu_server::{Config, Node};
 use tempfile::{TempDir, tempdir};
 
 use crate::backup_rounds::back_up;
 use crate::configs::{SET, TOPIC, edit};
 use crate::forming::stop_all;
-use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, config, noise};
+use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, config, noise, start_node};
 use crate::replication::until;
-use crate::restore::{produce, restore, store};
+use crate::restore::{backed_up, produce, restore, store};
 use crate::retention::{create_with, delete_records};
 use crate::tiering::{EARLIEST_LOCAL, reaches};
 use crate::transaction_client::{
@@ -30,12 +30,13 @@ const TIERED: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("local.retention.bytes", "0")];
 const DAY: Duration = Duration::from_secs(86_400);
 
-async fn start_with(dir: &Path, objects: Option<&Memory>, change: fn(&mut Settings)) -> Vec<Node> {
-    let mut settings = Settings::default();
-    settings.node = Config { retention_check_ms: 200, memory: Some(64 << 20), ..config(dir) };
-    settings.object_store = objects.map(store).unwrap_or_default();
+async fn start_with(dir: &Path, objects: Option<&Memory>, change: fn(&mut Config)) -> Vec<Node> {
+    let mut settings = Config { retention_check_ms: 200, memory: Some(64 << 20), ..config(dir) };
+    if let Some(objects) = objects {
+        settings = backed_up(settings, objects);
+    }
     change(&mut settings);
-    vec![Node::start_with_settings(settings, std::future::pending()).await.unwrap().unwrap()]
+    vec![start_node(settings).await.unwrap()]
 }
 
 async fn start(dir: &Path, objects: &Memory) -> Vec<Node> {
@@ -184,11 +185,9 @@ async fn health_names_a_store_that_a_symbolic_link_puts_inside_the_data_director
     stop_all(start_with(dir.path(), None, |_| {}).await).await;
     std::fs::create_dir(&inside).unwrap();
     std::os::unix::fs::symlink(inside, &link).unwrap();
-    let mut settings = Settings::default();
-    settings.node = config(dir.path());
-    settings.object_store.object_store = Some(format!("file://{}", link.display()));
-    let node = Node::start_with_settings(settings, std::future::pending()).await;
-    let nodes = vec![node.unwrap().unwrap()];
+    let mut settings = config(dir.path());
+    settings.object_store = Some(format!("file://{}", link.display()));
+    let nodes = vec![start_node(settings).await.unwrap()];
     status_with(&nodes, "the finding", |status| {
         let found = status.findings.iter().find(|it| it.reason.contains("inside the data dir"));
         found.is_some_and(|it| it.remedy.contains("move the store"))
@@ -261,7 +260,7 @@ async fn a_lost_segment_costs_only_its_offsets_even_with_the_markers_of_earlier_
     for target in [None, Some(Memory::new())] {
         let new = tempdir().unwrap();
         let mut request = Request::new(config(new.path()), store(&objects));
-        request.object_store = target.as_ref().map(store).unwrap_or_default();
+        request.node.object_store = target.as_ref().map(Memory::register);
         let strict = Restore::prepare(request.clone()).await.unwrap();
         assert_eq!(strict.lost_offsets(&strict.run().await.unwrap_err()).await, Some(gap.clone()));
         Restore::prepare_with_gaps(request, &|_, _| {}).await.unwrap().run().await.unwrap();
@@ -291,7 +290,7 @@ async fn a_lost_segment_costs_only_its_offsets_even_with_the_markers_of_earlier_
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_objects_are_uploaded_again_and_their_points_stay_marked_after_a_restart() {
     let (objects, dir) = (Memory::new(), tempdir().unwrap());
-    let hourly = |settings: &mut Settings| settings.object_store.backup_interval_ms = 3_600_000;
+    let hourly = |settings: &mut Config| settings.backup_interval_ms = 3_600_000;
     let nodes = start_with(dir.path(), Some(&objects), hourly).await;
     let empty = back_up(&nodes[0]).await;
     create(&nodes, "t", &[]).await;
@@ -321,7 +320,7 @@ async fn a_shorter_window_is_announced_and_keeps_some_points() {
     let nodes = start(dir.path(), &objects).await;
     let first = back_up(&nodes[0]).await;
     stop_all(nodes).await;
-    let short = |settings: &mut Settings| settings.object_store.backup_retention_ms = 1000;
+    let short = |settings: &mut Config| settings.backup_retention_ms = 1000;
     let nodes = start_with(dir.path(), Some(&objects), short).await;
     let counts = |status: &BackupStatus| {
         status.findings.iter().any(|it| it.reason.contains("takes effect in"))
@@ -356,7 +355,7 @@ async fn a_retry_after_a_restore_is_no_duplicate_even_if_its_batch_stays_tiered(
         }
         back_up(&nodes[0]).await;
         let mut request = Request::new(config(new.path()), store(&objects));
-        request.object_store = store(&objects);
+        request.node.object_store = Some(objects.register());
         restore(&request).await.unwrap();
         Client::connect(&nodes[0]).await.delete_topic("t").await;
         admin(&nodes).await.restore_topic("t", "t", None, DAY, |_| ()).await.unwrap();
@@ -373,9 +372,8 @@ async fn a_retry_after_a_restore_is_no_duplicate_even_if_its_batch_stays_tiered(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_record_leaves_a_tiered_batch_whose_rest_stays_tiered_in_a_restore() {
     let (objects, [dir, new]) = (Memory::new(), [(); 2].map(|()| tempdir().unwrap()));
-    let hasty = |settings: &mut Settings| {
-        (settings.object_store.backup_retention_ms, settings.storage.erase_deadline_ms) =
-            (1000, 1000);
+    let hasty = |settings: &mut Config| {
+        (settings.backup_retention_ms, settings.erase_deadline_ms) = (1000, 1000);
     };
     let nodes = start_with(dir.path(), Some(&objects), hasty).await;
     create(&nodes, "t", &TIERED).await;
@@ -388,7 +386,7 @@ async fn a_deleted_record_leaves_a_tiered_batch_whose_rest_stays_tiered_in_a_res
     stop_all(nodes).await;
 
     let mut request = Request::new(config(new.path()), store(&objects));
-    request.object_store = store(&objects);
+    request.node.object_store = Some(objects.register());
     restore(&request).await.unwrap();
     for dir in [dir, new] {
         let nodes = start(dir.path(), &objects).await;

@@ -10,14 +10,14 @@ use jangbu_remote::points;
 use jangbu_remote::proto::Point;
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_server::restore::{Request, Restore};
-use jangbu_server::{Node, Settings};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use prost::Message;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, http_get};
+use super::harness::{Client, http_get, start_node};
 use super::metrics::whole_samples;
 use super::replication::{create, leader, produce, topic, until};
 
@@ -29,15 +29,10 @@ async fn start(plan: &Plan, stores: [Option<&Memory>; 3]) -> Vec<Node> {
 }
 
 async fn launch(plan: &Plan, node: usize, store: Option<&Memory>) -> Node {
-    let mut settings = Settings::default();
-    settings.node = plan.config(node);
-    settings.object_store.object_store = store.map(Memory::register);
-    settings.object_store.backup_interval_ms = 3_600_000;
-    tokio::spawn(Node::start_with_settings(settings, std::future::pending()))
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap()
+    let mut settings = plan.config(node);
+    settings.object_store = store.map(Memory::register);
+    settings.backup_interval_ms = 3_600_000;
+    tokio::spawn(start_node(settings)).await.unwrap().unwrap()
 }
 
 async fn try_back_up(node: &Node) -> Result<i64, String> {

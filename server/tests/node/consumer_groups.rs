@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use tempfile::tempdir;
 
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, config, start, topic_name};
+use super::harness::{Client, config, start, start_node, topic_name};
 use super::replication::until;
 
 const LOADING: i16 = 14;
@@ -125,7 +125,7 @@ async fn members_and_their_partitions_survive_a_restart() {
     two_members(&node).await;
     node.shutdown().await;
 
-    let node = Node::start(config(dir.path())).await.unwrap();
+    let node = start_node(config(dir.path())).await.unwrap();
     let again = heard(&node, &beats("g", "a", 2)).await;
     assert_eq!((again.error_code, again.member_epoch, count(&again)), (0, 2, None));
     assert_eq!(heard(&node, &beats("g", "b", 1)).await.error_code, FENCED_MEMBER_EPOCH);
@@ -260,7 +260,7 @@ async fn a_group_has_configs_of_its_own() {
     let listed = client.ask(&listed, 1).await.config_resources;
     assert_eq!(listed.iter().map(|group| &*group.resource_name).collect::<Vec<_>>(), ["g"]);
     node.shutdown().await;
-    let node = Node::start(config(dir.path())).await.unwrap();
+    let node = start_node(config(dir.path())).await.unwrap();
     let mut client = Client::connect(&node).await;
     let resource = DescribeConfigsResource::default()
         .with_resource_type(GROUP_RESOURCE)

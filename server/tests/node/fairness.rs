@@ -20,8 +20,8 @@ use super::configs::{BROKER, TOPIC, set};
 use super::forming::PATIENCE;
 use super::groups::{NOT_AVAILABLE, coordinator, group, heartbeat, joining};
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, config, fetch_request,
-    produce_request, record_bytes, records,
+    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, fetch_request,
+    produce_request, record_bytes, records, start_node,
 };
 use super::keys::{compacted, keyed};
 use super::metrics::samples;
@@ -55,7 +55,7 @@ async fn flood(mut client: Client, end: Arc<AtomicI64>, done: Arc<AtomicBool>) {
 async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     let mut quiet = Client::connect(&node).await;
     quiet.create_topic("t", 1).await;
     let (end, done) = (Arc::new(AtomicI64::new(0)), Arc::new(AtomicBool::new(false)));
@@ -87,7 +87,7 @@ async fn members_that_wait_for_each_other_keep_room_from_no_producer() {
     const JOIN_VERSION: i16 = 3;
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     let mut producer = Client::connect(&node).await;
     producer.create_topic("t", 1).await;
     set(&mut producer, BROKER, "", "group.initial.rebalance.delay.ms", "60000").await;
@@ -152,7 +152,7 @@ async fn silent_until<T>(
 async fn http_clients_that_read_no_answers_keep_room_from_consumers_for_a_while_only() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), request_arrival_ms: 300, ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     assert_eq!(create(&node, compacted("t", 1, 1)).await.0, 0);
     let records_of_k = keyed(&[(Some("k"), Some(&"x".repeat(900_000)), 1)], Compression::None);
     let request = produce_request("t", 0, records_of_k);
@@ -182,7 +182,7 @@ async fn http_clients_that_read_no_answers_keep_room_from_consumers_for_a_while_
 async fn http_clients_that_pause_hold_up_nobody_and_get_their_whole_response() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), request_arrival_ms: 300, ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     assert_eq!(create(&node, compacted("t", 1, 1)).await.0, 0);
     let mut client = Client::connect(&node).await;
     set(&mut client, TOPIC, "t", "max.message.bytes", "20000000").await;
@@ -233,7 +233,7 @@ async fn silent(node: &Node, requests: usize) -> Client {
 async fn slow_readers_release_their_memory_and_still_get_every_response() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), request_arrival_ms: 300, ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     drop(filled(&node, BATCHES).await);
     let slow_readers = read_beside_slow_readers(&node).await;
     let whole = fetch_request("t", 0, 1, Duration::ZERO);
@@ -256,11 +256,11 @@ async fn slow_readers_release_their_memory_and_still_get_every_response() {
 async fn without_disk_space_clients_that_read_nothing_are_disconnected() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
-    let node = Node::start(small.clone()).await.unwrap();
+    let node = start_node(small.clone()).await.unwrap();
     set(&mut filled(&node, BATCHES).await, TOPIC, "t", "retention.ms", "-1").await;
     node.shutdown().await;
     let full = Config { disk_reserve_bytes: Some(1 << 60), request_arrival_ms: 300, ..small };
-    let node = Node::start(full).await.unwrap();
+    let node = start_node(full).await.unwrap();
     ready(&node).await;
     let slow_readers = read_beside_slow_readers(&node).await;
     until("a disconnect", async || (samples(&node).await[SLOW] > 0.0).then_some(())).await;
@@ -272,7 +272,7 @@ async fn without_disk_space_clients_that_read_nothing_are_disconnected() {
 async fn a_producer_that_reads_no_responses_holds_no_request_memory() {
     let dir = tempdir().unwrap();
     let small = Config { produce_bytes_max: Some(1 << 20), ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     let mut good = Client::connect(&node).await;
     good.create_topic("t", 1).await;
     // Takes most of the request memory, and has a response of 100 kB.
@@ -335,7 +335,7 @@ async fn read_beside_slow_readers(node: &Node) -> Vec<Client> {
 async fn a_fetch_that_waits_for_more_holds_nothing_and_wants_no_more_than_there_is_room_for() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     let mut producer = filled(&node, 10).await;
     let mut waiting = Client::connect(&node).await;
     let greedy = fetch_request("t", 0, i32::MAX, Duration::from_secs(600));
@@ -358,7 +358,7 @@ async fn a_client_that_reads_late_keeps_its_connection_while_nobody_wants_its_ro
     const REQUESTS: usize = 20;
     let dir = tempdir().unwrap();
     let hasty = Config { memory: Some(SMALL), request_arrival_ms: 1, ..config(dir.path()) };
-    let node = Node::start(hasty).await.unwrap();
+    let node = start_node(hasty).await.unwrap();
     drop(filled(&node, 100).await);
     let mut late = silent(&node, REQUESTS).await;
     let mut held = 0;

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use jangbu_server::{Config, Node};
+use jangbu_server::Config;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tempfile::tempdir;
 
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, batch, config, fetch_request, http_get, records, start,
+    Client, FETCH_VERSION, NO_SEQUENCE, batch, fetch_request, http_get, records, start, start_node,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +166,7 @@ async fn partitions_that_do_not_fit_are_not_read_from_the_disk() {
     const PARTITIONS: i32 = 60;
     const BATCH: usize = 100_000;
     let dir = tempdir().unwrap();
-    let node = Node::start(Config { cache_bytes: Some(0), ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { cache_bytes: Some(0), ..config(dir.path()) }).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", PARTITIONS).await;
     let value = "x".repeat(BATCH);

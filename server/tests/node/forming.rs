@@ -13,7 +13,7 @@ use tempfile::{TempDir, tempdir};
 use tokio::task::JoinHandle;
 
 use super::configs::{TOPIC, described, set};
-use super::harness::{Client, config, http_get_at};
+use super::harness::{Client, config, http_get_at, start_node};
 use super::ports::free_addresses;
 use super::replication::until;
 use super::restart::ready;
@@ -49,12 +49,16 @@ impl Plan {
     }
 
     pub(crate) fn config(&self, node: usize) -> Config {
+        self.config_with(node, Config::default())
+    }
+
+    pub(crate) fn config_with(&self, node: usize, settings: Config) -> Config {
         Config {
             node: i32::try_from(node).ok(),
             cluster: Some(self.list.clone()),
             http: self.http[node - 1],
             memory: Some(64 << 20),
-            ..config(self.dirs[node - 1].path())
+            ..config_with(self.dirs[node - 1].path(), settings)
         }
     }
 
@@ -86,7 +90,7 @@ impl Plan {
 pub(crate) type Start = JoinHandle<Result<Node, jangbu_server::Error>>;
 
 pub(crate) fn start(config: Config) -> Start {
-    tokio::spawn(Node::start(config))
+    tokio::spawn(start_node(config))
 }
 
 pub(crate) async fn started(starting: Start) -> Node {
@@ -210,7 +214,7 @@ async fn a_fourth_node_joins_gets_an_id_and_keeps_it() {
     assert_eq!(fourth.id(), 4, "its directory says who it is");
     assert_eq!(tells(&fourth, &[1, 2, 3, 4]).await, cluster_id);
     fourth.shutdown().await;
-    let alone = Node::start(config(dir.path())).await.unwrap_err().to_string();
+    let alone = start_node(config(dir.path())).await.unwrap_err().to_string();
     assert!(alone.contains("belongs to node 4 of a cluster"), "{alone}");
     stop_all(nodes).await;
 }
@@ -246,7 +250,7 @@ async fn a_cluster_of_one_takes_nodes_in_and_becomes_part_of_no_other() {
 
     let dir = tempdir().unwrap();
     started(start(config(dir.path()))).await.shutdown().await;
-    let refused = Node::start(Config { data: dir.path().to_owned(), ..joins }).await.unwrap_err();
+    let refused = start_node(Config { data: dir.path().to_owned(), ..joins }).await.unwrap_err();
     assert!(refused.to_string().contains("belongs to a single-node cluster"), "{refused}");
 }
 
@@ -254,7 +258,7 @@ async fn a_cluster_of_one_takes_nodes_in_and_becomes_part_of_no_other() {
 async fn a_node_is_stopped_while_it_waits() {
     let plan = Plan::new();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let starting = Node::start_until(plan.config(1), async { drop(stopped.await) });
+    let starting = Node::start(plan.config(1), async { drop(stopped.await) });
     let starting = tokio::spawn(starting);
     plan.waits_for(1, "waiting for nodes 2 (").await;
     stop.send(()).unwrap();

@@ -24,7 +24,7 @@ use tempfile::tempdir;
 use super::configs::{BROKER, TOPIC, described, set};
 use super::consumer_groups::{beats, heard, joins};
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, config, record_bytes, start, topic_name};
+use super::harness::{Client, config, record_bytes, start, start_node, topic_name};
 use super::replication::until;
 
 const UNKNOWN: i16 = -1;
@@ -182,7 +182,7 @@ async fn groups_and_offsets_survive_a_restart() {
     assert_eq!(commit(&node, "alone", "", -1, 7).await, 0);
     node.shutdown().await;
 
-    let node = Node::start(config(dir.path())).await.unwrap();
+    let node = start_node(config(dir.path())).await.unwrap();
     assert_eq!(committed(&node, "g").await, (42, "note".to_owned()));
     assert_eq!(committed(&node, "alone").await, (7, "note".to_owned()));
     assert_eq!(heartbeat(&node, "g", &member, 1).await, 0, "a member goes on");
@@ -266,7 +266,7 @@ async fn a_member_may_say_a_megabyte_for_each_protocol_or_get_one() {
     assert_eq!(heartbeat(&node, "both", &both.0, 1).await, REBALANCE_IN_PROGRESS, "it goes on");
     node.shutdown().await;
 
-    let node = Node::start(config(dir.path())).await.unwrap();
+    let node = start_node(config(dir.path())).await.unwrap();
     assert_eq!(heartbeat(&node, "says", &says.0, 1).await, 0);
     assert_eq!(heartbeat(&node, "gets", &gets.0, 1).await, 0);
     node.shutdown().await;

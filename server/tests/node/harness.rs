@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use jangbu_server::{Config, Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -37,37 +37,48 @@ fn log_if_asked() {
 }
 
 pub(crate) fn config(data: &Path) -> Config {
+    config_with(data, Config::default())
+}
+
+/// `settings` for a node in `data`, on free ports unless they name listeners.
+pub(crate) fn config_with(data: &Path, mut settings: Config) -> Config {
     log_if_asked();
     // As `jangbu serve` does. Under `cargo test`, the nodes of all running tests share the limit.
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    if settings.listen.is_empty() {
+        settings.listen.push("127.0.0.1:0".to_owned());
+    }
     Config {
         data: data.to_owned(),
-        listen: "127.0.0.1:0".parse().unwrap(),
         http: "127.0.0.1:0".parse().unwrap(),
         // What tests write is old by its timestamps, and has to outlast a test that takes long.
         retention_check_ms: 86_400_000,
-        ..Config::default()
+        ..settings
     }
 }
 
+/// Starts a node, however long that takes.
+pub(crate) async fn start_node(config: Config) -> Result<Node, jangbu_server::Error> {
+    Node::start(config, std::future::pending()).await.map(Option::unwrap)
+}
+
 pub(crate) async fn start(data: &Path) -> Node {
-    Node::start(config(data)).await.unwrap()
+    start_node(config(data)).await.unwrap()
 }
 
 /// Security settings with these listeners, each on a free port.
-pub(crate) fn security(listeners: &[&str]) -> SecurityConfig {
-    let mut security = SecurityConfig::default();
-    security.listen = listeners.iter().map(|name| format!("{name}://127.0.0.1:0")).collect();
-    security
+pub(crate) fn security(listeners: &[&str]) -> Config {
+    let listen = listeners.iter().map(|name| format!("{name}://127.0.0.1:0")).collect();
+    Config { listen, ..Config::default() }
 }
 
-pub(crate) async fn start_with(data: &Path, security: SecurityConfig) -> Node {
-    Node::start_with(config(data), security).await.unwrap()
+pub(crate) async fn start_with(data: &Path, security: Config) -> Node {
+    start_node(config_with(data, security)).await.unwrap()
 }
 
 /// Starts the three nodes of a plan, and waits until each accepts users and ACLs and knows the others' listeners.
-pub(crate) async fn start_cluster_with(plan: &Plan, security: &SecurityConfig) -> Vec<Node> {
-    let start = |node| tokio::spawn(Node::start_with(plan.config(node), security.clone()));
+pub(crate) async fn start_cluster_with(plan: &Plan, security: &Config) -> Vec<Node> {
+    let start = |node| tokio::spawn(start_node(plan.config_with(node, security.clone())));
     let mut nodes = Vec::new();
     for starting in [1, 2, 3].map(start) {
         nodes.push(started(starting).await);

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jangbu_server::config::security::HttpAuth;
-use jangbu_server::{Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
@@ -86,7 +86,7 @@ fn login(user: &str) -> String {
     basic(user, &format!("{user}:secret"))
 }
 
-fn settings() -> SecurityConfig {
+fn settings() -> Config {
     let mut settings = security(&["PLAINTEXT"]);
     settings.authorize = true;
     settings.super_users = vec!["User:ANONYMOUS".into(), "User:root".into()];

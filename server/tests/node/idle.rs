@@ -7,13 +7,13 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::tempdir;
 
-use super::harness::{Client, NO_SEQUENCE, Sequence, batch, config, records, topic_name};
+use super::harness::{Client, NO_SEQUENCE, Sequence, batch, records, start_node, topic_name};
 use super::metrics::samples;
 use super::replication::until;
 
 /// A node whose partitions sleep soon.
 async fn sleepy(data: &std::path::Path) -> Node {
-    Node::start(Config { idle_ms: 20, ..config(data) }).await.unwrap()
+    start_node(Config { idle_ms: 20, ..config(data) }).await.unwrap()
 }
 
 /// Waits until every partition sleeps.
@@ -72,7 +72,7 @@ async fn a_sleeping_partition_answers_and_a_write_wakes_it_in_the_same_epoch() {
 async fn a_quiet_node_gives_its_memory_back_while_it_looks_after_its_space() {
     let dir = tempdir().unwrap();
     let busy = Config { idle_ms: 400, retention_check_ms: 20, ..config(dir.path()) };
-    let node = Node::start(busy).await.unwrap();
+    let node = start_node(busy).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     // The idle period can pass between a write and the next sample.
@@ -89,7 +89,7 @@ async fn a_quiet_node_gives_its_memory_back_while_it_looks_after_its_space() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_node_deletes_its_prefilled_journal_files() {
     let dir = tempdir().unwrap();
-    let node = Node::start(Config { idle_ms: 200, ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { idle_ms: 200, ..config(dir.path()) }).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     let is_prefilled = async || samples(&node).await["jangbu_engine_wal_bytes"] > 1e6;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Buf;
-use jangbu_server::{Config, Node};
+use jangbu_server::Config;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -12,8 +12,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, config, fetch_request,
-    http_get, key, produce_request, records, start, topic_name,
+    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, fetch_request, http_get,
+    key, produce_request, records, start, start_node, topic_name,
 };
 use super::metrics::samples;
 use super::replication::until;
@@ -73,7 +73,7 @@ async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
 async fn connections_beyond_the_limit_are_closed() {
     let dir = tempdir().unwrap();
     let limited = Config { connections_max: 2, ..config(dir.path()) };
-    let node = Node::start(limited).await.unwrap();
+    let node = start_node(limited).await.unwrap();
     let mut first = Client::connect(&node).await;
     first.create_topic("t", 1).await;
     let mut second = Client::connect(&node).await;
@@ -91,7 +91,7 @@ async fn nobody_keeps_a_connection_without_using_it() {
     Client::connect(&node).await.create_topic("t", 1).await;
     node.shutdown().await;
     let limited = Config { connections_max: 1, connection_idle_ms: 300, ..config(dir.path()) };
-    let node = Node::start(limited).await.unwrap();
+    let node = start_node(limited).await.unwrap();
     let mut torn = Client::connect(&node).await;
     torn.send_bytes(b"\0\0\0\x64\0\x03").await;
     assert!(torn.receive_frame().await.is_none(), "the rest of the request does not come");
@@ -159,7 +159,7 @@ async fn a_large_request_that_never_comes_keeps_nobody_waiting_for_ever() {
     let dir = tempdir().unwrap();
     let small =
         Config { produce_bytes_max: Some(1 << 20), request_arrival_ms: 200, ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     Client::connect(&node).await.create_topic("t", 1).await;
     let mut bad = Client::connect(&node).await;
     // Claims all the room there is, and sends nothing more.
@@ -188,7 +188,7 @@ async fn a_large_request_that_never_comes_keeps_nobody_waiting_for_ever() {
 async fn a_fetch_that_waits_gives_up_its_room_for_others() {
     let dir = tempdir().unwrap();
     let small = Config { produce_bytes_max: Some(1 << 20), ..config(dir.path()) };
-    let node = Node::start(small).await.unwrap();
+    let node = start_node(small).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     client.create_topic("u", 1).await;
@@ -232,7 +232,7 @@ async fn a_slow_sender_holds_up_nobody_and_its_request_is_served() {
         request_arrival_ms: 600_000,
         ..config(dir.path())
     };
-    let node = Node::start(patient).await.unwrap();
+    let node = start_node(patient).await.unwrap();
     let mut good = Client::connect(&node).await;
     good.create_topic("t", 1).await;
     let large = batch(&[&"x".repeat(100_000)], NO_SEQUENCE);
@@ -264,7 +264,7 @@ async fn a_connection_over_which_nothing_is_asked_is_closed() {
     let node = start(dir.path()).await;
     Client::connect(&node).await.create_topic("t", 1).await;
     node.shutdown().await;
-    let node = Node::start(Config { connection_idle_ms: 300, ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { connection_idle_ms: 300, ..config(dir.path()) }).await.unwrap();
     ready(&node).await;
     let wait = fetch_request("t", 0, 1, Duration::from_secs(1));
     until("an answer: whoever waits for one is not idle", async || {

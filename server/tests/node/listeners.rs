@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use jangbu_server::{Config, Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     ApiVersionsRequest, BrokerId, DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest,
@@ -14,8 +14,8 @@ use tempfile::tempdir;
 use super::configs::described;
 use super::forming::{PATIENCE, Plan, started, stop_all};
 use super::harness::{
-    Client, NO_SEQUENCE, address, batch, config, fetch_request, produce_request, security,
-    start_cluster_with, start_with, topic_name,
+    Client, NO_SEQUENCE, address, batch, config_with, fetch_request, produce_request, security,
+    start_cluster_with, start_node, start_with, topic_name,
 };
 use super::ports::free_addresses;
 use super::replication::{create, leader, topic, until};
@@ -26,7 +26,7 @@ const LEADER_NOT_AVAILABLE: i16 = 5;
 const LISTENER_NOT_FOUND: i16 = 72;
 
 /// Plaintext listeners with these names, each advertised as `NAME.example` with its bound port.
-fn named(names: &[&str]) -> SecurityConfig {
+fn named(names: &[&str]) -> Config {
     let mut settings = security(names);
     settings.listener_protocol = names.iter().map(|name| format!("{name}:PLAINTEXT")).collect();
     settings.advertise = names.iter().map(|name| format!("{name}://{name}.example:0")).collect();
@@ -101,7 +101,7 @@ async fn leader_hints(nodes: &[Node], listener: &str) -> [Told; 2] {
 async fn a_broker_without_the_callers_listener_is_left_out_until_it_restarts_with_it() {
     let plan = Plan::new();
     let start =
-        |node, names: &[&str]| tokio::spawn(Node::start_with(plan.config(node), named(names)));
+        |node, names: &[&str]| tokio::spawn(start_node(plan.config_with(node, named(names))));
     let mut nodes = Vec::new();
     for starting in [start(1, &["OLD", "NEW"]), start(2, &["OLD", "NEW"]), start(3, &["OLD"])] {
         nodes.push(started(starting).await);
@@ -166,8 +166,7 @@ async fn clients_that_never_authenticate_lock_nobody_out() {
     let dir = tempdir().unwrap();
     let mut settings = security(&["SASL_PLAINTEXT"]);
     settings.bootstrap_user = Some("admin:secret".into());
-    let config = Config { connections_max: 8, ..config(dir.path()) };
-    let node = Node::start_with(config, settings).await.unwrap();
+    let node = start_with(dir.path(), Config { connections_max: 8, ..settings }).await;
     let mut early = login(node.kafka_addr(), "admin", "secret").await;
     early.create_topic("before", 1).await;
     let mut idle = Vec::new();
@@ -186,11 +185,10 @@ async fn clients_that_never_authenticate_lock_nobody_out() {
 async fn a_starting_node_tells_its_health_only_where_anyone_may_ask() {
     const DESCRIBE_HEALTH: [u8; 11] = [0x27, 0x11, 0, 0, 0, 0, 0, 9, 0xff, 0xff, 0];
     let (plan, [sasl, plain]) = (Plan::new(), free_addresses());
-    let mut settings = SecurityConfig::default();
-    settings.listen = vec![format!("SASL_PLAINTEXT://{sasl}"), plain.to_string()];
+    let listen = vec![format!("SASL_PLAINTEXT://{sasl}"), plain.to_string()];
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let stopped = async { stopped.await.unwrap() };
-    let starting = tokio::spawn(Node::start_with_until(plan.config(1), settings, stopped));
+    let starting = tokio::spawn(Node::start(Config { listen, ..plan.config(1) }, stopped));
     let mut clients = Vec::new();
     for address in [sasl, plain] {
         let connect = async || tokio::net::TcpStream::connect(address).await.ok();
@@ -208,7 +206,7 @@ async fn a_starting_node_tells_its_health_only_where_anyone_may_ask() {
 async fn an_incomplete_setting_stops_the_start_before_the_data_directory_is_created() {
     let dir = tempdir().unwrap();
     let data = dir.path().join("data");
-    let error = Node::start_with(config(&data), security(&["SASL_SSL"])).await.unwrap_err();
+    let error = start_node(config_with(&data, security(&["SASL_SSL"]))).await.unwrap_err();
     assert_eq!(error.to_string(), "listener SASL_SSL needs --tls-cert");
     assert!(!data.exists());
 }

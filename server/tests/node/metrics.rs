@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use jangbu_server::{Config, Node};
 use tempfile::tempdir;
 
-use super::harness::{Client, NO_SEQUENCE, Sequence, batch, config, http_get, start};
+use super::harness::{Client, NO_SEQUENCE, Sequence, batch, http_get, start, start_node};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -99,7 +99,7 @@ async fn what_is_produced_and_fetched_is_counted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_behind_the_cache_are_counted() {
     let dir = tempdir().unwrap();
-    let node = Node::start(Config { cache_bytes: Some(0), ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { cache_bytes: Some(0), ..config(dir.path()) }).await.unwrap();
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     client.produce("t", 0, batch(&["a"], NO_SEQUENCE)).await;

@@ -11,7 +11,7 @@ use tempfile::tempdir;
 
 use super::consumer_groups::{beats, coordinator, count, group, heard, joins};
 use super::groups::joining;
-use super::harness::{Client, config, start};
+use super::harness::{Client, config, start, start_node};
 use super::replication::until;
 
 const LOADING: i16 = 14;
@@ -106,7 +106,7 @@ async fn a_group_is_upgraded_and_downgraded_around_its_classic_member() {
     assert_eq!((new.error_code, new.member_epoch, count(&new)), (0, first + 1, Some(0)));
     assert_eq!(kind(&node).await, "consumer");
     node.shutdown().await;
-    let node = Node::start(config(dir.path())).await.unwrap();
+    let node = start_node(config(dir.path())).await.unwrap();
     coordinator(&node, "g").await;
     let second = join_again(&node, &member, first).await;
     assert_eq!(second, first + 1, "its epoch is its generation");
@@ -118,7 +118,7 @@ async fn a_group_is_upgraded_and_downgraded_around_its_classic_member() {
     assert_eq!(heard(&node, &beats("g", "new", -1)).await.error_code, 0);
     assert_eq!(kind(&node).await, "classic");
     node.shutdown().await;
-    let node = Node::start(config(dir.path())).await.unwrap();
+    let node = start_node(config(dir.path())).await.unwrap();
     coordinator(&node, "g").await;
     let third = join_again(&node, &member, second).await;
     assert_eq!(third, second + 1);

@@ -8,7 +8,7 @@ use jangbu_server::{Config, Node};
 use kafka_protocol::messages::ProduceRequest;
 use tempfile::tempdir;
 
-use super::harness::{Client, NO_SEQUENCE, PRODUCE_VERSION, batch, config, produce_request};
+use super::harness::{Client, NO_SEQUENCE, PRODUCE_VERSION, batch, produce_request, start_node};
 use super::metrics::samples;
 
 const PRODUCERS: i32 = 8;
@@ -58,7 +58,7 @@ async fn watch(node: &Node, done: &AtomicBool) -> usize {
 async fn more_than_it_can_take_slows_producers_and_nothing_else() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(32 << 20), ..config(dir.path()) };
-    let node = Arc::new(Node::start(small).await.unwrap());
+    let node = Arc::new(start_node(small).await.unwrap());
     Client::connect(&node).await.create_topic("t", PRODUCERS).await;
     let done = Arc::new(AtomicBool::new(false));
     let watching = {

@@ -2,29 +2,23 @@
 
 use std::path::Path;
 
+use jangbu_server::Config;
 use jangbu_server::recover::Recovery;
-use jangbu_server::{Config, Node, SecurityConfig};
 use tempfile::tempdir;
 
 use super::certificates::Authority;
-use super::forming::{Plan, Start, started, stop_all, tells};
+use super::forming::{Plan, start, started, stop_all, tells};
 use super::harness::{config, http_get_at, start_cluster_with};
 use super::ports::free_addresses;
 use super::rejoin::in_sync;
 use super::replication::{create, produce, topic, until};
 
-fn with_secret(secret: &str) -> SecurityConfig {
-    let mut security = SecurityConfig::default();
-    security.peer_secret = Some(secret.into());
-    security
-}
-
-fn start(config: Config, security: SecurityConfig) -> Start {
-    tokio::spawn(Node::start_with(config, security))
+fn with_secret(secret: &str) -> Config {
+    Config { peer_secret: Some(secret.into()), ..Config::default() }
 }
 
 /// The config of a node that joins the cluster of `plan`.
-fn joining(plan: &Plan, dir: &Path) -> Config {
+fn joining(plan: &Plan, dir: &Path, security: Config) -> Config {
     let list = plan.config(1).cluster.unwrap();
     let [http] = free_addresses();
     Config {
@@ -32,7 +26,7 @@ fn joining(plan: &Plan, dir: &Path) -> Config {
         peer_listen: "127.0.0.1:0".parse().ok(),
         memory: Some(64 << 20),
         http,
-        ..config(dir)
+        ..config_with(dir, security)
     }
 }
 
@@ -40,16 +34,19 @@ fn joining(plan: &Plan, dir: &Path) -> Config {
 async fn a_cluster_with_certificates_replicates_and_survives_the_loss_of_a_node() {
     let (mut plan, files, ca) = (Plan::new(), tempdir().unwrap(), Authority::new("nodes"));
     let (cert, key) = ca.issue("node").write(files.path(), "node");
-    let mut security = SecurityConfig::default();
-    (security.peer_cert, security.peer_key) = (Some(cert), Some(key));
-    security.peer_ca = Some(ca.write(files.path(), "ca"));
+    let security = Config {
+        peer_cert: Some(cert),
+        peer_key: Some(key),
+        peer_ca: Some(ca.write(files.path(), "ca")),
+        ..Config::default()
+    };
     let mut nodes = start_cluster_with(&plan, &security).await;
     assert_eq!(create(&nodes[0], topic("t", 1, 3)).await, (0, 3));
     let first = produce(&nodes, "t", &"x".repeat(500_000)).await;
     nodes.remove(0).shutdown().await;
     assert!(produce(&nodes, "t", "after").await > first);
     plan.replace_disk(1);
-    nodes.push(started(start(plan.config(1), security)).await);
+    nodes.push(started(start(plan.config_with(1, security))).await);
     in_sync(&nodes[2], "t", &[1, 2, 3]).await;
     stop_all(nodes).await;
 }
@@ -59,12 +56,12 @@ async fn only_a_node_with_the_secret_joins() {
     let (plan, security) = (Plan::new(), with_secret("0123456789abcdef"));
     let mut nodes = start_cluster_with(&plan, &security).await;
     for (stranger, cause) in [
-        (SecurityConfig::default(), "peer authentication is required"),
+        (Config::default(), "peer authentication is required"),
         (with_secret("fedcba9876543210"), "peer secret"),
     ] {
         let dir = tempdir().unwrap();
-        let config = joining(&plan, dir.path());
-        let (http, starting) = (config.http, start(config, stranger));
+        let config = joining(&plan, dir.path(), stranger);
+        let (http, starting) = (config.http, start(config));
         until(cause, async || {
             http_get_at(http, "/readyz").await.filter(|(_, body)| body.contains(cause))
         })
@@ -72,7 +69,7 @@ async fn only_a_node_with_the_secret_joins() {
         starting.abort();
     }
     let dir = tempdir().unwrap();
-    nodes.push(started(start(joining(&plan, dir.path()), security)).await);
+    nodes.push(started(start(joining(&plan, dir.path(), security))).await);
     tells(&nodes[0], &[1, 2, 3, 4]).await;
     stop_all(nodes).await;
 }

@@ -14,7 +14,7 @@ use tempfile::tempdir;
 use super::configs::{BROKER, set};
 use super::damage::{damage, fill_on_three, value};
 use super::forming::{PATIENCE, Plan, start, start_together, started, stop_all, tells};
-use super::harness::{Client, config, noise};
+use super::harness::{Client, config, noise, start_node};
 use super::metrics::samples;
 use super::ports::free_addresses;
 use super::replication::{
@@ -79,7 +79,7 @@ fn mark_salvaged(dir: &Path) {
 }
 
 async fn refusal(config: Config) -> String {
-    tokio::time::timeout(PATIENCE, Node::start(config)).await.unwrap().unwrap_err().to_string()
+    tokio::time::timeout(PATIENCE, start_node(config)).await.unwrap().unwrap_err().to_string()
 }
 
 fn recover(plan: &Plan, survivors: &[usize]) {
@@ -321,7 +321,7 @@ async fn the_empty_voter_of_two_nodes_forms_no_second_cluster_and_rejoins_after_
         plan.waits_for(1, RECOVER).await;
         plan.waits_for(2, RECOVER).await;
     };
-    assert!(Node::start_until(of_two(&plan, 2), advised).await.unwrap().is_none());
+    assert!(Node::start(of_two(&plan, 2), advised).await.unwrap().is_none());
     let recovery = Recovery::plan(plan.dir(2), &[]).unwrap().unwrap();
     recovery.check_stopped().await.unwrap();
     recovery.apply().unwrap();
@@ -345,7 +345,7 @@ async fn a_lost_majority_names_the_recovery_which_uses_salvaged_logs() {
             plan.waits_for(id, RECOVER).await;
         }
     };
-    assert!(Node::start_until(plan.config(2), advised).await.unwrap().is_none());
+    assert!(Node::start(plan.config(2), advised).await.unwrap().is_none());
     stop_all(nodes).await;
     recover(&plan, &[1, 2]);
     let mut nodes = start_together([plan.config(1), plan.config(2)]).await;

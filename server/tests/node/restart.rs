@@ -7,7 +7,9 @@ use kafka_protocol::messages::{InitProducerIdRequest, MetadataRequest};
 use tempfile::tempdir;
 
 use super::forming::{Plan, start_together, stop_all, tells};
-use super::harness::{Client, NO_SEQUENCE, Sequence, batch, config, http_get, records, start};
+use super::harness::{
+    Client, NO_SEQUENCE, Sequence, batch, config, http_get, records, start, start_node,
+};
 use super::replication::{create, leader, produce, topic, values};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,11 +137,11 @@ async fn epoch(client: &mut Client) -> i32 {
 async fn a_data_directory_is_refused_to_another_node_and_to_a_second_process() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
-    let second = jangbu_server::Node::start(config(dir.path())).await.unwrap_err();
+    let second = start_node(config(dir.path())).await.unwrap_err();
     assert!(second.to_string().contains("in use"), "{second}");
     node.shutdown().await;
     let other = jangbu_server::Config { node: Some(2), ..config(dir.path()) };
-    let refused = jangbu_server::Node::start(other).await.unwrap_err();
+    let refused = start_node(other).await.unwrap_err();
     assert!(refused.to_string().contains("belongs to node 1"), "{refused}");
 }
 

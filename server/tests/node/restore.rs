@@ -6,7 +6,7 @@ use jangbu_base::protocol::proto::metadata::State;
 use jangbu_remote::points;
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_server::restore::{Error, Request, Restore};
-use jangbu_server::{Config, Node, ObjectStoreConfig, Settings};
+use jangbu_server::{Config, Node};
 use kafka_protocol::records::Compression;
 use prost::Message;
 use tempfile::{TempDir, tempdir};
@@ -14,7 +14,8 @@ use tempfile::{TempDir, tempdir};
 use crate::configs::{SET, TOPIC, described, edit, set};
 use crate::forming::{Plan, Start, started, stop_all};
 use crate::harness::{
-    Client, NO_SEQUENCE, Sequence, batch, config, security, start, start_with, timed_batch,
+    Client, NO_SEQUENCE, Sequence, batch, config, security, start, start_node, start_with,
+    timed_batch,
 };
 use crate::rejoin::{in_sync, place};
 use crate::replication::until;
@@ -27,31 +28,26 @@ use crate::{acls, groups, quotas};
 const PRODUCER_FENCED: i16 = 90;
 const GROUP: i8 = 32;
 
-pub(crate) fn store(objects: &Memory) -> ObjectStoreConfig {
-    let mut store = ObjectStoreConfig::default();
-    (store.object_store, store.backup_interval_ms) = (Some(objects.register()), 150);
-    store
+pub(crate) fn store(objects: &Memory) -> Config {
+    backed_up(Config::default(), objects)
 }
 
-fn settings(node: Config, objects: &Memory) -> Settings {
-    let mut settings = Settings::default();
-    (settings.node, settings.object_store) = (node, store(objects));
-    settings
+pub(crate) fn backed_up(node: Config, objects: &Memory) -> Config {
+    Config { object_store: Some(objects.register()), backup_interval_ms: 150, ..node }
 }
 
-fn launch(settings: Settings) -> Start {
-    let starting = Node::start_with_settings(settings, std::future::pending());
-    tokio::spawn(async move { starting.await.map(Option::unwrap) })
+fn launch(settings: Config) -> Start {
+    tokio::spawn(start_node(settings))
 }
 
-async fn launch_three(settings: impl Fn(usize) -> Settings) -> Vec<Node> {
+async fn launch_three(settings: impl Fn(usize) -> Config) -> Vec<Node> {
     futures_util::future::join_all([1, 2, 3].map(settings).map(launch).map(started)).await
 }
 
 /// A node with the topic `t`.
 pub(crate) async fn original(objects: &Memory) -> (TempDir, Vec<Node>) {
     let dir = tempdir().unwrap();
-    let node = started(launch(settings(config(dir.path()), objects))).await;
+    let node = started(launch(backed_up(config(dir.path()), objects))).await;
     Client::connect(&node).await.create_topic("t", 1).await;
     (dir, vec![node])
 }
@@ -150,7 +146,7 @@ async fn a_restore_that_met_damage_is_not_served_and_resumes_at_the_same_point()
     let request = Request::new(config(dir.path()), store(&damaged));
     let error = restore(&request).await.unwrap_err().to_string();
     assert!(data.iter().any(|name| error.contains(name)), "{error}");
-    let error = Node::start(config(dir.path())).await.unwrap_err().to_string();
+    let error = start_node(config(dir.path())).await.unwrap_err().to_string();
     assert!(error.contains("unfinished"), "{error}");
 
     produce(&nodes, "t", batch(&["two"], NO_SEQUENCE)).await;
@@ -179,7 +175,7 @@ async fn a_node_can_be_restored_after_the_others_have_written_a_point() {
         ..Request::new(cluster.config(node), store(&objects))
     };
     let plan = Restore::prepare(request(1, None)).await.unwrap().summary.plan;
-    let start = |node| started(launch(settings(cluster.config(node), &objects)));
+    let start = |node| started(launch(backed_up(cluster.config(node), &objects)));
     for node in [1, 3] {
         restore(&request(node, Some(&plan))).await.unwrap();
     }
@@ -229,7 +225,7 @@ async fn old_records_stay_until_the_retention_of_their_topic_is_changed() {
     stop_all(nodes).await;
     restore(&Request::new(config(dir.path()), store(&objects))).await.unwrap();
     let config = Config { retention_check_ms: 200, ..config(dir.path()) };
-    let nodes = vec![Node::start(config).await.unwrap()];
+    let nodes = vec![start_node(config).await.unwrap()];
     let mut client = Client::connect(&nodes[0]).await;
     let old = timed_batch(&[(1000, "old")], NO_SEQUENCE, Compression::None);
     produce(&nodes, "t", old.clone()).await;
@@ -249,7 +245,7 @@ async fn old_records_stay_until_the_retention_of_their_topic_is_changed() {
 async fn users_acls_quotas_and_group_configs_are_restored_and_no_schema_id_is_reused() {
     const TIMEOUT: &str = "consumer.session.timeout.ms";
     let (objects, old, new) = (Memory::new(), tempdir().unwrap(), tempdir().unwrap());
-    let mut secured = settings(config(old.path()), &objects);
+    let mut secured = backed_up(config(old.path()), &objects);
     secured.security = acls::authorizing();
     let node = started(launch(secured)).await;
     let client = &mut Client::connect(&node).await;
@@ -286,15 +282,15 @@ async fn only_one_of_two_directories_of_a_plan_starts_even_before_any_manifest()
     let plan = Some(first.summary.plan.clone());
     restore(&Request { plan, ..Request::new(config(two.path()), store(&objects)) }).await.unwrap();
     objects.set_hook(|_, name| if name.contains("manifests") { Fault::Fail } else { Fault::None });
-    started(launch(settings(config(one.path()), &objects))).await.shutdown().await;
-    let error = launch(settings(config(two.path()), &objects)).await.unwrap().unwrap_err();
+    started(launch(backed_up(config(one.path()), &objects))).await.shutdown().await;
+    let error = launch(backed_up(config(two.path()), &objects)).await.unwrap().unwrap_err();
     assert!(error.to_string().contains("the same --plan"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as_one() {
     let (objects, mut cluster, dir) = (Memory::new(), Plan::new(), tempdir().unwrap());
-    let mut nodes = launch_three(|node| settings(cluster.config(node), &objects)).await;
+    let mut nodes = launch_three(|node| backed_up(cluster.config(node), &objects)).await;
     place(&nodes, "t", &[1, 2, 3]).await;
     set(&mut Client::connect(&nodes[0]).await, TOPIC, "t", "min.insync.replicas", "2").await;
     let (_lost, view) = (cluster.replace_disk(3), objects.view());
@@ -302,7 +298,7 @@ async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as
     for fault in [Fault::Hang, Fault::Fail] {
         view.set_hook(move |_, _| fault);
         nodes.remove(2).shutdown().await;
-        nodes.push(started(launch(settings(cluster.config(3), &view))).await);
+        nodes.push(started(launch(backed_up(cluster.config(3), &view))).await);
         in_sync(&nodes[2], "t", &[1, 2, 3]).await;
     }
     view.set_hook(|_, _| Fault::None);
@@ -314,5 +310,41 @@ async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as
     produce(&nodes, "t", batch(&["after"], NO_SEQUENCE)).await;
     let values = committed(&nodes, "t", 0).await;
     assert!(values[0] == "t" && values[values.len() - 1] == "after", "{values:?}");
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_point_is_restored_at_the_previous_version_where_a_node_can_lose_its_disk() {
+    let (objects, mut cluster) = (Memory::new(), Plan::new());
+    let (_original, nodes) = original(&objects).await;
+    back_up(&objects).await;
+    stop_all(nodes).await;
+    let source = objects.store().for_cluster(&objects.store().clusters().await.unwrap()[0]);
+    let id = points::list(&source).await.unwrap().pop().unwrap();
+    let mut point = points::load(&source, id).await.unwrap();
+    let state = State::decode(&point.metadata[..]).unwrap();
+    let state = State { metadata_version: version::OLDEST - 3, ..state };
+    point.metadata = state.encode_to_vec();
+    source.delete(&id.name()).await.unwrap();
+    points::write(&source, &point).await.unwrap();
+    let mut plan = None;
+    for node in 1..=3 {
+        let request = Request { plan, ..Request::new(cluster.config(node), store(&objects)) };
+        let restore = Restore::prepare(request).await.unwrap();
+        restore.run().await.unwrap();
+        plan = Some(restore.summary.plan.clone());
+    }
+    let held = |node| Config { hold_version: true, ..node };
+    let mut nodes = launch_three(|node| held(cluster.config(node))).await;
+    place(&nodes, "u", &[1, 2, 3]).await;
+
+    nodes.remove(2).shutdown().await;
+    cluster.replace_disk(3);
+    nodes.push(started(launch(held(cluster.config(3)))).await);
+    in_sync(&nodes[2], "u", &[1, 2, 3]).await;
+    let brokers = jangbu_client::Config::for_brokers(&nodes[0].kafka_addr().to_string());
+    let admin = jangbu_client::Client::connect(brokers).await.unwrap();
+    let raised = until("finalizing", async || admin.finalize_upgrade().await.ok()).await;
+    assert_eq!(raised, (version::OLDEST, version::CURRENT));
     stop_all(nodes).await;
 }

@@ -20,7 +20,9 @@ use kafka_protocol::records::Compression;
 use tempfile::tempdir;
 
 use super::configs::{TOPIC, set};
-use super::harness::{Client, NO_SEQUENCE, batch, config, records, start, timed_batch, topic_name};
+use super::harness::{
+    Client, NO_SEQUENCE, batch, config, records, start, start_node, timed_batch, topic_name,
+};
 use super::own_process::in_own_process;
 use super::replication::until;
 use super::restart::ready;
@@ -165,7 +167,7 @@ async fn size(client: &mut Client, topic: &str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_records_expire_and_a_topic_without_deletion_keeps_them() {
     let dir = tempdir().unwrap();
-    let node = Node::start(eager(dir.path())).await.unwrap();
+    let node = start_node(eager(dir.path())).await.unwrap();
     let mut client = Client::connect(&node).await;
     create_with(&mut client, "kept", &[("cleanup.policy", ""), ("retention.ms", "1")]).await;
     create_with(&mut client, "young", &[("retention.ms", "9000000000000000")]).await;
@@ -186,7 +188,7 @@ fn a_trickle_expires_batch_by_batch_with_or_without_timestamps() {
     const DAY: Duration = Duration::from_secs(86_400);
     in_own_process(async || {
         let dir = tempdir().unwrap();
-        let node = Node::start(eager(dir.path())).await.unwrap();
+        let node = start_node(eager(dir.path())).await.unwrap();
         let mut client = Client::connect(&node).await;
         for topic in ["timed", "untimed", "mixed"] {
             client.create_topic(topic, 1).await;
@@ -216,7 +218,7 @@ fn a_trickle_expires_batch_by_batch_with_or_without_timestamps() {
 async fn a_topic_keeps_as_many_bytes_as_it_may() {
     const KEPT: i64 = 300_000;
     let dir = tempdir().unwrap();
-    let node = Node::start(eager(dir.path())).await.unwrap();
+    let node = start_node(eager(dir.path())).await.unwrap();
     let mut client = Client::connect(&node).await;
     let limits = [("retention.ms", "-1"), ("retention.bytes", "300000")];
     create_with(&mut client, "t", &limits).await;
@@ -275,7 +277,7 @@ async fn below_the_reserve_records_and_topics_are_refused_and_reads_go_on() {
     node.shutdown().await;
 
     let reserve = Some(u64::try_from(i64::MAX).unwrap());
-    let node = Node::start(Config { disk_reserve_bytes: reserve, ..config(dir.path()) });
+    let node = start_node(Config { disk_reserve_bytes: reserve, ..config(dir.path()) });
     let node = node.await.unwrap();
     let mut client = Client::connect(&node).await;
     ready(&node).await;
@@ -303,7 +305,7 @@ fn records_of_a_clock_that_was_a_year_ahead_do_not_hold_up_retention() {
         let dir = tempdir().unwrap();
         for (step_days, is_corrected) in [(365, false), (-365, true)] {
             clock::step(step_days * 86_400_000);
-            let node = Node::start(eager(dir.path())).await.unwrap();
+            let node = start_node(eager(dir.path())).await.unwrap();
             let mut client = Client::connect(&node).await;
             if !is_corrected {
                 create_with(&mut client, "t", &[("retention.ms", "86400000")]).await;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use jangbu_server::{Config, Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, ApiVersionsRequest, MetadataRequest, ProduceRequest,
@@ -14,7 +14,7 @@ use serde_json::json;
 use tempfile::{TempDir, tempdir};
 
 use super::harness::{
-    Client, NO_SEQUENCE, PRODUCE_VERSION, address, batch, config, noise, produce_request, security,
+    Client, NO_SEQUENCE, PRODUCE_VERSION, address, batch, noise, produce_request, security,
     start_with,
 };
 use super::replication::until;
@@ -28,13 +28,13 @@ const ILLEGAL_STATE: i16 = 34;
 const FAILED: i16 = 58;
 const HOUR_MS: u64 = 3_600_000;
 
-fn sasl() -> SecurityConfig {
+fn sasl() -> Config {
     let mut security = security(&["SASL_PLAINTEXT", "PLAINTEXT"]);
     security.bootstrap_user = Some("admin:secret".into());
     security
 }
 
-async fn start(change: impl FnOnce(&mut SecurityConfig)) -> (TempDir, Node) {
+async fn start(change: impl FnOnce(&mut Config)) -> (TempDir, Node) {
     let (dir, mut security) = (tempdir().unwrap(), sasl());
     change(&mut security);
     let node = start_with(dir.path(), security).await;
@@ -160,8 +160,7 @@ async fn large_frames_are_read_only_after_the_login() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_does_not_log_in_is_disconnected() {
     let dir = tempdir().unwrap();
-    let config = Config { connection_idle_ms: 1000, ..config(dir.path()) };
-    let node = Node::start_with(config, sasl()).await.unwrap();
+    let node = start_with(dir.path(), Config { connection_idle_ms: 1000, ..sasl() }).await;
     for sent in [&b""[..], &b"\0\0\0\x20half"[..]] {
         let mut client = Client::connect(&node).await;
         client.send_bytes(sent).await;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use jangbu_engine::Offset;
 use jangbu_remote::testing::{Fault, Memory};
 use jangbu_server::restore::Request;
-use jangbu_server::{Config, Node, Settings};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -20,7 +20,7 @@ use crate::configs::{SET, TOPIC, edit};
 use crate::forming::{Plan, started, stop_all, tells};
 use crate::harness::{
     Client, FETCH_VERSION, NO_SEQUENCE, config, decoded, fetch_request, http_get, noise,
-    timed_batch, topic_name,
+    start_node, timed_batch, topic_name,
 };
 use crate::http_api::client::Http;
 use crate::metrics::whole_samples;
@@ -61,13 +61,10 @@ fn now_ms() -> i64 {
 
 pub(crate) async fn start<const N: usize>(configs: [Config; N], store: Option<&str>) -> Vec<Node> {
     let starting = configs.map(|config| {
-        let mut settings = Settings::default();
-        settings.node = Config { retention_check_ms: 200, ..config };
-        settings.object_store.object_store = store.map(str::to_owned);
-        settings.object_store.backup_interval_ms = 150;
-        tokio::spawn(async {
-            Node::start_with_settings(settings, std::future::pending()).await.map(Option::unwrap)
-        })
+        let mut settings = Config { retention_check_ms: 200, ..config };
+        settings.object_store = store.map(str::to_owned);
+        settings.backup_interval_ms = 150;
+        tokio::spawn(start_node(settings))
     });
     let mut nodes = Vec::new();
     for node in starting {

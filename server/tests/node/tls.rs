@@ -3,20 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use jangbu_server::{Config, Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest};
 use tempfile::tempdir;
 
 use super::certificates::{Authority, Identity};
 use super::configs::{TOPIC, set};
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, batch, config, fetch_request, noise, records, security,
-    start_with,
+    Client, FETCH_VERSION, NO_SEQUENCE, batch, fetch_request, noise, records, security, start_with,
 };
 use super::metrics::samples;
 use super::replication::until;
 
-fn ssl(dir: &Path, ca: &Authority) -> SecurityConfig {
+fn ssl(dir: &Path, ca: &Authority) -> Config {
     let (cert, key) = ca.issue("node").write(dir, "node");
     let mut security = security(&["SSL"]);
     (security.tls_cert, security.tls_key) = (Some(cert), Some(key));
@@ -30,8 +29,9 @@ async fn connect(node: &Node, ca: &Authority, identity: Option<&Identity>) -> Cl
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_readers_release_their_memory_and_get_large_responses_intact() {
     let (dir, files, ca) = (tempdir().unwrap(), tempdir().unwrap(), Authority::new("ca"));
-    let small = Config { memory: Some(32 << 20), request_arrival_ms: 300, ..config(dir.path()) };
-    let node = Node::start_with(small, ssl(files.path(), &ca)).await.unwrap();
+    let small =
+        Config { memory: Some(32 << 20), request_arrival_ms: 300, ..ssl(files.path(), &ca) };
+    let node = start_with(dir.path(), small).await;
     let mut client = connect(&node, &ca, None).await;
     client.create_topic("t", 1).await;
     set(&mut client, TOPIC, "t", "max.message.bytes", "20000000").await;

@@ -23,7 +23,7 @@ use tempfile::{TempDir, tempdir};
 
 use super::configs::{BROKER, set};
 use super::forming::{Plan, started, stop_all, tells};
-use super::harness::{Client, config, start, topic_name};
+use super::harness::{Client, config, start, start_node, topic_name};
 use super::replication::{create, described, reassign, topic, until};
 use super::transaction_client::{
     Producer, Protocol, committed, coordinator, is_retriable, leader_node, settled,
@@ -338,7 +338,7 @@ async fn settled_or_concurrent(producer: &Producer, nodes: &[Node]) -> i16 {
 #[tokio::test(flavor = "multi_thread")]
 async fn ids_beyond_a_lowered_memory_budget_keep_working_and_new_ones_are_refused() {
     let dir = tempdir().unwrap();
-    let with = |mib: usize| Node::start(Config { memory: Some(mib << 20), ..config(dir.path()) });
+    let with = |mib: usize| start_node(Config { memory: Some(mib << 20), ..config(dir.path()) });
     let node = with(256).await.unwrap();
     let mut client = Client::connect(&node).await;
     set(&mut client, BROKER, "", STATE_PARTITIONS, "1").await;
@@ -364,7 +364,7 @@ async fn ids_beyond_a_lowered_memory_budget_keep_working_and_new_ones_are_refuse
 async fn one_client_cannot_use_up_the_transactional_ids() {
     let dir = tempdir().unwrap();
     let config = Config { memory: Some(32 << 20), ..config(dir.path()) };
-    let nodes = vec![Node::start(config).await.unwrap()];
+    let nodes = vec![start_node(config).await.unwrap()];
     let mut client = Client::connect(&nodes[0]).await;
     set(&mut client, BROKER, "", STATE_PARTITIONS, "1").await;
     client.create_topic("t", 1).await;

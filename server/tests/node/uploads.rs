@@ -11,7 +11,7 @@ use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::section::SectionIndex;
 use jangbu_remote::testing::Memory;
 use jangbu_remote::{names, points};
-use jangbu_server::{Node, Settings};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::records::{Compression, Record};
@@ -20,7 +20,7 @@ use tempfile::tempdir;
 use crate::compaction::look_often;
 use crate::configs::{TOPIC, set};
 use crate::forming::stop_all;
-use crate::harness::{Client, config, decoded, topic_name};
+use crate::harness::{Client, config, decoded, start_node, topic_name};
 use crate::keys::keyed;
 use crate::replication::{create, topic, until};
 use crate::retention::delete_records;
@@ -29,12 +29,11 @@ use crate::transaction_client::{Producer, Protocol, leader_node};
 const HOUR_MS: u64 = 3_600_000;
 
 async fn start(data: &Path, memory: Option<&Memory>, erase_deadline_ms: u64) -> Vec<Node> {
-    let mut settings = Settings::default();
-    settings.node = config(data);
-    settings.storage.erase_deadline_ms = erase_deadline_ms;
-    settings.object_store.object_store = memory.map(Memory::register);
-    settings.object_store.backup_interval_ms = 100;
-    vec![Node::start_with_settings(settings, std::future::pending()).await.unwrap().unwrap()]
+    let mut settings = config(data);
+    settings.erase_deadline_ms = erase_deadline_ms;
+    settings.object_store = memory.map(Memory::register);
+    settings.backup_interval_ms = 100;
+    vec![start_node(settings).await.unwrap()]
 }
 
 async fn connect(nodes: &[Node]) -> Client {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use jangbu_base::config::{ObjectStoreConfig, parse_duration_ms};
+use jangbu_base::config::{Config, parse_duration_ms};
 use jangbu_terminal::secret;
 
 const HEADING: &str = "Object store";
@@ -38,21 +38,20 @@ pub struct StoreArgs {
 
 impl StoreArgs {
     /// The validated settings for the store at `url`.
-    pub fn config(&self, url: &str) -> anyhow::Result<ObjectStoreConfig> {
-        let mut config = ObjectStoreConfig::default();
-        config.object_store = Some(url.to_owned());
+    pub fn config(&self, url: &str) -> anyhow::Result<Config> {
+        let mut config = Config { object_store: Some(url.to_owned()), ..Config::default() };
         self.apply(&mut config);
-        config.validate()?;
+        config.validate_object_store()?;
         Ok(config)
     }
 
     /// Overrides `config` with the flags, and completes it from the variables of the store's provider.
-    pub fn apply(&self, config: &mut ObjectStoreConfig) {
+    pub fn apply(&self, config: &mut Config) {
         self.apply_with(config, secret::variable);
     }
 
-    fn apply_with(&self, to: &mut ObjectStoreConfig, variable: impl Fn(&str) -> Option<String>) {
-        let scheme = to.scheme().to_owned();
+    fn apply_with(&self, to: &mut Config, variable: impl Fn(&str) -> Option<String>) {
+        let scheme = to.object_store_scheme().to_owned();
         // No provider gets the keys of another.
         let variable = |name: &str| {
             let prefix = match scheme.as_str() {
@@ -113,7 +112,7 @@ pub struct NodeStoreArgs {
 }
 
 impl NodeStoreArgs {
-    pub fn apply(&self, config: &mut ObjectStoreConfig) {
+    pub fn apply(&self, config: &mut Config) {
         config.object_store = self.object_store.clone().or(config.object_store.take());
         config.backup_interval_ms = self.backup_interval.unwrap_or(config.backup_interval_ms);
         config.backup_retention_ms = self.backup_retention.unwrap_or(config.backup_retention_ms);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use futures_util::future::LocalBoxFuture;
 use hyper::Request;
-use jangbu_base::config::{Settings, is_all_interfaces};
+use jangbu_base::config::{Config, is_all_interfaces};
 use jangbu_base::security::http::Http;
 use jangbu_cli::probe::{Check, ProbeArgs};
 use jangbu_terminal::output::say;
@@ -37,14 +37,14 @@ pub fn run(args: &ProbeArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()
 
 fn url(args: &ProbeArgs) -> anyhow::Result<String> {
     let settings = match &args.config {
-        None => Settings::default(),
+        None => Config::default(),
         Some(file) => {
             let context = || format!("cannot use {}", file.display());
             let text = std::fs::read_to_string(file).with_context(context)?;
-            Settings::from_toml(&text).with_context(context)?
+            Config::from_toml(&text).with_context(context)?
         }
     };
-    let mut address = args.http.unwrap_or(settings.node.http);
+    let mut address = args.http.unwrap_or(settings.http);
     match address {
         _ if !address.ip().is_unspecified() => {}
         // A container may have IPv6 sockets, but no IPv6 loopback address.
@@ -52,7 +52,7 @@ fn url(args: &ProbeArgs) -> anyhow::Result<String> {
         SocketAddr::V4(_) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
         SocketAddr::V6(_) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
     }
-    let scheme = if args.http_tls.unwrap_or(settings.security.http_tls) { "https" } else { "http" };
+    let scheme = if args.http_tls.unwrap_or(settings.http_tls) { "https" } else { "http" };
     let path = match args.check {
         Check::Live => "healthz",
         Check::Ready => "readyz",

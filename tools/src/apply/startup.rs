@@ -18,7 +18,7 @@ use jangbu_client::in_process::{self, Halves, InProcess, Reply};
 use jangbu_client::schema::{self, Registry, RegistryConfig};
 use jangbu_client::{BrokerId, Client, Config};
 use jangbu_clusters::apply::round::{Applier, File, Mistakes, Round};
-use jangbu_server::{Local, Node, Settings};
+use jangbu_server::{Local, Node};
 
 /// Rounds of changes or failures before the node gives up. Waiting for a quorum or for brokers does not count.
 const ROUNDS_MAX: usize = 20;
@@ -39,15 +39,15 @@ impl Startup {
     /// Starts a node, and returns it once the file is applied. After `stop` or an error, it is shut down.
     pub(crate) async fn start(
         &self,
-        mut settings: Settings,
+        mut settings: Config,
         stop: impl Future<Output = ()> + Send,
         stop_timeout: Duration,
     ) -> anyhow::Result<Option<Node>> {
         let mut stop = pin!(stop);
         settings.holds_readiness = true;
-        let marker = settings.node.data.join(MARKER);
+        let marker = settings.data.join(MARKER);
         let is_repeat = fs::read(&marker).is_ok_and(|digest| digest == self.file.digest());
-        let Some(node) = Node::start_with_settings(settings, &mut stop).await? else {
+        let Some(node) = Node::start(settings, &mut stop).await? else {
             return Ok(None);
         };
         let goes_on = tokio::select! {

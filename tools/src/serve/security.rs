@@ -5,13 +5,13 @@
 use std::env::VarError;
 
 use anyhow::bail;
-use jangbu_server::SecurityConfig;
+use jangbu_server::Config;
 use jangbu_server::config::security::{Secret, split_list};
 
 use crate::cli::ServeArgs;
 
 /// Overrides `config` with what `args` and the variables that hold secrets give.
-pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow::Result<()> {
+pub(super) fn configure(config: &mut Config, args: &ServeArgs) -> anyhow::Result<()> {
     if let Some(secret) = secret("JANGBU_BOOTSTRAP_USER")? {
         (config.bootstrap_user, config.bootstrap_user_file) = (Some(secret), None);
     }
@@ -63,7 +63,7 @@ pub(super) fn configure(config: &mut SecurityConfig, args: &ServeArgs) -> anyhow
     Ok(())
 }
 
-fn configure_lists(config: &mut SecurityConfig, args: &ServeArgs) {
+fn configure_lists(config: &mut Config, args: &ServeArgs) {
     let lists = [
         (&mut config.listen, &args.listen, ','),
         (&mut config.advertise, &args.advertise, ','),

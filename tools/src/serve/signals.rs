@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use jangbu_server::{Node, Settings};
+use jangbu_server::{Config, Node};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::systemd;
@@ -75,7 +75,7 @@ impl Reload {
 
 fn read(file: &Path) -> anyhow::Result<toml::Table> {
     let text = std::fs::read_to_string(file)?;
-    Settings::from_toml(&text)?;
+    Config::from_toml(&text)?;
     Ok(text.parse()?)
 }
 

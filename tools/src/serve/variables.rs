@@ -17,7 +17,7 @@ use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory};
-use jangbu_server::Settings;
+use jangbu_server::Config;
 use toml::Table;
 
 use crate::cli::{Cli, ServeArgs};
@@ -50,14 +50,14 @@ impl Environment {
     pub(super) fn settings(
         &self,
         file: &str,
-        with_flags: impl Fn(Settings) -> anyhow::Result<Settings>,
-    ) -> anyhow::Result<Settings> {
+        with_flags: impl Fn(Config) -> anyhow::Result<Config>,
+    ) -> anyhow::Result<Config> {
         let mut table: Table = file.parse()?;
         let (given, warnings) = keys::read(&self.variables, &self.serve)?;
         warn(&warnings);
         keys::merge(&mut table, given.clone());
         let settings = with_flags(keys::settings(&table)?)?;
-        if !settings.environment.kafka_variables {
+        if !settings.kafka_variables {
             warn(kafka::ignored(&self.variables).as_slice());
             return Ok(settings);
         }
@@ -74,17 +74,17 @@ impl Environment {
         let mut settings = with_flags(before_flags.clone())?;
         // The image's defaults arrive as flags.
         if replaces_listen {
-            settings.security.listen = before_flags.security.listen;
+            settings.listen = before_flags.listen;
         }
         if replaces_data {
-            settings.node.data = before_flags.node.data;
+            settings.data = before_flags.data;
         }
-        settings.environment.broker_configs = translated.broker_configs;
+        settings.broker_configs = translated.broker_configs;
         Ok(settings)
     }
 
     /// Finds out which keys a flag or a `JANGBU_*` variable sets. `given` are those of variables without a flag.
-    fn own(&self, settings: Settings, given: &Table) -> anyhow::Result<kafka::Own> {
+    fn own(&self, settings: Config, given: &Table) -> anyhow::Result<kafka::Own> {
         let matches = Cli::command().try_get_matches()?;
         let matches = matches.subcommand_matches("serve");
         let source = |key: &'static str| {
@@ -97,7 +97,7 @@ impl Environment {
             });
             Some((key, by_flag.or_else(|| given.contains_key(key).then(|| keys::variable(key)))?))
         };
-        let mut fixed: BTreeMap<_, _> = Settings::keys().into_iter().filter_map(source).collect();
+        let mut fixed: BTreeMap<_, _> = Config::keys().into_iter().filter_map(source).collect();
         let mut remove_default = |key: &str, defaults: &[&str]| {
             let value = fixed.get(key).and_then(|source| self.variables.get(source));
             value.is_some_and(|it| defaults.contains(&it.as_str())) && fixed.remove(key).is_some()

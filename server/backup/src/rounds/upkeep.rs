@@ -63,7 +63,7 @@ impl Upkeep {
     /// `oldest` is needed only if the catalog has no state yet.
     pub(super) fn new(backups: &Backups, catalog: &Catalog, oldest: Option<PointId>) -> Self {
         let (broker, oldest_ms) = (&backups.broker, oldest.map(|point| point.time_ms));
-        let interval_ms = broker.object_store.backup_interval_ms;
+        let interval_ms = broker.config.backup_interval_ms;
         let initial = || expiry::initial(policy::window(broker), now_ms(), oldest_ms, interval_ms);
         let known = backups.known_status().checks.unwrap_or_default();
         Self {
@@ -98,7 +98,7 @@ impl Upkeep {
         let (before, time_ms) = (announced(&self.expiry), monotonic_ms());
         let (elapsed_ms, unknown_ms) = match self.advanced_ms.replace(time_ms) {
             Some(last_ms) => (time_ms.abs_diff(last_ms), 0),
-            None => (0, backups.broker.object_store.backup_interval_ms),
+            None => (0, backups.broker.config.backup_interval_ms),
         };
         let wanted = policy::window(&backups.broker);
         expiry::advance(&mut self.expiry, wanted, now_ms(), elapsed_ms, unknown_ms);

@@ -380,7 +380,7 @@ impl Led {
         }
         tracked.is_damaged = self.is_damaged;
         let grace_ms =
-            (uploader.broker.storage.erase_deadline_ms / 8).clamp(GRACE_MIN_MS, GRACE_MAX_MS);
+            (uploader.broker.config.erase_deadline_ms / 8).clamp(GRACE_MIN_MS, GRACE_MAX_MS);
         let readable = tracked.readable(partition, Duration::from_millis(grace_ms));
         // Later births are from a store that has been emptied since.
         chain::retire(chain, readable.filter(|one| one.object.is_some_and(|id| id.birth <= birth)));

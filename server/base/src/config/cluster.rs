@@ -50,7 +50,6 @@ impl Config {
     ///
     /// # Errors
     /// [`Error::Cluster`] when the settings contradict each other.
-    #[doc(hidden)]
     pub fn role(&self) -> Result<Role, Error> {
         let refuse = |text: String| Err(Error::Cluster(text));
         match (&self.cluster, &self.join) {

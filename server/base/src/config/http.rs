@@ -1,72 +1,29 @@
-//! Settings of the HTTP API and the web console.
+//! Checks the settings of the HTTP API and the web console.
 //!
-//! Not here: the address of the HTTP port (`config.rs`), its TLS and authentication (`security.rs`).
+//! Not here: TLS and authentication of the HTTP port (`security.rs`).
 
-use std::net::SocketAddr;
 use std::str::FromStr;
 
-use serde::Deserialize;
-
-use super::security::{SecurityConfig, file};
-use super::{Config, Error};
-
-pub(super) const KEYS: &[&str] = &[
-    "cluster_name",
-    "console_read_only",
-    "no_console",
-    "no_http_api",
-    "http_allowed_hosts",
-    "http_path_prefix",
-    "registry_listen",
-];
+use super::Config;
 
 const CLUSTER_NAME_CHARS_MAX: usize = 64;
 
 /// The first segments of the HTTP port's routes, which a path prefix would shadow.
-#[doc(hidden)]
 pub const ROUTE_ROOTS: [&str; 9] =
     ["api", "assets", "brokers", "healthz", "metrics", "readyz", "registry", "topics", "ui"];
 
 /// Turns an encoded DescribeHealth snapshot into the JSON body of `GET /api/v1/cluster/health`, or says why it cannot.
 pub type HealthEvaluator = fn(&[u8]) -> Result<String, String>;
 
-/// What the HTTP port serves besides probes, metrics, keys and the schema registry. By default: everything.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct HttpConfig {
-    /// What the console calls this cluster, also before the login: at most 64 characters. Default: none, which shows the
-    /// cluster id. It is not stored, so that no copy of the data inherits it.
-    pub cluster_name: String,
-    /// Refuse every write through the HTTP API, and browser writes to the schema registry.
-    pub console_read_only: bool,
-    /// Serve no console pages. The API stays.
-    pub no_console: bool,
-    /// Serve neither the API nor the console.
-    pub no_http_api: bool,
-    /// Further names under which browsers may reach this node: `NAME`, `*.SUFFIX`, an origin such as
-    /// `https://NAME` for a reverse proxy, or `*` for any name.
-    #[serde(deserialize_with = "file::commas")]
-    pub http_allowed_hosts: Vec<String>,
-    /// A path such as `/kafka` under which every route is also served, for a reverse proxy that does not strip it.
-    pub http_path_prefix: String,
-    /// A further port that serves only the schema registry, at its root. Default: none.
-    #[serde(deserialize_with = "super::address::optional_listen")]
-    pub registry_listen: Option<SocketAddr>,
-    /// The health rules, which the client crate holds. Without them, the cluster's health is reported as `unknown`.
-    #[serde(skip)]
-    pub health_evaluator: Option<HealthEvaluator>,
-}
-
-impl HttpConfig {
+impl Config {
     /// Whether the node serves the console's pages.
     #[must_use]
     pub fn has_console(&self) -> bool {
         !self.no_console && !self.no_http_api
     }
 
-    #[doc(hidden)]
-    pub fn validate(&self) -> Result<(), String> {
+    /// Checks the settings of the HTTP API and the console.
+    pub fn validate_http(&self) -> Result<(), String> {
         check_cluster_name(&self.cluster_name)?;
         check_path_prefix(self.http_path_prefix.trim_end_matches('/'))?;
         self.http_allowed_hosts.iter().try_for_each(|text| text.parse::<AllowedHost>().map(drop))
@@ -97,7 +54,6 @@ fn check_path_prefix(prefix: &str) -> Result<(), String> {
 }
 
 /// Whether `path` is absolute, has no final slash, and needs no escaping in a URL or a cookie.
-#[doc(hidden)]
 pub fn is_plain_path(path: &str) -> bool {
     let is_plain = |segment: &str| {
         !matches!(segment, "" | "." | "..")
@@ -106,18 +62,8 @@ pub fn is_plain_path(path: &str) -> bool {
     path.len() <= 255 && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain))
 }
 
-/// Reads the text of a config file with node, security and HTTP settings.
-///
-/// # Errors
-/// [`Error::UnknownKey`], [`Error::Syntax`].
-pub fn from_toml(text: &str) -> Result<(Config, SecurityConfig, HttpConfig), Error> {
-    let (config, security) = file::from_toml_except(text, KEYS)?;
-    Ok((config, security, file::read_keys(text, |key| KEYS.contains(&key))?))
-}
-
-/// An entry of [`HttpConfig::http_allowed_hosts`], in lower case.
+/// An entry of [`Config::http_allowed_hosts`], in lower case.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum AllowedHost {
     Any,
     Name(String),
@@ -169,7 +115,6 @@ impl FromStr for AllowedHost {
 }
 
 /// `HOST[:PORT]` in lower case, without its port and final dot.
-#[doc(hidden)]
 pub fn host_name(authority: &str) -> String {
     let split = authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
     let name = split.map_or(authority, |(name, _)| name);
@@ -177,7 +122,6 @@ pub fn host_name(authority: &str) -> String {
 }
 
 /// Whether an origin is https, and its `HOST[:PORT]` in lower case without a default port. `None` for other schemes.
-#[doc(hidden)]
 pub fn split_origin(origin: &str) -> Option<(bool, String)> {
     let origin = origin.to_ascii_lowercase();
     let (is_https, authority, port) = match origin.split_once("://")? {
@@ -193,19 +137,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_may_mix_node_security_and_http_keys() {
-        let text = "node = 2\nauthorize = true\nno_console = true\nhttp_allowed_hosts = 'a, *.b'";
-        let (config, security, http) = from_toml(text).unwrap();
-        assert_eq!((config.node, security.authorize, http.has_console()), (Some(2), true, false));
-        assert_eq!(http.http_allowed_hosts, ["a", "*.b"]);
-        let error = from_toml("console_readonly = true").unwrap_err().to_string();
-        assert!(error.contains("console_read_only"), "{error}");
-    }
-
-    #[test]
     fn a_cluster_name_is_one_line_of_at_most_64_characters() {
         let is_valid =
-            |cluster_name| HttpConfig { cluster_name, ..HttpConfig::default() }.validate().is_ok();
+            |cluster_name| Config { cluster_name, ..Config::default() }.validate_http().is_ok();
         let names = [String::new(), "장".repeat(64), "a".repeat(65), "a\nb".to_owned()];
         assert_eq!(names.map(is_valid), [true, true, false, false]);
     }

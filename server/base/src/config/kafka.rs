@@ -11,18 +11,14 @@
 mod broker;
 mod change;
 mod client_metrics;
-#[doc(hidden)]
 pub mod connections;
 mod describe;
 mod effective;
-#[doc(hidden)]
 pub mod fate;
 mod group;
 mod ignored;
 mod settings;
-#[doc(hidden)]
 pub mod share;
-#[doc(hidden)]
 pub mod streams;
 mod table;
 #[cfg(test)]
@@ -31,16 +27,13 @@ mod tiering;
 mod topic;
 mod value;
 
-#[doc(hidden)]
 pub use broker::{
     AUTO_BALANCE, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
     says_draining,
 };
 pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
-#[doc(hidden)]
 pub use change::normal;
 pub use change::{Change, Edit, Operation, Rejected, Scope};
-#[doc(hidden)]
 pub use client_metrics::{
     ALL_METRICS, INTERVAL_MS_DEFAULT, InvalidSubscription, Selectors, Subscription,
     change_subscription, describe_subscription,
@@ -48,9 +41,7 @@ pub use client_metrics::{
 pub use describe::{
     Ask, Row, Source, Synonym, describe_broker, describe_every_broker, describe_topic,
 };
-#[doc(hidden)]
 pub use effective::OFFSETS_PARTITIONS_MAX;
-#[doc(hidden)]
 pub use group::{
     ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, check_group, describe_group,
     group_contradictions,
@@ -58,16 +49,12 @@ pub use group::{
 pub use ignored::{ignored_reason, ignored_warning};
 pub use jangbu_engine::records::codec::Compression;
 pub use settings::{Durability, TimestampType, TopicSettings};
-#[doc(hidden)]
 pub use settings::{Enforcement, ExtraSettings, SubjectStrategy};
-#[doc(hidden)]
 pub use tiering::{Tiering, check_tiering};
 pub use topic::{
     Accept, Policy, Standing, topic_config, topic_configs, topic_policies, validate_broker_config,
     validate_topic_config, validate_topic_configs,
 };
-#[doc(hidden)]
 pub use topic::{FOLLOWER_REPLICAS, LEADER_REPLICAS};
 pub use value::{ConfigDef, Invalid, Kind, Valid};
-#[doc(hidden)]
 pub use value::{elements, is_same_list, is_throttle, names_replica};

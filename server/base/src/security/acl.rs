@@ -17,7 +17,7 @@ use jangbu_wire::acl::{CLUSTER_NAME, WILDCARD};
 use kafka_protocol::ResponseError;
 
 use super::principal::{Caller, GROUP, Principal};
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 pub use set::{ACLS_MAX, AclSet};
 use set::{Subject, Verdict};
 
@@ -94,7 +94,7 @@ pub struct Authorizer {
 impl Authorizer {
     /// # Errors
     /// A super user that is not written as `User:NAME`.
-    pub fn new(config: &SecurityConfig) -> Result<Self, String> {
+    pub fn new(config: &Config) -> Result<Self, String> {
         Ok(Self {
             enabled: config.authorize,
             super_users: parse_super_users(&config.super_users)?,

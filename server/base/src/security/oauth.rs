@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 
 use super::principal::Principal;
 use super::sasl::Error;
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 pub use absence::AbsentClaim;
 use identity::Mapping;
 use keys::KeySet;
@@ -61,7 +61,7 @@ struct Rules {
 
 impl Verifier {
     /// `None` without `oauth_jwks`. A file is read now; a URL is not, so that a node can start while its issuer is down.
-    pub(super) fn load(config: &SecurityConfig) -> Result<Option<Self>, String> {
+    pub(super) fn load(config: &Config) -> Result<Option<Self>, String> {
         let Some(location) = &config.oauth_jwks else { return Ok(None) };
         let issuer = config.oauth_issuer.as_ref().ok_or("--oauth-jwks needs --oauth-issuer")?;
         let (ca, password) = (config.oauth_ca.as_deref(), config.oauth_ca_password_file.as_deref());

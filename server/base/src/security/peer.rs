@@ -29,7 +29,7 @@ use super::stream::Stream;
 use super::tls::files::{Authorities, Identity, read_text};
 use super::tls::reload::Reloading;
 use super::tls::{self, Error};
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 use crate::platform::net::TcpStream;
 
 /// This node's credentials, and those that it accepts from other nodes.
@@ -50,7 +50,7 @@ impl PeerAuth {
     ///
     /// # Errors
     /// Names the setting, the file and the cause.
-    pub fn load(config: &SecurityConfig) -> Result<Option<Arc<Self>>, String> {
+    pub fn load(config: &Config) -> Result<Option<Arc<Self>>, String> {
         if !config.has_peer_credentials() {
             return Ok(None);
         }
@@ -114,7 +114,7 @@ impl PeerAuth {
 }
 
 impl Loaded {
-    fn read(config: &SecurityConfig) -> Result<Self, String> {
+    fn read(config: &Config) -> Result<Self, String> {
         let derived = match (&config.peer_cert, &config.peer_secret, &config.peer_secret_file) {
             (Some(cert), None, None) => return Self::from_certificates(config, cert),
             (None, Some(secret), None) => secret::derive(secret.expose())
@@ -130,7 +130,7 @@ impl Loaded {
         Self::new(&identity, Verifier::pinned(keys), Vec::new())
     }
 
-    fn from_certificates(config: &SecurityConfig, cert: &Path) -> Result<Self, String> {
+    fn from_certificates(config: &Config, cert: &Path) -> Result<Self, String> {
         let ca = config.peer_ca.as_deref().ok_or("--peer-cert needs --peer-ca")?;
         let password = ("--peer-ca", config.peer_ca_password_file.as_deref());
         let authorities = Authorities::read("--peer-ca", ca, password)?;

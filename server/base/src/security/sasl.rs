@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::oauth::{AbsentClaim, KeySetFailure, Verifier};
 use super::principal::Principal;
 use super::scram::{self, Credential, ITERATIONS_MIN, User, Users};
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 pub use exchange::{Exchange, Login, Step};
 use passwords::Passwords;
 
@@ -91,7 +91,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// A message that names the setting and the cause.
-    pub fn load(config: &SecurityConfig) -> Result<Self, String> {
+    pub fn load(config: &Config) -> Result<Self, String> {
         let enabled = config.mechanisms();
         let mechanisms = Mechanism::ALL.into_iter().filter(|it| enabled.contains(&it.name()));
         Ok(Self {

@@ -38,7 +38,7 @@ use super::mapping::{self, Rules};
 use super::principal::Principal;
 use super::stream::Stream;
 use crate::config::Config;
-use crate::config::security::{ClientAuth, SecurityConfig};
+use crate::config::security::ClientAuth;
 use crate::platform::net::TcpStream;
 
 /// The content type of a TLS handshake record.
@@ -68,7 +68,7 @@ impl ServerTls {
     ///
     /// # Errors
     /// Names the setting, the file and the cause.
-    pub fn load(config: &SecurityConfig) -> Result<Option<Arc<Self>>, String> {
+    pub fn load(config: &Config) -> Result<Option<Arc<Self>>, String> {
         if config.tls_cert.is_none() {
             return Ok(None);
         }
@@ -155,7 +155,7 @@ impl ServerTls {
 }
 
 impl Loaded {
-    fn read(config: &SecurityConfig, in_use: Option<&Self>) -> Result<Self, String> {
+    fn read(config: &Config, in_use: Option<&Self>) -> Result<Self, String> {
         let cert = config.tls_cert.as_deref().ok_or("--tls-cert is not set")?;
         let password = config.tls_key_password_file.as_deref();
         let identity = Identity::read("tls", cert, config.tls_key.as_deref(), password)?;
@@ -199,7 +199,7 @@ fn usual_issuers(clients: Option<&Authorities>) -> Arc<RootCertStore> {
 }
 
 /// The advertised hosts of the TLS listeners, which `Config` alone cannot define.
-fn hosts(config: &SecurityConfig) -> Vec<String> {
+fn hosts(config: &Config) -> Vec<String> {
     let listeners = config.listeners(&Config::default()).into_iter().flatten();
     let with_tls = listeners.filter(|listener| listener.protocol.is_tls());
     with_tls.map(|it| it.advertised.map_or(it.host, |(host, _)| host)).collect()

@@ -18,7 +18,7 @@ pub fn backup(broker: &Broker) -> Backup {
     let (Some(store), Some(status)) = (&broker.store, broker.backup.status()) else {
         return Backup { disagreement, ..Backup::default() };
     };
-    let (interval_ms, window) = (broker.object_store.backup_interval_ms, policy::window(broker));
+    let (interval_ms, window) = (broker.config.backup_interval_ms, policy::window(broker));
     let age_ms = status.age_ms(now_ms()).unsigned_abs();
     let unreadable = broker.replicas.remote().damaged();
     let own_error = broker.backup.own_error.lock().clone();

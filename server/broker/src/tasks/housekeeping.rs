@@ -55,7 +55,7 @@ async fn follow_clock(broker: &Broker) {
 
 async fn run_passes(broker: &Arc<Broker>) {
     let period = Duration::from_millis(broker.config.retention_check_ms);
-    let erase_deadline = Duration::from_millis(broker.storage.erase_deadline_ms);
+    let erase_deadline = Duration::from_millis(broker.config.erase_deadline_ms);
     let mut schedule = Schedule::new(period, erase_deadline);
     let (mut has_more, mut remote_expiry) = (true, JoinSet::new());
     let agings = Arc::new(Agings::default());

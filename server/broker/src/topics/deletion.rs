@@ -58,7 +58,7 @@ pub async fn delete(
     topic: &Topic,
     quota: &mut MutationQuota<'_>,
 ) -> Result<(), Refusal> {
-    if !broker.storage.delete_topic_enable {
+    if !broker.config.delete_topic_enable {
         let text = "topic deletion is disabled by the node setting delete_topic_enable";
         return Err(Refusal::new(ResponseError::TopicDeletionDisabled, text));
     }

@@ -17,7 +17,7 @@ use crate::Shared;
 use crate::relay::Running;
 use crate::relay::tunnel::KafkaPort;
 use crate::status::Status;
-use jangbu_base::config::http::HttpConfig;
+use jangbu_base::config::Config;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_base::resources::quotas::Client;
 use jangbu_base::security::acl::{Operation, Resource};
@@ -35,7 +35,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The state that the HTTP API keeps on a node.
 #[derive(Default)]
 pub struct Services {
-    pub settings: HttpConfig,
+    pub settings: Config,
     pub sessions: Sessions,
     pub relays: Running,
     /// Set once the Kafka port serves.
@@ -49,7 +49,7 @@ pub struct Services {
 }
 
 impl Services {
-    pub fn new(settings: HttpConfig) -> Self {
+    pub fn new(settings: Config) -> Self {
         Self { settings, ..Self::default() }
     }
 }

@@ -159,7 +159,7 @@ impl Reversal {
             let mut removed = Arc::clone(&topic);
             // The groups keep their positions in a topic whose name never disappears.
             let can_set_aside = !is_tiered(&topic) && has_records(broker);
-            if can_set_aside && (request.sets_aside || broker.storage.delete_topic_enable) {
+            if can_set_aside && (request.sets_aside || broker.config.delete_topic_enable) {
                 let tail = if request.sets_aside { tail } else { Tail::default() };
                 let name = free_name(broker, &topic, layout)?;
                 if request.sets_aside {

@@ -70,7 +70,7 @@ async fn numbers(store: &Store, dir: &str, after: u64) -> Result<Vec<u64>> {
 
 #[cfg(test)]
 mod tests {
-    use jangbu_base::config::ObjectStoreConfig;
+    use jangbu_base::config::Config;
 
     use super::*;
     use crate::Error;
@@ -78,8 +78,8 @@ mod tests {
 
     /// Returns the versions 1 to 6.
     async fn history(dir: &tempfile::TempDir) -> (Store, Vec<Catalog>) {
-        let mut config = ObjectStoreConfig::default();
-        config.object_store = Some(format!("file://{}", dir.path().display()));
+        let object_store = Some(format!("file://{}", dir.path().display()));
+        let config = Config { object_store, ..Config::default() };
         let store = Store::open(&config).unwrap().unwrap();
         let (mut catalog, mut versions) = (Catalog::empty(&store), Vec::new());
         for _ in 0..6 {

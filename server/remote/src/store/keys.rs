@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::config::Config;
 
 use super::providers::Provider;
 use crate::{Error, Result};
@@ -23,7 +23,7 @@ pub(super) struct Keys {
 
 impl Keys {
     /// `None` if the settings have no secret. Blocks.
-    pub(super) fn load(provider: Provider, config: &ObjectStoreConfig) -> Result<Option<Self>> {
+    pub(super) fn load(provider: Provider, config: &Config) -> Result<Option<Self>> {
         let text = match (&config.object_store_secret_key, &config.object_store_secret_key_file) {
             (Some(secret), _) => secret.expose().to_owned(),
             (None, Some(path)) => read(path).map_err(|error| invalid(FILE, error))?,

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::config::Config;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -30,11 +30,11 @@ pub(super) struct Target {
     pub(super) bucket: String,
     /// Names the server, also where the settings leave it to the provider.
     pub(super) endpoint: String,
-    pub(super) config: ObjectStoreConfig,
+    pub(super) config: Config,
 }
 
 impl Target {
-    pub(super) fn new(provider: Provider, url: &Url, config: &ObjectStoreConfig) -> Result<Self> {
+    pub(super) fn new(provider: Provider, url: &Url, config: &Config) -> Result<Self> {
         let bucket = url.authority().to_owned();
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         if !bucket.starts_with(char::is_alphanumeric) || !bucket.chars().all(is_allowed) {

@@ -4,7 +4,7 @@
 //! - Only the status and the code of an error response are shown. Its other fields can quote keys and tokens.
 //! - An object is missing only if the provider's own error code says so. A gateway's 404 is an outage.
 
-use jangbu_base::config::ObjectStoreConfig;
+use jangbu_base::config::Config;
 use jangbu_panics::sync::Mutex;
 use object_store::RetryError;
 use url::Url;
@@ -38,7 +38,7 @@ struct Current {
 }
 
 impl Server {
-    pub(super) fn new(provider: Provider, url: &Url, config: &ObjectStoreConfig) -> Result<Self> {
+    pub(super) fn new(provider: Provider, url: &Url, config: &Config) -> Result<Self> {
         let (target, observer) = (Target::new(provider, url, config)?, Observer::default());
         let keys = Keys::load(provider, config)?;
         let texts =

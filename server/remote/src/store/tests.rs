@@ -8,8 +8,8 @@ use super::*;
 use crate::testing::{Fault, Memory};
 
 fn directory(path: &std::path::Path) -> Store {
-    let mut config = ObjectStoreConfig::default();
-    config.object_store = Some(format!("file://{}", path.display()));
+    let object_store = Some(format!("file://{}", path.display()));
+    let config = Config { object_store, ..Config::default() };
     Store::open(&config).unwrap().unwrap()
 }
 

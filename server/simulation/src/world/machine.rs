@@ -10,7 +10,7 @@ use bytes::Bytes;
 use jangbu_engine::{PartitionId, Stepper};
 use jangbu_server::recover::Recovery;
 use jangbu_server::simulation::{self, ReplicaState};
-use jangbu_server::{Node, Settings, restore};
+use jangbu_server::{Config, Node, restore};
 use tokio::sync::oneshot;
 
 use super::disk::Disk;
@@ -119,7 +119,7 @@ pub(super) struct Machine {
     pub metadata: Option<ReplicaState>,
     pub disk: Disk,
     pub exit: Exit,
-    pub settings: Settings,
+    pub settings: Config,
     /// Whether `jangbu cluster recover` precedes the next start.
     pub recovers: bool,
     /// Each process runs it before the node.
@@ -129,8 +129,8 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(id: i32, settings: Settings, restore: Option<Restore>) -> Self {
-        let disk = Disk::new(settings.node.data.clone());
+    pub(super) fn new(id: i32, settings: Config, restore: Option<Restore>) -> Self {
+        let disk = Disk::new(settings.data.clone());
         Self {
             id,
             disk,
@@ -220,7 +220,7 @@ impl Machine {
         let recovers = std::mem::take(&mut self.recovers);
         let runtime = Runtime::start(Box::pin(async move {
             if recovers {
-                let recovered = Recovery::plan(&settings.node.data, &[])
+                let recovered = Recovery::plan(&settings.data, &[])
                     .and_then(|plan| plan.map(Recovery::apply).transpose());
                 recovered
                     .map_err(|error| Failure::new("node/recover", format!("node {id}: {error}")))?;
@@ -238,7 +238,7 @@ impl Machine {
     /// Removes the machine with its disk.
     pub(super) fn destroy(mut self) {
         self.set_condition(Condition { power: Power::Crashed, ..Condition::default() });
-        std::fs::remove_dir_all(&self.settings.node.data).expect("the data directory is writable");
+        std::fs::remove_dir_all(&self.settings.data).expect("the data directory is writable");
     }
 
     pub(super) fn kill(&mut self) {
@@ -282,14 +282,13 @@ impl Process {
 }
 
 /// As `jangbu restore`. The first node chooses the plan.
-async fn run_restore(wanted: &Restore, settings: &Settings) -> Result<(), restore::Error> {
-    while settings.node.node != Some(1) && wanted.plan.get().is_none() {
+async fn run_restore(wanted: &Restore, settings: &Config) -> Result<(), restore::Error> {
+    while settings.node != Some(1) && wanted.plan.get().is_none() {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
-    let mut request = restore::Request::new(settings.node.clone(), settings.object_store.clone());
+    let mut request = restore::Request::new(settings.clone(), settings.clone());
     request.source = Some(wanted.cluster_id.clone());
     request.manifest = Some(wanted.point.manifest);
-    request.object_store = settings.object_store.clone();
     request.plan = wanted.plan.get().cloned();
     let prepared = match wanted.allows_gaps {
         true => restore::Restore::prepare_with_gaps(request, &|_, _| {}).await,
@@ -307,11 +306,11 @@ async fn run_restore(wanted: &Restore, settings: &Settings) -> Result<(), restor
 /// The `main` of a node's process.
 async fn serve(
     id: i32,
-    settings: Settings,
+    settings: Config,
     is_stale: bool,
     mut stop: oneshot::Receiver<()>,
 ) -> Result<(), Failure> {
-    let started = Node::start_with_settings(settings, async { drop((&mut stop).await) }).await;
+    let started = Node::start(settings, async { drop((&mut stop).await) }).await;
     match &started {
         Ok(Some(_)) if is_stale => {
             return Err(Failure::new(

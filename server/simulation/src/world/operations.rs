@@ -90,7 +90,7 @@ impl World {
                 disk::copy(&snapshot, &disk::directory(EXTRA_HOST)).expect("it is writable");
                 let url = Some(self.store.url_for(EXTRA_HOST));
                 let mut settings = self.nemesis.plan.settings(EXTRA_HOST, url);
-                settings.node.node = Some(1);
+                settings.node = Some(1);
                 self.machines.push(Machine::new(EXTRA_HOST, settings, None));
             }
             Operation::EndCopy => self.machines.pop().expect("there is a copy").destroy(),
@@ -114,7 +114,7 @@ impl World {
             }
             Operation::SetRetention(node, retention_ms) => {
                 let url = retention_ms.map(|_| self.store.url_for(node));
-                let store = &mut self.machine(node).settings.object_store;
+                let store = &mut self.machine(node).settings;
                 store.object_store = url;
                 store.backup_retention_ms = retention_ms.unwrap_or(store.backup_retention_ms);
             }

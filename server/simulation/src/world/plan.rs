@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use jangbu_server::{Config, Settings};
+use jangbu_server::Config;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
@@ -192,34 +192,33 @@ impl Plan {
     }
 
     /// The settings of a process on a further host, which knows the cluster only by the address of `contact`.
-    pub(super) fn joiner_settings(&self, host: i32, contact: i32) -> Settings {
+    pub(super) fn joiner_settings(&self, host: i32, contact: i32) -> Config {
         let mut settings = self.settings(host, None);
-        (settings.node.node, settings.node.cluster) = (None, None);
-        settings.node.join = Some(address(contact, 9093).to_string());
-        settings.node.peer_listen = Some(address(host, 9093));
+        (settings.node, settings.cluster) = (None, None);
+        settings.join = Some(address(contact, 9093).to_string());
+        settings.peer_listen = Some(address(host, 9093));
         settings
     }
 
     /// The settings of a copy of node `id` on `host`. Its list has the hosts of the other copies, or else those of the original.
-    pub(super) fn copy_settings(&self, id: i32, host: i32, has_own_list: bool) -> Settings {
+    pub(super) fn copy_settings(&self, id: i32, host: i32, has_own_list: bool) -> Config {
         let mut settings = self.settings(host, None);
-        (settings.node.node, settings.node.peer_listen) = (Some(id), Some(address(host, 9093)));
+        (settings.node, settings.peer_listen) = (Some(id), Some(address(host, 9093)));
         if has_own_list {
             let member = |other: i32| format!("{other}@{}", address(host - id + other, 9093));
-            settings.node.cluster =
+            settings.cluster =
                 Some(self.ids().into_iter().map(member).collect::<Vec<_>>().join(","));
         }
         settings
     }
 
-    pub(super) fn settings(&self, id: i32, store_url: Option<String>) -> Settings {
+    pub(super) fn settings(&self, id: i32, store_url: Option<String>) -> Config {
         let node = self.node(id);
         let members: Vec<_> =
             (1..=self.nodes).map(|id| format!("{id}@{}", address(id, 9093))).collect();
-        let mut settings = Settings::default();
-        settings.node = Config {
+        let mut settings = Config {
             data: disk::directory(id),
-            listen: node.kafka,
+            listen: vec![node.kafka.to_string()],
             http: node.http,
             node: Some(id),
             cluster: Some(members.join(",")),
@@ -228,27 +227,27 @@ impl Plan {
             ..Config::default()
         };
         if self.has_short_timeouts {
-            settings.node.idle_ms = 3000;
-            settings.node.replica_lag_max_ms = 5000;
-            settings.node.heal_after_ms = 10_000;
-            settings.node.retention_check_ms = 5000;
+            settings.idle_ms = 3000;
+            settings.replica_lag_max_ms = 5000;
+            settings.heal_after_ms = 10_000;
+            settings.retention_check_ms = 5000;
         }
         if self.incident.is_some() {
-            settings.node.retention_check_ms = 2000;
+            settings.retention_check_ms = 2000;
         }
         if let Some(interval_ms) = self.backup_interval_ms {
-            settings.object_store.object_store = store_url;
-            settings.object_store.backup_interval_ms = interval_ms;
-            settings.object_store.backup_retention_ms = BACKUP_RETENTION_MS;
-            settings.node.retention_check_ms = 1000;
+            settings.object_store = store_url;
+            settings.backup_interval_ms = interval_ms;
+            settings.backup_retention_ms = BACKUP_RETENTION_MS;
+            settings.retention_check_ms = 1000;
         }
         if self.incident == Some(Incident::Careless) {
-            settings.object_store.backup_retention_ms = CARELESS_RETENTION_MS;
+            settings.backup_retention_ms = CARELESS_RETENTION_MS;
             // So that a copy can run on another host.
-            settings.node.cluster.take_if(|_| self.nodes == 1);
+            settings.cluster.take_if(|_| self.nodes == 1);
         }
-        settings.security.authorize = true;
-        settings.security.super_users = vec!["User:ANONYMOUS".to_owned()];
+        settings.authorize = true;
+        settings.super_users = vec!["User:ANONYMOUS".to_owned()];
         settings
     }
 }

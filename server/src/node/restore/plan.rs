@@ -52,10 +52,10 @@ impl Plan {
     }
 
     fn id(&self, random: &[u8], request: &Request, gaps: &[String]) -> String {
-        let Request { node, to_ms, racks, pause_retention_ms, object_store, .. } = request;
+        let Request { node, to_ms, racks, pause_retention_ms, .. } = request;
         let nodes = node.role().map(|role| role.nodes()).unwrap_or_default();
         let chosen = (env!("CARGO_PKG_VERSION"), self.manifest, self.started_ms, &self.source);
-        let given = (nodes, racks, to_ms, pause_retention_ms, &object_store.object_store);
+        let given = (nodes, racks, to_ms, pause_retention_ms, &node.object_store);
         let text = format!("{random:?}{chosen:?}{given:?}{}", gaps.concat());
         let checksum = crc32c::crc32c(text.as_bytes());
         URL_SAFE_NO_PAD.encode([random, &checksum.to_be_bytes()].concat())

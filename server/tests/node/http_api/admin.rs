@@ -1,13 +1,13 @@
 //! The cluster, topic and config routes: through any of three nodes, with nodes down, and under ACLs.
 
 use jangbu_client::ClusterHealth;
-use jangbu_server::{HttpConfig, Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use super::client::{Http, add_users, allow, secured};
 use crate::forming::{Plan, started, stop_all};
-use crate::harness::{Client, NO_SEQUENCE, batch, noise, start, start_cluster_with};
+use crate::harness::{Client, NO_SEQUENCE, batch, noise, start, start_cluster_with, start_node};
 use crate::replication::{leader, produce, reassign, until};
 
 const TOPICS: &str = "/api/v1/topics";
@@ -45,7 +45,7 @@ fn entry(configs: &Value, name: &str) -> Value {
 }
 
 async fn three_nodes(plan: &Plan) -> (Vec<Node>, [Http; 3]) {
-    let nodes = start_cluster_with(plan, &SecurityConfig::default()).await;
+    let nodes = start_cluster_with(plan, &Config::default()).await;
     let clients = [0, 1, 2].map(|at| Http::new(&nodes[at]));
     (nodes, clients)
 }
@@ -175,9 +175,7 @@ fn evaluate(snapshot: &[u8]) -> Result<String, String> {
 async fn reads_report_what_is_left_when_nodes_stop() {
     let plan = Plan::new();
     let launch = |node| {
-        let mut http = HttpConfig::default();
-        http.health_evaluator = Some(evaluate);
-        tokio::spawn(Node::start_with_http(plan.config(node), SecurityConfig::default(), http))
+        tokio::spawn(start_node(Config { health_evaluator: Some(evaluate), ..plan.config(node) }))
     };
     let mut nodes = Vec::new();
     for starting in [1, 2, 3].map(launch) {

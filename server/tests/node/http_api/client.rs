@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jangbu_server::config::security::HttpAuth;
-use jangbu_server::{Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
@@ -220,7 +220,7 @@ pub(crate) async fn audited_changes(nodes: &[Node]) -> u64 {
 }
 
 /// ACLs on, and HTTP requires credentials. `root`, and the Kafka port's anonymous user, are super users.
-pub(crate) fn secured() -> SecurityConfig {
+pub(crate) fn secured() -> Config {
     let mut settings = security(&["PLAINTEXT"]);
     settings.authorize = true;
     settings.super_users = vec!["User:ANONYMOUS".into(), "User:root".into()];

@@ -3,21 +3,21 @@
 use std::path::Path;
 
 use jangbu_client::{ClusterHealth, Config, HealthStatus};
-use jangbu_server::{Node, SecurityConfig};
+use jangbu_server::Node;
 use kafka_protocol::messages::DescribeAclsRequest;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use super::client::{Http, add_users, secured};
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, address, security, start_cluster_with, start_with};
+use crate::harness::{Client, address, security, start_cluster_with, start_node, start_with};
 use crate::replication::until;
 use crate::sasl_client::{AUDIENCE, ISSUER, Issuer, bearer};
 
 const SESSION: &str = "/api/v1/session";
 const ACLS: &str = "/api/v1/acls";
 
-fn with_tokens(issuer: &Issuer, dir: &Path, groups_claim: Option<&str>) -> SecurityConfig {
+fn with_tokens(issuer: &Issuer, dir: &Path, groups_claim: Option<&str>) -> Config {
     let (mut settings, jwks) = (secured(), dir.join("jwks.json"));
     std::fs::write(&jwks, issuer.jwks()).unwrap();
     settings.oauth_jwks = Some(jwks.display().to_string());
@@ -93,7 +93,7 @@ async fn a_deny_holds_while_the_nodes_get_the_groups_claim_one_by_one() {
 
     nodes.pop().unwrap().shutdown().await;
     let reading = with_tokens(&issuer, keys.path(), Some("groups"));
-    nodes.push(Node::start_with(plan.config(3), reading).await.unwrap());
+    nodes.push(start_node(plan.config_with(3, reading)).await.unwrap());
     let responds = async |http: Http, path: &str, status: u16| {
         let is_expected = async || {
             let response = http.get(path).await;

@@ -3,22 +3,22 @@
 use std::io::Read;
 use std::path::Path;
 
-use jangbu_server::{HttpConfig, Node, SecurityConfig};
+use jangbu_server::{Config, Node};
 use serde_json::json;
 use tempfile::tempdir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::client::Http;
-use crate::harness::{Client, config, start};
+use crate::harness::{Client, config, start, start_node};
 use crate::replication::until;
 
 const TOPICS: &str = "/api/v1/topics";
 
-async fn start_http(data: &Path, change: impl FnOnce(&mut HttpConfig)) -> Node {
-    let mut http = HttpConfig::default();
+async fn start_http(data: &Path, change: impl FnOnce(&mut Config)) -> Node {
+    let mut http = config(data);
     change(&mut http);
-    Node::start_with_http(config(data), SecurityConfig::default(), http).await.unwrap()
+    start_node(http).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +130,7 @@ async fn read_only_refuses_writes_except_those_of_registry_clients() {
 async fn the_console_and_the_api_can_be_turned_off() {
     for (no_http_api, api) in [(false, 200), (true, 404)] {
         let dir = tempdir().unwrap();
-        let off = |http: &mut HttpConfig| {
+        let off = |http: &mut Config| {
             (http.no_console, http.no_http_api) = (!no_http_api, no_http_api);
         };
         let node = start_http(dir.path(), off).await;
@@ -190,8 +190,7 @@ async fn routes_are_served_under_the_path_prefix_and_at_the_root() {
     assert_eq!(http.header("x-jangbu-path", "/metrics").get("/healthz").await.text(), "ok\n");
     node.shutdown().await;
     for prefix in ["kafka", "/a b", "/a//b", "/a/..", "/a;b", "/api/kafka", "https://a/b"] {
-        let mut settings = HttpConfig::default();
-        settings.http_path_prefix = prefix.to_owned();
-        assert!(settings.validate().unwrap_err().contains("--http-path-prefix"), "{prefix}");
+        let settings = Config { http_path_prefix: prefix.to_owned(), ..Config::default() };
+        assert!(settings.validate_http().unwrap_err().contains("--http-path-prefix"), "{prefix}");
     }
 }

@@ -12,7 +12,8 @@ use super::client::{Http, add_users, allow, secured};
 use crate::configs::{TOPIC, set};
 use crate::forming::{Plan, stop_all};
 use crate::harness::{
-    Client, FETCH_VERSION, config, decoded, fetch_request, record_bytes, start, start_cluster_with,
+    Client, FETCH_VERSION, decoded, fetch_request, record_bytes, start, start_cluster_with,
+    start_node,
 };
 use crate::quotas::alter;
 use crate::replication::{create, leader, topic, until};
@@ -232,7 +233,7 @@ async fn acls_and_quotas_apply_to_the_callers_user() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_beyond_the_memory_budget_is_neither_encoded_nor_decoded() {
     let dir = tempdir().unwrap();
-    let node = Node::start(Config { memory: Some(64 << 20), ..config(dir.path()) }).await.unwrap();
+    let node = start_node(Config { memory: Some(64 << 20), ..config(dir.path()) }).await.unwrap();
     Client::connect(&node).await.create_topic("t", 1).await;
     let (http, path) = (Http::new(&node), "/api/v1/topics/t/records");
     let symbol = json!({"type": "enum", "name": "E", "symbols": ["S".repeat(1_000)]});

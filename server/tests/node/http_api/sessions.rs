@@ -6,7 +6,7 @@ use tempfile::tempdir;
 
 use super::client::{Http, add_users, allow, secured};
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, start, start_cluster_with, start_with};
+use crate::harness::{Client, start, start_cluster_with, start_node, start_with};
 use crate::replication::until;
 use crate::sasl_client::set_password;
 
@@ -61,7 +61,7 @@ async fn logins_and_logouts_reach_every_node_also_if_there_was_no_quorum() {
     everywhere(&nodes, &late, 200).await;
     everywhere(&nodes, &cookies[0], 401).await;
 
-    let restart = |id| Node::start_with(plan.config(id), secured());
+    let restart = |id| start_node(plan.config_with(id, secured()));
     let (second, third) = tokio::join!(Box::pin(restart(2)), Box::pin(restart(3)));
     nodes.extend([second.unwrap(), third.unwrap()]);
     everywhere(&nodes, &late, 200).await;
@@ -123,7 +123,7 @@ async fn a_relay_has_the_permissions_of_its_caller_and_fails_once_its_broker_is_
     assert_eq!(id.unwrap()["value"], "3");
     nodes.pop().unwrap().shutdown().await;
     until("a 503", async || (alice.get(path).await.status == 503).then_some(())).await;
-    nodes.push(Node::start_with(plan.config(3), secured()).await.unwrap());
+    nodes.push(start_node(plan.config_with(3, secured())).await.unwrap());
     until("a new connection", async || (alice.get(path).await.status == 200).then_some(())).await;
     stop_all(nodes).await;
 }

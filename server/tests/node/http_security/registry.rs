@@ -1,6 +1,6 @@
 //! The schema registry's subjects follow the ACLs of their topics, on the leader and on nodes that forward.
 
-use jangbu_server::{HttpConfig, Node};
+use jangbu_server::{Config, Node};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -226,9 +226,9 @@ async fn aliases_and_resolved_schemas_need_access_to_their_targets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_registry_port_serves_only_the_registry_and_authenticates() {
-    let (dir, mut http) = (tempdir().unwrap(), HttpConfig::default());
-    http.registry_listen = Some(([127, 0, 0, 1], 0).into());
-    let node = Node::start_with_http(config(dir.path()), settings(), http).await.unwrap();
+    let dir = tempdir().unwrap();
+    let registry_listen = Some(([127, 0, 0, 1], 0).into());
+    let node = start_with(dir.path(), Config { registry_listen, ..settings() }).await;
     add_users(&node, &["root", "none"]).await;
     let (port, body) = (node.registry_addr().unwrap(), ints("a").to_string());
     for (user, status) in [(String::new(), 401), (login("none"), 403), (login("root"), 200)] {

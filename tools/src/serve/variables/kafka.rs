@@ -18,7 +18,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use anyhow::{anyhow, bail, ensure};
-use jangbu_server::Settings;
+use jangbu_server::Config;
 use jangbu_server::config::kafka::fate::{self, Fate};
 use jangbu_server::config::kafka::{
     AUTO_BALANCE, BrokerConfigs, Change, DRAINING, Scope, group_contradictions,
@@ -44,7 +44,7 @@ const TUNING: &str = "connections.max.idle.ms log.retention.check.interval.ms \
 /// The node's own configuration.
 pub(super) struct Own {
     /// The settings without Kafka's variables.
-    pub(super) settings: Settings,
+    pub(super) settings: Config,
     /// The keys that Kafka's variables cannot change, each with the flag or variable that sets it.
     pub(super) fixed: BTreeMap<&'static str, String>,
     /// Whether the listener and the data directory are the image's defaults.

@@ -1,10 +1,10 @@
 //! Gives every key of the config file the variable `JANGBU_<KEY>`.
 //!
-//! Invariant: there is no list of variables or types. The keys are those of [`Settings::keys`], and the file's parser decides
+//! Invariant: there is no list of variables or types. The keys are those of [`Config::keys`], and the file's parser decides
 //! which type a value has.
 
 use anyhow::{anyhow, ensure};
-use jangbu_server::Settings;
+use jangbu_server::Config;
 use toml::{Table, Value};
 
 use super::{Variables, boolean};
@@ -27,7 +27,7 @@ pub(super) fn read(
     serve: &clap::Command,
 ) -> anyhow::Result<(Table, Vec<String>)> {
     let (mut given, mut warnings) = (Table::new(), Vec::new());
-    for key in Settings::keys() {
+    for key in Config::keys() {
         let name = variable(key);
         let Some(text) = variables.get(&name) else { continue };
         match flag(serve, key).and_then(|flag| flag.get_env()?.to_str()) {
@@ -54,7 +54,7 @@ pub(super) fn typed(key: &str, text: &str) -> Result<Value, String> {
         [Some(text.into()), number, boolean(text).map(Value::Boolean)].into_iter().flatten()
     {
         match settings(&Table::from_iter([(key.to_owned(), value.clone())])) {
-            Ok(read) => return read.node.validate().map(|()| value).map_err(|it| it.to_string()),
+            Ok(read) => return read.validate().map(|()| value).map_err(|it| it.to_string()),
             // The lines before the last one quote the generated file.
             Err(error) => errors.extend(error.to_string().lines().last().map(str::to_owned)),
         }
@@ -71,8 +71,8 @@ pub(super) fn merge(table: &mut Table, overrides: Table) {
     table.extend(overrides);
 }
 
-pub(super) fn settings(table: &Table) -> anyhow::Result<Settings> {
-    Ok(Settings::from_toml(&table.to_string())?)
+pub(super) fn settings(table: &Table) -> anyhow::Result<Config> {
+    Ok(Config::from_toml(&table.to_string())?)
 }
 
 #[cfg(test)]
@@ -83,9 +83,9 @@ mod tests {
     #[test]
     fn every_key_has_a_variable() {
         let serve = serve_command();
-        let values = ["7", "true", "32MiB", "127.0.0.1:7", "required"];
-        assert!(Settings::keys().len() > 80);
-        for key in Settings::keys() {
+        let values = ["7", "7s", "true", "32MiB", "127.0.0.1:7", "required"];
+        assert!(Config::keys().len() > 80);
+        for key in Config::keys() {
             let name = variable(key);
             if serve.get_arguments().any(|flag| flag.get_env().is_some_and(|it| *it == *name)) {
                 assert!(flag(&serve, key).is_some(), "{name} belongs to another flag than {key}");
@@ -107,10 +107,10 @@ mod tests {
              JANGBU_SASL_REAUTH_MS=1 JANGBU_SASL_REAUTH=2s",
         );
         let (given, warnings) = read(&variables, &serve_command()).unwrap();
-        let Settings { node, security, .. } = settings(&given).unwrap();
+        let node = settings(&given).unwrap();
         assert_eq!((node.num_partitions, node.auto_create_topics), (6, false));
         assert_eq!((node.idle_ms, node.heal_after_ms), (1500, 120_000));
-        assert_eq!((node.cache_bytes, security.sasl_reauth_ms), (Some(1 << 20), 0));
+        assert_eq!((node.cache_bytes, node.sasl_reauth_ms), (Some(1 << 20), 0));
         let expected = [
             "JANGBU_CONNECTIONS_MAX is empty and is ignored",
             "JANGBU_SASL_REAUTH_MS is overridden by JANGBU_SASL_REAUTH",

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::CommandFactory;
-use jangbu_server::Settings;
+use jangbu_server::Config;
 use jangbu_server::config::kafka::fate::{self, Fate};
 use jangbu_server::config::links::matches;
 use jangbu_server::config::spelling;
@@ -36,7 +36,7 @@ pub(super) fn is_injected(name: &str, value: &str) -> bool {
 
 /// A warning for each unknown `JANGBU_*` variable.
 pub(super) fn unknown(variables: &Variables, serve: &clap::Command) -> Vec<String> {
-    let mut known: BTreeSet<_> = Settings::keys().into_iter().map(keys::variable).collect();
+    let mut known: BTreeSet<_> = Config::keys().into_iter().map(keys::variable).collect();
     known.extend(WITHOUT_FLAG.split(' ').map(str::to_owned));
     add_flags(serve, &mut known);
     let is_unknown = |(name, value): &(&String, &String)| {
@@ -110,7 +110,7 @@ mod tests {
             JANGBU_PORT_9092_TCP=tcp://10.0.0.1:9092 JANGBU_HTTP_PORT_9600_TCP_ADDR=10.0.0.1 \
             JANGBU_1_NAME=/app/jangbu-1 JANGBU_ENV_JANGBU_DATA=/data JANGBU_STATEFUL_SET=a";
         assert_eq!(warnings(injected), [""; 0]);
-        for name in Settings::keys().into_iter().map(keys::variable) {
+        for name in Config::keys().into_iter().map(keys::variable) {
             assert!(!is_injected(&name, "tcp://a:1"), "a Service could set {name}");
         }
     }

@@ -2,18 +2,19 @@
 //!
 //! Not here: the contents of files, which the `security` layer checks as it loads them.
 
-use super::{ClientAuth, ListenerConfig, MECHANISMS, Protocol, SecurityConfig};
+use super::{ClientAuth, ListenerConfig, MECHANISMS, Protocol};
+use crate::config::Config;
 
 /// 365 days.
 const REAUTH_MS_MAX: u64 = 31_536_000_000;
 
-impl SecurityConfig {
-    /// Checks the settings of a node with these listeners.
+impl Config {
+    /// Checks the security settings of a node with these listeners.
     ///
     /// # Errors
     /// A message that names the flag and what it lacks.
     #[doc(hidden)]
-    pub fn validate(&self, listeners: &[ListenerConfig]) -> Result<(), String> {
+    pub fn validate_security(&self, listeners: &[ListenerConfig]) -> Result<(), String> {
         self.validate_tls(listeners)?;
         self.validate_sasl()?;
         self.validate_oidc()?;

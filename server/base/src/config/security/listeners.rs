@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
-use super::{ClientAuth, Protocol, SecurityConfig, split_list};
-use crate::config::{Config, is_all_interfaces, parse_host_port};
+use super::{ClientAuth, Protocol, split_list};
+use crate::config::Config;
 
 /// The name of a listener that is given as a bare address.
 pub const PLAINTEXT: &str = "PLAINTEXT";
@@ -107,18 +107,22 @@ fn by_name<T: FromStr<Err = String>>(flag: &str, items: &[String]) -> Result<ByN
     Ok(values)
 }
 
-impl SecurityConfig {
+impl Config {
+    /// `listen`, with the default applied.
+    pub fn listen_addresses(&self) -> Vec<&str> {
+        match self.listen.as_slice() {
+            [] => vec!["127.0.0.1:9092"],
+            listen => listen.iter().map(String::as_str).collect(),
+        }
+    }
+
     /// The Kafka listeners, in the order in which they were given.
     ///
     /// # Errors
     /// A message that names the flag and the cause.
     #[doc(hidden)]
-    pub fn listeners(&self, config: &Config) -> Result<Vec<ListenerConfig>, String> {
-        let default = [match is_all_interfaces(config.listen) {
-            true => format!(":{}", config.listen.port()),
-            false => config.listen.to_string(),
-        }];
-        let listen = if self.listen.is_empty() { &default[..] } else { &self.listen[..] };
+    pub fn listeners(&self) -> Result<Vec<ListenerConfig>, String> {
+        let listen = self.listen_addresses();
         if listen.len() > LISTENERS_MAX {
             return Err(format!("--listen has more than {LISTENERS_MAX} listeners"));
         }
@@ -139,22 +143,12 @@ impl SecurityConfig {
             }
             listeners.push(listener);
         }
-        self.apply_advertise(config, &mut listeners)?;
+        self.apply_advertise(&mut listeners)?;
         self.apply_client_auth(&mut listeners)?;
         Ok(listeners)
     }
 
-    fn apply_advertise(
-        &self,
-        config: &Config,
-        listeners: &mut [ListenerConfig],
-    ) -> Result<(), String> {
-        if self.advertise.is_empty()
-            && let Some(text) = &config.advertise
-        {
-            let listener = find(listeners, None).map_err(|why| format!("`advertise`: {why}"))?;
-            listener.advertised = parse_host_port(text);
-        }
+    fn apply_advertise(&self, listeners: &mut [ListenerConfig]) -> Result<(), String> {
         for text in &self.advertise {
             let invalid = |why: String| format!("--advertise {text}: {why}");
             let Address { name, host, port } = text.parse().map_err(invalid)?;

@@ -3,39 +3,32 @@
 use proptest::prelude::proptest;
 
 use super::*;
-use crate::config::{self, Config, Error};
+use crate::config::Error;
 
 fn listeners(text: &str) -> Result<Vec<ListenerConfig>, String> {
-    let config::Settings { node: config, security, http, storage, .. } =
-        config::Settings::from_toml(text).map_err(|error| error.to_string())?;
-    storage.validate().map_err(|error| error.to_string())?;
-    http.validate()?;
+    let config = Config::from_toml(text).map_err(|error| error.to_string())?;
     config.validate().map_err(|error| error.to_string())?;
-    let listeners = security.listeners(&config)?;
-    security.validate(&listeners)?;
+    config.validate_http()?;
+    let listeners = config.listeners()?;
+    config.validate_security(&listeners)?;
     Ok(listeners)
 }
 
-fn security(text: &str) -> SecurityConfig {
-    from_toml(text).unwrap().1
+fn security(text: &str) -> Config {
+    Config::from_toml(text).unwrap()
 }
 
 #[test]
-fn the_default_is_one_plaintext_listener_at_the_addresses_of_the_node_config() {
-    let config = Config {
-        listen: "[::1]:7".parse().unwrap(),
-        advertise: Some("a.example:8".into()),
-        ..Config::default()
-    };
+fn the_default_is_one_plaintext_listener_on_loopback() {
     let expected = ListenerConfig {
         name: "PLAINTEXT".into(),
         protocol: Protocol::Plaintext,
         client_auth: ClientAuth::None,
-        host: "::1".into(),
-        port: 7,
-        advertised: Some(("a.example".into(), 8)),
+        host: "127.0.0.1".into(),
+        port: 9092,
+        advertised: None,
     };
-    assert_eq!(SecurityConfig::default().listeners(&config), Ok(vec![expected]));
+    assert_eq!(Config::default().listeners(), Ok(vec![expected]));
 }
 
 #[test]
@@ -155,18 +148,18 @@ fn oauthbearer_is_enabled_by_a_key_set() {
 
 #[test]
 fn secrets_are_neither_read_from_the_file_nor_printed() {
-    let error = from_toml("bootstrap_user = 'admin:hunter2'").unwrap_err();
+    let error = Config::from_toml("bootstrap_user = 'admin:hunter2'").unwrap_err();
     let nearest = "bootstrap_user_file";
     assert_eq!(error, Error::UnknownKey { key: "bootstrap_user".into(), nearest });
     let secret = Some(Secret::from("admin:hunter2"));
-    let config = SecurityConfig { bootstrap_user: secret, ..SecurityConfig::default() };
+    let config = Config { bootstrap_user: secret, ..Config::default() };
     assert!(!format!("{config:?}").contains("hunter2"));
 }
 
 #[test]
 fn a_file_may_have_a_byte_order_mark_and_crlf() {
-    let (config, security) = from_toml("\u{feff}authorize = true\r\nnode = 2\r\n").unwrap();
-    assert_eq!((security.authorize, config.node), (true, Some(2)));
+    let config = Config::from_toml("\u{feff}authorize = true\r\nnode = 2\r\n").unwrap();
+    assert_eq!((config.authorize, config.node), (true, Some(2)));
 }
 
 #[test]
@@ -174,10 +167,7 @@ fn the_packaged_file_has_every_key_and_its_examples_are_valid_together() {
     let packaged = include_str!("../../../../../packaging/jangbu.toml");
     let lines = || packaged.lines().map(|line| line.trim_start_matches('#'));
     let has = |key: &&str| lines().any(|line| line.starts_with(&format!("{key} = ")));
-    assert_eq!(
-        file::KEYS.iter().chain(config::KEYS).chain(config::storage::KEYS).find(|key| !has(key)),
-        None
-    );
+    assert_eq!(Config::keys().into_iter().find(|key| !has(key)), None);
     assert_eq!(listeners(packaged).unwrap()[0].protocol, Protocol::Plaintext);
     let options = packaged
         .lines()
@@ -192,17 +182,17 @@ proptest! {
         listen in "(SSL://|a://|://)?[\\[\\]:%.a1é/ ]{0,12}(:9)?",
         other in "\\PC{0,12}",
     ) {
-        let config = SecurityConfig { listen: vec![listen], ..SecurityConfig::default() };
-        for listener in config.listeners(&Config::default()).unwrap_or_default() {
+        let config = Config { listen: vec![listen], ..Config::default() };
+        for listener in config.listeners().unwrap_or_default() {
             assert!(!listener.name.is_empty());
         }
         let lists = [
-            SecurityConfig { advertise: vec![other.clone()], ..config.clone() },
-            SecurityConfig { listener_protocol: vec![other.clone()], ..config.clone() },
-            SecurityConfig { tls_client_auth: vec![other], ..config },
+            Config { advertise: vec![other.clone()], ..config.clone() },
+            Config { listener_protocol: vec![other.clone()], ..config.clone() },
+            Config { tls_client_auth: vec![other], ..config },
         ];
         for config in lists {
-            let found = config.listeners(&Config::default());
+            let found = config.listeners();
             assert!(found.map_or_else(|why| why.starts_with("--"), |all| all.len() == 1));
         }
     }
@@ -211,6 +201,6 @@ proptest! {
 #[test]
 fn a_file_without_any_listener_is_refused() {
     for text in ["listen = ''", "listen = []"] {
-        assert!(from_toml(text).unwrap_err().to_string().contains("at least one listener"));
+        assert!(Config::from_toml(text).unwrap_err().to_string().contains("at least one listener"));
     }
 }

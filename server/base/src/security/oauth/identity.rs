@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::Claims;
 use super::absence::Absence;
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 use crate::security::principal::{Groups, Principal};
 use crate::security::sasl::Error;
 
@@ -41,11 +41,11 @@ pub(super) struct Mapping {
 }
 
 impl Mapping {
-    pub(super) fn of_bearer_tokens(config: &SecurityConfig) -> Self {
+    pub(super) fn of_bearer_tokens(config: &Config) -> Self {
         Self::new(config.oauth_principal_claim.as_deref(), config.groups_claim(false))
     }
 
-    pub(super) fn of_sign_on(config: &SecurityConfig) -> Self {
+    pub(super) fn of_sign_on(config: &Config) -> Self {
         Self::new(config.oidc_principal_claim.as_deref(), config.groups_claim(true))
     }
 

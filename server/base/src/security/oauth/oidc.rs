@@ -36,7 +36,7 @@ use self::secret::SecretFile;
 use super::identity::Mapping;
 use super::keys::KeySet;
 use super::{Claims, Rules};
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 use crate::security::http::{Http, causes, is_loopback, roots};
 use crate::security::principal::Principal;
 
@@ -124,7 +124,7 @@ impl Provider {
     }
 
     /// `None` without `oidc_issuer`. The provider is not contacted, so a node starts while it is down.
-    pub(in crate::security) fn load(config: &SecurityConfig) -> Result<Option<Self>, String> {
+    pub(in crate::security) fn load(config: &Config) -> Result<Option<Self>, String> {
         let Some(issuer) = config.oidc_issuer.clone() else { return Ok(None) };
         let uri = secure_uri(&issuer).map_err(|reason| format!("--oidc-issuer: {reason}"))?;
         let roots = match uri.scheme_str() {

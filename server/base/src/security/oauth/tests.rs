@@ -54,12 +54,12 @@ impl Signer {
     }
 }
 
-fn config(location: &str) -> SecurityConfig {
-    SecurityConfig {
+fn config(location: &str) -> Config {
+    Config {
         oauth_jwks: Some(location.to_owned()),
         oauth_issuer: Some("issuer".to_owned()),
         oauth_audience: vec!["kafka".to_owned()],
-        ..SecurityConfig::default()
+        ..Config::default()
     }
 }
 
@@ -192,7 +192,7 @@ fn a_session_ends_with_its_token_or_with_the_clock_skew() {
 
 /// An HTTPS server for a key set.
 struct Issuer {
-    config: SecurityConfig,
+    config: Config,
     document: Arc<Mutex<String>>,
     requests: Arc<AtomicUsize>,
     ca: tempfile::NamedTempFile,

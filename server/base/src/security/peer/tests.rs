@@ -9,7 +9,7 @@ use crate::security::tls::testing::{Ca, params, sockets, with_secret};
 const OLD: &str = "0123456789abcdef";
 const NEW: &str = "fedcba9876543210";
 
-fn load(config: &SecurityConfig) -> Arc<PeerAuth> {
+fn load(config: &Config) -> Arc<PeerAuth> {
     PeerAuth::load(config).unwrap().unwrap()
 }
 
@@ -33,7 +33,7 @@ async fn assert_refuses(node: &PeerAuth, stranger: &PeerAuth, cause: &str) {
 async fn every_line_of_a_secret_is_accepted_and_the_first_is_used() {
     let ca = Ca::new("files", None);
     let peer_secret_file = ca.write("secret", format!("\u{feff}{OLD}\r\n\r\n {NEW} \r\n"));
-    let both = load(&SecurityConfig { peer_secret_file, ..SecurityConfig::default() });
+    let both = load(&Config { peer_secret_file, ..Config::default() });
     let (old, swapped) = (load(&with_secret(OLD)), load(&with_secret(&format!("{NEW}\n{OLD}"))));
     for other in [&old, &swapped] {
         assert_eq!(handshake(&both, other).await, Ok(()));
@@ -81,7 +81,7 @@ async fn only_certificates_of_the_peer_ca_are_accepted() {
     let (one, two) = (load(&nodes.node("one")), load(&nodes.node("two")));
     assert_eq!(handshake(&one, &two).await, Ok(()));
     let peer_ca = clients.write("both.pem", clients.issuer.pem() + &nodes.issuer.pem());
-    let client = load(&SecurityConfig { peer_ca, ..clients.node("one") });
+    let client = load(&Config { peer_ca, ..clients.node("one") });
     assert_refuses(&two, &client, "unknown CA").await;
     assert!(handshake(&load(&with_secret(OLD)), &one).await.is_err());
     let roles: Vec<_> = one.expiries().into_iter().map(|(role, _)| role).collect();
@@ -93,12 +93,12 @@ async fn a_ca_that_also_signs_clients_needs_the_names_of_the_nodes() {
     let ca = Ca::new("ca", None);
     let (below, namesake) = (Ca::new("below", Some(&ca)), Ca::new("ca", None));
     for (tls_ca, overlaps) in [(ca.file(), true), (below.file(), true), (namesake.file(), false)] {
-        let loaded = PeerAuth::load(&SecurityConfig { tls_ca, ..ca.node("one") });
+        let loaded = PeerAuth::load(&Config { tls_ca, ..ca.node("one") });
         assert_eq!(loaded.is_err_and(|error| error.contains("overlaps")), overlaps);
     }
     let named = |name| {
         let peer_names = vec!["one".to_owned(), "two".to_owned()];
-        SecurityConfig { tls_ca: ca.file(), peer_names, ..ca.node(name) }
+        Config { tls_ca: ca.file(), peer_names, ..ca.node(name) }
     };
     let one = load(&named("one"));
     assert_eq!(handshake(&load(&named("two")), &one).await, Ok(()));
@@ -109,13 +109,13 @@ async fn a_ca_that_also_signs_clients_needs_the_names_of_the_nodes() {
 #[test]
 fn a_node_does_not_start_with_a_certificate_that_nodes_would_refuse() {
     let (ca, other) = (Ca::new("ca", None), Ca::new("other", None));
-    let error = PeerAuth::load(&SecurityConfig { peer_ca: other.file(), ..ca.node("one") });
+    let error = PeerAuth::load(&Config { peer_ca: other.file(), ..ca.node("one") });
     assert!(error.unwrap_err().contains("unknown CA"));
     let mut server_only = params("one");
     server_only.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let (cert, key) = ca.issue(&server_only);
     let peer_cert = ca.write("server.pem", cert + &key);
-    let error = PeerAuth::load(&SecurityConfig { peer_cert, ..ca.node("one") }).unwrap_err();
+    let error = PeerAuth::load(&Config { peer_cert, ..ca.node("one") }).unwrap_err();
     assert!(error.contains("extended key usage ClientAuth"), "{error}");
 }
 

@@ -4,14 +4,14 @@
 
 use zeroize::Zeroizing;
 
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 use crate::security::scram::{Credential, Mechanism, User};
 use crate::security::tls::files::read_text;
 
 const NAME_BYTES_MAX: usize = 255;
 
 /// The name and credentials of the bootstrap user, if one is set.
-pub(super) fn load(config: &SecurityConfig) -> Result<Option<(String, User)>, String> {
+pub(super) fn load(config: &Config) -> Result<Option<(String, User)>, String> {
     let (setting, text) = match (&config.bootstrap_user, &config.bootstrap_user_file) {
         (_, Some(path)) => (format!("--bootstrap-user-file {}", path.display()), read_text(path)),
         (Some(text), None) => {

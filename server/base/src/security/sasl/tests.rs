@@ -3,7 +3,7 @@
 use super::*;
 
 fn with_bootstrap(text: &str) -> Authenticator {
-    let config = SecurityConfig { bootstrap_user: Some(text.into()), ..SecurityConfig::default() };
+    let config = Config { bootstrap_user: Some(text.into()), ..Config::default() };
     Authenticator::load(&config).unwrap()
 }
 
@@ -51,8 +51,7 @@ async fn a_bootstrap_file_is_read_as_editors_save_it() {
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &utf16[..]] {
         std::fs::write(&path, bytes).unwrap();
-        let config =
-            SecurityConfig { bootstrap_user_file: Some(path.clone()), ..SecurityConfig::default() };
+        let config = Config { bootstrap_user_file: Some(path.clone()), ..Config::default() };
         let authenticator = Authenticator::load(&config).unwrap();
         assert!(authenticator.password(&Users::new(), "admin", "pässword").await.is_ok());
     }

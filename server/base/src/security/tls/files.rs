@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 use super::error::defect;
 use super::{provider, x509};
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 
 /// Ten times a distribution's CA bundle.
 const FILE_BYTES_MAX: u64 = 2 << 20;
@@ -104,7 +104,7 @@ impl Identity {
 
 impl Authorities {
     /// Those of `--tls-ca`, if it is set.
-    pub(in crate::security) fn of_clients(config: &SecurityConfig) -> Result<Option<Self>, String> {
+    pub(in crate::security) fn of_clients(config: &Config) -> Result<Option<Self>, String> {
         let password = ("--tls-ca", config.tls_ca_password_file.as_deref());
         config.tls_ca.as_deref().map(|path| Self::read("--tls-ca", path, password)).transpose()
     }

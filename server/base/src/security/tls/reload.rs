@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use super::files::read_bytes;
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 use crate::platform::spawn_blocking;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,13 +24,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The hash of each file; `None` if it is unreadable.
 type Fingerprint = Vec<Option<[u8; 32]>>;
 /// Also gets the value in use, if there is one.
-type Build<T> = fn(&SecurityConfig, Option<&T>) -> Result<T, String>;
+type Build<T> = fn(&Config, Option<&T>) -> Result<T, String>;
 
 /// The value that was last built successfully.
 pub(in crate::security) struct Reloading<T> {
     /// For log messages.
     what: &'static str,
-    config: SecurityConfig,
+    config: Config,
     paths: Vec<PathBuf>,
     build: Build<T>,
     current: RwLock<Arc<T>>,
@@ -48,7 +48,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     /// `paths` are the files that `build` reads.
     pub(in crate::security) fn load(
         what: &'static str,
-        config: &SecurityConfig,
+        config: &Config,
         paths: &[&Option<PathBuf>],
         build: Build<T>,
     ) -> Result<Arc<Self>, String> {

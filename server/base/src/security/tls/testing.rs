@@ -7,7 +7,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::config::security::SecurityConfig;
+use crate::config::Config;
 use crate::platform::net::{TcpListener, TcpStream};
 
 /// A CA, and a directory for files.
@@ -55,16 +55,16 @@ impl Ca {
     }
 
     /// The settings of a node that has a certificate of this CA and trusts it.
-    pub(crate) fn node(&self, name: &str) -> SecurityConfig {
+    pub(crate) fn node(&self, name: &str) -> Config {
         let (cert, key) = self.issue(&params(name));
         let peer_cert = self.write(name, cert + &key);
-        SecurityConfig { peer_cert, peer_ca: self.file(), ..SecurityConfig::default() }
+        Config { peer_cert, peer_ca: self.file(), ..Config::default() }
     }
 }
 
 /// The settings of a node with a shared secret.
-pub(crate) fn with_secret(secret: &str) -> SecurityConfig {
-    SecurityConfig { peer_secret: Some(secret.into()), ..SecurityConfig::default() }
+pub(crate) fn with_secret(secret: &str) -> Config {
+    Config { peer_secret: Some(secret.into()), ..Config::default() }
 }
 
 /// The client's and the server's end of a connection.

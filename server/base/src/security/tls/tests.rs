@@ -14,15 +14,15 @@ use tokio_rustls::TlsConnector;
 use super::testing::{Ca, params, sockets};
 use super::*;
 
-fn settings(ca: &Ca, cert: impl AsRef<[u8]>, key: Option<&str>) -> SecurityConfig {
-    SecurityConfig {
+fn settings(ca: &Ca, cert: impl AsRef<[u8]>, key: Option<&str>) -> Config {
+    Config {
         tls_cert: ca.write("cert.pem", cert),
         tls_key: key.and_then(|key| ca.write("key.pem", key)),
-        ..SecurityConfig::default()
+        ..Config::default()
     }
 }
 
-fn load(config: &SecurityConfig) -> Arc<ServerTls> {
+fn load(config: &Config) -> Arc<ServerTls> {
     ServerTls::load(config).unwrap().unwrap()
 }
 
@@ -152,7 +152,7 @@ fn an_unusable_file_is_refused_with_its_cause() {
 async fn a_client_certificate_is_verified_and_mapped() {
     let (ca, other) = (Ca::new("ca", None), Ca::new("other", None));
     let joined = |(cert, key): (String, String)| cert + &key;
-    let server = load(&SecurityConfig {
+    let server = load(&Config {
         tls_ca: ca.file(),
         tls_principal_rules: Some(r"RULE:CN=(\w+)\.users/$1/".to_owned()),
         ..settings(&ca, joined(ca.issue(&params("localhost"))), None)
@@ -253,7 +253,7 @@ async fn a_pinned_certificate_admits_its_holder_and_nobody_else() {
     let carol = params("carol").self_signed(&carol_key).unwrap().pem();
     let issuer = rcgen::Issuer::new(params("carol"), &carol_key);
     let from_carol = params("admin").signed_by(&other_key, &issuer).unwrap().pem();
-    let server = load(&SecurityConfig {
+    let server = load(&Config {
         tls_ca: ca.write("trust.pem", format!("{cert}{marked}{expired}{web}{carol}")),
         ..settings(&ca, issued(&ca, "localhost", |_| ()), None)
     });
@@ -293,8 +293,7 @@ async fn a_renewal_that_clients_would_reject_is_reported_and_not_used() {
         if tls_issuer_ca.is_some() {
             renewals.push((issued(&other, "localhost", |_| ()), "unknown CA"));
         }
-        let server =
-            load(&SecurityConfig { tls_issuer_ca, ..settings(&root, chain(|_| ()), None) });
+        let server = load(&Config { tls_issuer_ca, ..settings(&root, chain(|_| ()), None) });
         for (renewed, cause) in renewals {
             root.write("cert.pem", renewed);
             server.reload().await;

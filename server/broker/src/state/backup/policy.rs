@@ -8,7 +8,7 @@ use jangbu_base::protocol::proto::remote::Window;
 use crate::Broker;
 
 fn own_window(broker: &Broker) -> Window {
-    let config = &broker.object_store;
+    let config = &broker.config;
     Window { retention_ms: config.backup_retention_ms, hourly_ms: config.backup_keep_hourly_ms }
 }
 

@@ -1,6 +1,6 @@
 //! `/cluster/health`: the verdict of `jangbu cluster health`.
 //!
-//! Not here: the rules. They are in the client crate, and the binary passes them in as `HttpConfig::health_evaluator`.
+//! Not here: the rules. They are in the client crate, and the binary passes them in as `Config::health_evaluator`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

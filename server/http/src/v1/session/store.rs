@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use super::grant::{Grant, ended, unix_ms};
 use crate::v1::context::catch_up;
 use crate::v1::error::{ApiError, Kind};
-use jangbu_base::config::security::SecurityConfig;
+use jangbu_base::config::Config;
 use jangbu_base::protocol::proto::metadata::Session;
 use jangbu_base::security::principal::{Groups, Principal};
 use jangbu_broker::Broker;
@@ -48,7 +48,7 @@ pub struct Sessions {
 /// # Errors
 /// 400 if the principal's name is too long.
 pub(super) fn create(
-    config: &SecurityConfig,
+    config: &Config,
     principal: &Principal,
     grant: Grant,
 ) -> Result<(Session, String), ApiError> {
@@ -93,7 +93,7 @@ fn principal(session: &Session) -> Principal {
 }
 
 /// Whether a new login on this node could yield groups that the session lacks.
-fn has_stale_groups(config: &SecurityConfig, session: &Session) -> bool {
+fn has_stale_groups(config: &Config, session: &Session) -> bool {
     let claim = config.groups_claim(session.is_sign_on);
     session.credentials.is_none() && claim.is_some_and(|claim| claim != session.groups_claim)
 }
@@ -176,8 +176,7 @@ mod tests {
     fn a_session_keeps_its_groups() {
         for groups in [None, Some(""), Some("a\nb")].map(|lines| lines.map(Groups::decode)) {
             let login = Principal::with_groups("dana", groups.clone());
-            let (session, id) =
-                create(&SecurityConfig::default(), &login, Grant::default()).unwrap();
+            let (session, id) = create(&Config::default(), &login, Grant::default()).unwrap();
             assert_eq!(
                 (principal(&session).groups(), &session.digest),
                 (groups.as_ref(), &digest(&id))
@@ -194,7 +193,7 @@ mod tests {
     #[test]
     fn a_session_ends_once_the_claim_of_its_kind_of_login_changes() {
         let reading = |oauth: &str, oidc: &str| {
-            let mut config = SecurityConfig::default();
+            let mut config = Config::default();
             [config.oauth_groups_claim, config.oidc_groups_claim] =
                 [oauth, oidc].map(|it| Some(it.to_owned()));
             config
@@ -206,7 +205,7 @@ mod tests {
             (reading("groups", "roles"), [false, false]),
             (reading("roles", "roles"), [true, false]),
             (reading("groups", "groups"), [false, true]),
-            (SecurityConfig::default(), [false, false]),
+            (Config::default(), [false, false]),
         ] {
             assert_eq!(sessions.each_ref().map(|it| has_stale_groups(&config, it)), stale);
         }
@@ -214,8 +213,7 @@ mod tests {
 
     #[test]
     fn a_session_ends_with_its_lifetime_or_its_token() {
-        let open =
-            |grant| create(&SecurityConfig::default(), &Principal::user("a"), grant).unwrap().0;
+        let open = |grant| create(&Config::default(), &Principal::user("a"), grant).unwrap().0;
         let (soon, late) = (SystemTime::now() + LIFETIME / 2, SystemTime::now() + LIFETIME * 2);
         assert_eq!(open(Grant::until(soon)).expires_ms, unix_ms(soon));
         for session in [open(Grant::default()), open(Grant::until(late))] {

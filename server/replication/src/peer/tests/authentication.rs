@@ -5,7 +5,8 @@ use tokio::io::AsyncReadExt;
 use super::{Node, identity, pair, settings, *};
 use crate::peer::frame::{HANDSHAKE_BYTES_MAX, Reader};
 use crate::peer::{AUTHENTICATION_REQUIRED, handshake};
-use jangbu_base::config::security::{PeerAuthMode, SecurityConfig};
+use jangbu_base::config::Config;
+use jangbu_base::config::security::PeerAuthMode;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::proto::peer::Welcome;
 use jangbu_base::security::peer::PeerAuth;
@@ -16,7 +17,7 @@ const SECRET: &str = "0123456789abcdef";
 const OTHER: &str = "fedcba9876543210";
 
 fn secured(secret: &str, mode: PeerAuthMode) -> Settings {
-    let mut config = SecurityConfig::default();
+    let mut config = Config::default();
     (config.peer_auth, config.peer_secret) = (Some(mode), Some(secret.into()));
     Settings { auth: PeerAuth::load(&config).unwrap(), ..settings() }
 }

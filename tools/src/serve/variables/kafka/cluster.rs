@@ -31,9 +31,9 @@ impl Translator<'_> {
         let own = &self.own.settings;
         let is_broker_only = self.roles()?;
         let id = self.take_first(&["node.id", "broker.id"]).map(|(_, given)| given);
-        let number = id.as_ref().and_then(|id| id.value.parse().ok()).or(own.node.node);
-        let number = if self.own.fixed.contains_key("node") { own.node.node } else { number };
-        let has_own_cluster = own.node.cluster.is_some() || own.node.join.is_some();
+        let number = id.as_ref().and_then(|id| id.value.parse().ok()).or(own.node);
+        let number = if self.own.fixed.contains_key("node") { own.node } else { number };
+        let has_own_cluster = own.cluster.is_some() || own.join.is_some();
         let mut part = self.part(listeners, number, is_broker_only, has_own_cluster)?;
         if let Some(given) = self.take("zookeeper.connect") {
             let runs_alone = part.is_none() && !has_own_cluster;
@@ -47,7 +47,7 @@ impl Translator<'_> {
         if let Some(protected) = self.protection(listeners) {
             self.protect(&protected, &mut part, has_own_cluster)?;
         }
-        let joins = own.node.join.is_some() || matches!(part, Some((Part::Joiner(_), _)));
+        let joins = own.join.is_some() || matches!(part, Some((Part::Joiner(_), _)));
         match id {
             Some(id) if joins || id.value == "-1" => {
                 self.note(&id, "is not used: jangbu assigns the ID")
@@ -145,14 +145,14 @@ impl Translator<'_> {
     ) -> anyhow::Result<()> {
         const REMEDY: &str = "set JANGBU_PEER_SECRET or JANGBU_PEER_CERT";
         let own = &self.own.settings;
-        if own.security.has_peer_credentials() {
+        if own.has_peer_credentials() {
             return Ok(());
         }
         if let Some((_, given)) = part.take_if(|(part, _)| matches!(part, Part::Only(_))) {
             self.note(&given, format!("opens no peer port; to let other nodes join, {REMEDY}"));
         }
         ensure!(
-            part.is_none() && !has_own_cluster && own.node.peer_listen.is_none(),
+            part.is_none() && !has_own_cluster && own.peer_listen.is_none(),
             "{protected} protects the traffic between nodes, but the peer port has no credentials; \
              {REMEDY} on every node"
         );
@@ -161,8 +161,8 @@ impl Translator<'_> {
 
     fn peer_port(&mut self, listeners: &Listeners, part: Option<Part>) -> anyhow::Result<()> {
         let own = self.own;
-        let is_unset = own.settings.node.peer_listen.is_none();
-        let mut port = own.settings.node.peer_listen.map(|address| address.port());
+        let is_unset = own.settings.peer_listen.is_none();
+        let mut port = own.settings.peer_listen.map(|address| address.port());
         if let Some((listener, given)) = &listeners.controller {
             let address = match listener.host.as_str() {
                 "" => Some(format!(":{}", listener.port)),
@@ -187,7 +187,7 @@ impl Translator<'_> {
             port.iter().for_each(|port| self.set_default("peer_listen", format!(":{port}")));
         }
         if let (Some(Part::Joiner(_)), Some(port)) = (part, port)
-            && own.settings.node.peer_advertise.is_none()
+            && own.settings.peer_advertise.is_none()
         {
             let hosts = listeners.advertised.iter().map(|listener| &listener.host);
             let mut hosts =

@@ -87,7 +87,7 @@ impl Translator<'_> {
     }
 
     fn protocols(&mut self, listeners: &mut Listeners) -> anyhow::Result<()> {
-        let mut entries = self.own.settings.security.listener_protocol.clone();
+        let mut entries = self.own.settings.listener_protocol.clone();
         if let Some(given) = self.take("listener.security.protocol.map") {
             self.set("listener_protocol", &given, &given.value)?;
             // An overridden map still says how the controller's listener is protected.
@@ -122,7 +122,7 @@ impl Translator<'_> {
         advertised: Option<&Given>,
     ) -> anyhow::Result<()> {
         let own = self.own;
-        let has_own = !own.settings.security.listen.is_empty() && !own.has_image_listen;
+        let has_own = !own.settings.listen.is_empty() && !own.has_image_listen;
         // The Apache and Confluent images listen on the advertised ports by default.
         let derived = advertised.filter(|given| {
             !has_own
@@ -150,10 +150,8 @@ impl Translator<'_> {
             self.set("listen", &given, &joined(&clients))?;
         }
         if listeners.clients.is_empty() {
-            let default = [own.settings.node.listen.to_string()];
-            let listen = &own.settings.security.listen;
-            let listen = if listen.is_empty() { &default[..] } else { listen };
-            listeners.clients = listen.iter().filter_map(|it| Listener::parse(it)).collect();
+            let listen = own.settings.listen_addresses();
+            listeners.clients = listen.into_iter().filter_map(Listener::parse).collect();
         }
         Ok(())
     }
@@ -166,7 +164,7 @@ impl Translator<'_> {
         let own = self.own;
         let mut advertised = match given {
             Some(given) => parse(given)?,
-            None if own.settings.security.advertise.is_empty() => Vec::new(),
+            None if own.settings.advertise.is_empty() => Vec::new(),
             None => return Ok(()),
         };
         advertised.retain(|listener| !listeners.is_controllers(listener));
@@ -182,7 +180,7 @@ impl Translator<'_> {
             self.note(given, reason);
         }
         let given = given.filter(|_| !advertised.is_empty());
-        if given.is_none() && !own.settings.security.advertise.is_empty() {
+        if given.is_none() && !own.settings.advertise.is_empty() {
             return Ok(());
         }
         // Kafka advertises the machine's name for all interfaces.

@@ -72,7 +72,7 @@ impl Translator<'_> {
         // Bitnami's image requires client certificates by default.
         let is_default = listeners.are_bitnamis
             && protocols.contains(&Protocol::Ssl)
-            && self.own.settings.security.tls_client_auth.is_empty()
+            && self.own.settings.tls_client_auth.is_empty()
             && modes.iter().all(|(mode, _)| mode.contains(':'));
         self.client_auth(&modes, is_default)?;
         let needs_certificates =
@@ -80,7 +80,7 @@ impl Translator<'_> {
         // Kafka has no HTTP port, and `auto` would leave it open because of a plaintext listener that only brokers can reach.
         if (needs_certificates || protocols.iter().any(|protocol| protocol.is_sasl()))
             && self.sources.contains_key("listen")
-            && self.own.settings.security.http_auth == HttpAuth::Auto
+            && self.own.settings.http_auth == HttpAuth::Auto
         {
             self.set_default("http_auth", HttpAuth::Required.to_string());
         }

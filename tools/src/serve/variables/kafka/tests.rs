@@ -15,18 +15,18 @@ const THREE_VOTERS: &str = "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c
 /// A node in the image, with these keys set by flags.
 fn in_image(flags: &str) -> Own {
     let table: Table = flags.parse().unwrap();
-    let keys = Settings::keys().into_iter().filter(|key| table.contains_key(*key));
-    let mut settings = Settings::from_toml(flags).unwrap();
-    let has_image_listen = settings.security.listen.is_empty();
+    let keys = Config::keys().into_iter().filter(|key| table.contains_key(*key));
+    let mut settings = Config::from_toml(flags).unwrap();
+    let has_image_listen = settings.listen.is_empty();
     if has_image_listen {
-        settings.security.listen = vec![":9092".to_owned()];
+        settings.listen = vec![":9092".to_owned()];
     }
     let fixed = keys.map(|key| (key, format!("--{key}"))).collect();
     Own { settings, fixed, has_image_listen, has_image_data: true, host: "box".to_owned() }
 }
 
 /// Also asserts that every variable is accounted for.
-fn translated_with(flags: &str, text: &str) -> (Settings, Translated) {
+fn translated_with(flags: &str, text: &str) -> (Config, Translated) {
     let variables = variables_of(text);
     let translated = translate(&variables, &in_image(flags)).unwrap();
     let warnings = translated.warnings.join(" ");
@@ -38,7 +38,7 @@ fn translated_with(flags: &str, text: &str) -> (Settings, Translated) {
     (keys::settings(&translated.settings).unwrap(), translated)
 }
 
-fn settings(text: &str) -> Settings {
+fn settings(text: &str) -> Config {
     translated_with("", text).0
 }
 
@@ -58,20 +58,20 @@ fn without_the_opt_in_only_the_variables_of_a_broker_are_named() {
 
 #[test]
 fn a_kraft_node_gets_its_listeners_and_its_cluster() {
-    let Settings { node, security, .. } = settings(&format!(
+    let node = settings(&format!(
         "{TWO_LISTENERS} {THREE_VOTERS} CLUSTER_ID=a KAFKA_HEAP_OPTS=-Xmx1g KAFKA_LOG_DIRS=/tmp/no-such"
     ));
-    assert_eq!(security.listen, ["IN://:19092", "OUT_SIDE://:9092"]);
-    assert_eq!(security.advertise, ["IN://box:19092", "OUT_SIDE://localhost:39092"]);
+    assert_eq!(node.listen, ["IN://:19092", "OUT_SIDE://:9092"]);
+    assert_eq!(node.advertise, ["IN://box:19092", "OUT_SIDE://localhost:39092"]);
     assert_eq!((node.node, node.peer_listen), (Some(2), Some(all_interfaces(9093))));
     assert_eq!(node.cluster.as_deref(), Some("1@a:9093,2@b:9093,3@c:9093"));
-    assert_eq!(node.data, Settings::default().node.data);
-    assert_eq!(security.listeners(&node).unwrap().len(), 2);
+    assert_eq!(node.data, Config::default().data);
+    assert_eq!(node.listeners().unwrap().len(), 2);
 }
 
 #[test]
 fn a_node_votes_joins_or_runs_alone_as_its_quorum_says() {
-    let node = |more: &str| settings(&format!("{TWO_LISTENERS} {more}")).node;
+    let node = |more: &str| settings(&format!("{TWO_LISTENERS} {more}"));
     let only = node("KAFKA_CONTROLLER_QUORUM_VOTERS=2@b:9093");
     assert_eq!((only.cluster, only.peer_advertise.as_deref()), (None, Some("b:9093")));
     let dynamic = node("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=127.0.0.1:9093");
@@ -87,7 +87,7 @@ fn a_node_votes_joins_or_runs_alone_as_its_quorum_says() {
 #[test]
 fn missing_listeners_default_as_in_each_image() {
     let listeners = |text| {
-        let security = settings(text).security;
+        let security = settings(text);
         (security.listen.join(","), security.advertise.join(","))
     };
     for (text, listen, advertise) in [
@@ -102,7 +102,7 @@ fn missing_listeners_default_as_in_each_image() {
 
 #[test]
 fn configs_become_node_settings_or_static_broker_configs() {
-    let (Settings { node, .. }, translated) = translated_with(
+    let (node, translated) = translated_with(
         "default_replication_factor = 5",
         "KAFKA_CFG_NUM_PARTITIONS=6 KAFKA_NUM_PARTITIONS=7 KAFKA_AUTO_CREATE_TOPICS_ENABLE=FALSE \
          KAFKA_LOG_RETENTION_HOURS=1 KAFKA_LOG_RETENTION_MINUTES=-5 KAFKA_LOG_ROLL_HOURS=2 \
@@ -124,15 +124,14 @@ fn security_configs_take_effect_under_each_images_names() {
          KAFKA_LISTENER_NAME_OUT__SIDE_SSL_CLIENT_AUTH=required KAFKA_SSL_KEY_PASSWORD=hunter2 \
          KAFKA_CFG_LISTENER_NAME_OUT_SIDE_SASL_ENABLED_MECHANISMS=GSSAPI,PLAIN \
          KAFKA_LISTENER_NAME_OUT__SIDE_SCRAM___SHA___256_SASL_JAAS_CONFIG=hunter2"
-    ))
-    .security;
+    ));
     assert!(security.authorize);
     assert_eq!(security.http_auth.name(), "required");
     assert_eq!(security.super_users, ["User:a", "User:b"]);
     assert_eq!(security.tls_cert, Some("/etc/kafka/secrets/k.p12".into()));
     assert_eq!(security.tls_client_auth, ["OUT_SIDE:required", "requested"]);
     assert_eq!(security.sasl_mechanisms, ["PLAIN"]);
-    assert_eq!(settings("KAFKA_CFG_LISTENERS=SSL://:1").security.tls_client_auth, ["required"]);
+    assert_eq!(settings("KAFKA_CFG_LISTENERS=SSL://:1").tls_client_auth, ["required"]);
 }
 
 #[test]
@@ -141,9 +140,9 @@ fn a_protected_quorum_never_becomes_an_open_peer_port() {
         let node = format!("{TWO_LISTENERS} KAFKA_LISTENER_SECURITY_PROTOCOL_MAP={map}");
         let several = format!("{node} {THREE_VOTERS}");
         assert!(refusal(&several).contains("JANGBU_PEER_SECRET"), "{map}");
-        assert!(translated_with("peer_secret_file = 'a'", &several).0.node.peer_listen.is_some());
+        assert!(translated_with("peer_secret_file = 'a'", &several).0.peer_listen.is_some());
         let only = settings(&format!("{node} KAFKA_CONTROLLER_QUORUM_VOTERS=2@b:9093"));
-        assert_eq!(only.node.peer_listen, None);
+        assert_eq!(only.peer_listen, None);
     }
 }
 

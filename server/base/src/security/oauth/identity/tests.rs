@@ -58,8 +58,7 @@ fn groups_that_may_be_incomplete_refuse_the_login() {
 fn groups_are_read_only_with_a_setting_and_then_from_every_document() {
     let documents = [json!({"sub": "a", "groups": "x"}), json!({"groups": ["y"]})];
     assert_eq!(principal(&mapping("sub", None), &documents).unwrap().groups(), None);
-    let config =
-        SecurityConfig { oauth_groups_claim: Some("groups".into()), ..SecurityConfig::default() };
+    let config = Config { oauth_groups_claim: Some("groups".into()), ..Config::default() };
     let found = principal(&Mapping::of_sign_on(&config), &documents).unwrap();
     assert_eq!(found.groups(), Some(&Groups::decode("x\ny")));
 }
