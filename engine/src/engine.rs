@@ -53,23 +53,9 @@ impl Engine {
         options: Options,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
-        Self::open_within(dir, options, descriptors::default_share(), on_failure)
-    }
-
-    /// As [`Engine::open`], with a budget of file descriptors instead of the default, which is a part of the process's
-    /// limit. See [`Engine::descriptors`].
-    ///
-    /// # Errors
-    /// As [`Engine::open`].
-    pub fn open_within(
-        dir: &Path,
-        options: Options,
-        descriptors: usize,
-        on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
-    ) -> Result<Self> {
         format::prepare(dir)?;
         hard_links::separate(dir)?;
-        let open = || Self::start(dir, &options, descriptors, Arc::clone(&on_failure));
+        let open = || Self::start(dir, &options, Arc::clone(&on_failure));
         let (engine, repaired) =
             shared::open_repaired(dir, open, || Ballast::release_if_needed(dir, &options))?;
         repaired.iter().for_each(|reason| engine.note_incident(reason));
@@ -81,7 +67,6 @@ impl Engine {
     fn start(
         dir: &Path,
         options: &Options,
-        descriptors: usize,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
         let unopenable = |error| match error {
@@ -90,6 +75,7 @@ impl Engine {
             }
             other => other,
         };
+        let descriptors = options.descriptors_max.unwrap_or_else(descriptors::default_share);
         let load = |opening| {
             let (db, families) = Db::open(dir, options, Budget::new(descriptors), opening)?;
             let buckets = Buckets::load(&db, dir, &families, options)?;
@@ -119,7 +105,7 @@ impl Engine {
             .collect();
         identity::mirror(&db);
         let core = Arc::new(Core::new(db, buckets, groups, options));
-        let threads = start_threads(&core, on_failure).map_err(|error| {
+        let threads = start_threads(&core, options, on_failure).map_err(|error| {
             core.stop_taking();
             Error::Directory { dir: dir.to_owned(), reason: error.to_string() }
         })?;
@@ -149,36 +135,6 @@ impl Engine {
     /// again to an SST file. Stored batches stay where they are. It is on after opening.
     pub fn set_payload_files(&self, enabled: bool) {
         self.handle.core.uses_payload_files.store(enabled, Ordering::Relaxed);
-    }
-
-    /// Lets appends complete as soon as they are durable, before RocksDB has them, which shortens the commit. They are readable
-    /// from memory meanwhile, but statistics and maintenance may not see them at once.
-    pub fn complete_appends_early(&self) {
-        self.handle.core.completes_early.store(true, Ordering::Relaxed);
-    }
-
-    /// Starts a thread that creates column families ahead. That takes time linear in their number, during which a write that opens a
-    /// bucket otherwise stops all others. A bucket then exceeds its size until the next one is ready.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
-    pub fn create_buckets_ahead(&self) -> std::io::Result<()> {
-        #[cfg(feature = "simulation")]
-        if crate::write::stepping::Stepper::current().is_some() {
-            return Ok(());
-        }
-        let (requests, requested) = std::sync::mpsc::sync_channel(usize::from(u8::MAX));
-        let core = Arc::clone(&self.handle.core);
-        thread::Builder::new().name("engine-buckets".to_owned()).spawn(move || {
-            for class in requested {
-                let Ok(db) = core.read() else { return };
-                if let Err(error) = spares::create(&core.buckets, &db, class) {
-                    core.fail(&error);
-                }
-            }
-        })?;
-        self.handle.core.buckets.lock().spares.requests = Some(requests);
-        Ok(())
     }
 
     /// The disk space of the payload files.
@@ -375,6 +331,7 @@ impl Engine {
 
 fn start_threads(
     core: &Arc<Core>,
+    options: &Options,
     on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
 ) -> std::io::Result<Vec<JoinHandle<()>>> {
     #[cfg(feature = "simulation")]
@@ -397,7 +354,26 @@ fn start_threads(
         let core = Arc::clone(core);
         threads.push(thread::Builder::new().name(name.to_owned()).spawn(move || run(&core))?);
     }
+    if options.spare_buckets {
+        start_spares(core)?;
+    }
     Ok(threads)
+}
+
+/// Starts the thread that creates column families ahead. It ends when the engine closes.
+fn start_spares(core: &Arc<Core>) -> std::io::Result<()> {
+    let (requests, requested) = std::sync::mpsc::sync_channel(usize::from(u8::MAX));
+    let shared = Arc::clone(core);
+    thread::Builder::new().name("engine-buckets".to_owned()).spawn(move || {
+        for class in requested {
+            let Ok(db) = shared.read() else { return };
+            if let Err(error) = spares::create(&shared.buckets, &db, class) {
+                shared.fail(&error);
+            }
+        }
+    })?;
+    core.buckets.lock().spares.requests = Some(requests);
+    Ok(())
 }
 
 #[cfg(test)]

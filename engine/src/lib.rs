@@ -1,5 +1,7 @@
 //! Durable logs on RocksDB. An application starts with [`embedded::Store`].
 //!
+//! Only [`embedded`] is stable. Every other item is internal to the broker, and may change in any release.
+//!
 #![doc = include_str!("../README.md")]
 
 pub mod clock;

@@ -58,9 +58,6 @@ pub struct PartitionLog {
 /// What a look at the entries behind a row of the sparse index reads at once.
 pub(crate) const SCAN_BYTES: usize = 2 * SPARSE_BYTES;
 
-/// Decompressing this much takes about as long as handing the read to another thread and back.
-const QUICK_EXPANSION_BYTES_MAX: usize = 64 << 10;
-
 /// Where a read begins.
 struct Start {
     generation: u64,
@@ -413,17 +410,6 @@ impl PartitionLog {
             return false;
         }
         from >= state.end || from < state.log_start || state.tail.find(from).is_some()
-    }
-
-    /// Whether a read of `bytes_max` from `from` neither touches the disk nor decompresses more than 64 KiB, so that it
-    /// suits a thread that must not block.
-    #[must_use]
-    pub fn is_quick_to_read(&self, from: Offset, bytes_max: usize) -> bool {
-        self.is_cached(from) && {
-            let state = self.partition.state.lock();
-            state.savings.bytes == 0
-                || state.tail.expanded_bytes(from, bytes_max) <= QUICK_EXPANSION_BYTES_MAX
-        }
     }
 
     /// Whether the entry at `index`, and so every entry after it, is served from memory.

@@ -53,7 +53,7 @@ pub struct Options {
     pub queue_bytes_max: usize,
     /// A bucket is closed when it holds this much. Default 4 GiB, at least 64 KiB.
     pub bucket_bytes_max: u64,
-    /// From this age on, [`crate::Engine::drop_dead_buckets`] closes a bucket that holds enough or has outlasted a quarter of
+    /// From this age on, [`crate::Engine::reclaim`] closes a bucket that holds enough or has outlasted a quarter of
     /// its class's retention. Default 1 h, at least 1 s.
     pub bucket_age_max: Duration,
     /// Memory for one memtable of a bucket. Default 32 MiB, at least 1 MiB.
@@ -70,6 +70,12 @@ pub struct Options {
     pub direct_io: bool,
     /// Open a store that lost what was acknowledged, instead of refusing it. Default false.
     pub accept_loss: bool,
+    /// The budget of file descriptors; see [`crate::Engine::descriptors`]. Default: a part of the process's limit.
+    pub descriptors_max: Option<usize>,
+    /// Creates column families ahead, on a thread. Creation takes time linear in their number, and otherwise stalls all
+    /// writes. A bucket exceeds its size until the next one is ready, so tests of exact bucket boundaries turn this off.
+    /// Default true.
+    pub spare_buckets: bool,
 }
 
 impl Default for Options {
@@ -85,6 +91,8 @@ impl Default for Options {
             key_cache_bytes: 16 << 20,
             direct_io: true,
             accept_loss: false,
+            descriptors_max: None,
+            spare_buckets: true,
         }
     }
 }

@@ -111,8 +111,6 @@ impl Store {
         let needed = sizes.unwritten_bytes_max();
         let open = || Engine::open(&dir, sizes, on_failure);
         let engine = Ballast::lend(&dir, needed, open).map_err(Error::of)?;
-        engine.complete_appends_early();
-        engine.create_buckets_ahead().map_err(failed)?;
         engine.raise_format().map_err(Error::of)?;
         let shared = Arc::new(Shared {
             catalog: Catalog::load(&engine, sizing.engine.accept_loss)?,

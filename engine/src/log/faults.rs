@@ -95,18 +95,4 @@ impl PartitionLog {
         }
         Ok(())
     }
-
-    /// Records that the compacted batches within `offsets` are whole. Blocks until the writes before it are durable.
-    ///
-    /// # Errors
-    /// [`crate::Error::Closed`], [`crate::Error::Deleted`].
-    pub fn clear_compacted_fault(&self, offsets: Range<Offset>) -> Result<()> {
-        // The writer stores the faults as they are when it gets to them, which must not be ahead of the repair.
-        if self.partition.live()?.has_unwritten() {
-            self.barrier()?;
-        }
-        let core = &self.handle.core;
-        core.change_faults(&self.partition, |state| state.faults.remove_compacted(&offsets))
-            .map(drop)
-    }
 }

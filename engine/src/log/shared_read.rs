@@ -9,14 +9,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::PartitionLog;
 use super::logs::Engine;
 use super::table::settled::is_empty;
-use super::{PartitionLog, QUICK_EXPANSION_BYTES_MAX};
 use crate::encoding::entry::Entry;
 use crate::error::Result;
 use crate::ids::Offset;
 use crate::state::State;
 use crate::state::read_cache::{Run, Version};
+
+/// Decompressing this much takes about as long as handing the read to another thread and back.
+const QUICK_EXPANSION_BYTES_MAX: usize = 64 << 10;
 
 /// A read that has found this much in the cache, and half of its limit, does not wait for more.
 const SUFFICIENT_BYTES: usize = 384 << 10;

@@ -156,46 +156,19 @@ impl Engine {
         trim_rows(&census)?;
         let (begun, before) = (Instant::now(), self.disk_usage());
         self.retire_buckets(&mut census, || begun.elapsed() < SLICE)?;
-        let mut step = Step::new(self, &mut state, census, rules.pressed)?;
+        let mut step = Step::new(self, &mut state, census, rules)?;
         let leveled = step.measure_leveled()?;
         self.publish_usage(&step.census, &leveled)?;
-        step.room = rules.room;
-        step.deadline = Some(Instant::now() + SLICE);
-        let mut has_more = step.reclaim_buckets(Step::drop_emptied)?;
-        step.deadline = Some(Instant::now() + SLICE);
+        step.deadline = Instant::now() + SLICE;
+        let mut has_more = step.reclaim_buckets()?;
+        step.deadline = Instant::now() + SLICE;
         has_more |= step.reclaim_leveled(leveled)?;
-        step.deadline = Some(Instant::now() + SLICE);
+        step.deadline = Instant::now() + SLICE;
         has_more |= step.erase(rules)?;
-        step.deadline = Some(Instant::now() + SLICE);
+        step.deadline = Instant::now() + SLICE;
         has_more = has_more || step.catch_up()?;
         // What was freed may make room for more, and changes the figures.
         Ok(has_more || self.disk_usage().reclaimed_bytes > before.reclaimed_bytes)
-    }
-
-    /// The part of [`Engine::reclaim`] that closes active buckets that are old or fragmented, and drops buckets that no log lies in.
-    /// Returns how many were dropped.
-    ///
-    /// # Errors
-    /// [`crate::Error::Storage`], [`crate::Error::Closed`].
-    pub fn drop_dead_buckets(&self) -> Result<usize> {
-        let mut state = self.handle.core.reclamation.lock();
-        let mut census = self.census(&mut state)?;
-        trim_rows(&census)?;
-        self.retire_buckets(&mut census, || true)
-    }
-
-    /// The part of [`Engine::reclaim`] that sweeps buckets, and copies at most about `bytes_max` out of those that are too dead or
-    /// fragmented; returns how many bytes. A bucket without any entry left goes with [`Engine::drop_dead_buckets`].
-    ///
-    /// # Errors
-    /// [`crate::Error::Storage`], [`crate::Error::Closed`].
-    pub fn relocate(&self, bytes_max: u64, pressed: bool) -> Result<u64> {
-        let mut state = self.handle.core.reclamation.lock();
-        let census = self.census(&mut state)?;
-        let mut step = Step::new(self, &mut state, census, pressed)?;
-        step.bytes_left = bytes_max;
-        step.reclaim_buckets(|_| Ok(()))?;
-        Ok(step.copied_bytes)
     }
 
     fn publish_usage(&self, census: &Census, leveled: &Leveled) -> Result<()> {

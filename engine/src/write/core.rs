@@ -77,8 +77,6 @@ pub(crate) struct Core {
     pub(crate) checkpoints: Checkpoints,
     /// Whether large batches go to payload files.
     pub(crate) uses_payload_files: AtomicBool,
-    /// Whether appends complete before RocksDB has them.
-    pub(crate) completes_early: AtomicBool,
     /// Whether the last group needed no free space, and another like it would not either.
     pub(crate) overwrites: AtomicBool,
     /// See `log/positions.rs`.
@@ -168,7 +166,6 @@ impl Core {
             groups: Mutex::new(groups),
             unapplied: Unapplied::default(),
             checkpoints: Checkpoints::default(),
-            completes_early: AtomicBool::new(false),
             overwrites: AtomicBool::new(false),
             changed_logs: Mutex::default(),
             running: AtomicUsize::new(0),

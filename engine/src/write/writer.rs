@@ -121,8 +121,7 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
     // While these are completed the next ones are synced.
     let completing = core.completing.lock();
     drop(syncing);
-    let is_early = core.completes_early.load(Ordering::Relaxed)
-        && !commands.iter().any(Command::needs_journal_sync);
+    let is_early = !commands.iter().any(Command::needs_journal_sync);
     // The tail cache cannot evict entries before they are applied, so they count against the queue's limit until then.
     let pinned = held + bytes_of(&commands);
     if !is_early {

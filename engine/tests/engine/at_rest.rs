@@ -1,9 +1,9 @@
 //! Batches that are compressed at rest: readers get the original, replicas the stored form, and sizes count both.
 
 use jangbu_engine::inspect::Store;
-use jangbu_engine::{Error, Index, NewEntry, Offset, Options, PayloadPart, at_rest, batch};
+use jangbu_engine::{Cached, Error, Index, NewEntry, Offset, Options, PayloadPart, at_rest, batch};
 
-use crate::fixture::{append, batch_entry, durable, log, open, plain_and_stored};
+use crate::fixture::{append, batch_entry, durable, log, open, plain_and_stored, reclaim};
 
 const BYTES: usize = 100_000;
 
@@ -33,7 +33,8 @@ fn readers_get_the_original_from_the_cache_the_memtable_and_the_disk() {
     let engine = open(dir.path(), Options::default());
     append(&log(&engine, 1), stored.clone());
     assert!(log(&engine, 1).is_cached(Offset(0)));
-    assert!(!log(&engine, 1).is_quick_to_read(Offset(0), BYTES));
+    let quick = log(&engine, 1).read_cached(Offset(0), Offset(i64::MAX), BYTES).unwrap();
+    assert!(matches!(quick, Cached::Miss(_)), "too much to decompress without blocking");
     check(&log(&engine, 1));
     engine.release_memory().unwrap();
     check(&log(&engine, 1));
@@ -72,7 +73,7 @@ fn a_live_bucket_is_not_copied_because_other_buckets_of_its_log_are_compressed()
         append(&log(&engine, 1), vec![if (90..115).contains(&at) { plain } else { stored }]);
     }
     assert!(engine.stats().buckets > 2);
-    assert_eq!(engine.relocate(1 << 30, true).unwrap(), 0);
+    assert_eq!(reclaim(&engine, true), 0);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use proptest::prelude::{Rng, RngExt};
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::fixture::{append, batch_entry, log, open, payload_files, small};
+use crate::fixture::{append, batch_entry, drop_dead, log, open, payload_files, reclaim, small};
 use crate::keyed::{Read, batch, entry, read_all, records_of};
 
 const PLAIN: u32 = 1;
@@ -114,7 +114,7 @@ pub(crate) fn maintain(engine: &Engine, term: u64) {
     trimmed.purge(LogId { term: Term(term), index }).unwrap();
     compact(&table);
     table.purge(table.settled().unwrap().upto).unwrap();
-    engine.relocate(u64::MAX, true).unwrap();
+    reclaim(engine, true);
 }
 
 /// A stopped store, the same at an earlier time, and what it serves.
@@ -139,7 +139,7 @@ fn history(rng: &mut impl Rng) -> History {
                 maintain(&engine, term);
             }
             if rng.random_bool(0.15) {
-                engine.drop_dead_buckets().unwrap();
+                drop_dead(&engine);
                 engine.flush().unwrap();
             }
         }

@@ -18,7 +18,7 @@ use jangbu_engine::{
 use kafka_protocol::records::{Compression, RecordBatchDecoder};
 use tempfile::TempDir;
 
-use crate::fixture::{append, batch_entry, indexes, log, open, payload_files, small};
+use crate::fixture::{append, batch_entry, indexes, log, open, payload_files, reclaim, small};
 use crate::keyed;
 
 const SMALL: usize = 1_000;
@@ -87,8 +87,7 @@ impl Node {
     }
 
     fn reclaim(&self) {
-        self.engine.relocate(u64::MAX, false).unwrap();
-        self.engine.drop_dead_buckets().unwrap();
+        reclaim(&self.engine, false);
     }
 
     fn assert_healed(&mut self) {
@@ -392,7 +391,7 @@ fn compacted_faults_are_merged_bounded_and_durable() {
     }
     assert_eq!(node.log().faults().compacted.len(), 1024);
     node.log().mark_compacted_fault(Offset(3)..Offset(10_990)).unwrap();
-    node.log().clear_compacted_fault(Offset(50)..Offset(60)).unwrap();
+    assert!(node.log().give_up_compacted(Offset(50)..Offset(60)).unwrap());
     node.log().set_log_start(Offset(8)).unwrap();
     node.reopen();
     assert_eq!(node.log().faults().compacted, [Offset(8)..Offset(50), Offset(60)..Offset(10_995)]);

@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use jangbu_engine::{Engine, Error, Index, Options, PayloadPart};
 
-use crate::fixture::{append, batch_entry, indexes, log, open};
+use crate::fixture::{append, batch_entry, drop_dead, indexes, log, open, reclaim};
 
 const LOGS: u32 = 3;
 
 fn options() -> Options {
-    Options { cache_bytes_max: 0, ..Options::default() }
+    Options { cache_bytes_max: 0, spare_buckets: false, ..Options::default() }
 }
 
 fn open_within(dir: &Path, descriptors: usize) -> Engine {
-    let on_failure = Arc::new(|error: &Error| panic!("the engine failed: {error}"));
-    Engine::open_within(dir, options(), descriptors, on_failure).unwrap()
+    open(dir, Options { descriptors_max: Some(descriptors), ..options() })
 }
 
 /// Appends one small entry to each log for each index, and calls `then` after each round.
@@ -32,9 +31,7 @@ fn flush(engine: &Engine) {
 
 /// What a node does at each pass.
 fn maintain(engine: &Engine) {
-    engine.drop_dead_buckets().unwrap();
-    engine.relocate(u64::MAX, false).unwrap();
-    engine.drop_dead_buckets().unwrap();
+    reclaim(engine, false);
     engine.merge_small_files().unwrap();
 }
 
@@ -92,7 +89,7 @@ fn many_small_buckets_hold_no_memory_and_are_merged() {
     let engine = open_within(dir.path(), 0);
     trickle(&engine, 0..80, |engine| {
         flush(engine);
-        engine.drop_dead_buckets().unwrap();
+        drop_dead(engine);
     });
     assert_eq!(engine.stats().buckets, 20);
     assert!(engine.store_stats().unwrap().memtable_bytes < 1 << 20);
@@ -114,7 +111,7 @@ fn a_store_with_more_tables_than_descriptors_is_read_within_the_budget() {
     assert_whole(&engine, 120);
     trickle(&engine, 120..200, |engine| {
         flush(engine);
-        engine.drop_dead_buckets().unwrap();
+        drop_dead(engine);
     });
     assert_whole(&engine, 200);
     assert!(table_paths(dir.path()).len() > engine.descriptors());

@@ -45,7 +45,6 @@ fn assert_refused(files: &Files) {
 fn a_busy_journal_overwrites_its_files_and_stays_bounded() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
-    engine.complete_appends_early();
     // The first name of each inode. Open files keep their inodes from being allocated again.
     let (mut seen, mut is_reused) = (HashMap::new(), false);
     for round in 0..70 {

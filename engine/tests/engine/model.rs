@@ -199,8 +199,7 @@ fn reclaim(engine: &Engine, model: &mut Model, pressed: bool) {
         log(engine, 1).purge(upto).unwrap();
         model.purge(upto);
     }
-    engine.drop_dead_buckets().unwrap();
-    engine.relocate(u64::MAX, pressed).unwrap();
+    crate::fixture::reclaim(engine, pressed);
 }
 
 fn apply(

@@ -15,7 +15,7 @@ use jangbu_engine::{
 
 use crate::fixture::{
     PowerCut, append, append_lazily, batch_entry, durable, indexes, log, open, payload_files,
-    segments,
+    reclaim, segments,
 };
 
 const LARGE: usize = 200_000;
@@ -334,8 +334,8 @@ fn relocation_copies_batches_and_a_dropped_bucket_takes_its_file_along() {
     expired.purge(LogId { term: Term(1), index: Index(8) }).unwrap();
     // No holes are punched in a file with a second link.
     fs::hard_link(&first, dir.path().join("link")).unwrap();
-    assert!(engine.relocate(u64::MAX, true).unwrap() > 2 * LARGE as u64);
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 2);
+    assert!(reclaim(&engine, true) > 2 * LARGE as u64);
+    assert_eq!(engine.stats().buckets, 1, "only that of the copies");
     assert!(!first.exists());
     assert_eq!(engine.payload_file_bytes(), size(&payload_files(dir.path())[0]));
     assert!(engine.payload_file_bytes() > 2 * LARGE as u64, "the copies are in a payload file");

@@ -244,8 +244,7 @@ impl Case {
     fn restart(&mut self, while_closed: impl FnOnce(&Path)) {
         self.engine.close().unwrap();
         while_closed(self.dir.path());
-        self.engine = open(self.dir.path(), options());
-        self.engine.create_buckets_ahead().unwrap();
+        self.engine = open(self.dir.path(), Options { spare_buckets: true, ..options() });
         for (id, records) in &self.retained {
             let log = self.log(*id);
             let start = log.state().log_start_offset.0;

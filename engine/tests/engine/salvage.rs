@@ -19,7 +19,8 @@ use crate::damage::{
     Files, compact, directory, files, is_of, maintain, rng, seeds, served, stable_files, write,
 };
 use crate::fixture::{
-    PowerCut, append, append_lazily, batch_entry, durable, indexes, log, open, payload_files, small,
+    PowerCut, append, append_lazily, batch_entry, drop_dead, durable, indexes, log, open,
+    payload_files, small,
 };
 use crate::keyed::{Read, records_of};
 
@@ -463,7 +464,7 @@ fn entries_that_are_not_proven_can_be_donated_after_their_log_is_emptied() {
     write(&engine, 1, 3, 40_000);
     let kept = [3, 4, 5].map(|index| entry(&log(&engine, 1), index).unwrap());
     assert_eq!(engine.quarantine_log(&log(&engine, 1)).unwrap().state().last, None);
-    engine.drop_dead_buckets().unwrap();
+    drop_dead(&engine);
     let donated = |term| engine.quarantined_entries(id, Index(3), Index(9), Term(term), 1 << 20);
     assert_eq!((donated(3), donated(2)), (kept.to_vec(), Vec::new()));
     engine.release_quarantine().unwrap();

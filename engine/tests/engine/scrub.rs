@@ -8,7 +8,7 @@ use jangbu_engine::{
 };
 use kafka_protocol::records::Compression;
 
-use crate::fixture::{append, batch, batch_entry, log, small};
+use crate::fixture::{append, batch, batch_entry, log, reclaim, small};
 use crate::keyed;
 
 fn options() -> Options {
@@ -110,8 +110,8 @@ fn a_cached_block_is_verified_on_disk_and_relocated_from_the_cache() {
     flip(&locate(dir.path(), &[7; 100]));
     assert!(damaged.read(Offset(7), Offset(8), 1).is_ok(), "the cache hides the damage");
     assert_eq!(scrub(&engine).0[0].logs, []);
-    engine.relocate(u64::MAX, false).unwrap();
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
+    assert!(reclaim(&engine, false) > 0);
+    assert_eq!(engine.stats().buckets, 1, "only that of the copies");
     assert_eq!(damaged.read(Offset(0), Offset(10), usize::MAX).unwrap().len(), 10);
     assert!(scrub(&engine).0.is_empty());
     assert!(engine.damaged().is_empty());

@@ -8,7 +8,7 @@ use jangbu_engine::{
     Term,
 };
 
-use crate::fixture::{append, batch_entry, indexes, log, open, small};
+use crate::fixture::{append, batch_entry, drop_dead, indexes, log, open, reclaim, small};
 
 /// Appends entries `from..to` of one record and 10 kB each, one at a time: six fill a bucket.
 fn fill(log: &PartitionLog, from: u64, to: u64) {
@@ -53,10 +53,10 @@ fn buckets_below_the_log_start_go_and_the_rest_stays() {
     let before = buckets(&engine);
     let stored = engine.space().unwrap().stored_bytes;
     assert!(forget(&engine).is_empty(), "everything is alive");
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 0);
+    assert_eq!(drop_dead(&engine), 0);
     first.set_log_start(Offset(20)).unwrap();
     assert_eq!(forget(&engine), [1]);
-    let dropped = engine.drop_dead_buckets().unwrap();
+    let dropped = drop_dead(&engine);
     assert!(dropped >= 2, "{dropped}");
     assert_eq!(buckets(&engine), before - dropped);
     assert!(engine.space().unwrap().stored_bytes < stored);
@@ -81,7 +81,7 @@ fn the_tables_of_dropped_buckets_are_cut_down_and_no_others() {
         .collect();
     let stays = log(&engine, 2);
     engine.delete(PartitionId(1)).unwrap();
-    let dropped = engine.drop_dead_buckets().unwrap();
+    let dropped = drop_dead(&engine);
     assert!(dropped >= 3, "{dropped}");
     let is_cut = |_| {
         std::thread::sleep(Duration::from_millis(10));
@@ -98,7 +98,7 @@ fn a_deleted_log_gives_its_space_back_also_in_the_active_bucket() {
     fill(&log(&engine, 1), 0, 20);
     assert_eq!(buckets(&engine), 1);
     engine.delete(PartitionId(1)).unwrap();
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
+    assert_eq!(drop_dead(&engine), 1);
     assert_eq!(buckets(&engine), 0);
     fill(&log(&engine, 1), 0, 2);
     assert_eq!(all(&log(&engine, 1)), [0, 1]);
@@ -112,7 +112,7 @@ fn a_log_without_records_left_holds_no_bucket() {
     fill(&first, 0, 8);
     first.set_log_start(Offset(8)).unwrap();
     forget(&engine);
-    engine.drop_dead_buckets().unwrap();
+    drop_dead(&engine);
     assert_eq!(buckets(&engine), 0, "the active bucket was closed and dropped, too");
     drop((engine, first));
     let engine = open(dir.path(), small());
@@ -130,11 +130,10 @@ fn what_little_is_alive_in_a_bucket_is_moved_and_the_bucket_goes() {
     let engine = filled(dir.path());
     log(&engine, 1).set_log_start(Offset(28)).unwrap();
     forget(&engine);
-    engine.drop_dead_buckets().unwrap();
+    drop_dead(&engine);
     let before = buckets(&engine);
-    let copied = engine.relocate(u64::MAX, false).unwrap();
+    let copied = reclaim(&engine, false);
     assert!((1..1_000).contains(&copied), "{copied} bytes for one small entry");
-    assert!(engine.drop_dead_buckets().unwrap() >= 1);
     assert!(buckets(&engine) <= before, "the entry has a bucket of its own now");
     assert_eq!(all(&log(&engine, 2)), [0]);
     drop(engine);
@@ -169,8 +168,7 @@ fn readers_meet_a_relocation_at_any_time() {
             fill(&first, next, next + 7);
             first.set_log_start(Offset(end + 6)).unwrap();
             forget(&engine);
-            engine.relocate(u64::MAX, false).unwrap();
-            engine.drop_dead_buckets().unwrap();
+            reclaim(&engine, false);
             assert!(buckets(&engine) < 8, "round {round}: {} buckets", buckets(&engine));
         }
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -192,7 +190,7 @@ fn classes_do_not_hold_each_others_space_and_a_class_may_change() {
     let before = buckets(&engine);
     short.set_log_start(Offset(12)).unwrap();
     forget(&engine);
-    let dropped = engine.drop_dead_buckets().unwrap();
+    let dropped = drop_dead(&engine);
     assert_eq!(dropped, 2, "both of the short class, none of {before} else");
     short.set_class(RetentionClass::from_retention_ms(-1)).unwrap();
     let before = buckets(&engine);
@@ -213,7 +211,7 @@ fn an_old_active_bucket_is_closed_without_an_append() {
     while buckets(&engine) > 0 {
         assert!(begun.elapsed() < Duration::from_secs(20), "the bucket stays");
         forget(&engine);
-        engine.drop_dead_buckets().unwrap();
+        drop_dead(&engine);
         std::thread::yield_now();
     }
 }

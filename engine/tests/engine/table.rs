@@ -15,7 +15,7 @@ use jangbu_engine::{
 use kafka_protocol::records::Compression;
 use proptest::prelude::*;
 
-use crate::fixture::{append, append_lazily, blank_entry, log, open, small};
+use crate::fixture::{append, append_lazily, blank_entry, log, open, reclaim, small};
 use crate::keyed::{Keyed, Read, batch, consume, entry, read_all, records_of, thinned};
 
 const RETENTION_MS: i64 = 1000;
@@ -256,8 +256,7 @@ impl Case {
                     log.purge(jangbu_engine::LogId { term, index: upto }).unwrap();
                     self.model.purged = self.model.purged.max(upto.0 + 1);
                 }
-                self.engine.drop_dead_buckets().unwrap();
-                self.engine.relocate(u64::MAX, true).unwrap();
+                reclaim(&self.engine, true);
             }
             Step::Keyed(keyed) => {
                 self.log().set_keyed(keyed).unwrap();

@@ -15,7 +15,7 @@ use jangbu_engine::{
     Term,
 };
 
-use crate::fixture::{append, batch_entry, durable, log, open, small};
+use crate::fixture::{append, batch_entry, drop_dead, durable, log, open, small};
 use crate::keyed::entry;
 use crate::replica::{Replica, marker};
 
@@ -170,7 +170,7 @@ fn rows_are_pruned_once_their_markers_are_below_the_log_start() {
         assert_eq!(log.aborted_floor(), Offset(start));
         let left = all_aborted(start, 2000);
         assert_eq!(log.aborted(Offset(0), Offset(2000)).unwrap(), left);
-        engine.drop_dead_buckets().unwrap();
+        drop_dead(&engine);
         assert_eq!(log.aborted(Offset(0), Offset(2000)).unwrap(), left);
         let markers: Vec<_> = left.iter().map(|row| row.marker.0).collect();
         assert_eq!(stored(&engine, dir.path(), 2000), markers);

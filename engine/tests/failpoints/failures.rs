@@ -12,7 +12,7 @@ use jangbu_engine::{
     Engine, Error, Index, Offset, Options, PartitionId, PayloadPart, RetentionClass,
 };
 
-use crate::fixture::{append, batch_entry, log, open, small};
+use crate::fixture::{append, batch_entry, drop_dead, log, open, reclaim, small, try_reclaim};
 
 fn open_reporting(dir: &Path) -> (Engine, mpsc::Receiver<Error>) {
     let (sender, receiver) = mpsc::channel();
@@ -226,9 +226,7 @@ fn crash_while_reclaiming(dir: &Path, point: &str) {
     let (engine, _reports) = open_reporting(dir);
     fill_and_forget(&engine);
     fail::cfg(point, "return").unwrap();
-    let relocated = engine.relocate(u64::MAX, false);
-    let dropped = engine.drop_dead_buckets();
-    assert!(relocated.is_err() || dropped.is_err(), "{point} was not reached");
+    assert!(try_reclaim(&engine, false, u64::MAX).is_err(), "{point} was not reached");
     fail::remove(point);
 }
 
@@ -238,21 +236,21 @@ fn a_bucket_goes_only_behind_the_sync_of_what_was_copied_out_of_it() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), small());
     fill_and_forget(&engine);
+    drop_dead(&engine);
     let before = engine.stats().buckets;
     fail::cfg("engine-sync-before", "pause").unwrap();
-    let (sender, dropped) = mpsc::channel();
+    let (sender, copied) = mpsc::channel();
     let reclaiming = engine.clone();
     let thread = std::thread::spawn(move || {
-        reclaiming.relocate(u64::MAX, false).unwrap();
-        sender.send(reclaiming.drop_dead_buckets().unwrap()).unwrap();
+        sender.send(reclaim(&reclaiming, false)).unwrap();
     });
-    let early = dropped.recv_timeout(std::time::Duration::from_millis(300));
+    let early = copied.recv_timeout(std::time::Duration::from_millis(300));
     let meanwhile = engine.stats().buckets;
     // The engine cannot end while a sync is held back.
     fail::remove("engine-sync-before");
     assert!(early.is_err(), "dropped before the sync");
     assert_eq!(meanwhile, before);
-    assert!(dropped.recv().unwrap() > 0);
+    assert!(copied.recv().unwrap() > 0);
     // Its clone must not close RocksDB while the process exits.
     thread.join().unwrap();
     assert!(engine.stats().buckets <= before, "one was added for the copies");
@@ -277,8 +275,7 @@ fn a_crash_at_any_step_of_giving_space_back_loses_nothing_and_is_finished_later(
         let alive = first.read(Offset(13), Offset(20), usize::MAX).unwrap();
         assert_eq!(crate::fixture::indexes(&alive), (13..20).collect::<Vec<_>>(), "{point}");
         assert_eq!(other.read(Offset(0), Offset(1), 1).unwrap().len(), 1, "{point}");
-        engine.relocate(u64::MAX, false).unwrap();
-        engine.drop_dead_buckets().unwrap();
+        reclaim(&engine, false);
         let left = engine.stats().buckets;
         assert!(left <= 3, "{point}: {left} buckets for 70 kB");
         assert_eq!(other.read(Offset(0), Offset(1), 1).unwrap().len(), 1, "{point}");
@@ -402,7 +399,7 @@ fn a_bucket_that_is_dropped_during_its_flush_leaves_no_file() {
     let expired = log(&engine, 1);
     append(&expired, (0..1_000).map(|index| batch_entry(index, 1, 1, 4_000)).collect());
     expired.purge(expired.state().last.unwrap()).unwrap();
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 1);
+    assert_eq!(drop_dead(&engine), 1);
     let has_no_table = |_| {
         std::thread::sleep(std::time::Duration::from_millis(10));
         let files = std::fs::read_dir(dir.path().join("store")).unwrap();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fail::FailScenario;
 use jangbu_engine::{Engine, Error, Offset};
 
-use crate::fixture::{append, batch_entry, log, open, small};
+use crate::fixture::{append, batch_entry, drop_dead, log, open, reclaim, small};
 
 #[test]
 fn a_read_error_is_a_fault_only_if_it_repeats_and_heals_when_it_ends() {
@@ -24,12 +24,12 @@ fn a_read_error_is_a_fault_only_if_it_repeats_and_heals_when_it_ends() {
     for _ in 0..2 {
         assert_eq!(log.repair_locally().unwrap().entries, 0);
     }
-    engine.relocate(u64::MAX, false).unwrap();
-    assert_eq!(engine.drop_dead_buckets().unwrap(), 0);
+    reclaim(&engine, false);
+    assert_eq!(engine.stats().buckets, 1);
 
     fail::remove("engine-payload-read");
     assert_eq!(log.repair_locally().unwrap().entries, 1);
-    assert_eq!((read().unwrap(), engine.drop_dead_buckets().unwrap()), (intact, 1));
+    assert_eq!((read().unwrap(), drop_dead(&engine)), (intact, 1));
 }
 
 #[test]

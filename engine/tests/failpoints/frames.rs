@@ -13,6 +13,7 @@ use jangbu_engine::{
 
 use crate::fixture::{
     PowerCut, append, batch_entry, durable, log, open, payload_files, plain_and_stored, small,
+    try_reclaim,
 };
 
 const LARGE: usize = 200_000;
@@ -212,7 +213,7 @@ fn an_interrupted_drop_leaves_no_payload_file() {
         append(&log(&engine, 1), vec![batch_entry(0, 1, 1, LARGE)]);
         expired.purge(LogId { term: Term(1), index: Index(0) }).unwrap();
         fail::cfg(point, "return").unwrap();
-        assert!(engine.drop_dead_buckets().is_err(), "{point}");
+        assert!(try_reclaim(&engine, false, 0).is_err(), "{point}");
         fail::remove(point);
         engine.close().unwrap();
         assert_eq!((batches(dir.path()), payload_files(dir.path()).len()), (1, 1), "{point}");

@@ -4,13 +4,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::at_rest::Compressor;
 use jangbu_engine::batch::{self, HEADER_BYTES};
 use jangbu_engine::{
-    Engine, Entry, EntryKind, Error, Index, NewEntry, Options, PartitionId, PartitionLog, Result,
-    RetentionClass, Term,
+    Engine, Entry, EntryKind, Error, Index, NewEntry, Offset, Options, PartitionId, PartitionLog,
+    ReclaimRules, Result, RetentionClass, Term,
 };
 
 /// A valid batch of `count` records with `records_bytes` bytes behind its header.
@@ -108,12 +109,14 @@ pub(crate) fn blank_entry(index: u64, term: u64) -> NewEntry {
 }
 
 /// Options under which everything happens soon: small buckets, small memtables, hardly any cache.
+/// Buckets end exactly at their size.
 pub(crate) fn small() -> Options {
     Options {
         cache_bytes_max: 0,
         bucket_bytes_max: 64 << 10,
         memtable_bytes: 1 << 20,
         memtables_bytes_max: 4 << 20,
+        spare_buckets: false,
         ..Options::default()
     }
 }
@@ -146,6 +149,36 @@ pub(crate) fn append(log: &PartitionLog, entries: Vec<NewEntry>) {
 /// Appends and does not wait.
 pub(crate) fn append_lazily(log: &PartitionLog, entries: Vec<NewEntry>) {
     log.append(entries, Box::new(|_| ())).unwrap();
+}
+
+/// Calls [`Engine::reclaim`] until nothing is left that it can do with `room` bytes of free space. No erasure is due.
+pub(crate) fn try_reclaim(engine: &Engine, pressed: bool, room: u64) -> Result<()> {
+    let rules = ReclaimRules {
+        pressed,
+        erase_deadline: Duration::MAX,
+        room: &|| room,
+        last_stable: &|_| Offset(0),
+    };
+    for _ in 0..1000 {
+        if !engine.reclaim(&rules)? {
+            return Ok(());
+        }
+    }
+    panic!("reclamation does not end");
+}
+
+/// Reclaims all space, and returns how many bytes were relocated for that.
+pub(crate) fn reclaim(engine: &Engine, pressed: bool) -> u64 {
+    let before = engine.disk_usage().relocated_bytes;
+    try_reclaim(engine, pressed, u64::MAX).unwrap();
+    engine.disk_usage().relocated_bytes - before
+}
+
+/// Reclaims without free space, so that nothing is relocated, and returns how many buckets were dropped.
+pub(crate) fn drop_dead(engine: &Engine) -> usize {
+    let before = engine.stats().buckets;
+    try_reclaim(engine, false, 0).unwrap();
+    before - engine.stats().buckets
 }
 
 /// The indexes of `entries`.

@@ -110,9 +110,7 @@ pub(super) async fn open_engine(
         let needed = options.unwritten_bytes_max();
         Ballast::lend(&dir, needed, || Engine::open_salvaging(&dir, options, on_failure, has_peers))
     });
-    let engine = opening.await.map_err(|e| Error::Start(e.to_string()))??;
-    engine.complete_appends_early();
-    Ok(engine)
+    Ok(opening.await.map_err(|e| Error::Start(e.to_string()))??)
 }
 
 /// The address that is advertised by default: where the node listens, or loopback if that is every interface.

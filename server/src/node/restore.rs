@@ -383,7 +383,6 @@ fn open(config: &Config) -> Result<(Engine, Disk), Error> {
     let options = parts::engine_options(config, &Sizes::of(config)).map_err(failed)?;
     // A failure also fails every later write, and closing.
     let engine = Engine::open(&config.data, options, Arc::new(|_| {})).map_err(failed)?;
-    engine.create_buckets_ahead().map_err(failed)?;
     let disk = parts::open_disk(config, &Sizes::of(config), engine.clone());
     Ok((engine, disk))
 }

@@ -17,8 +17,6 @@ struct Partitions(Engine, Vec<PartitionLog>);
 
 pub fn open(dir: &Path, logs: u64) -> Result<Box<dyn Subject>> {
     let engine = Engine::open(dir, Options::default(), Arc::new(|error| eprintln!("{error}")))?;
-    engine.complete_appends_early();
-    engine.create_buckets_ahead()?;
     let log = |id| engine.log(PartitionId(id), RetentionClass::from_retention_ms(-1));
     let logs = (0..u32::try_from(logs)?).map(log).collect::<Result<_, _>>()?;
     Ok(Box::new(Partitions(engine, logs)))

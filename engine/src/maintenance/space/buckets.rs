@@ -25,13 +25,12 @@ use crate::store::db::{Db, failed};
 const SURPLUS_TABLES_MAX: u64 = 16;
 
 impl Engine {
-    /// Closes the active buckets that are finished, and drops buckets that no log refers to, while `has_time`. Returns how many
-    /// were dropped.
+    /// Closes the active buckets that are finished, and drops buckets that no log refers to, while `has_time`.
     pub(super) fn retire_buckets(
         &self,
         census: &mut Census,
         has_time: impl Fn() -> bool,
-    ) -> Result<usize> {
+    ) -> Result<()> {
         let (core, mut unneeded) = (&self.handle.core, Vec::new());
         let (db, history) = (core.read()?, core.clock.history());
         core.buckets.lock().count_tables(&db);
@@ -49,7 +48,7 @@ impl Engine {
         drop(db);
         let dropped = self.drop_unnamed(unneeded, has_time)?;
         census.rows.retain(|(id, ..)| !dropped.contains(id));
-        Ok(dropped.len())
+        Ok(())
     }
 
     /// Drops those of `candidates` that are closed and unreferenced according to the rows on disk, and returns them.

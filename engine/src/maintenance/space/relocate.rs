@@ -28,7 +28,7 @@ use crate::store::payload::holes::Precision;
 
 /// Bytes copied in one batch.
 const PIECE_BYTES: usize = 1 << 20;
-/// What a piece counts against the caller's bound at least, for its read of the disk.
+/// What a piece counts toward the next sync at least, for its read of the disk.
 const PIECE_COST_MIN: u64 = 16 << 10;
 
 /// How often relocation checks whether its target bucket has been created.
@@ -93,7 +93,7 @@ impl Step<'_> {
     fn relocate_round(&mut self, runs: &[Run], copied_before: u64) -> Result<Outcome> {
         let (core, mut unsynced, mut outcome) = (&self.engine.handle.core, 0, Outcome::Done);
         for run in runs {
-            if self.bytes_left == 0 || (self.is_over() && self.copied_bytes > copied_before) {
+            if self.is_over() && self.copied_bytes > copied_before {
                 outcome = Outcome::Unfinished;
                 break;
             }
@@ -118,7 +118,6 @@ impl Step<'_> {
                 Err(Error::Deleted(_)) => continue,
                 Err(error) => return Err(error),
             };
-            self.bytes_left = self.bytes_left.saturating_sub(bytes.max(PIECE_COST_MIN));
             self.copied_bytes += bytes;
             core.disk_usage.lock().relocated_bytes += bytes;
             unsynced += bytes.max(PIECE_COST_MIN);

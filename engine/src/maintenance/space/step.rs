@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::ReclaimRules;
 use super::census::Census;
 use super::plan::{Action, Plan};
 use crate::clock;
@@ -30,9 +31,7 @@ pub(super) struct Step<'a> {
     pub(super) plan: Plan,
     /// The bytes that may be written now.
     pub(super) room: &'a dyn Fn() -> u64,
-    pub(super) deadline: Option<Instant>,
-    /// What relocation may still copy.
-    pub(super) bytes_left: u64,
+    pub(super) deadline: Instant,
     pub(super) copied_bytes: u64,
     /// Buckets that this step has emptied and not dropped.
     pub(super) emptied: Vec<BucketId>,
@@ -50,13 +49,14 @@ pub(super) enum Outcome {
 }
 
 impl<'a> Step<'a> {
-    /// A step without limits.
+    /// The caller sets the deadline before each kind of work.
     pub(super) fn new(
         engine: &'a Engine,
         state: &'a mut Reclamation,
         census: Census,
-        pressed: bool,
+        rules: &ReclaimRules<'a>,
     ) -> Result<Self> {
+        let pressed = rules.pressed;
         let plan = engine.plan(&census, pressed, |weights| weights.held)?;
         state.emptying.retain(|id| plan.buckets.contains_key(id));
         // Small buckets are merged as a group, which stops being too large as soon as the first is gone.
@@ -71,9 +71,8 @@ impl<'a> Step<'a> {
             state,
             census,
             plan,
-            room: &|| u64::MAX,
-            deadline: None,
-            bytes_left: u64::MAX,
+            room: rules.room,
+            deadline: Instant::now(),
             copied_bytes: 0,
             emptied: Vec::new(),
             working_since: Instant::now(),
@@ -81,7 +80,7 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.bytes_left == 0 || self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+        self.deadline <= Instant::now()
     }
 
     /// Leaves the disk to the writes that are waiting for it, unless space is short.
@@ -100,18 +99,15 @@ impl<'a> Step<'a> {
         !self.census.pinned.contains(&id) && !self.state.postponed.contains_key(&id)
     }
 
-    /// Follows the plan, and calls `after_each` bucket. Returns whether more can be done at once.
-    pub(super) fn reclaim_buckets(
-        &mut self,
-        after_each: impl Fn(&mut Self) -> Result<()>,
-    ) -> Result<bool> {
+    /// Follows the plan. Returns whether more can be done at once.
+    pub(super) fn reclaim_buckets(&mut self) -> Result<bool> {
         let mut blocked = BTreeSet::new();
         while let Some((id, action)) = self.next(&blocked) {
             let outcome = self.work_on(id, |step| match action {
                 Action::Sweep => step.sweep(id, Precision::Blocks),
                 Action::Empty => step.empty(id),
             })?;
-            after_each(self)?;
+            self.drop_emptied()?;
             if outcome == Outcome::Blocked {
                 blocked.insert(id);
             } else if self.is_over() {

@@ -3,7 +3,7 @@
 use jangbu_engine::{CleanRules, Error, Index, Offset};
 use kafka_protocol::records::Compression;
 
-use crate::fixture::append;
+use crate::fixture::{append, drop_dead};
 use crate::keyed::entry;
 use crate::replica::{RETENTION_MS, Replica, header, marker};
 
@@ -145,7 +145,7 @@ fn a_marker_goes_after_the_log_start_has_passed_its_transaction() {
     replica.put(None, 2, 1);
     replica.clean_after(0);
     replica.log().set_log_start(Offset(1)).unwrap();
-    replica.engine.drop_dead_buckets().unwrap();
+    drop_dead(&replica.engine);
     assert!(replica.horizon_ms() <= replica.now_ms);
     replica.clean_after(0);
     replica.clean_after(RETENTION_MS);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jangbu_engine::{KeyIndex, Offset, Options};
 use kafka_protocol::records::Compression;
 
-use crate::fixture::small;
+use crate::fixture::{drop_dead, small};
 use crate::keyed::{Keyed, Read, records_of};
 use crate::replica::{RETENTION_MS, Replica, header};
 
@@ -78,7 +78,7 @@ fn step(replica: &mut Replica, random: &mut Random) {
             if let Some(settled) = log.settled() {
                 log.purge(settled.upto).unwrap();
             }
-            replica.engine.drop_dead_buckets().unwrap();
+            drop_dead(&replica.engine);
         }
     }
 }
@@ -150,7 +150,7 @@ fn check_markers(replica: &Replica) -> BTreeSet<Offset> {
 
 /// Cleans whenever the log says that something expires, until nothing does.
 fn clean_completely(replica: &mut Replica) {
-    replica.engine.drop_dead_buckets().unwrap();
+    drop_dead(&replica.engine);
     replica.clean_after(0);
     for _ in 0..4 {
         if replica.horizon_ms() < i64::MAX {

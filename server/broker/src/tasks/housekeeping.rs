@@ -33,9 +33,6 @@ const TICK: Duration = Duration::from_millis(250);
 /// Runs until the node drains.
 #[boxed]
 pub async fn run(broker: Arc<Broker>) {
-    if let Err(error) = broker.engine.create_buckets_ahead() {
-        jangbu_log::warn!(%error, "cannot start a thread; writes will wait while buckets are created");
-    }
     let both = async { tokio::join!(run_passes(&broker), follow_clock(&broker)) };
     broker.draining.run_until_cancelled(both).await;
 }
