@@ -40,9 +40,12 @@ impl Earlier {
         read.with_context(|| format!("cannot read {}", path.display()))?;
         let document = serde_json::from_str::<Value>(&decoded(&bytes)).ok();
         let Some(document) =
-            document.filter(|it| it["passes"].is_array() && it["load"].is_object())
+            document.filter(|it| it["passes"].is_array() && it["load"].get("workload").is_some())
         else {
-            bail!("{} is not the output of `jangbu bench engine --json`", path.display());
+            bail!(
+                "{} is not the output of `jangbu bench engine --json` of 0.5.0 or newer",
+                path.display()
+            );
         };
         if document["load"]["workload"] != load["workload"] {
             let flag = document["load"]["workload"]
@@ -52,11 +55,6 @@ impl Earlier {
                 "{} was measured {}; run the same workload",
                 path.display(),
                 flag.as_deref().unwrap_or("without --workload")
-            );
-        }
-        if document["load"].get("workload").is_none() {
-            output::note(
-                "warning: the earlier run is from before jangbu 0.5.0, which measured differently",
             );
         }
         for (key, before) in
