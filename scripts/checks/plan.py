@@ -129,7 +129,7 @@ def system() -> list[Step]:
         suite("commands in the docs", "scripts/test-docs", JANGBU),
         replace(suite("demo", "scripts/demo", "demo", JANGBU), has_tests=False),
         *lint(),
-        cargo("public API of the client and engine crates", "scripts/check-api"),
+        cargo("programs of the last release", "scripts/check-released-programs"),
         cargo("dependencies and packaging of the client crates", "scripts/check-wire"),
         CHECK_DOCS,
         generated_reference("--check"),

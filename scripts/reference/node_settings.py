@@ -1,4 +1,4 @@
-"""The keys of a node's TOML file: the fields of the structs in `Settings`, each with its variable and any flag."""
+"""The keys of a node's TOML file: the fields of `Config`, each with its variable and any flag."""
 
 import re
 from collections.abc import Iterator
@@ -8,14 +8,14 @@ from reference.inputs import MismatchError, source
 from reference.markdown import code, page, prose, table
 
 
-def fields(text: str, struct: str) -> Iterator[tuple[str, str, str]]:
-    """Yields the name, type and doc comment of each field that serde reads."""
+def fields(text: str, struct: str) -> Iterator[tuple[str, str]]:
+    """Yields the name and doc comment of each field that serde reads."""
     body = re.search(rf"^pub struct {struct} \{{\n(.*?)^\}}", text, re.M | re.S)
     if not body or re.search(r"#\[serde\([^\]]*\b(rename|flatten)\b", body[1]):
         raise MismatchError(f"cannot read the keys of struct {struct}")
-    for above, name, kind in re.findall(r"(.*?)^    (?:pub\S* )?(\w+): ([^\n]*),\n", body[1], re.M | re.S):
-        if "#[serde(skip)]" not in above and "#[doc(hidden)]" not in above:
-            yield name, kind, " ".join(re.findall(r"/// (.*)", above))
+    for above, name in re.findall(r"(.*?)^    (?:pub\S* )?(\w+): [^\n]*,\n", body[1], re.M | re.S):
+        if "#[serde(skip)]" not in above:
+            yield name, " ".join(re.findall(r"/// (.*)", above))
 
 
 def bounds(text: str) -> dict[str, str]:
@@ -25,7 +25,7 @@ def bounds(text: str) -> dict[str, str]:
 
 def render(serve: Command) -> str:
     text = source("base/src/config.rs") + source("base/src/config/**/*.rs")
-    docs = {key: doc for _, struct, _ in fields(text, "Settings") for key, _, doc in fields(text, struct)}
+    docs = dict(fields(text, "Config"))
     allowed = bounds(text)
     flags = {re.findall(r"--[\w-]+", flag.usage)[0]: flag for flag in serve.flags()}
     with_flag, file_only = [], []
@@ -41,7 +41,7 @@ def render(serve: Command) -> str:
             file_only.append((code(key), variable, "".join(default).rstrip("."), allowed.get(key, ""), meaning))
     return page(
         "Node settings",
-        "the server's `Settings` struct and `jangbu serve --help`",
+        "the server's `Config` struct and `jangbu serve --help`",
         "These are the keys of the file that `jangbu serve --config` reads. "
         "Each also has the variable `JANGBU_<KEY>`. "
         "A switch is `false` by default. [Configuration](../configuration.md#node-settings) explains precedence and units.",
