@@ -27,7 +27,7 @@ impl Runner {
         loop {
             sleep(pause).await;
             let begun = Instant::now();
-            if self.broker().controller.leads() && self.has_records() && !self.is_ended() {
+            if self.broker().controller.leads() && !self.is_ended() {
                 let status = self.status(&[]).await;
                 // A partition without a leader reports no lag of its own.
                 let following = status.topics.iter().filter(|it| it.state() == State::Mirroring);

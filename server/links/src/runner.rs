@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 use jangbu_base::platform;
 use jangbu_base::protocol::link_status;
 use jangbu_base::protocol::proto::links::{Spec, State};
-use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
 pub(crate) use jangbu_controller::links::replacement;
 use jangbu_controller::links::{self, Item, Link, Mirror, SetMirrors, Step};
@@ -123,21 +122,16 @@ impl Runner {
         self.read(|link| link.is_ended).unwrap_or(true)
     }
 
-    /// Whether the metadata can record what this cluster keeps, and the link's progress.
-    pub(crate) fn has_records(&self) -> bool {
-        self.broker().controller.image().metadata_version >= version::LINK_OWNERS
-    }
-
     /// What the link does not make equal to its source.
     pub(crate) fn kept(&self) -> BTreeSet<Item> {
         self.read(links::kept).unwrap_or_default()
     }
 
-    /// Changes that record. Before an upgrade is finalized, nothing is recorded.
+    /// Changes that record.
     pub(crate) async fn keep(&self, add: &[Item], remove: &[Item]) -> Result<()> {
         let added = add.chunks(KEPT_TOGETHER_MAX).map(|some| links::keep(some, &[]));
         let removed = remove.chunks(KEPT_TOGETHER_MAX).map(|some| links::keep(&[], some));
-        let changes: Vec<_> = added.chain(removed).filter(|_| self.has_records()).collect();
+        let changes: Vec<_> = added.chain(removed).collect();
         for change in changes {
             self.change(Step::Keep(change)).await.map_err(|error| error.to_string())?;
         }

@@ -9,7 +9,6 @@ use jangbu_base::protocol::proto::links::finding::Kind as FindingKind;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
 use jangbu_base::protocol::proto::links::{Finding, Request, Spec};
-use jangbu_base::protocol::version;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{self, Refusal, deletion};
@@ -35,11 +34,6 @@ impl Links {
         let (broker, name) = (&self.node.broker, &request.name);
         let spec = request.spec.clone().unwrap_or_default();
         links::check(name, &spec).map_err(refuse)?;
-        let is_later = request.sets_aside || spec.retention_min_ms > 0;
-        broker
-            .controller
-            .wait_for_version(if is_later { version::LINK_OWNERS } else { version::LINKS })
-            .await?;
         let existing = self.runner(name);
         existing
             .as_deref()

@@ -32,14 +32,7 @@ impl Runner {
     /// Marks the topics that differ as diverged. Returns warnings.
     pub(super) async fn compare_cuts_everywhere(self: &Arc<Self>) -> Vec<String> {
         let asked = Request { name: self.link.name.clone(), ..Request::default() };
-        let others = async {
-            match self.has_records() {
-                true => {
-                    peer::call_others(self.broker(), Kind::CompareCuts(asked), 2 * TIMEOUT).await
-                }
-                false => Vec::new(),
-            }
-        };
+        let others = peer::call_others(self.broker(), Kind::CompareCuts(asked), 2 * TIMEOUT);
         let (own, others) = tokio::join!(self.compare_cuts(), others);
         let learned = self.broker().controller.linearize().await.map_err(|it| it.to_string());
         let failures = others.into_iter().chain([own]).filter_map(Result::err).chain(learned.err());

@@ -152,15 +152,7 @@ impl Runner {
             topics: names.to_vec(),
             ..Request::default()
         };
-        let others = async {
-            match self.has_records() {
-                true => {
-                    peer::call_others(self.broker(), Kind::SettleGroups(asked), SETTLE_TIMEOUT)
-                        .await
-                }
-                false => Vec::new(),
-            }
-        };
+        let others = peer::call_others(self.broker(), Kind::SettleGroups(asked), SETTLE_TIMEOUT);
         let own = timeout(SETTLE_TIMEOUT, self.settle_positions(names, action == Action::FailOver));
         let (own, others) = tokio::join!(own, others);
         let own = own.unwrap_or_else(|_| Err("the request timed out".to_owned()));
@@ -389,7 +381,7 @@ impl Runner {
             // Until its adoption is complete, nothing is known of a topic's records.
             let has_diverged = mirror.has_diverged || mirror.state() == State::Adopting;
             let state = State::Promoting.into();
-            let hold = self.has_records().then(|| Hold {
+            let hold = Some(Hold {
                 since_ms,
                 unread: topic
                     .partitions

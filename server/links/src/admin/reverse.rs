@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use jangbu_base::config::links::{is_internal, selects_topic};
 use jangbu_base::protocol::proto::links::{Cut, Handover, Request, Spec, State, TopicStatus};
-use jangbu_base::protocol::version;
 use jangbu_base::resources::quotas::Client;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::quota::MutationQuota;
@@ -92,7 +91,7 @@ impl Reversal {
                 has_diverged,
                 cuts: cuts.iter().map(|cut| Cut { offset: cut.offset, ..Cut::default() }).collect(),
                 first_id: old.first_id.clone(),
-                cut_ms: if has_records(broker) { asked.cut_ms } else { 0 },
+                cut_ms: asked.cut_ms,
                 ..Mirror::default()
             };
             reversal.adopted.push(replacement(&topic, mirror));
@@ -158,8 +157,7 @@ impl Reversal {
         for Diverged { topic, difference, tail } in self.diverged {
             let mut removed = Arc::clone(&topic);
             // The groups keep their positions in a topic whose name never disappears.
-            let can_set_aside = !is_tiered(&topic) && has_records(broker);
-            if can_set_aside && (request.sets_aside || broker.config.delete_topic_enable) {
+            if !is_tiered(&topic) && (request.sets_aside || broker.config.delete_topic_enable) {
                 let tail = if request.sets_aside { tail } else { Tail::default() };
                 let name = free_name(broker, &topic, layout)?;
                 if request.sets_aside {
@@ -193,22 +191,16 @@ impl Reversal {
     }
 }
 
-fn has_records(broker: &Broker) -> bool {
-    broker.controller.image().metadata_version >= version::LINK_OWNERS
-}
-
 /// Gives a new link what the promoted one hands over.
 pub(super) fn prepare(broker: &Broker, request: &Request, link: &mut Link) {
     let (spec, handover) =
         (link.spec.clone().unwrap_or_default(), request.handover.clone().unwrap_or_default());
     let (owned, revoked) = acls_taken_over(broker, request, &spec, &handover);
     link.acls = links::stored_acls(&Vec::from_iter(&owned));
-    if has_records(broker) {
-        let subjects = handover.own_subjects.into_iter().map(Item::Subject);
-        link.kept = subjects.chain(revoked).map(|item| item.to_proto()).collect();
-        link.has_kept_subjects = handover.has_schemas;
-        link.is_reversal = true;
-    }
+    let subjects = handover.own_subjects.into_iter().map(Item::Subject);
+    link.kept = subjects.chain(revoked).map(|item| item.to_proto()).collect();
+    link.has_kept_subjects = handover.has_schemas;
+    link.is_reversal = true;
 }
 
 /// Waits until every adoption has ended. A marker is sent to a topic's name, so a transaction that is still open in a diverged

@@ -62,11 +62,9 @@ impl Runner {
 
     /// Has the other nodes check their groups and partitions.
     pub(super) async fn review_on_others(&self) {
-        if self.has_records() {
-            let asked = Request { name: self.link.name.clone(), ..Request::default() };
-            let kind = peer_request::Kind::FollowGroups(asked);
-            peer::call_others(self.broker(), kind, ROUNDS_TIMEOUT).await;
-        }
+        let asked = Request { name: self.link.name.clone(), ..Request::default() };
+        let kind = peer_request::Kind::FollowGroups(asked);
+        peer::call_others(self.broker(), kind, ROUNDS_TIMEOUT).await;
     }
 
     /// The mirrors among `names` that only the link's minimum retention keeps from expiring sooner.

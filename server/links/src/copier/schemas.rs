@@ -44,8 +44,6 @@ pub(crate) struct SchemaGate(Mutex<State>);
 struct State {
     /// Those that are here, or that the link cannot copy.
     known: HashSet<Tag>,
-    /// Those of stored records that only the source has, while the metadata cannot record them.
-    missing: Vec<Tag>,
     /// By topic and side, since when, and how many.
     misses: BTreeMap<(Uuid, usize), (Instant, u32)>,
     /// The first and the last failure of a series.
@@ -57,8 +55,7 @@ struct State {
 impl SchemaGate {
     /// Whether records that this node has copied wait for a round of schemas, which the controller cannot know.
     pub(crate) fn awaits_round(&self) -> bool {
-        let state = self.0.lock();
-        !state.missing.is_empty() || state.unchecked.is_some()
+        self.0.lock().unchecked.is_some()
     }
 
     /// A round that began then has copied the schemas.
@@ -172,7 +169,7 @@ impl Runner {
             Item::MissingSchema(name) => parse(&name),
             _ => None,
         });
-        recorded.chain(self.schemas.0.lock().missing.clone()).collect()
+        recorded.collect()
     }
 
     /// Whether the metadata records that some were stored while the registry failed.
@@ -185,9 +182,6 @@ impl Runner {
         let missing = self.missing_schemas();
         if missing.contains(&tag) || missing.len() >= MISSING_MAX {
             return Ok(());
-        }
-        if !self.has_records() {
-            self.schemas.0.lock().missing.push(tag);
         }
         self.keep(&[Item::MissingSchema(name_of(tag))], &[]).await
     }
@@ -215,7 +209,6 @@ impl Runner {
             if !self.find_schema(tag).await.is_ok_and(|it| it != Presence::OnSource) {
                 break;
             }
-            self.schemas.0.lock().missing.retain(|other| *other != tag);
             found.push(Item::MissingSchema(name_of(tag)));
         }
         self.keep(&[], &found).await

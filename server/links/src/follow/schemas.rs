@@ -68,7 +68,7 @@ impl Runner {
         let [add, remove] =
             [own.difference(&kept), kept.difference(&own)].map(|it| Vec::from_iter(it.cloned()));
         self.keep(&add, &remove).await?;
-        if self.has_records() && self.read(|link| link.has_kept_subjects) == Some(false) {
+        if self.read(|link| link.has_kept_subjects) == Some(false) {
             let step = Step::Keep(Keep { has_kept_subjects: true, ..Keep::default() });
             self.change(step).await.map_err(|error| error.to_string())?;
         }
