@@ -35,7 +35,7 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
 
 use self::cache::Cache;
-pub use self::contract::{CONTRACT_BYTES_MAX, is_same_contract};
+pub use self::contract::CONTRACT_BYTES_MAX;
 pub use self::enforce::{Checker, Verdict};
 pub use self::error::{Code, Error};
 pub use self::machine::Machine;

@@ -2,10 +2,11 @@
 //!
 //! Everything here is synchronous and does no I/O. [`Schema`] is the entry point.
 //!
-//! Not here: subjects, versions and ids (`server/coordinator/src/schemas.rs`).
+//! Not here: the stored subjects, versions and ids (`server/coordinator/src/schemas.rs`).
 
 mod avro;
 mod cell;
+pub mod contract;
 mod format;
 pub mod frame;
 mod json;
@@ -15,6 +16,7 @@ pub mod memory;
 mod protobuf;
 pub mod references;
 mod schema;
+pub mod subject;
 mod xml;
 
 pub use avro::{InlineAvro, without_comments};

@@ -2,6 +2,8 @@
 
 /// The size of one schema's text.
 pub const SCHEMA_BYTES_MAX: usize = 1_000_000;
+/// The length of a subject, and of a reference's name.
+pub const NAME_BYTES_MAX: usize = 1024;
 /// The nesting of a schema's text: JSON objects and arrays, Protobuf blocks or XML elements.
 pub const SCHEMA_DEPTH_MAX: usize = 120;
 /// The length of a chain of references between registered schemas.

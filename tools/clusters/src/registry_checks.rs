@@ -4,12 +4,8 @@
 
 use std::sync::OnceLock;
 
-use serde_json::Value;
-
 /// A check fails with the message that the registry would respond with.
 pub type Checked<T> = Result<T, String>;
-/// The metadata and the rules of a schema.
-pub type Contract<'a> = [&'a Option<Value>; 2];
 
 /// The functions of `jangbu_server::registry_checks`.
 #[derive(Debug, Clone, Copy)]
@@ -18,10 +14,6 @@ pub struct Checks {
     pub check_version: fn(&[u8]) -> Checked<()>,
     /// Checks the settings of a subject or of the registry, and returns their warning.
     pub check_config: fn(Option<&str>, &[u8]) -> Checked<Option<String>>,
-    /// Checks the name of a subject.
-    pub check_subject: fn(&str) -> Checked<()>,
-    /// Whether two contracts differ at most in spelling.
-    pub is_same_contract: fn([Contract<'_>; 2]) -> bool,
 }
 
 static CHECKS: OnceLock<Checks> = OnceLock::new();
@@ -36,8 +28,6 @@ fn checks() -> &'static Checks {
     install(Checks {
         check_version: jangbu_http::registry_checks::check_version,
         check_config: jangbu_http::registry_checks::check_config,
-        check_subject: jangbu_http::registry_checks::check_subject,
-        is_same_contract: jangbu_http::registry_checks::is_same_contract,
     });
     CHECKS.get().expect("the binary installs the checks before it runs a command")
 }
@@ -48,12 +38,4 @@ pub(crate) fn check_version(body: &[u8]) -> Checked<()> {
 
 pub(crate) fn check_config(subject: Option<&str>, body: &[u8]) -> Checked<Option<String>> {
     (checks().check_config)(subject, body)
-}
-
-pub(crate) fn check_subject(subject: &str) -> Checked<()> {
-    (checks().check_subject)(subject)
-}
-
-pub(crate) fn is_same_contract(pair: [Contract<'_>; 2]) -> bool {
-    (checks().is_same_contract)(pair)
 }

@@ -11,7 +11,6 @@ use jangbu_client::in_process::{self, Halves, InProcess, Reply};
 use jangbu_client::schema::{
     Compatibility, Definition, Mode, Registry, RegistryConfig, SchemaType, Tag,
 };
-use jangbu_clusters::registry_checks::{self, Checks};
 use jangbu_clusters::schema::copy::{self, Copied};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -114,13 +113,6 @@ impl Side {
 
     /// One round of a link that owns no subject here. IMPORT mode stands in for a link's own access.
     fn follow(&self, source: &Registry) -> Copied {
-        use jangbu_server::registry_checks as server;
-        registry_checks::install(Checks {
-            check_version: server::check_version,
-            check_config: server::check_config,
-            check_subject: server::check_subject,
-            is_same_contract: server::is_same_contract,
-        });
         self.run(self.registry.set_mode(None, Mode::Import, true)).unwrap();
         self.run(copy::follow(source, &self.registry, &|_| false)).unwrap()
     }

@@ -1,11 +1,14 @@
-//! A schema's data contract: its metadata and its rules, how they are inherited, and when two are equal.
+//! A schema's data contract: its metadata and its rules, and how they are inherited.
 //!
 //! Clients run the rules. Members that are unknown here are kept, and any JSON is tolerated.
+//!
+//! Not here: when two are equal (`server/schemas/src/contract.rs`).
 
 use std::collections::HashSet;
 
+use jangbu_schemas::contract::{canonical, text, trim};
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use super::model::Config;
 
@@ -71,61 +74,12 @@ impl Contract {
 
     /// As it is stored, without empty parts.
     pub(super) fn trimmed(self) -> Self {
-        let trim = |part: Value| if is_empty(&part) { Value::Null } else { part };
         Self { metadata: trim(self.metadata), rule_set: trim(self.rule_set) }
     }
 
-    /// The form that is equal however a client library spells the contract.
-    pub(super) fn canonical(mut self) -> Self {
-        members(self.metadata.get_mut("properties")).for_each(|value| *value = text(value).into());
-        members(self.metadata.get_mut("tags")).for_each(sort);
-        self.metadata.get_mut("sensitive").into_iter().for_each(sort);
-        let defaults = json!({"kind": "TRANSFORM", "mode": "WRITEREAD", "disabled": false});
-        let rules = members(Some(&mut self.rule_set)).filter_map(Value::as_array_mut).flatten();
-        for rule in rules.filter_map(Value::as_object_mut) {
-            rule.retain(|name, value| !is_empty(value) && defaults[name] != *value);
-            rule.get_mut("tags").into_iter().for_each(sort);
-        }
-        for part in
-            [&mut self.metadata, &mut self.rule_set].into_iter().filter_map(Value::as_object_mut)
-        {
-            part.retain(|_, value| !is_empty(value));
-        }
-        self.trimmed()
-    }
-}
-
-/// Whether two pairs of metadata and rules differ at most in spelling.
-pub fn is_same_contract(pairs: [[&Option<Value>; 2]; 2]) -> bool {
-    let [a, b] = pairs.map(|pair| {
-        let [metadata, rule_set] = pair.map(|part| part.clone().unwrap_or_default());
-        Contract { metadata, rule_set }.canonical()
-    });
-    a == b
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-fn members(object: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
-    object.and_then(Value::as_object_mut).into_iter().flat_map(|all| all.values_mut())
-}
-
-fn sort(set: &mut Value) {
-    if let Value::Array(items) = set {
-        items.sort_by_cached_key(text);
-        items.dedup();
-    }
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        Value::Object(members) => members.is_empty(),
-        Value::Bool(_) | Value::Number(_) => false,
+    pub(super) fn canonical(self) -> Self {
+        let [metadata, rule_set] = canonical([self.metadata, self.rule_set]);
+        Self { metadata, rule_set }
     }
 }
 
@@ -153,6 +107,8 @@ fn merge(under: Value, over: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     /// Otherwise each restart of a producer would add a version.

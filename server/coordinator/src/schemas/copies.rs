@@ -6,10 +6,11 @@
 //! - A version is replaced only if a holding subject has its schema, so concurrent links cannot remove an id.
 //! - A stored reference is changed only to another version with the same id, so no id changes its meaning.
 //!
-//! Not here: what to hold and replace, which uses the same names (`tools/clusters/src/schema/copy`).
+//! Not here: what to hold and replace (`server/links/src/registry.rs`).
 
 use std::sync::Arc;
 
+use jangbu_schemas::subject::{HOLDING_SUFFIX, LAST_ID_SUBJECT};
 use serde_json::json;
 
 use super::changes::Plan;
@@ -22,11 +23,6 @@ use super::register::stored;
 use super::request::{Candidate, Selector, Visibility};
 use super::submission::Submission;
 use super::table::Table;
-
-/// Follows the name of a subject in that of its holding subject.
-const HOLDING_SUFFIX: &str = ".__jangbu_retained";
-/// A copy into this subject stores no schema, and only raises the last assigned id.
-const LAST_ID_SUBJECT: &str = "__jangbu_last_id";
 
 /// The subject whose schemas `subject` holds, if it is a holding subject.
 pub(super) fn held_for(subject: &str) -> Option<&str> {

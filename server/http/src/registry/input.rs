@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use jangbu_schemas::SchemaType;
-use jangbu_schemas::limits::SCHEMA_BYTES_MAX;
+use jangbu_schemas::limits::{NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -18,9 +18,6 @@ use jangbu_coordinator::schemas::{
     Visibility,
 };
 
-/// The length of a subject, and of a reference's name.
-pub(super) const NAME_BYTES_MAX: usize = 1024;
-
 pub(super) fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map_err(|_| Code::BadRequest.error("the URL is not valid UTF-8"))
@@ -28,13 +25,8 @@ pub(super) fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
 
 /// A subject, without the prefix of the default context.
 pub(super) fn subject(name: &str) -> Result<String, Error> {
-    let name = name.strip_prefix(":.:").unwrap_or(name);
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
-        return Err(Code::InvalidSubject.error(format!(
-            "A subject must have 1 to {NAME_BYTES_MAX} bytes and no control characters"
-        )));
-    }
-    Ok(name.to_owned())
+    let parsed = jangbu_schemas::subject::parse(name);
+    parsed.map(str::to_owned).map_err(|reason| Code::InvalidSubject.error(reason))
 }
 
 pub(super) fn selector(text: &str) -> Result<Selector, Error> {

@@ -3,7 +3,6 @@
 //! Each fails with the message that the registry would respond with.
 
 use super::{input, settings};
-pub use jangbu_coordinator::schemas::is_same_contract;
 
 /// Checks a registration, except for the text of its schema.
 pub fn check_version(body: &[u8]) -> Result<(), String> {
@@ -14,9 +13,4 @@ pub fn check_version(body: &[u8]) -> Result<(), String> {
 pub fn check_config(subject: Option<&str>, body: &[u8]) -> Result<Option<String>, String> {
     let change = settings::change(subject.unwrap_or_default().to_owned(), body);
     change.map(|(_, warning)| warning).map_err(|error| error.message)
-}
-
-/// Checks the name of a subject.
-pub fn check_subject(subject: &str) -> Result<(), String> {
-    input::subject(subject).map(drop).map_err(|error| error.message)
 }

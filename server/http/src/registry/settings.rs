@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use jangbu_schemas::limits::NAME_BYTES_MAX;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
-use super::input::{self, NAME_BYTES_MAX};
+use super::input;
 use jangbu_coordinator::schemas::{Change, Code, Config, Error, Request};
 
 /// The size of one setting.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use jangbu_cli::apply::Kind;
 use jangbu_client::schema::{Definition, Mode, Registry, Settings};
+use jangbu_schemas::contract::is_same_contract;
 use jangbu_terminal::progress::{Progress, Unit};
 use serde_json::{Value, json};
 
@@ -17,7 +18,6 @@ use self::model::Model;
 use super::file::ClusterFile;
 use super::file::schemas::{Scope, Version};
 use super::review::{Action, Field, Review};
-use crate::registry_checks::is_same_contract;
 use crate::schema::plan::{self as imports, Step};
 use crate::schema::snapshot::{FORMAT, Snapshot};
 use crate::schema::{found, import};

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, bail, ensure};
 use jangbu_cli::schema::ImportArgs;
 use jangbu_client::schema::{Mode, Registry, RegistryConfig};
+use jangbu_schemas::contract::is_same_contract;
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::{explain, output, stop};
 use serde_json::json;
@@ -20,7 +21,6 @@ use serde_json::json;
 use super::plan::{Plan, Step, covers, describe};
 use super::snapshot::Snapshot;
 use super::{BadInput, connect, context, counted, found};
-use crate::registry_checks::is_same_contract;
 
 pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
     let mut source = match &args.from {

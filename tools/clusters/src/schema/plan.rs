@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use jangbu_client::schema::{Definition, Mode, Registry, Settings, SubjectVersion, Tag};
 use jangbu_connection::registry::kind;
+use jangbu_schemas::contract::is_same_contract;
 use jangbu_schemas::{Import, Schema};
 
 use super::snapshot::{Entry, Scope, Snapshot, Subject};
 use super::{found, read_each, refusals};
-use crate::registry_checks::is_same_contract;
 
 /// A subject and a version.
 type Key<'a> = (&'a str, i32);

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::plan::{Step, describe};
 use super::snapshot::{Scope, Snapshot};
 use super::{context, found};
-use crate::registry_checks::{check_config, check_subject, check_version};
+use crate::registry_checks::{check_config, check_version};
 
 /// The size of one write to the registry, less its keys and framing.
 const WRITE_BYTES_MAX: usize = (1 << 20) - 4096;
@@ -35,7 +35,7 @@ pub(crate) fn check_name(subject: &str) -> Result<(), String> {
     if matches!(subject, "." | "..") {
         return Err("a URL cannot address it".to_owned());
     }
-    check_subject(subject)
+    jangbu_schemas::subject::parse(subject).map(drop)
 }
 
 pub(super) async fn find(

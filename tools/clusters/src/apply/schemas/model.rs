@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use jangbu_client::schema::{Compatibility, Definition, Error, Mode, Registry, SubjectVersion};
 use jangbu_connection::registry::kind;
+use jangbu_schemas::contract::is_same_contract;
 use jangbu_schemas::{Policy, Schema};
 use jangbu_terminal::progress::read_each;
 use serde_json::{Value, json};
 
 use crate::apply::file::schemas::{LATEST, Version};
-use crate::registry_checks::{check_version, is_same_contract};
+use crate::registry_checks::check_version;
 use crate::schema::snapshot::{self, Scope};
 use crate::schema::{found, refusals};
 

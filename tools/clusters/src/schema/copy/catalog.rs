@@ -3,7 +3,7 @@
 //! A *holding subject* keeps ids resolvable that have no place in their own subject. Its versions are soft-deleted, and
 //! numbered by their ids, so all nodes and clusters choose the same place.
 //!
-//! Not here: how the registry replaces a version, which uses the same names (`server/coordinator/src/schemas/copies.rs`).
+//! Not here: how the registry replaces a version (`server/coordinator/src/schemas/copies.rs`).
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -11,12 +11,11 @@ use std::collections::{BTreeMap, HashMap};
 use jangbu_client::schema::{Definition, Reference, SubjectVersion};
 use jangbu_connection::registry::kind;
 use jangbu_schemas::Schema;
+use jangbu_schemas::contract::is_same_contract;
+use jangbu_schemas::subject::HOLDING_SUFFIX;
 
-use crate::registry_checks::is_same_contract;
 use crate::schema::refusals;
 use crate::schema::snapshot::Subject;
-
-const HOLDING_SUFFIX: &str = ".__jangbu_retained";
 
 pub(super) fn is_holding(subject: &str) -> bool {
     subject.ends_with(HOLDING_SUFFIX)

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use jangbu_client::schema::{Reference, Settings, SubjectVersion};
+use jangbu_schemas::subject::LAST_ID_SUBJECT;
 use serde_json::{Value, json};
 
 use super::Copied;
@@ -22,8 +23,6 @@ use crate::schema::{context, found, refusals};
 
 /// Stands for the registry itself in [`Copied::skipped`].
 const GLOBAL: &str = "(global)";
-/// An import into this subject stores no schema, and only raises the target's last assigned id.
-const LAST_ID_SUBJECT: &str = "__jangbu_last_id";
 /// A subject that has any settings reports these, even if it inherits them.
 pub(super) const ALWAYS_REPORTED: [&str; 2] = ["compatibilityPolicy", "normalize"];
 
@@ -453,7 +452,6 @@ impl Round<'_> {
             {
                 return Ok(());
             }
-            // A released leader refuses this, and so stores no schema under the id.
             let body = json!({
                 "subject": LAST_ID_SUBJECT, "version": 1, "id": last, "schema": "", "metadata": {},
             });
