@@ -22,5 +22,5 @@ pub use node::{scale, simulation};
 pub use jangbu_http::registry_checks;
 #[doc(hidden)]
 pub use jangbu_http::v1::groups::redrive;
-#[doc(hidden)]
+#[cfg(feature = "simulation")]
 pub use jangbu_links::source as link_source;

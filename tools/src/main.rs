@@ -8,7 +8,6 @@ mod backup;
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
 mod cpu;
 mod inspect;
-mod link_source;
 mod log_filter;
 mod log_lines;
 mod ownership;
@@ -84,7 +83,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Acl(command) => acl::run(command, cli.json).await,
         Command::Quota(command) => quota::run(command, cli.json).await,
         Command::Schema(command) => schema::run(command, cli.json).await,
-        Command::Compare(args) => compare::run(args, cli, schema::copy::differences).await,
+        Command::Compare(args) => compare::run(args, cli, schema::compare::differences).await,
         #[cfg(feature = "dashboard")]
         Command::Top(args) => jangbu_admin::top::run(args, cli.json).await,
         #[cfg(not(feature = "dashboard"))]

@@ -39,7 +39,6 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     // Only a build with test hooks has fail points. `FAILPOINTS` in the environment configures them.
     let _fail_points = fail::has_failpoints().then(fail::FailScenario::setup);
     let config = configure(args)?;
-    crate::link_source::install();
     crate::redriver::install();
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
     let has_console = config.has_console();

@@ -1,6 +1,6 @@
 //! Sends a client's requests to a node in the same process.
 //!
-//! For the `jangbu` binary; not part of the stable API.
+//! For the broker and the `jangbu` binary; not part of the stable API.
 
 use std::io;
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! Cluster links: ManageLinks, and the undecoded requests with which a node reads a link's source.
 //!
-//! For the `jangbu` binary; not part of the stable API.
+//! For the broker and the `jangbu` binary; not part of the stable API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

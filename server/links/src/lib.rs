@@ -3,7 +3,7 @@
 //! The metadata says what should happen, and every node does its part: a partition's leader copies it (`copier.rs`), a group's
 //! coordinator its positions, and the controller the rest (`follow.rs`). So nothing depends on the node that an operator contacts.
 //!
-//! Not here: connections to the source (`tools/src/link_source.rs`), the rules of the log (`server/replication/src/partition/mirror.rs`).
+//! Not here: the rules of the log (`server/replication/src/partition/mirror.rs`).
 
 #![allow(
     missing_docs,
@@ -23,6 +23,7 @@ mod layout;
 mod leaders;
 mod peer;
 mod progress;
+pub mod registry;
 mod runner;
 pub mod source;
 mod status;
@@ -40,6 +41,7 @@ use tokio_util::sync::DropGuard;
 use tokio_util::task::TaskTracker;
 
 pub use admin::decode_request;
+pub use jangbu_client_core::in_process;
 use runner::Runner;
 
 /// The links of one node.
@@ -54,7 +56,8 @@ pub struct Links {
 struct Node {
     broker: Arc<Broker>,
     coordinators: Arc<Coordinators>,
-    registry: Arc<dyn source::Registry>,
+    /// Serves this cluster's registry, whose routes are in the layer above.
+    registry: Arc<dyn in_process::InProcess>,
     tasks: TaskTracker,
     started: Instant,
 }
@@ -70,7 +73,7 @@ impl Links {
     pub fn start(
         broker: &Arc<Broker>,
         coordinators: &Arc<Coordinators>,
-        registry: Arc<dyn source::Registry>,
+        registry: Arc<dyn in_process::InProcess>,
         tasks: &TaskTracker,
     ) -> Arc<Self> {
         let (broker, coordinators) = (Arc::clone(broker), Arc::clone(coordinators));

@@ -101,11 +101,20 @@ pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<(Arc<dyn Sourc
                 format!("cannot reach broker {id} at its advertised address: {reason}")
             })?;
         }
-        source.check_registry().await?;
+        if !spec.skips_schemas {
+            check_registry(&*source).await.map_err(|reason| {
+                format!("{reason}; name the registry with --registry, or use --skip schemas")
+            })?;
+        }
         Ok((source, layout))
     };
     let silent = || format!("{} did not respond within {CHECK_TIMEOUT:?}", spec.source);
     timeout(CHECK_TIMEOUT, checking).await.unwrap_or_else(|_| Err(silent()))
+}
+
+async fn check_registry(source: &dyn Source) -> Result<()> {
+    let Some(registry) = source.find_registry().await? else { return Ok(()) };
+    registry.settings(None).await.map(drop).map_err(|error| error.to_string())
 }
 
 fn decode<M: Message + Default>(bytes: Bytes) -> Result<M> {

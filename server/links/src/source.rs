@@ -1,22 +1,23 @@
-//! What a link needs of its source. The binary implements it with the client crate, and the simulation with a model.
+//! What a link needs of its source. `source/client.rs` implements it, and the simulation replaces that with a model.
 //!
 //! An error is a text for the operator, and holds no secret.
 
+mod access;
+mod client;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 pub use async_trait::async_trait;
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use jangbu_base::platform::spawn_blocking;
 pub use jangbu_base::protocol::proto::links::Spec;
-pub use jangbu_base::security::acl::{Acl, Codes};
+pub use jangbu_base::security::acl::Acl;
 use jangbu_broker::Broker;
+pub use jangbu_client_core::schema::Registry;
 pub use jangbu_coordinator::groups::copies::{Place, Positions};
-pub use jangbu_schemas::frame::Tag;
-pub use kafka_protocol::messages::{
+use kafka_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
@@ -26,13 +27,8 @@ pub type Result<T> = std::result::Result<T, String>;
 /// The directory in the data directory that holds credentials unless `link_credentials_dir` is set.
 const CREDENTIALS_DIR: &str = "link-credentials";
 
-static CONNECTOR: OnceLock<Box<dyn Connector>> = OnceLock::new();
-
-#[async_trait]
-pub trait Connector: Send + Sync {
-    /// `credentials` is the path of a Kafka `client.properties`.
-    async fn connect(&self, spec: &Spec, credentials: Option<&Path>) -> Result<Arc<dyn Source>>;
-}
+#[cfg(feature = "simulation")]
+static MODEL: std::sync::OnceLock<Arc<dyn Source>> = std::sync::OnceLock::new();
 
 /// Another cluster. Brokers are those of the last [`Source::metadata`].
 #[async_trait]
@@ -97,40 +93,11 @@ pub trait Source: Send + Sync {
     /// The names of its SCRAM users.
     async fn users(&self) -> Result<Vec<String>>;
 
-    /// Checks that its registry responds, if it has one.
-    async fn check_registry(&self) -> Result<()>;
+    /// Its schema registry as it was last found, if it has one.
+    async fn registry(&self) -> Result<Option<Registry>>;
 
-    async fn has_registry(&self) -> Result<bool>;
-
-    /// Makes `target` follow its registry, subject by subject. The subjects in `kept` are not changed; without it, none in which
-    /// `target` has something that the source lacks.
-    async fn copy_schemas(
-        &self,
-        target: Arc<dyn Registry>,
-        kept: Option<BTreeSet<String>>,
-    ) -> Result<Schemas>;
-
-    /// Where the schema is that a record seems to name.
-    async fn find_schema(&self, target: Arc<dyn Registry>, tag: Tag) -> Result<Presence>;
-}
-
-/// The result of copying a registry.
-#[derive(Debug, Default)]
-pub struct Schemas {
-    /// The source has any schema.
-    pub has_schemas: bool,
-    /// Each subject that is not wholly copied, with the reason.
-    pub skipped: Vec<(String, String)>,
-    /// This cluster's subjects that are not copies.
-    pub own: Vec<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Presence {
-    Here,
-    /// Also if the link's user may not read it there.
-    OnSource,
-    Nowhere,
+    /// The same, but an advertised address is looked up again, because it may have passed to another cluster.
+    async fn find_registry(&self) -> Result<Option<Registry>>;
 }
 
 /// A connection for Fetch, which is not opened again once it fails.
@@ -138,17 +105,6 @@ pub enum Presence {
 pub trait Connection: Send + Sync {
     /// The request has each topic's name and id. The response has either.
     async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse>;
-}
-
-/// This cluster's schema registry.
-pub trait Registry: Send + Sync {
-    /// The status and body of the response to a request for a URL under `/registry`.
-    fn call<'a>(
-        &'a self,
-        method: &'a str,
-        url: &'a str,
-        body: Bytes,
-    ) -> BoxFuture<'a, (u16, Bytes)>;
 }
 
 #[derive(Debug, Clone)]
@@ -166,14 +122,18 @@ pub struct Group {
     pub has_members: bool,
 }
 
-/// Sets how the links of this process connect. Only the first call counts.
-pub fn install(connector: Box<dyn Connector>) {
-    CONNECTOR.get_or_init(|| connector);
+/// Makes `model` the source of every link in this process. Only the first call counts.
+#[cfg(feature = "simulation")]
+pub fn simulate(model: Arc<dyn Source>) {
+    MODEL.get_or_init(|| model);
 }
 
 pub(crate) async fn connect(broker: &Broker, spec: &Spec) -> Result<Arc<dyn Source>> {
-    let connector = CONNECTOR.get().ok_or("links need nodes that run as `jangbu serve`")?;
-    connector.connect(spec, credentials(broker, spec).as_deref()).await
+    #[cfg(feature = "simulation")]
+    if let Some(model) = MODEL.get() {
+        return Ok(Arc::clone(model));
+    }
+    Ok(Arc::new(client::Cluster::new(spec, credentials(broker, spec)).await?))
 }
 
 fn credentials(broker: &Broker, spec: &Spec) -> Option<PathBuf> {

@@ -57,7 +57,7 @@ pub use inspect::{DumpArgs, InspectCommand};
 pub use produce::ProduceArgs;
 pub use recover::RecoverArgs;
 pub use registry::RegistryArgs;
-pub use security::{ClientSecurityArgs, SaslMechanism};
+pub use security::ClientSecurityArgs;
 pub use serve::{DEFAULT_LOG_FILTER, LogStyle, ServeArgs};
 pub use topic::{AlterArgs, CreateArgs, DeleteArgs, GrowArgs, ListArgs, TopicCommand, TrimArgs};
 

@@ -1,25 +1,14 @@
 //! The TLS and SASL flags of every client command.
 //!
-//! Not here: their variables and how they combine with a named cluster (`tools/connection/src/clusters/settings.rs`).
+//! Not here: their variables and how they combine with a named cluster (`tools/connection/src/clusters/overrides.rs`).
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use jangbu_external::settings::SaslMechanism;
 
 const HEADING: &str = "TLS and SASL";
-
-/// A SASL mechanism, by its name in the protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum SaslMechanism {
-    #[value(name = "PLAIN")]
-    Plain,
-    #[value(name = "SCRAM-SHA-256")]
-    ScramSha256,
-    #[value(name = "SCRAM-SHA-512")]
-    ScramSha512,
-    #[value(name = "OAUTHBEARER")]
-    OAuthBearer,
-}
 
 // The ids have a prefix, so that commands can have arguments of their own with these names.
 #[derive(Debug, Clone, Default, Args)]
@@ -57,7 +46,7 @@ pub struct ClientSecurityArgs {
     pub password_file: Option<PathBuf>,
     /// SASL mechanism [default: SCRAM-SHA-512, or OAUTHBEARER with a token]
     #[arg(id = "client_sasl_mechanism", long = "sasl-mechanism", value_name = "NAME")]
-    #[arg(value_enum, ignore_case = true, help_heading = HEADING)]
+    #[arg(value_parser = mechanism(), ignore_case = true, help_heading = HEADING)]
     pub sasl_mechanism: Option<SaslMechanism>,
     /// Log in with the OAuth token in this file, which is read again for each login [default: the value of JANGBU_TOKEN]
     #[arg(id = "client_token_file", long = "token-file", value_name = "FILE")]
@@ -69,18 +58,7 @@ pub struct ClientSecurityArgs {
     pub command_config: Option<PathBuf>,
 }
 
-impl SaslMechanism {
-    /// # Errors
-    /// If `name` is none of the four, in any case.
-    pub fn parse(name: &str) -> anyhow::Result<Self> {
-        Self::from_str(name, true).map_err(|_| {
-            anyhow::anyhow!(
-                "unsupported SASL mechanism {name:?}; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
-            )
-        })
-    }
-
-    pub fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-    }
+fn mechanism() -> impl TypedValueParser<Value = SaslMechanism> {
+    let names = SaslMechanism::ALL.map(SaslMechanism::name);
+    PossibleValuesParser::new(names).try_map(|name| SaslMechanism::parse(&name))
 }

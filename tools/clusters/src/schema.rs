@@ -2,23 +2,24 @@
 //!
 //! The commands use only Confluent's REST API, so they also work with other registries.
 
+pub mod compare;
 mod config;
 mod context;
-pub mod copy;
 mod delete;
 pub(crate) mod import;
 pub(crate) mod infer;
 mod list;
 pub(crate) mod plan;
-pub(crate) mod refusals;
+mod refusals;
 mod register;
 pub(crate) mod snapshot;
 pub(crate) mod text;
 
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::schema::{SchemaCommand, Target};
-use jangbu_client::schema::{self as api, Registry};
+use jangbu_client::schema::Registry;
 use jangbu_connection::registry;
+use jangbu_external::schemas::found;
 use jangbu_terminal::explain::BadInput;
 use jangbu_terminal::output::counted;
 use jangbu_terminal::progress::read_each;
@@ -43,12 +44,4 @@ async fn execute(command: &SchemaCommand, json: bool) -> anyhow::Result<()> {
 
 async fn connect(target: &Target) -> anyhow::Result<Registry> {
     registry::client(&target.registry, &target.brokers).await
-}
-
-/// `None` for what does not exist.
-pub(crate) fn found<T>(result: api::Result<T>) -> api::Result<Option<T>> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        other => other.map(Some),
-    }
 }

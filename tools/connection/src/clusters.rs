@@ -6,25 +6,25 @@
 //! from a flag or a variable.
 
 pub mod import;
-pub mod link;
-mod properties;
-pub(crate) mod separate;
-mod settings;
+pub(crate) mod named;
+mod overrides;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, anyhow, bail, ensure};
-use jangbu_cli::{Brokers, LoadArgs, SaslMechanism};
+use jangbu_cli::{Brokers, LoadArgs};
 use jangbu_client::Security;
+use jangbu_external::properties::{self, Properties};
+use jangbu_external::separate;
+use jangbu_external::settings::{Provider, SaslMechanism, Settings, Source};
 use jangbu_terminal::explain::{BadUsage, NotFound};
 use jangbu_terminal::secret::variable;
 use serde::Deserialize;
 
-use self::properties::Properties;
-use self::separate::Named;
-use self::settings::{Provider, Settings, Source};
+use self::named::Named;
+use self::overrides::{from_flags, from_variables, security, with_secret_variables};
 
 /// Where a node without arguments listens.
 const LOCAL: &str = "127.0.0.1:9092";
@@ -116,7 +116,7 @@ impl Cluster {
     pub(crate) fn named_registry(&self, place: &str) -> anyhow::Result<Option<Named>> {
         let named = self.registry.as_ref().map(|urls| match &self.registry_settings {
             Some(own) => Named::beside(urls, own, &self.settings, place),
-            None => Ok(Named::with(urls, self.settings.security(place)?)),
+            None => Ok(Named::with(urls, security(&self.settings, place)?)),
         });
         named.transpose()
     }
@@ -126,7 +126,7 @@ impl Cluster {
     /// # Errors
     /// If the settings are incomplete, or a file that they name is invalid.
     pub fn security(&self) -> anyhow::Result<Security> {
-        self.settings.security("")
+        security(&self.settings, "")
     }
 }
 
@@ -236,7 +236,7 @@ pub fn security_for_given_address(
     command_config: Option<&Path>,
 ) -> anyhow::Result<Security> {
     let base = command_config.map(read_properties).transpose()?.unwrap_or_default().settings;
-    for_given_address(base, flags)?.security("")
+    security(&for_given_address(base, flags)?, "")
 }
 
 fn for_given_address(base: Settings, flags: &Brokers) -> anyhow::Result<Settings> {
@@ -282,7 +282,7 @@ pub fn second(args: &LoadArgs) -> anyhow::Result<Option<(String, Security)>> {
             return Ok(args.against.clone().map(|brokers| (brokers, Security::default())));
         }
     };
-    Ok(Some((brokers, settings.security(" on the second cluster")?)))
+    Ok(Some((brokers, security(&settings, " on the second cluster")?)))
 }
 
 /// The brokers and credentials of one side of a comparison: a named cluster, or addresses. It takes none from the environment.
@@ -291,7 +291,7 @@ pub fn second(args: &LoadArgs) -> anyhow::Result<Option<(String, Security)>> {
 /// As [`meant`] and [`Cluster::security`].
 pub fn compared(name: &str, config: Option<&Path>) -> anyhow::Result<(String, Security)> {
     let cluster = side(name, config)?;
-    Ok((cluster.brokers, cluster.settings.security(&format!(" on {name}"))?))
+    Ok((cluster.brokers, security(&cluster.settings, &format!(" on {name}"))?))
 }
 
 /// The registry of one side of a comparison, if `given`, its named cluster or its file names one. `given` gets only what
@@ -306,7 +306,7 @@ pub(crate) fn compared_registry(
     };
     let file = config.map(read_properties).transpose()?.unwrap_or_default();
     let settings = separate::completed(urls, &file.registry.settings_for(urls), &file.settings);
-    Ok(Some(Named::with(urls, settings.security("")?)))
+    Ok(Some(Named::with(urls, security(&settings, "")?)))
 }
 
 fn side(name: &str, config: Option<&Path>) -> anyhow::Result<Cluster> {
@@ -318,9 +318,9 @@ fn side(name: &str, config: Option<&Path>) -> anyhow::Result<Cluster> {
 /// `base` under the flags, and under the variables unless a flag chose it.
 fn overridden(mut base: Settings, flags: &Brokers) -> anyhow::Result<Settings> {
     if flags.cluster.is_none() && flags.security.command_config.is_none() {
-        base = Settings::from_variables()?.over(base);
+        base = from_variables()?.over(base);
     }
-    Ok(Settings::from_flags(&flags.security).over(base).with_secret_variables())
+    Ok(with_secret_variables(from_flags(&flags.security).over(base)))
 }
 
 fn read_properties(path: &Path) -> anyhow::Result<Properties> {

@@ -3,7 +3,6 @@
 //! Each asynchronous function returns a boxed future, so that its code is compiled only here.
 
 pub mod clusters;
-pub mod queues;
 pub mod registry;
 
 use futures_util::future::BoxFuture;

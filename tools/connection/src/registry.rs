@@ -1,42 +1,23 @@
 //! The schema registry that a command uses: finding its URL and its credentials.
 //!
-//! Invariants:
-//! - A URL that was discovered is used only once it has shown the brokers' cluster id (`registry/identity.rs`).
-//! - The brokers' login from a properties file goes to no other registry than their own.
+//! Invariant: the brokers' login from a properties file goes to no other registry than their own.
 //!
-//! Not here: the HTTP client (`jangbu_client::schema`), and the `jangbu schema` commands (`tools/clusters/src/schema.rs`).
-
-mod identity;
+//! Not here: asking the brokers for it (`server/external/src/registry.rs`), and the commands (`tools/clusters/src/schema.rs`).
 
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Context, bail};
-use futures_util::StreamExt;
+use anyhow::Context;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use futures_util::stream::FuturesUnordered;
 use jangbu_cli::{Brokers, RegistryArgs};
-use jangbu_client::schema::{self as api, Registry, RegistryConfig};
-use jangbu_client::{Broker, Client, ConfigResource, Security, SecurityFailure};
-use jangbu_schemas::SchemaType;
+use jangbu_client::schema::{Registry, RegistryConfig};
+use jangbu_client::{Client, Security};
+use jangbu_external::registry::identity::{self, Candidate, Trust};
+use jangbu_external::registry::{discover, is_not_served, of_cluster};
 use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::secret;
 
-use self::identity::{Candidate, Trust};
 use crate::clusters;
-use crate::clusters::separate::{Named, with_schemes};
-
-/// The read-only broker config with the URL of the broker's own registry.
-const URL_CONFIG: &str = "jangbu.schema.registry.url";
-/// The brokers that are asked for it.
-const BROKERS_MAX: usize = 5;
-/// How long the other brokers may take once one has responded. Their URLs are only for failover.
-const GRACE: Duration = Duration::from_millis(200);
-
-/// The brokers have no registry of their own, as Kafka's do not.
-#[derive(Debug, thiserror::Error)]
-#[error("the brokers do not serve one")]
-pub struct NotServed;
+use crate::clusters::named::Named;
 
 /// A client for the registry of `--registry`, `JANGBU_REGISTRY` (unless `--cluster` is given), the named cluster or the
 /// brokers, in that order. Only the last two get a named cluster's credentials.
@@ -69,28 +50,6 @@ async fn find_client(args: &RegistryArgs, brokers: &Brokers) -> anyhow::Result<R
         }
     };
     Ok(Registry::with_security(RegistryConfig::for_urls(&urls), security)?)
-}
-
-/// A client for the registry at `urls`, or else for the one that the brokers of `client` serve. `None` only if they serve
-/// none.
-///
-/// # Errors
-/// As [`client`].
-pub fn of_cluster<'a>(
-    client: &'a Client,
-    urls: Option<&'a str>,
-    security: &'a Security,
-) -> BoxFuture<'a, anyhow::Result<Option<Registry>>> {
-    Box::pin(async move {
-        let urls = match urls {
-            Some(urls) => with_schemes(urls, security.uses_tls()),
-            None => match discover(client, &[], security).await {
-                Err(error) if error.is::<NotServed>() => return Ok(None),
-                urls => urls.context("cannot find the schema registry")?,
-            },
-        };
-        Ok(Some(Registry::with_security(RegistryConfig::for_urls(&urls), security.clone())?))
-    })
 }
 
 /// As [`of_cluster`], for the side of a comparison that [`clusters::compared`] gave `security` for. `given` is from a flag.
@@ -169,7 +128,7 @@ async fn lend(named: Named, client: Option<&Client>) -> anyhow::Result<(String, 
     let cluster_id = match client {
         Some(client) => {
             let cluster = client.describe_cluster().await?;
-            if advertised(client, &cluster.brokers).await.is_err_and(|it| it.is::<NotServed>()) {
+            if is_not_served(client, &cluster.brokers).await {
                 return Ok((urls, security));
             }
             Some(cluster.cluster_id)
@@ -186,75 +145,4 @@ async fn discover_meant(client: &Client, brokers: &Brokers) -> anyhow::Result<(S
     let cluster = clusters::meant(brokers)?;
     let security = cluster.security()?;
     Ok((discover(client, &cluster.http, &security).await?, security))
-}
-
-/// The URLs at which the brokers' own registry responds. `http` has the cluster's HTTP addresses, which also serve a user
-/// who may not read broker configs.
-async fn discover(client: &Client, http: &[String], security: &Security) -> anyhow::Result<String> {
-    let is_denied = |error: &anyhow::Error| {
-        let failure = error.downcast_ref().and_then(jangbu_client::Error::security_failure);
-        failure == Some(SecurityFailure::Authorization)
-    };
-    let cluster = client.describe_cluster().await?;
-    let found = match advertised(client, &cluster.brokers).await {
-        Ok(all) => {
-            let mut candidates = Vec::new();
-            for (node, (broker, url)) in all.iter().enumerate() {
-                candidates.extend(Candidate::advertised(node, url, &broker.address).await);
-            }
-            identity::select(candidates, &cluster.cluster_id, security).await
-        }
-        Err(error) if is_denied(&error) => Err(error),
-        Err(error) => return Err(error),
-    };
-    if found.is_ok() || http.is_empty() {
-        return found;
-    }
-    let urls = http.iter().map(|http| format!("{}/registry", http.trim_end_matches('/')));
-    let urls = with_schemes(&Vec::from_iter(urls).join(","), security.uses_tls());
-    identity::select(Candidate::each(&urls, Trust::Named), &cluster.cluster_id, security).await
-}
-
-/// The URL that each broker advertises.
-async fn advertised<'a>(
-    client: &Client,
-    brokers: &'a [Broker],
-) -> anyhow::Result<Vec<(&'a Broker, String)>> {
-    let mut responses = FuturesUnordered::new();
-    for broker in brokers.iter().take(BROKERS_MAX) {
-        responses.push(async move {
-            (broker, client.configs(&ConfigResource::Broker(broker.id)).await)
-        });
-    }
-    let (mut urls, mut failure) = (Vec::new(), None);
-    loop {
-        let patience = if urls.is_empty() { Duration::MAX } else { GRACE };
-        match tokio::time::timeout(patience, responses.next()).await {
-            Ok(Some((broker, Ok(configs)))) => {
-                let url = configs
-                    .into_iter()
-                    .find(|config| config.name == URL_CONFIG && config.is_read_only);
-                let url = url.and_then(|config| config.value).filter(|url| !url.is_empty());
-                urls.extend(url.map(|url| (broker, url)));
-            }
-            Ok(Some((_, Err(error)))) => failure = Some(error),
-            Ok(None) | Err(_) => break,
-        }
-    }
-    match failure {
-        _ if !urls.is_empty() => Ok(urls),
-        Some(error) => Err(error.into()),
-        None if brokers.is_empty() => bail!("the cluster lists no brokers; retry"),
-        None => bail!(NotServed),
-    }
-}
-
-/// The parser's name for a type of the API.
-pub fn kind(schema_type: api::SchemaType) -> SchemaType {
-    match schema_type {
-        api::SchemaType::Avro => SchemaType::Avro,
-        api::SchemaType::Json => SchemaType::Json,
-        api::SchemaType::Protobuf => SchemaType::Protobuf,
-        api::SchemaType::Xml => SchemaType::Xml,
-    }
 }

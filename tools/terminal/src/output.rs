@@ -15,7 +15,7 @@ thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs a command's code inside a node, whose standard error is its log: this thread prints no notes and no progress.
+/// Runs `work` while this thread prints no notes and no progress.
 pub fn quietly<T>(work: impl FnOnce() -> T) -> T {
     let was_quiet = IS_QUIET.replace(true);
     let result = work();

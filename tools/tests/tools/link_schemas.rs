@@ -11,7 +11,7 @@ use jangbu_client::in_process::{self, Halves, InProcess, Reply};
 use jangbu_client::schema::{
     Compatibility, Definition, Mode, Registry, RegistryConfig, SchemaType, Tag,
 };
-use jangbu_clusters::schema::copy::{self, Copied};
+use jangbu_links::registry::{Copied, follow};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
@@ -114,7 +114,7 @@ impl Side {
     /// One round of a link that owns no subject here. IMPORT mode stands in for a link's own access.
     fn follow(&self, source: &Registry) -> Copied {
         self.run(self.registry.set_mode(None, Mode::Import, true)).unwrap();
-        self.run(copy::follow(source, &self.registry, &|_| false)).unwrap()
+        self.run(follow(source, &self.registry, &|_| false)).unwrap()
     }
 
     /// One registration or deletion, which the registry may refuse.

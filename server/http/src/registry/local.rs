@@ -1,10 +1,11 @@
 //! Registry requests from the node's own process, which acts as a super user and needs no port.
 
+use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Weak;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use jangbu_links::in_process::{Halves, InProcess, Reply};
 use serde_json::json;
 
 use super::routes::{self, Route};
@@ -22,13 +23,21 @@ pub async fn call_registry(node: &Status, method: &str, url: &str, body: Bytes) 
 /// The registry as a cluster link writes to it: its registrations are imports.
 pub struct LinkRegistry(pub Weak<Status>);
 
-impl jangbu_links::source::Registry for LinkRegistry {
-    fn call<'a>(
+impl InProcess for LinkRegistry {
+    fn connect(&self) -> Reply<'_, io::Result<Halves>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
+    fn verify_password<'a>(&'a self, _: &'a str, _: &'a str) -> Reply<'a, Option<bool>> {
+        Box::pin(async { None })
+    }
+
+    fn registry<'a>(
         &'a self,
         method: &'a str,
         url: &'a str,
         body: Bytes,
-    ) -> BoxFuture<'a, (u16, Bytes)> {
+    ) -> Reply<'a, (u16, Bytes)> {
         Box::pin(async move {
             let Some(node) = self.0.upgrade() else { return (503, Bytes::new()) };
             call(&node, (method, url, body), true).await

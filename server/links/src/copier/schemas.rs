@@ -14,12 +14,13 @@ use jangbu_controller::links::Item;
 use jangbu_engine::batch::{HEADER_BYTES, Header};
 use jangbu_engine::records::{self, codec};
 use jangbu_panics::sync::Mutex;
-use jangbu_schemas::frame::{self, KEY_HEADER, VALUE_HEADER};
+use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
+use crate::registry;
 use crate::runner::Runner;
-use crate::source::{Presence, Result, Tag};
+use crate::source::Result;
 
 /// Tags that are remembered; then all are forgotten.
 const KNOWN_MAX: usize = 100_000;
@@ -36,6 +37,15 @@ const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
 /// Is recorded as a missing schema for records that were not checked.
 const ANY: &str = "*";
 const UNCHECKED: &str = "records were copied while the source's registry failed, and those with new schemas cannot be decoded here";
+
+/// Where the schema is that a record seems to name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Here,
+    /// Also if the link's user may not read it there.
+    OnSource,
+    Nowhere,
+}
 
 #[derive(Default)]
 pub(crate) struct SchemaGate(Mutex<State>);
@@ -94,7 +104,7 @@ impl State {
 impl Runner {
     /// Whether records can name schemas that the link copies.
     pub(super) async fn checks_schemas(&self) -> bool {
-        let has_registry = async { self.source().await?.has_registry().await };
+        let has_registry = async { self.source().await?.registry().await.map(|it| it.is_some()) };
         !self.link.spec.skips_schemas && timeout(PATIENCE / 4, has_registry).await != Ok(Ok(false))
     }
 
@@ -160,7 +170,13 @@ impl Runner {
     }
 
     async fn find_schema(&self, tag: Tag) -> Result<Presence> {
-        self.source().await?.find_schema(self.node.registry.clone(), tag).await
+        Ok(match self.source().await?.registry().await? {
+            Some(_) if registry::has(&registry::own(&self.node.registry)?, tag).await? => {
+                Presence::Here
+            }
+            Some(source) if registry::has(&source, tag).await? => Presence::OnSource,
+            _ => Presence::Nowhere,
+        })
     }
 
     /// The schemas of stored records that only the source has.

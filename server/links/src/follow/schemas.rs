@@ -9,8 +9,9 @@ use jangbu_base::protocol::proto::metadata::change_link::Keep;
 use jangbu_controller::links::{Item, Step};
 use tokio::time::Instant;
 
+use crate::registry::{self, Copied};
 use crate::runner::Runner;
-use crate::source::{Result, Schemas};
+use crate::source::{Result, Source};
 
 impl Runner {
     /// A round that began at `since` or later, which callers share.
@@ -26,7 +27,7 @@ impl Runner {
         let kept = self.kept_subjects().filter(|_| !self.shares_registry());
         let was_closed = self.read(|link| link.has_schemas) == Some(true);
         let source = self.checked_source().await?;
-        let copied = source.copy_schemas(self.node.registry.clone(), kept.clone()).await;
+        let copied = self.copy_schemas(&*source, kept).await;
         if copied.is_err() {
             // Connections to the brokers outlive a change of the password.
             self.reload_credentials().await;
@@ -46,6 +47,15 @@ impl Runner {
         Ok(last.insert((begun, skipped.collect())).1.clone())
     }
 
+    async fn copy_schemas(
+        &self,
+        source: &dyn Source,
+        kept: Option<BTreeSet<String>>,
+    ) -> Result<Copied> {
+        let Some(source) = source.find_registry().await? else { return Ok(Copied::default()) };
+        registry::copy(source, registry::own(&self.node.registry)?, kept).await
+    }
+
     /// `None` until they are recorded.
     pub(crate) fn kept_subjects(&self) -> Option<BTreeSet<String>> {
         let name = |item| if let Item::Subject(name) = item { Some(name) } else { None };
@@ -61,7 +71,7 @@ impl Runner {
     }
 
     /// For a round that began after the registry had stopped accepting schemas of its own.
-    async fn record_subjects(&self, copied: &Schemas) -> Result<()> {
+    async fn record_subjects(&self, copied: &Copied) -> Result<()> {
         let own: BTreeSet<_> = copied.own.iter().cloned().map(Item::Subject).collect();
         let mut kept = self.kept();
         kept.retain(|item| matches!(item, Item::Subject(_)));

@@ -85,7 +85,7 @@ pub(super) async fn start(run: &Rc<Run>) {
     let slow = random.random_bool(0.5).then(|| Partition::new(TOPIC, 2));
     let model = Model { random, logs, is_down: false, failures: 0, slow, written: 0 };
     let model = Arc::new(Mutex::new(model));
-    jangbu_server::link_source::install(Box::new(Fake(Arc::clone(&model))));
+    jangbu_server::link_source::simulate(Arc::new(Fake(Arc::clone(&model))));
     let link = Rc::new(Link {
         run: Rc::clone(run),
         model,

@@ -22,7 +22,9 @@ use jangbu_client::{
     Error, ScramCredential,
 };
 use jangbu_connection::connect;
-use jangbu_connection::registry::{self, NotServed};
+use jangbu_connection::registry;
+use jangbu_external::registry::NotServed;
+use jangbu_external::schemas::{self, check_name};
 use jangbu_terminal::output::{self, counted, say};
 use serde_json::{Map, Value, json};
 
@@ -33,7 +35,6 @@ use super::file::is_internal;
 use super::file::schemas::check_setting;
 use super::target::Target;
 use super::{acls, links, replication, source};
-use crate::schema::refusals::check_name;
 use crate::schema::snapshot::{self, Snapshot};
 use crate::schema::text;
 
@@ -287,14 +288,14 @@ impl Export {
         let (snapshot, mut entries) = (Snapshot::fetch(registry).await?, Vec::new());
         let global = self.settings("the registry", &snapshot.global, json!({}));
         self.sections.insert("registry".to_owned(), without_nulls(global));
-        for snapshot::Subject { name, scope, versions } in &snapshot.subjects {
+        for schemas::Subject { name, scope, versions } in &snapshot.subjects {
             if let Err(reason) = check_name(name) {
                 self.omit(&format!("subject {name}"), format!("every version, since {reason}"));
                 continue;
             }
             let first = json!({ "subject": name, "mode": scope.mode });
             let mut first = Some(self.settings(&format!("subject {name}"), scope, first));
-            for snapshot::Entry { stored, deleted } in versions {
+            for schemas::Entry { stored, deleted } in versions {
                 let mut entry = first.take().unwrap_or_else(|| json!({ "subject": name }));
                 let definition = &stored.definition;
                 (entry["version"], entry["id"]) = (json!(stored.version), json!(stored.id));
@@ -314,7 +315,7 @@ impl Export {
         Ok(entries)
     }
 
-    fn settings(&mut self, owner: &str, scope: &snapshot::Scope, mut entry: Value) -> Value {
+    fn settings(&mut self, owner: &str, scope: &schemas::Scope, mut entry: Value) -> Value {
         let (known, unknown): (Map<_, _>, Map<_, _>) = scope
             .config
             .other

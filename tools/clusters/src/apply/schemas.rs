@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use jangbu_cli::apply::Kind;
 use jangbu_client::schema::{Definition, Mode, Registry, Settings};
+use jangbu_external::schemas::{describe, found};
 use jangbu_schemas::contract::is_same_contract;
 use jangbu_terminal::progress::{Progress, Unit};
 use serde_json::{Value, json};
@@ -18,9 +19,9 @@ use self::model::Model;
 use super::file::ClusterFile;
 use super::file::schemas::{Scope, Version};
 use super::review::{Action, Field, Review};
+use crate::schema::import;
 use crate::schema::plan::{self as imports, Step};
 use crate::schema::snapshot::{FORMAT, Snapshot};
-use crate::schema::{found, import};
 
 pub(super) struct Plan<'a> {
     registry: &'a Registry,
@@ -223,7 +224,7 @@ async fn pinned(
     let plan = imports::Plan::new(&snapshot, registry, false).await?;
     let described = snapshot.entries().map(|it| &it.stored);
     let described: Vec<_> =
-        described.map(|it| (imports::describe(it), lines[&(&it.subject, it.version)])).collect();
+        described.map(|it| (describe(it), lines[&(&it.subject, it.version)])).collect();
     for conflict in &plan.conflicts {
         // The first version that it names; "version 1" is also the start of "version 10".
         let named = described.iter().filter_map(|(name, line)| {

@@ -3,19 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
+use jangbu_external::schemas::context::{of, split};
 use serde_json::Value;
 
 use super::snapshot::Snapshot;
-
-/// The context and the rest of a qualified subject. The default context has the empty name.
-pub(super) fn split(subject: &str) -> Option<(&str, &str)> {
-    let rest = subject.strip_prefix(":.")?;
-    Some(rest.split_once(':').unwrap_or((rest, "")))
-}
-
-pub(super) fn of(subject: &str) -> &str {
-    split(subject).map_or("", |(context, _)| context)
-}
 
 /// Keeps one context, and makes it the default one. References into others keep their prefix, and are refused later.
 pub(super) fn select(snapshot: &mut Snapshot, name: &str) -> anyhow::Result<()> {

@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, bail, ensure};
 use jangbu_cli::schema::ImportArgs;
 use jangbu_client::schema::{Mode, Registry, RegistryConfig};
-use jangbu_schemas::contract::is_same_contract;
+use jangbu_external::schemas::{add, covers, describe, soft_delete};
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::{explain, output, stop};
 use serde_json::json;
 
-use super::plan::{Plan, Step, covers, describe};
+use super::plan::{Plan, Step};
 use super::snapshot::Snapshot;
-use super::{BadInput, connect, context, counted, found};
+use super::{BadInput, connect, context, counted};
 
 pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
     let mut source = match &args.from {
@@ -154,35 +154,18 @@ async fn write<'a>(
     Ok(())
 }
 
-pub(super) async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
+async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
     match *step {
         Step::Add(stored) => {
-            let add = async {
-                target.import(stored).await?;
-                let kept = found(target.version_or_deleted(&stored.subject, stored.version).await)?;
-                let Some(kept) = kept.filter(|kept| kept.id == stored.id) else {
-                    bail!("the target stored it under another id or version");
-                };
-                let (has, wanted) = (&kept.definition, &stored.definition);
-                if !is_same_contract([has, wanted].map(|it| [&it.metadata, &it.rule_set]))
-                    || stored.guid.is_some() && kept.guid != stored.guid
-                {
-                    let what = describe(stored);
-                    output::note(&format!(
-                        "warning: the target did not keep the GUID, metadata or rules of {what}"
-                    ));
-                }
-                Ok(())
-            };
-            add.await.with_context(|| {
-                format!("cannot import {} with id {}", describe(stored), stored.id)
-            })
+            if !add(target, stored).await? {
+                let what = describe(stored);
+                output::note(&format!(
+                    "warning: the target did not keep the GUID, metadata or rules of {what}"
+                ));
+            }
+            Ok(())
         }
-        Step::SoftDelete(stored) => {
-            let deleted =
-                found(target.delete_version(&stored.subject, stored.version, false).await);
-            deleted.map(drop).with_context(|| format!("cannot soft-delete {}", describe(stored)))
-        }
+        Step::SoftDelete(stored) => soft_delete(target, stored).await,
         Step::Configure(subject, settings) => {
             let what = subject.map_or_else(|| "the registry".to_owned(), |it| format!("{it:?}"));
             let set = target.set_settings(subject, settings).await;

@@ -6,15 +6,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use jangbu_client::schema::{Definition, Mode, Registry, Settings, SubjectVersion, Tag};
-use jangbu_connection::registry::kind;
+use jangbu_external::schemas::{
+    Entry, Scope, Subject, check_name, covers, describe, key, kind, ordered, references,
+};
 use jangbu_schemas::contract::is_same_contract;
 use jangbu_schemas::{Import, Schema};
 
-use super::snapshot::{Entry, Scope, Snapshot, Subject};
+use super::snapshot::Snapshot;
 use super::{found, read_each, refusals};
-
-/// A subject and a version.
-type Key<'a> = (&'a str, i32);
 
 /// One write. A subject of `None` is the registry itself.
 #[derive(Debug)]
@@ -57,7 +56,7 @@ impl<'a> Plan<'a> {
         with_settings: bool,
     ) -> anyhow::Result<Self> {
         let existing = read_each(&source.subjects, "subjects compared", async |subject| {
-            if refusals::check_name(&subject.name).is_err() {
+            if check_name(&subject.name).is_err() {
                 let name = subject.name.clone();
                 return Ok(Subject { name, scope: Scope::default(), versions: Vec::new() });
             }
@@ -120,48 +119,11 @@ impl<'a> Plan<'a> {
     }
 }
 
-pub(crate) fn describe(stored: &SubjectVersion) -> String {
-    format!("{:?} version {}", stored.subject, stored.version)
-}
-
-fn key(entry: &Entry) -> Key<'_> {
-    (&entry.stored.subject, entry.stored.version)
-}
-
-fn references(entry: &Entry) -> impl Iterator<Item = Key<'_>> {
-    entry.stored.definition.references.iter().map(|to| (to.subject.as_str(), to.version))
-}
-
-/// Whether `has` includes every setting of `wanted`.
-pub(super) fn covers(has: &Settings, wanted: &Settings) -> bool {
-    wanted.compatibility.is_none_or(|level| has.compatibility == Some(level))
-        && wanted.other.iter().all(|(name, value)| has.other.get(name) == Some(value))
-}
-
-/// The versions in depth-first post-order. A cycle is broken anywhere; `refusals.rs` then reports the reference.
-pub(super) fn ordered<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<&'a Entry> {
-    let all: BTreeMap<_, _> = entries.map(|entry| (key(entry), entry)).collect();
-    let (mut order, mut seen) = (Vec::new(), HashSet::new());
-    let mut stack: Vec<_> = all.values().rev().map(|entry| (*entry, false)).collect();
-    while let Some((entry, is_expanded)) = stack.pop() {
-        if is_expanded {
-            order.push(entry);
-        } else if seen.insert(key(entry)) {
-            stack.push((entry, true));
-            let earlier = all.range((key(entry).0, i32::MIN)..key(entry)).next_back();
-            let before = references(entry).filter_map(|to| all.get(&to));
-            stack.extend(before.chain(earlier.map(|(_, it)| it)).map(|it| (*it, false)));
-        }
-    }
-    order
-}
-
 /// The ids that stand for another schema in the target, or for two in the source.
 async fn id_conflicts(source: &Snapshot, target: &Registry) -> anyhow::Result<Vec<String>> {
     let (mut by_id, mut conflicts) = (BTreeMap::new(), Vec::new());
     // Each context has its own ids, and its subjects are refused anyway.
-    for Entry { stored, .. } in
-        source.entries().filter(|it| refusals::check_name(&it.stored.subject).is_ok())
+    for Entry { stored, .. } in source.entries().filter(|it| check_name(&it.stored.subject).is_ok())
     {
         let first = *by_id.entry(stored.id).or_insert(stored);
         if first.definition != stored.definition {

@@ -5,17 +5,15 @@
 use std::collections::{HashMap, HashSet};
 
 use jangbu_client::schema::{Definition, Reference, Registry};
-use jangbu_connection::registry::kind;
+use jangbu_external::schemas::{Scope, check_name, describe, found, imports, kind};
+use jangbu_schemas::Schema;
 use jangbu_schemas::limits::SCHEMA_BYTES_MAX;
-use jangbu_schemas::references::{Link, collect};
-use jangbu_schemas::{Import, Schema};
 use jangbu_terminal::output;
 use jangbu_terminal::progress::{Progress, Unit};
 use serde_json::json;
 
-use super::plan::{Step, describe};
-use super::snapshot::{Scope, Snapshot};
-use super::{context, found};
+use super::plan::Step;
+use super::snapshot::Snapshot;
 use crate::registry_checks::{check_config, check_version};
 
 /// The size of one write to the registry, less its keys and framing.
@@ -26,17 +24,6 @@ pub(super) const INVALID: &str = "Invalid schema";
 
 /// Schemas by subject and version.
 type Known<'a> = HashMap<(&'a str, i32), &'a Definition>;
-
-/// Why a subject cannot have this name.
-pub(crate) fn check_name(subject: &str) -> Result<(), String> {
-    if context::split(subject).is_some() || subject.starts_with(":*:") {
-        return Err("it names a schema context; import one context with --context".to_owned());
-    }
-    if matches!(subject, "." | "..") {
-        return Err("a URL cannot address it".to_owned());
-    }
-    jangbu_schemas::subject::parse(subject).map(drop)
-}
 
 pub(super) async fn find(
     source: &Snapshot,
@@ -152,25 +139,4 @@ fn check_schema(definition: &Definition, known: &Known<'_>) -> Result<(), String
         return Err("it is too large to store with its references, metadata and rules".to_owned());
     }
     Ok(())
-}
-
-/// What `definition` is parsed with, if `find` resolves references.
-pub(crate) fn imports<'a>(
-    definition: &'a Definition,
-    find: impl Fn(Link<'a>) -> Option<&'a Definition>,
-) -> Result<Vec<Import<'a>>, String> {
-    let found = collect(kind(definition.schema_type), &links(&definition.references), |link| {
-        find(link).map(|it| (it, kind(it.schema_type), links(&it.references)))
-    });
-    let found = found.map_err(|error| error.0)?.into_iter();
-    Ok(found
-        .map(|(name, it)| Import { name, text: it.schema.trim_start_matches('\u{feff}') })
-        .collect())
-}
-
-fn links(references: &[Reference]) -> Vec<Link<'_>> {
-    references
-        .iter()
-        .map(|to| Link { name: &to.name, subject: &to.subject, version: to.version })
-        .collect()
 }

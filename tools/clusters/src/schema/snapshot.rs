@@ -11,17 +11,16 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use jangbu_cli::schema::ExportArgs;
-use jangbu_client::schema::{Error, Mode, Registry, Settings, SubjectVersion};
+use jangbu_client::schema::{Error, Registry, Settings};
+use jangbu_external::schemas::{Entry, SCHEMA_BYTES_MAX, Scope, Subject, context, is_default};
 use jangbu_terminal::output;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{BadInput, connect, context, counted, found, read_each, text};
+use super::{BadInput, connect, counted, read_each, text};
 
 pub(crate) const FORMAT: &str = "jangbu-schemas/1";
-/// The schema text in a snapshot, which is held in memory.
-pub(super) const SCHEMA_BYTES_MAX: usize = 512 << 20;
-/// The size of its file.
+/// The size of a snapshot's file.
 const FILE_BYTES_MAX: usize = 2 * SCHEMA_BYTES_MAX;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,75 +35,6 @@ pub(crate) struct Snapshot {
     /// The subjects whose versions are left out, because they are aliases.
     #[serde(skip)]
     pub hidden: Vec<String>,
-}
-
-/// What a registry and each subject can set.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Scope {
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub config: Settings,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub mode: Option<Mode>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Subject {
-    pub name: String,
-    #[serde(flatten)]
-    pub scope: Scope,
-    pub versions: Vec<Entry>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    #[serde(flatten)]
-    pub stored: SubjectVersion,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub deleted: bool,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
-impl Scope {
-    /// The subject that this one is an alias of.
-    pub(super) fn alias(&self) -> Option<&str> {
-        self.config.other.get("alias")?.as_str().filter(|target| !target.is_empty())
-    }
-
-    pub(crate) async fn fetch(registry: &Registry, subject: Option<&str>) -> anyhow::Result<Self> {
-        let mut config = registry.settings(subject).await?;
-        config.other.retain(|_, value| !value.is_null());
-        Ok(Self { config, mode: registry.mode(subject).await? })
-    }
-}
-
-impl Subject {
-    /// It has no versions if it does not exist or is an alias.
-    pub(crate) async fn fetch(registry: &Registry, name: &str) -> anyhow::Result<Self> {
-        let fetch = async {
-            let scope = Scope::fetch(registry, Some(name)).await?;
-            if scope.alias().is_some() {
-                return Ok(Self { name: name.to_owned(), scope, versions: Vec::new() });
-            }
-            let mut numbers = found(registry.versions(name, true).await)?.unwrap_or_default();
-            numbers.sort_unstable();
-            let live = match numbers.is_empty() {
-                true => Vec::new(),
-                false => found(registry.versions(name, false).await)?.unwrap_or_default(),
-            };
-            let mut versions = Vec::new();
-            for number in numbers {
-                let stored = found(registry.version_or_deleted(name, number).await)?;
-                versions.extend(
-                    stored.map(|stored| Entry { stored, deleted: !live.contains(&number) }),
-                );
-            }
-            anyhow::Ok(Self { name: name.to_owned(), scope, versions })
-        };
-        fetch.await.with_context(|| format!("cannot read subject {name:?}"))
-    }
 }
 
 impl Snapshot {

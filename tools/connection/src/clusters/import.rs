@@ -12,12 +12,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use jangbu_cli::ClusterImportArgs;
+use jangbu_external::properties::{self, Properties};
+use jangbu_external::settings::{Provider, SaslMechanism, Settings, Source};
 use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::{output, secret};
 use serde_json::json;
-
-use super::properties::{self, Properties};
-use super::settings::{Provider, Settings, Source};
 
 const NAME_BYTES_MAX: usize = 64;
 
@@ -120,7 +119,7 @@ impl Import {
         keys.set("tls", settings.uses_tls().then_some(true));
         keys.set("tls_verify_host_name", settings.skips_host_name.then_some(false));
         keys.set("user", settings.user.as_deref());
-        keys.set("sasl_mechanism", settings.mechanism.map(|mechanism| mechanism.name()));
+        keys.set("sasl_mechanism", settings.mechanism.map(SaslMechanism::name));
         keys.set("sasl_extensions", Some(settings.extensions.clone()).filter(|it| !it.is_empty()));
         for (key, source, extension) in [
             ("password_file", &settings.password, "password"),

@@ -110,7 +110,7 @@ impl Comparison<'_> {
         group: &str,
     ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
         Ok(match self.share_groups.contains(group) {
-            true => jangbu_connection::queues::finished(client, group).await?,
+            true => jangbu_external::queues::finished(client, group).await?,
             false => {
                 client.committed(group).await?.into_iter().map(|(at, it)| (at, it.offset)).collect()
             }

@@ -1,13 +1,11 @@
 //! Serves the model to the nodes as a Kafka cluster would: late, in parts, with leader epochs and fetch sessions, or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_server::link_source::{
-    Acl, Config, Connection, Connector, Group, Place, Positions, Presence, Registry, Result,
-    Schemas, Source, Spec, Tag, async_trait,
+    Acl, Config, Connection, Group, Place, Positions, Registry, Result, Source, async_trait,
 };
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -83,13 +81,6 @@ fn led<'a>(
         Some(log) if epoch < log.epoch => Err(ResponseError::FencedLeaderEpoch.code()),
         Some(log) if broker != log.leader() => Err(ResponseError::NotLeaderOrFollower.code()),
         Some(log) => Ok(log),
-    }
-}
-
-#[async_trait]
-impl Connector for Fake {
-    async fn connect(&self, _: &Spec, _: Option<&Path>) -> Result<Arc<dyn Source>> {
-        Ok(Arc::new(self.clone()))
     }
 }
 
@@ -252,24 +243,12 @@ impl Source for Fake {
         self.call(|_| Vec::new()).await
     }
 
-    async fn check_registry(&self) -> Result<()> {
-        self.call(|_| ()).await
+    async fn registry(&self) -> Result<Option<Registry>> {
+        Ok(None)
     }
 
-    async fn has_registry(&self) -> Result<bool> {
-        Ok(false)
-    }
-
-    async fn copy_schemas(
-        &self,
-        _: Arc<dyn Registry>,
-        _: Option<BTreeSet<String>>,
-    ) -> Result<Schemas> {
-        self.call(|_| Schemas::default()).await
-    }
-
-    async fn find_schema(&self, _: Arc<dyn Registry>, _: Tag) -> Result<Presence> {
-        self.call(|_| Presence::Nowhere).await
+    async fn find_registry(&self) -> Result<Option<Registry>> {
+        self.call(|_| None).await
     }
 }
 

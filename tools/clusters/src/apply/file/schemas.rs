@@ -5,13 +5,13 @@ use std::path::Path;
 use std::str::FromStr;
 
 use jangbu_client::schema::{Definition, Mode, Settings};
+use jangbu_external::schemas::check_name;
 use jangbu_schemas::limits::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
 
 use crate::apply::document::{Checked, Mistake, Node, mistake};
 use crate::registry_checks::check_config;
 use crate::schema::infer::{Inferred, infer};
-use crate::schema::refusals::check_name;
 use crate::schema::text;
 
 const SCOPE_KEYS: [&str; 4] = ["subject", "compatibility", "config", "mode"];

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use jangbu_client::schema::{Compatibility, Definition, Error, Mode, Registry, SubjectVersion};
-use jangbu_connection::registry::kind;
+use jangbu_external::schemas::{self, Scope, found, kind};
 use jangbu_schemas::contract::is_same_contract;
 use jangbu_schemas::{Policy, Schema};
 use jangbu_terminal::progress::read_each;
@@ -14,8 +14,6 @@ use serde_json::{Value, json};
 
 use crate::apply::file::schemas::{LATEST, Version};
 use crate::registry_checks::check_version;
-use crate::schema::snapshot::{self, Scope};
-use crate::schema::{found, refusals};
 
 /// Why the registry would refuse a schema.
 type Verdict<T> = Result<T, String>;
@@ -74,9 +72,9 @@ impl Model {
         while !names.is_empty() {
             let next = Vec::from_iter(std::mem::take(&mut names));
             let read = read_each(&next, "subjects read", async |name| {
-                snapshot::Subject::fetch(registry, name).await
+                schemas::Subject::fetch(registry, name).await
             });
-            for snapshot::Subject { name, scope, versions } in read.await? {
+            for schemas::Subject { name, scope, versions } in read.await? {
                 names.extend(versions.iter().flat_map(|it| referenced(&it.stored.definition)));
                 let versions = versions.into_iter().map(|it| {
                     let SubjectVersion { version, definition, .. } = it.stored;
@@ -268,7 +266,7 @@ impl Model {
     }
 
     fn parse(&self, definition: &Definition) -> Verdict<Schema> {
-        let imports = refusals::imports(definition, |to| {
+        let imports = schemas::imports(definition, |to| {
             Some(&self.subjects.get(to.subject)?.versions.get(&to.version)?.definition)
         })?;
         let parsed = Schema::parse(kind(definition.schema_type), &definition.schema, &imports);

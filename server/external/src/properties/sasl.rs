@@ -5,10 +5,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
-use jangbu_cli::SaslMechanism;
 
 use super::super::separate::is_loopback;
-use super::super::settings::{Provider, Settings, Source};
+use super::super::settings::{Provider, SaslMechanism, Settings, Source};
 use super::{Values, tls};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";

@@ -1,71 +1,35 @@
 //! The credentials for a registry that is named by its URL, and so may be another service than the brokers.
 //!
-//! Invariants:
-//! - A registry's login goes only to the URLs that it is stored with.
-//! - The brokers' login is only offered, in [`Named::lent`]. `registry.rs` sends it to none but their own registry.
+//! Invariant: a registry's login goes only to the URLs that it is stored with.
 
 use std::net::IpAddr;
-
-use jangbu_client::Security;
 
 use super::settings::Settings;
 
 /// What a properties file says about the registry.
 #[derive(Debug, Default)]
-pub(super) struct Separate {
+pub struct Separate {
     /// Without logins.
     pub urls: Option<String>,
     pub settings: Settings,
 }
 
-/// A registry at known URLs.
-pub(crate) struct Named {
-    pub urls: String,
-    pub security: Security,
-    /// The same with the brokers' login, if they have one and the registry has none.
-    pub lent: Option<Security>,
-}
-
 impl Separate {
     /// Whether the settings are for all of `urls`. Those of a file without URLs are for any.
-    pub(super) fn is_for(&self, urls: &str) -> bool {
+    pub fn is_for(&self, urls: &str) -> bool {
         let plain = |url: &str| split_login(url.trim()).0.trim_end_matches('/').to_owned();
         let has = |own: &str, url| own.split(',').any(|it| plain(it) == plain(url));
         self.urls.as_ref().is_none_or(|own| urls.split(',').all(|url| has(own, url)))
     }
 
     /// The settings for `urls`, which are empty for another registry.
-    pub(super) fn settings_for(&self, urls: &str) -> Settings {
+    pub fn settings_for(&self, urls: &str) -> Settings {
         if self.is_for(urls) { self.settings.clone() } else { Settings::default() }
     }
 }
 
-impl Named {
-    /// A registry for which `security` is meant.
-    pub(super) fn with(urls: &str, security: Security) -> Self {
-        Self { urls: with_schemes(urls, security.uses_tls()), security, lent: None }
-    }
-
-    /// A registry with the settings `own`. `place` ends a password prompt.
-    pub(super) fn beside(
-        urls: &str,
-        own: &Settings,
-        brokers: &Settings,
-        place: &str,
-    ) -> anyhow::Result<Self> {
-        let urls = with_schemes(urls, own.uses_tls() || brokers.uses_tls());
-        let settings = completed(&urls, own, brokers);
-        let lent = (!own.has_login() && brokers.has_login()).then(|| match settings.uses_tls() {
-            true => settings.clone().with_login_of(brokers).security(place),
-            // A login that is used with TLS is then not sent.
-            false => brokers.security(place),
-        });
-        Ok(Self { security: settings.security(" on the registry")?, lent: lent.transpose()?, urls })
-    }
-}
-
 /// `own`, with the brokers' certificates where it has none. A provider may use a public CA for only the registry.
-pub(super) fn completed(urls: &str, own: &Settings, brokers: &Settings) -> Settings {
+pub fn completed(urls: &str, own: &Settings, brokers: &Settings) -> Settings {
     if !urls.to_ascii_lowercase().contains("https://") {
         return Settings::default().with_login_of(own);
     }
@@ -83,7 +47,7 @@ pub(super) fn completed(urls: &str, own: &Settings, brokers: &Settings) -> Setti
 }
 
 /// With TLS, a URL without a scheme is `https`.
-pub(crate) fn with_schemes(urls: &str, uses_tls: bool) -> String {
+pub fn with_schemes(urls: &str, uses_tls: bool) -> String {
     let complete = urls.split(',').map(str::trim).map(|url| match url {
         _ if !uses_tls || url.is_empty() || url.contains("://") => url.to_owned(),
         _ => format!("https://{url}"),
@@ -92,7 +56,7 @@ pub(crate) fn with_schemes(urls: &str, uses_tls: bool) -> String {
 }
 
 /// A URL without its `USER:PASSWORD`, and that part.
-pub(crate) fn split_login(url: &str) -> (String, Option<&str>) {
+pub fn split_login(url: &str) -> (String, Option<&str>) {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     match rest.rsplit_once('@') {
         Some((login, rest)) => (format!("{scheme}{rest}"), Some(login)),
@@ -101,7 +65,7 @@ pub(crate) fn split_login(url: &str) -> (String, Option<&str>) {
 }
 
 /// What precedes the host of a URL or a `HOST:PORT`, the host, and what follows it.
-pub(crate) fn split_host(url: &str) -> [&str; 3] {
+pub fn split_host(url: &str) -> [&str; 3] {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     let authority = rest.split('/').next().unwrap_or_default();
     let host = authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
@@ -109,7 +73,7 @@ pub(crate) fn split_host(url: &str) -> [&str; 3] {
     [scheme, host, rest]
 }
 
-pub(crate) fn is_loopback(url: &str) -> bool {
+pub fn is_loopback(url: &str) -> bool {
     let host = split_host(url)[1].trim_matches(['[', ']']);
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

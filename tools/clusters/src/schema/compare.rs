@@ -1,55 +1,17 @@
-//! One registry as the copy of another: what a cluster link does to keep it so, and what `jangbu compare` finds.
-
-mod catalog;
-mod round;
-mod side;
+//! What `jangbu compare` finds between a registry and its copy.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context;
 use futures_util::future::LocalBoxFuture;
 use jangbu_client::schema::{Registry, Settings};
+use jangbu_external::schemas::catalog::{Catalog, Meanings, is_holding, refers_to_holding};
+use jangbu_external::schemas::{ALWAYS_REPORTED, Entry, Subject, check_name, covers, describe};
 
-use self::catalog::{Catalog, Meanings, is_holding, refers_to_holding};
-use self::round::ALWAYS_REPORTED;
-use self::side::Side;
-use super::plan::{covers, describe, is_same};
-use super::refusals;
-use super::snapshot::{Entry, Snapshot, Subject};
+use super::plan::is_same;
+use super::snapshot::Snapshot;
 
 type Differences = (usize, Vec<[String; 2]>, Vec<String>);
-
-/// The result of one round of [`follow`].
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Copied {
-    /// The source has any schema.
-    pub has_schemas: bool,
-    /// Each subject that is not wholly copied, in order, with a reason and a remedy. The text is stable between rounds.
-    /// `(global)` stands for the registry's own settings and its last id.
-    pub skipped: Vec<(String, String)>,
-    /// The target's subjects that the source does not own and that are not copies of the source's: only on the target, or in
-    /// conflict. Holding subjects are left out.
-    pub own: Vec<String>,
-}
-
-/// Makes `target`, which must be a link's own registry, follow `source`. No id stops resolving or changes its meaning.
-///
-/// `source_owns` is asked about the subjects that the target has. Those that it owns are replaced and soft-deleted as the
-/// source's are, even if the source has no such subject. The others are never changed.
-///
-/// # Errors
-/// If a registry cannot list its subjects, or is too large.
-pub fn follow<'a>(
-    source: &'a Registry,
-    target: &'a Registry,
-    source_owns: &'a dyn Fn(&str) -> bool,
-) -> LocalBoxFuture<'a, anyhow::Result<Copied>> {
-    Box::pin(async move {
-        // The target first, so that a subject which another node has just copied does not look like its own.
-        let target = Side::list(target, "target").await?;
-        round::run(Side::list(source, "source").await?, target, source_owns).await
-    })
-}
 
 /// How many versions the source has in the selected subjects, each resource that differs with the difference, and what was left out.
 ///
@@ -98,7 +60,7 @@ async fn difference(
     sides: [Option<&Entry>; 2],
 ) -> anyhow::Result<Option<String>> {
     Ok(Some(match sides {
-        [Some(a), None] => match refusals::check_name(&a.stored.subject) {
+        [Some(a), None] => match check_name(&a.stored.subject) {
             Ok(()) => "not found on the target".to_owned(),
             Err(reason) => format!("not found on the target: {reason}"),
         },

@@ -7,14 +7,12 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use jangbu_client::Security;
-
-use super::properties::{self, Properties};
-use super::separate::completed;
+use jangbu_client_core::Security;
+use jangbu_external::properties::{self, Properties};
+use jangbu_external::separate::completed;
 
 /// How to connect to a source.
-#[expect(missing_debug_implementations, reason = "a URL can hold a password")]
-pub struct Access {
+pub(super) struct Access {
     /// For its brokers, and for a registry that they advertise.
     pub security: Security,
     /// The URLs and credentials of a separate registry.
@@ -30,7 +28,7 @@ pub struct Access {
 ///
 /// # Errors
 /// If the file is unreadable or incomplete, or is for other addresses.
-pub fn access(source: &str, registry: &str, file: Option<&Path>) -> anyhow::Result<Access> {
+pub(super) fn access(source: &str, registry: &str, file: Option<&Path>) -> anyhow::Result<Access> {
     let Properties { brokers, mut settings, registry: mut separate, warnings } =
         file.map(properties::read).transpose()?.unwrap_or_default();
     let is_allowed =
@@ -54,11 +52,11 @@ pub fn access(source: &str, registry: &str, file: Option<&Path>) -> anyhow::Resu
     };
     settings.relocate(&locate);
     separate.settings.relocate(&locate);
-    let security = settings.security("")?;
+    let security = settings.security()?;
     let mut access = Access { security, registry: None, registry_fault: None, warnings };
     if let Some(urls) = Some(registry.to_owned()).filter(|urls| !urls.is_empty()).or(separate.urls)
     {
-        let security = completed(&urls, &separate.settings, &settings).security("");
+        let security = completed(&urls, &separate.settings, &settings).security();
         access.registry_fault = (security.as_ref().err())
             .map(|error| format!("cannot use the settings of the schema registry: {error:#}"));
         access.warnings.extend(access.registry_fault.clone());

@@ -15,12 +15,13 @@ use std::time::Duration;
 use anyhow::anyhow;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use jangbu_client::Security;
-use jangbu_client::schema::{Error, HttpPorts, Streamed};
+use jangbu_boxed::boxed;
+use jangbu_client_core::Security;
+use jangbu_client_core::schema::{Error, HttpPorts, Streamed};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::clusters::separate::{is_loopback, split_host, split_login};
+use crate::separate::{is_loopback, split_host, split_login};
 
 const PATH: &str = "/v1/metadata/id";
 const ID_HEADER: &str = "jangbu-cluster-id";
@@ -32,8 +33,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 const GRACE: Duration = Duration::from_millis(500);
 
 /// Whether a URL that requires a login, and does not tell its cluster id, gets it.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Trust {
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Trust {
     /// Yes: the user gave the login for it.
     Named,
     /// No: only a broker has named it.
@@ -44,7 +45,8 @@ pub(super) enum Trust {
 
 /// A URL that may be a node's registry.
 #[derive(Clone)]
-pub(super) struct Candidate {
+#[expect(missing_debug_implementations, reason = "a URL can hold a password")]
+pub struct Candidate {
     /// Of the URLs for one node, the first to respond is enough.
     node: usize,
     url: String,
@@ -63,7 +65,7 @@ type Outcome = (Candidate, Result<Identity, Error>);
 
 impl Candidate {
     /// One for each of the comma-separated URLs.
-    pub(super) fn each(urls: &str, trust: Trust) -> Vec<Self> {
+    pub fn each(urls: &str, trust: Trust) -> Vec<Self> {
         let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
         urls.enumerate().map(|(node, url)| Self { node, url: url.to_owned(), trust }).collect()
     }
@@ -98,8 +100,9 @@ async fn is_this_machine(host: &str) -> bool {
 /// The comma-separated URLs that have shown `cluster_id`, at most one for each node.
 ///
 /// # Errors
-/// If there is none. The cause is a `jangbu_client::schema::Error` if a URL is unreachable.
-pub(super) async fn select(
+/// If there is none. The cause is a `jangbu_client_core::schema::Error` if a URL is unreachable.
+#[boxed]
+pub async fn select(
     candidates: Vec<Candidate>,
     cluster_id: &str,
     security: &Security,
@@ -118,7 +121,8 @@ pub(super) async fn select(
 }
 
 /// Those of `urls` that are jangbu nodes, and not of another cluster than `cluster_id`. It sends no login.
-pub(super) async fn nodes_among(
+#[boxed]
+pub async fn nodes_among(
     urls: &str,
     cluster_id: Option<&str>,
     security: &Security,

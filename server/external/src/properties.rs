@@ -4,7 +4,7 @@
 //! - `security.protocol` alone decides whether TLS and SASL are used, as in Kafka.
 //! - No error or note quotes a secret.
 //!
-//! Not here: the syntax of the file and of `sasl.jaas.config` (`jangbu_client::Properties`).
+//! Not here: the syntax of the file and of `sasl.jaas.config` (`jangbu_client_core::Properties`).
 
 mod registry;
 mod sasl;
@@ -12,14 +12,14 @@ mod sasl;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use jangbu_terminal::secret;
 
 use super::separate::Separate;
 use super::settings::{Settings, Source};
+use crate::secret;
 
 /// What a file says about connecting. Its other properties are ignored.
 #[derive(Debug, Default)]
-pub(super) struct Properties {
+pub struct Properties {
     pub brokers: Option<String>,
     pub settings: Settings,
     pub registry: Separate,
@@ -29,16 +29,16 @@ pub(super) struct Properties {
 
 /// Properties, or the options of a login module.
 #[derive(Default)]
-struct Values(jangbu_client::Properties);
+struct Values(jangbu_client_core::Properties);
 
 /// Relative paths in it are relative to the working directory, as in Kafka.
-pub(super) fn read(path: &Path) -> anyhow::Result<Properties> {
+pub fn read(path: &Path) -> anyhow::Result<Properties> {
     parse(&secret::read_text(path)?).with_context(|| format!("in {}", path.display()))
 }
 
 impl Properties {
     /// The file's registry, unless the file is for other brokers than these.
-    pub(super) fn registry_of(&self, brokers: &str) -> Option<String> {
+    pub fn registry_of(&self, brokers: &str) -> Option<String> {
         let has =
             |own: &String| brokers.split(',').any(|it| own.split(',').any(|own| own == it.trim()));
         self.registry.urls.clone().filter(|_| self.brokers.as_ref().is_none_or(has))
@@ -164,9 +164,8 @@ impl Values {
 mod tests {
     use proptest::proptest;
 
-    use jangbu_cli::SaslMechanism;
-
     use super::{Settings, Source, parse};
+    use crate::settings::SaslMechanism;
 
     const JAVA: &str = "\
 # A comment

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use jangbu_client::{Client, Error, TopicPartition};
+use jangbu_client_core::{Client, Error, TopicPartition};
 
 /// For each partition, an offset below which the group has finished every record.
 ///

@@ -4,11 +4,13 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, ensure};
-use jangbu_client::schema::{Error, Registry};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use jangbu_client_core::schema::{Error, Registry};
+use jangbu_external::schemas::catalog::Catalog;
+use jangbu_external::schemas::{Entry, SCHEMA_BYTES_MAX, Subject};
 
-use super::catalog::Catalog;
-use crate::schema::read_each;
-use crate::schema::snapshot::{Entry, SCHEMA_BYTES_MAX, Subject};
+/// The subjects that are read at once.
+const PARALLEL_MAX: usize = 8;
 
 /// One registry at the start of a round.
 pub(super) struct Side<'a> {
@@ -39,7 +41,7 @@ impl<'a> Side<'a> {
 
     pub(super) async fn read(&mut self, names: Vec<String>) -> anyhow::Result<()> {
         let bytes = Cell::new(0);
-        let read = read_each(&names, "subjects read", async |name| {
+        let read = stream::iter(&names).map(async |name| {
             let subject = self.contain(Subject::fetch(self.registry, name).await).await?;
             let versions = subject.iter().flat_map(|it| &it.versions);
             bytes.update(|sum| versions.fold(sum, |n, it| n + it.stored.definition.schema.len()));
@@ -48,9 +50,9 @@ impl<'a> Side<'a> {
                 "the {}'s registry holds more than {SCHEMA_BYTES_MAX} bytes of schemas",
                 self.role
             );
-            Ok(subject)
+            anyhow::Ok(subject)
         });
-        let read = read.await?;
+        let read: Vec<_> = read.buffered(PARALLEL_MAX).try_collect().await?;
         for (name, subject) in names.into_iter().zip(read) {
             match subject {
                 Ok(subject) => drop(self.subjects.insert(name, subject)),

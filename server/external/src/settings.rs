@@ -1,30 +1,74 @@
 //! TLS and SASL settings from one source, how sources override each other, and the client's `Security` for the result.
 //!
-//! Invariants:
-//! - A stored password is used only for the user that it is stored with, and a stored key only with its certificate.
-//! - The environment's password is used only if `JANGBU_USER` is unset or names the same user.
+//! Invariant: a stored password is used only for the user that it is stored with, and a stored key only with its certificate.
+//!
+//! Not here: flags, variables and prompts (`tools/connection/src/clusters/overrides.rs`).
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
-use jangbu_cli::{ClientSecurityArgs, SaslMechanism};
-use jangbu_client::{
+use anyhow::{Context, bail};
+use jangbu_client_core::{
     HostNameCheck, OAuthClientAuthentication, OAuthConfig, Sasl, Security, TlsConfig,
 };
-use jangbu_terminal::explain::BadUsage;
-use jangbu_terminal::secret::{self, variable};
+
+use crate::secret;
+
+/// A SASL mechanism.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SaslMechanism {
+    Plain,
+    ScramSha256,
+    ScramSha512,
+    OAuthBearer,
+}
+
+impl SaslMechanism {
+    pub const ALL: [Self; 4] =
+        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OAuthBearer];
+
+    /// The name in the protocol.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::ScramSha256 => "SCRAM-SHA-256",
+            Self::ScramSha512 => "SCRAM-SHA-512",
+            Self::OAuthBearer => "OAUTHBEARER",
+        }
+    }
+
+    /// # Errors
+    /// If `name` is none of the four, in any case.
+    pub fn parse(name: &str) -> anyhow::Result<Self> {
+        Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name)).with_context(|| {
+            format!(
+                "unsupported SASL mechanism {name:?}; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
+            )
+        })
+    }
+}
+
+/// What a login lacks.
+#[derive(Debug, thiserror::Error)]
+pub enum Missing {
+    #[error("a login with a password needs a user name")]
+    User,
+    #[error("the login has no password")]
+    Password,
+    #[error("OAUTHBEARER needs a token")]
+    Token,
+}
 
 /// A password, token, certificate or key.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Source {
+pub enum Source {
     File(PathBuf),
     Text(String),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Settings {
+pub struct Settings {
     /// TLS even without any certificate.
     pub tls: bool,
     pub tls_ca: Option<Source>,
@@ -50,7 +94,7 @@ pub(super) struct Settings {
 
 /// An OAuth token endpoint, and the client credentials for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Provider {
+pub struct Provider {
     pub url: String,
     pub client_id: String,
     pub client_secret: Source,
@@ -97,45 +141,8 @@ impl Source {
 }
 
 impl Settings {
-    pub(super) fn from_flags(flags: &ClientSecurityArgs) -> Self {
-        let file = |path: &Option<PathBuf>| path.clone().map(Source::File);
-        Self {
-            tls: flags.tls,
-            tls_ca: file(&flags.tls_ca),
-            tls_ca_password: file(&flags.tls_ca_password_file),
-            tls_cert: file(&flags.tls_cert),
-            tls_key: file(&flags.tls_key),
-            tls_key_password: file(&flags.tls_key_password_file),
-            user: flags.user.clone(),
-            password: file(&flags.password_file),
-            mechanism: flags.sasl_mechanism,
-            token: file(&flags.token_file),
-            ..Self::default()
-        }
-    }
-
-    /// Without the password, which [`Self::with_secret_variables`] adds.
-    pub(super) fn from_variables() -> anyhow::Result<Self> {
-        let file = |name| variable(name).map(|path| Source::File(path.into()));
-        let tls = match variable("JANGBU_CLIENT_TLS").map(|it| it.to_ascii_lowercase()).as_deref() {
-            Some("true" | "yes" | "on" | "1") => true,
-            Some("false" | "no" | "off" | "0") | None => false,
-            Some(_) => bail!(BadUsage("JANGBU_CLIENT_TLS must be true or false")),
-        };
-        let user = variable("JANGBU_USER");
-        Ok(Self {
-            tls,
-            tls_ca: file("JANGBU_CLIENT_TLS_CA"),
-            tls_cert: file("JANGBU_CLIENT_TLS_CERT"),
-            tls_key: file("JANGBU_CLIENT_TLS_KEY"),
-            token: variable("JANGBU_TOKEN").filter(|_| user.is_none()).map(Source::Text),
-            user,
-            ..Self::default()
-        })
-    }
-
     /// These settings, completed by those of `base`.
-    pub(super) fn over(self, mut base: Self) -> Self {
+    pub fn over(self, mut base: Self) -> Self {
         if self.tls_cert.is_some() {
             (base.tls_key, base.tls_key_password, base.tls_key_entry_password) = (None, None, None);
         }
@@ -168,13 +175,13 @@ impl Settings {
     }
 
     /// The TLS settings of `self` with the login of `other`.
-    pub(super) fn with_login_of(self, other: &Self) -> Self {
+    pub fn with_login_of(self, other: &Self) -> Self {
         let Self { user, password, mechanism, token, provider, extensions, refusal, .. } =
             other.clone();
         Self { user, password, mechanism, token, provider, extensions, refusal, ..self }
     }
 
-    pub(super) fn has_login(&self) -> bool {
+    pub fn has_login(&self) -> bool {
         self.user.is_some()
             || self.token.is_some()
             || self.provider.is_some()
@@ -182,7 +189,7 @@ impl Settings {
     }
 
     /// Changes the path of every certificate, key and token.
-    pub(super) fn relocate(&mut self, locate: &dyn Fn(&Path) -> PathBuf) {
+    pub fn relocate(&mut self, locate: &dyn Fn(&Path) -> PathBuf) {
         for source in [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key, &mut self.token] {
             if let Some(Source::File(path)) = source {
                 *path = locate(path);
@@ -193,35 +200,23 @@ impl Settings {
         }
     }
 
-    /// Takes a missing password or token from the environment.
-    pub(super) fn with_secret_variables(mut self) -> Self {
-        let text = |name| variable(name).map(Source::Text);
-        self.tls_ca_password =
-            self.tls_ca_password.or_else(|| text("JANGBU_CLIENT_TLS_CA_PASSWORD"));
-        self.tls_key_password =
-            self.tls_key_password.or_else(|| text("JANGBU_CLIENT_TLS_KEY_PASSWORD"));
-        let is_for_user = |user: &String| variable("JANGBU_USER").is_none_or(|it| it == *user);
-        if self.mechanism == Some(SaslMechanism::OAuthBearer) && self.provider.is_none() {
-            self.token = self.token.or_else(|| variable("JANGBU_TOKEN").map(Source::Text));
-        } else if self.user.as_ref().is_some_and(is_for_user) {
-            self.password = self.password.or_else(|| variable("JANGBU_PASSWORD").map(Source::Text));
-        }
-        self
-    }
-
-    pub(super) fn uses_tls(&self) -> bool {
+    pub fn uses_tls(&self) -> bool {
         self.tls || self.tls_ca.is_some() || self.tls_cert.is_some() || self.tls_key.is_some()
     }
 
-    /// Reads the files. A missing password is asked for, with `place` at the end of the prompt.
-    pub(super) fn security(&self, place: &str) -> anyhow::Result<Security> {
-        let mut security = Security::default();
-        if self.uses_tls() {
-            security = security.with_tls(&self.tls_config()?).map_err(name_password_flags)?;
-        }
-        Ok(match self.sasl(place)? {
-            Some(sasl) => security.with_sasl(sasl),
-            None => security,
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// [`Missing`], a refusal, or a file that is invalid.
+    pub fn security(&self) -> anyhow::Result<Security> {
+        Ok(self.sasl()?.into_iter().fold(self.without_login()?, Security::with_sasl))
+    }
+
+    /// The TLS part of [`Self::security`].
+    pub fn without_login(&self) -> anyhow::Result<Security> {
+        Ok(match self.uses_tls() {
+            true => Security::default().with_tls(&self.tls_config()?)?,
+            false => Security::default(),
         })
     }
 
@@ -259,7 +254,8 @@ impl Settings {
         })
     }
 
-    fn sasl(&self, place: &str) -> anyhow::Result<Option<Sasl>> {
+    /// The SASL part of [`Self::security`].
+    pub fn sasl(&self) -> anyhow::Result<Option<Sasl>> {
         if let (Some(reason), None, None) = (&self.refusal, &self.token, &self.password) {
             bail!("{reason}");
         }
@@ -273,15 +269,8 @@ impl Settings {
             Some(SaslMechanism::ScramSha256) => Sasl::scram_sha_256,
             Some(SaslMechanism::ScramSha512) | None => Sasl::scram_sha_512,
         };
-        let Some(user) = self.user.clone().filter(|user| !user.is_empty()) else {
-            bail!(BadUsage("a login with a password needs a user name; use --user or JANGBU_USER"));
-        };
-        let password = match &self.password {
-            Some(source) => source.read()?,
-            None => secret::prompt(&format!("Password for {user}{place}"))?.ok_or(BadUsage(
-                "no password; use --password-file, JANGBU_PASSWORD, or password_file in the named cluster",
-            ))?,
-        };
+        let user = self.user.clone().filter(|user| !user.is_empty()).ok_or(Missing::User)?;
+        let password = self.password.as_ref().ok_or(Missing::Password)?.read()?;
         Ok(Some(login(user, password)))
     }
 
@@ -293,24 +282,11 @@ impl Settings {
                 Sasl::oauth_bearer(move || std::future::ready(source.read()))
             }
             (None, Some(provider)) => provider.sasl()?,
-            (None, None) => {
-                bail!(BadUsage("OAUTHBEARER needs a token; use --token-file or JANGBU_TOKEN"))
-            }
+            (None, None) => bail!(Missing::Token),
         };
         let mut extensions = self.extensions.iter();
         Ok(extensions.try_fold(sasl, |sasl, (name, value)| sasl.with_extension(name, value))?)
     }
-}
-
-/// The client crate's error cannot name this program's settings.
-fn name_password_flags(mut error: jangbu_client::Error) -> jangbu_client::Error {
-    if let jangbu_client::Error::Invalid(reason) = &mut error
-        && reason.ends_with(&jangbu_wire::keystore::Error::NoPassword.to_string())
-    {
-        reason
-            .push_str("; use --tls-key-password-file, or --tls-ca-password-file for a trust store");
-    }
-    error
 }
 
 #[cfg(test)]
@@ -347,10 +323,10 @@ mod tests {
     #[test]
     fn a_token_and_a_user_replace_each_other() {
         let token = Settings { token: text("t"), ..Settings::default() }.over(profile());
-        assert_eq!(token.sasl("").unwrap().unwrap().mechanism(), "OAUTHBEARER");
+        assert_eq!(token.sasl().unwrap().unwrap().mechanism(), "OAUTHBEARER");
         assert_eq!((&token.user, &token.password, &token.tls_ca), (&None, &None, &text("ca")));
         let bob = Settings { password: text("p"), ..user("bob") }.over(token);
-        assert_eq!(bob.sasl("").unwrap().unwrap().mechanism(), "SCRAM-SHA-512");
+        assert_eq!(bob.sasl().unwrap().unwrap().mechanism(), "SCRAM-SHA-512");
     }
 
     #[test]
@@ -361,13 +337,13 @@ mod tests {
 
     #[test]
     fn incomplete_credentials_are_refused_and_not_dropped() {
-        assert!(Settings::default().sasl("").unwrap().is_none());
+        assert!(Settings::default().sasl().unwrap().is_none());
         for settings in [
             Settings { password: text("p"), ..Settings::default() },
             Settings { mechanism: Some(SaslMechanism::Plain), ..Settings::default() },
             Settings { mechanism: Some(SaslMechanism::OAuthBearer), ..user("a") },
         ] {
-            assert!(settings.sasl("").is_err(), "{settings:?}");
+            assert!(settings.sasl().is_err(), "{settings:?}");
         }
     }
 }

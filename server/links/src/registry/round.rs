@@ -9,22 +9,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use jangbu_client::schema::{Reference, Settings, SubjectVersion};
+use jangbu_client_core::schema::{Reference, Settings, SubjectVersion};
+use jangbu_external::schemas::catalog::{
+    Catalog, Meanings, holding_place, is_holding, refers_to_holding,
+};
+use jangbu_external::schemas::{
+    ALWAYS_REPORTED, Entry, Scope, Subject, add, check_name, context, covers, found, ordered,
+    soft_delete,
+};
 use jangbu_schemas::subject::LAST_ID_SUBJECT;
 use serde_json::{Value, json};
 
 use super::Copied;
-use super::catalog::{Catalog, Meanings, holding_place, is_holding, refers_to_holding};
 use super::side::Side;
-use crate::schema::import::take;
-use crate::schema::plan::{Step, covers, ordered};
-use crate::schema::snapshot::{Entry, Scope, Subject};
-use crate::schema::{context, found, refusals};
 
 /// Stands for the registry itself in [`Copied::skipped`].
 const GLOBAL: &str = "(global)";
-/// A subject that has any settings reports these, even if it inherits them.
-pub(super) const ALWAYS_REPORTED: [&str; 2] = ["compatibilityPolicy", "normalize"];
 
 /// The outer error ends the round. The inner one is the reason why one subject is skipped.
 type Outcome = anyhow::Result<Result<(), String>>;
@@ -34,7 +34,7 @@ pub(super) async fn run(
     mut target: Side<'_>,
     source_owns: &dyn Fn(&str) -> bool,
 ) -> anyhow::Result<Copied> {
-    let valid = source.configured.iter().filter(|name| refusals::check_name(name).is_ok());
+    let valid = source.configured.iter().filter(|name| check_name(name).is_ok());
     let names: BTreeSet<_> = valid.chain(&target.configured).cloned().collect();
     target.read(names.into_iter().collect()).await?;
     // A list leaves out what the caller may not read, so only a request for the subject shows that it was deleted.
@@ -102,7 +102,7 @@ impl Round<'_> {
     fn note_unusable(&mut self) {
         let (source, target) = (self.source, self.target);
         for name in &source.listed {
-            if let Err(reason) = refusals::check_name(name) {
+            if let Err(reason) = check_name(name) {
                 let remedy = "register its schemas under another subject on the source";
                 self.skip(name, format!("its name is not valid here ({reason}); {remedy}"));
             }
@@ -228,7 +228,7 @@ impl Round<'_> {
             // Another node may have replaced it since the round began.
             let now = found(registry.version_or_deleted(&stored.subject, stored.version).await)?;
             match now.is_some_and(|now| now.id == stored.id) {
-                true => take(&Step::SoftDelete(stored), registry).await,
+                true => soft_delete(registry, stored).await,
                 false => Ok(()),
             }
         };
@@ -370,7 +370,7 @@ impl Round<'_> {
     }
 
     async fn import(&mut self, stored: &SubjectVersion, deleted: bool) -> Outcome {
-        let added = take(&Step::Add(stored), self.target.registry).await;
+        let added = add(self.target.registry, stored).await;
         if let Err(reason) = self.target.contain(added).await? {
             let remedy = "resolve that, or delete the version on the source permanently";
             return Ok(Err(format!("{reason}; {remedy}")));

@@ -1,51 +1,35 @@
-//! The source of a cluster link, read through the client crate, which the server may not depend on.
+//! A link's source as a real cluster, jangbu or Kafka, read through the client crate.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::PathBuf;
 
-use bytes::Bytes;
-use jangbu_client::in_process::{self, Halves, InProcess, Reply};
-use jangbu_client::schema::{self, Registry, RegistryConfig};
-use jangbu_client::{
-    AclFilter, BrokerId, Client, Committed, Config, ConfigEntry, ConfigResource, ConfigSource,
-    Error, ErrorCode, ProducerState, SecurityFailure, TopicPartition, links,
+use async_trait::async_trait;
+use jangbu_base::platform::spawn_blocking;
+use jangbu_base::security::acl::Codes;
+use jangbu_client_core::links::{self, Fetching};
+use jangbu_client_core::schema::Registry;
+use jangbu_client_core::{
+    AclFilter, BrokerId, Client, Committed, Config as ClientConfig, ConfigEntry, ConfigResource,
+    ConfigSource, Error, ErrorCode, ProducerState, SecurityFailure, TopicPartition,
 };
-use jangbu_clusters::schema::copy;
-use jangbu_connection::clusters::link::{Access, access};
-use jangbu_connection::{queues, registry};
-use jangbu_server::link_source::{
-    self as link, Acl, Codes, FetchRequest, FetchResponse, Group, ListOffsetsRequest,
-    ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochRequest,
-    OffsetForLeaderEpochResponse, Place, Positions, Presence, Result, Schemas, Spec, Tag,
-    async_trait,
-};
-use jangbu_terminal::output;
+use jangbu_external::{queues, registry};
 use jangbu_wire::protobuf::links::request::Action;
 use jangbu_wire::protobuf::links::{Request, State};
-use tokio::runtime::Handle;
-use tokio::sync::{Mutex, oneshot};
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
+use tokio::sync::Mutex;
 
-/// Lets the nodes of this process run links.
-pub(crate) fn install() {
-    link::install(Box::new(Connector));
-}
+use super::access::{Access, access};
+use super::{Acl, Config, Connection, Group, Place, Positions, Result, Source, Spec};
 
-struct Connector;
-
-struct Source {
+pub(super) struct Cluster {
     client: Client,
     access: Access,
-    skips_schemas: bool,
     /// As it was last found.
     registry: Mutex<Option<Option<Registry>>>,
 }
-
-struct Connection(links::Fetching);
-
-/// This cluster's registry, as the client crate sees it.
-struct Own(Arc<dyn link::Registry>);
 
 /// Adds what to change in the link's credentials.
 fn explain(error: Error) -> String {
@@ -67,49 +51,20 @@ fn chain(error: anyhow::Error) -> String {
     format!("{error:#}")
 }
 
-#[async_trait]
-impl link::Connector for Connector {
-    async fn connect(
-        &self,
-        spec: &Spec,
-        credentials: Option<&Path>,
-    ) -> Result<Arc<dyn link::Source>> {
-        let (owned, file) = (spec.clone(), credentials.map(Path::to_owned));
-        let read = tokio::task::spawn_blocking(move || {
-            access(&owned.source, &owned.registry, file.as_deref())
-        });
+impl Cluster {
+    /// Reads `credentials`, a Kafka `client.properties`. The first request connects.
+    pub(super) async fn new(spec: &Spec, credentials: Option<PathBuf>) -> Result<Self> {
+        let (source, registry) = (spec.source.clone(), spec.registry.clone());
+        let read = spawn_blocking(move || access(&source, &registry, credentials.as_deref()));
         let access = read.await.map_err(|error| error.to_string())?.map_err(chain)?;
-        let config = Config::for_brokers(&spec.source).with_client_id("jangbu-link");
+        let config = ClientConfig::for_brokers(&spec.source).with_client_id("jangbu-link");
         let client = links::client(config, access.security.clone());
-        Ok(Arc::new(Source {
-            client,
-            access,
-            skips_schemas: spec.skips_schemas,
-            registry: Mutex::default(),
-        }))
-    }
-}
-
-impl Source {
-    async fn registry(&self) -> Result<Option<Registry>> {
-        if let Some(fault) = &self.access.registry_fault {
-            return Err(fault.clone());
-        }
-        let (urls, security) = match &self.access.registry {
-            Some((urls, security)) => (Some(urls.as_str()), security),
-            None => (None, &self.access.security),
-        };
-        let mut known = self.registry.lock().await;
-        if let Some(registry) = &*known {
-            return Ok(registry.clone());
-        }
-        let found = registry::of_cluster(&self.client, urls, security).await.map_err(chain)?;
-        Ok(known.insert(found).clone())
+        Ok(Self { client, access, registry: Mutex::default() })
     }
 
-    async fn configs(&self, of: &[ConfigResource]) -> Result<Vec<Result<Vec<link::Config>>>> {
+    async fn configs(&self, of: &[ConfigResource]) -> Result<Vec<Result<Vec<Config>>>> {
         let config = |ConfigEntry { name, value, source, .. }| {
-            Some(link::Config { name, value: value?, is_own: source == ConfigSource::Own })
+            Some(Config { name, value: value?, is_own: source == ConfigSource::Own })
         };
         let found = self.client.configs_of(of).await.map_err(explain)?.into_iter();
         Ok(found
@@ -119,7 +74,7 @@ impl Source {
 }
 
 #[async_trait]
-impl link::Source for Source {
+impl Source for Cluster {
     fn warnings(&self) -> Vec<String> {
         self.access.warnings.clone()
     }
@@ -144,12 +99,12 @@ impl link::Source for Source {
         links::epoch_ends(&self.client, BrokerId(broker), request).await.map_err(explain)
     }
 
-    async fn open(&self, broker: i32) -> Result<Box<dyn link::Connection>> {
-        let opened = links::Fetching::open(&self.client, BrokerId(broker)).await;
-        Ok(Box::new(Connection(opened.map_err(explain)?)))
+    async fn open(&self, broker: i32) -> Result<Box<dyn Connection>> {
+        let opened = Fetching::open(&self.client, BrokerId(broker)).await;
+        Ok(Box::new(opened.map_err(explain)?))
     }
 
-    async fn topic_configs(&self, topics: &[String]) -> Result<Vec<Result<Vec<link::Config>>>> {
+    async fn topic_configs(&self, topics: &[String]) -> Result<Vec<Result<Vec<Config>>>> {
         self.configs(&Vec::from_iter(topics.iter().cloned().map(ConfigResource::Topic))).await
     }
 
@@ -216,7 +171,7 @@ impl link::Source for Source {
         let found = self
             .configs(&Vec::from_iter(groups.iter().cloned().map(ConfigResource::Group)))
             .await?;
-        let own = |all: Vec<link::Config>| {
+        let own = |all: Vec<Config>| {
             all.into_iter().filter(|it| it.is_own).map(|it| (it.name, it.value)).collect()
         };
         groups.into_iter().zip(found).map(|(group, found)| Ok((group, own(found?)))).collect()
@@ -273,90 +228,29 @@ impl link::Source for Source {
             .collect())
     }
 
-    async fn check_registry(&self) -> Result<()> {
-        let checked = async {
-            let Some(registry) = self.registry().await? else { return Ok(()) };
-            registry.settings(None).await.map(drop).map_err(|error| error.to_string())
-        };
-        match self.skips_schemas {
-            true => Ok(()),
-            false => checked.await.map_err(|reason| {
-                format!("{reason}; name the registry with --registry, or use --skip schemas")
-            }),
+    async fn registry(&self) -> Result<Option<Registry>> {
+        if let Some(fault) = &self.access.registry_fault {
+            return Err(fault.clone());
         }
+        let (urls, security) = match &self.access.registry {
+            Some((urls, security)) => (Some(urls.as_str()), security),
+            None => (None, &self.access.security),
+        };
+        let mut known = self.registry.lock().await;
+        if let Some(registry) = &*known {
+            return Ok(registry.clone());
+        }
+        let found = registry::of_cluster(&self.client, urls, security).await.map_err(chain)?;
+        Ok(known.insert(found).clone())
     }
 
-    async fn has_registry(&self) -> Result<bool> {
-        Ok(self.registry().await?.is_some())
-    }
-
-    async fn copy_schemas(
-        &self,
-        target: Arc<dyn link::Registry>,
-        kept: Option<BTreeSet<String>>,
-    ) -> Result<Schemas> {
-        // Its address may have passed to another cluster, so each round finds it again.
+    async fn find_registry(&self) -> Result<Option<Registry>> {
         self.registry
             .lock()
             .await
             .take_if(|found| found.is_some() && self.access.registry.is_none());
-        let Some(source) = self.registry().await? else { return Ok(Schemas::default()) };
-        let target = own_registry(target)?;
-        let ((mut sender, copied), runtime) = (oneshot::channel(), Handle::current());
-        // The future parses schemas and is not `Send`, so it gets a thread, until the caller stops waiting.
-        tokio::task::spawn_blocking(move || {
-            let copying = async {
-                tokio::select! {
-                    copied = follow(&source, &target, kept) => drop(sender.send(copied.map_err(chain))),
-                    () = sender.closed() => {}
-                }
-            };
-            output::quietly(|| runtime.block_on(copying));
-        });
-        let copy::Copied { has_schemas, skipped, own } =
-            copied.await.map_err(|_| "the node is stopping")??;
-        Ok(Schemas { has_schemas, skipped, own })
+        self.registry().await
     }
-
-    async fn find_schema(&self, target: Arc<dyn link::Registry>, tag: Tag) -> Result<Presence> {
-        let tag = match tag {
-            Tag::Id(id) => schema::Tag::Id(id),
-            Tag::Guid(guid) => schema::Tag::Guid(guid),
-        };
-        let has = async |registry: &Registry| match registry.schema(tag).await {
-            Err(error) if error.is_not_found() => Ok(false),
-            Err(schema::Error::Rejected { status: 403, .. }) => Ok(true),
-            found => found.map(|_| true).map_err(|error| error.to_string()),
-        };
-        Ok(match self.registry().await? {
-            Some(_) if has(&own_registry(target)?).await? => Presence::Here,
-            Some(source) if has(&source).await? => Presence::OnSource,
-            _ => Presence::Nowhere,
-        })
-    }
-}
-
-/// Without a record of the kept subjects, the source owns those in which the target only lags.
-async fn follow(
-    source: &Registry,
-    target: &Registry,
-    kept: Option<BTreeSet<String>>,
-) -> anyhow::Result<copy::Copied> {
-    let source_owns = |subject: &str| kept.as_ref().is_some_and(|kept| !kept.contains(subject));
-    let copied = copy::follow(source, target, &source_owns).await?;
-    let skipped: BTreeSet<_> = copied.skipped.iter().map(|(subject, _)| &**subject).collect();
-    let own: BTreeSet<_> = copied.own.iter().map(String::as_str).collect();
-    if kept.is_some() || skipped.is_subset(&own) {
-        return Ok(copied);
-    }
-    copy::follow(source, target, &|subject| skipped.contains(subject) && !own.contains(subject))
-        .await
-}
-
-fn own_registry(registry: Arc<dyn link::Registry>) -> Result<Registry> {
-    let security = in_process::security(Arc::new(Own(registry)));
-    let config = RegistryConfig::for_urls("http://localhost/registry");
-    Registry::with_security(config, security).map_err(|error| error.to_string())
 }
 
 /// A coordinator leaves PrepareCommit only once every marker is replicated.
@@ -376,27 +270,8 @@ fn positions(committed: BTreeMap<TopicPartition, Committed>) -> Positions {
 }
 
 #[async_trait]
-impl link::Connection for Connection {
+impl Connection for Fetching {
     async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse> {
-        self.0.fetch(request).await.map_err(explain)
-    }
-}
-
-impl InProcess for Own {
-    fn connect(&self) -> Reply<'_, io::Result<Halves>> {
-        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
-    }
-
-    fn registry<'a>(
-        &'a self,
-        method: &'a str,
-        url: &'a str,
-        body: Bytes,
-    ) -> Reply<'a, (u16, Bytes)> {
-        self.0.call(method, url, body)
-    }
-
-    fn verify_password<'a>(&'a self, _: &'a str, _: &'a str) -> Reply<'a, Option<bool>> {
-        Box::pin(async { None })
+        Fetching::fetch(self, request).await.map_err(explain)
     }
 }
