@@ -118,8 +118,7 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
     let environment = variables::Environment::read();
     let mut text = String::new();
     if let Some(file) = &args.config {
-        text = std::fs::read_to_string(file)
-            .with_context(|| format!("cannot read {}", file.display()))?;
+        text = jangbu_terminal::secret::read_text(file)?;
         Config::from_toml(&text).with_context(|| format!("in {}", file.display()))?;
     }
     environment.settings(&text, |config| with_flags(config, args))

@@ -104,7 +104,7 @@ impl Properties {
     /// at the end of a value is removed.
     ///
     /// # Errors
-    /// Lists the lines with an invalid `\u` escape.
+    /// Lists the lines with a NUL, an invalid `\u` escape, or an invisible character in a name.
     pub fn parse(text: &str) -> Result<Self, PropertiesError> {
         let mut properties = Self::new();
         for entry in syntax::parse(text)? {
@@ -113,10 +113,11 @@ impl Properties {
         Ok(properties)
     }
 
-    /// Reads and parses a file in UTF-8, or else ISO 8859-1. Paths in it are relative to the working directory, as in Kafka.
+    /// Reads and parses a file in UTF-8, ISO 8859-1, or UTF-16 with a byte order mark. Paths in it are relative to the working
+    /// directory, as in Kafka.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it cannot be read or parsed, or is larger than 1 MiB.
+    /// [`Error::Invalid`] if it cannot be read or parsed, mixes encodings, or is larger than 1 MiB.
     pub fn from_file(path: impl AsRef<Path>) -> crate::Result<Self> {
         let path = path.as_ref();
         let failed = |reason: &dyn fmt::Display| {

@@ -45,6 +45,9 @@ pub enum Error {
     /// The cause, and the remedy if there is one.
     #[error("{0}")]
     Unusable(&'static str),
+    /// The file is neither in a binary format nor text.
+    #[error("the file is not PEM, DER or PKCS#12: {0}")]
+    NotText(crate::text::Error),
 }
 
 /// The error for a key that was read, but that rustls does not take.

@@ -25,6 +25,8 @@ pub mod protobuf;
 pub mod records;
 #[cfg(feature = "scram")]
 pub mod scram;
+#[cfg(feature = "text")]
+pub mod text;
 pub mod varint;
 
 pub use offset::Offset;

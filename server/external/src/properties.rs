@@ -12,6 +12,7 @@ mod sasl;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use jangbu_wire::text::decode_latin1_file;
 
 use super::separate::Separate;
 use super::settings::{Settings, Source};
@@ -33,7 +34,9 @@ struct Values(jangbu_client_core::Properties);
 
 /// Relative paths in it are relative to the working directory, as in Kafka.
 pub fn read(path: &Path) -> anyhow::Result<Properties> {
-    parse(&secret::read_text(path)?).with_context(|| format!("in {}", path.display()))
+    let context = || format!("in {}", path.display());
+    let text = decode_latin1_file(&secret::read_bytes(path)?).with_context(context)?;
+    parse(&text).with_context(context)
 }
 
 impl Properties {

@@ -94,7 +94,7 @@ pub fn imports<'a>(
     });
     let found = found.map_err(|error| error.0)?.into_iter();
     Ok(found
-        .map(|(name, it)| Import { name, text: it.schema.trim_start_matches('\u{feff}') })
+        .map(|(name, it)| Import { name, text: jangbu_wire::text::without_mark(&it.schema) })
         .collect())
 }
 

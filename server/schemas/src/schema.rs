@@ -91,7 +91,7 @@ impl Schema {
         imports: &[Import<'_>],
     ) -> Result<Self, InvalidSchema> {
         check_sizes(text, imports)?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = jangbu_wire::text::without_mark(text);
         Ok(Self(match kind {
             SchemaType::Avro => Parsed::Avro(Box::new(Format::parse(text, imports)?)),
             SchemaType::Json => Parsed::Json(Box::new(Format::parse(text, imports)?)),

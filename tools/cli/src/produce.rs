@@ -19,7 +19,8 @@ Formats:
   workbook a sheet of an .xlsx, .xls or .ods file, read like csv
   xml      the file is one value
 
-gzip, zstd and zip are unpacked, except with --format lines. A byte-order mark selects UTF-8, UTF-16 or UTF-32.
+gzip, zstd and zip are unpacked. Text is UTF-8 unless a byte-order mark or --encoding selects another encoding; invalid bytes
+or a NUL stop the command. --encoding binary sends the bytes as they are, as does --format lines without a mark or --encoding.
 
 With --schema, each row is encoded with the subject's Avro, JSON, Protobuf or XML schema and prefixed with the schema id.
 Lines are then JSON values or XML documents, and CSV cells are converted to the types of their fields. The first row that

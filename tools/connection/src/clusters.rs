@@ -349,7 +349,8 @@ fn file() -> anyhow::Result<PathBuf> {
 }
 
 fn read_file(file: &Path) -> anyhow::Result<String> {
-    match std::fs::read_to_string(file) {
+    const BYTES_MAX: u64 = 16 << 20;
+    match std::fs::File::open(file).and_then(|file| jangbu_wire::text::read(file, BYTES_MAX)) {
         // Without a file no cluster has a name.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
         read => read.with_context(|| format!("cannot read cluster file {}", file.display())),

@@ -40,7 +40,7 @@ fn url(args: &ProbeArgs) -> anyhow::Result<String> {
         None => Config::default(),
         Some(file) => {
             let context = || format!("cannot use {}", file.display());
-            let text = std::fs::read_to_string(file).with_context(context)?;
+            let text = jangbu_terminal::secret::read_text(file)?;
             Config::from_toml(&text).with_context(context)?
         }
     };

@@ -74,7 +74,7 @@ impl Reload {
 }
 
 fn read(file: &Path) -> anyhow::Result<toml::Table> {
-    let text = std::fs::read_to_string(file)?;
+    let text = jangbu_terminal::secret::read_text(file)?;
     Config::from_toml(&text)?;
     Ok(text.parse()?)
 }

@@ -10,8 +10,9 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, bail, ensure};
-use jangbu_external::secret::{decode, line};
+use jangbu_external::secret::{FILE_BYTES_MAX, line};
 pub use jangbu_external::secret::{read, read_text};
+use jangbu_wire::text;
 
 use crate::explain::BadUsage;
 use crate::output;
@@ -47,7 +48,9 @@ pub fn prompt(label: &str) -> anyhow::Result<Option<String>> {
 pub fn new_password(user: &str, file: Option<&Path>) -> anyhow::Result<String> {
     match file {
         Some(file) if file == Path::new("-") => {
-            return line(&decode(io::stdin())?).context("cannot use standard input as a password");
+            let context = "cannot use standard input as a password";
+            let text = text::read(io::stdin(), FILE_BYTES_MAX).context(context)?;
+            return line(&text).context(context);
         }
         Some(file) => return read(file),
         None => {}

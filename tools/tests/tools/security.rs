@@ -2,6 +2,7 @@
 //! credentials do not go.
 
 mod compare;
+mod encodings;
 mod registry;
 mod site;
 

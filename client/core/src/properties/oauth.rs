@@ -122,7 +122,7 @@ impl<'a> OAuth<'a> {
         };
         let names: std::collections::BTreeSet<_> = self.request_names().collect();
         reader.unused(names, "with a token file");
-        Some(Sasl::oauth_bearer(move || tokio::fs::read_to_string(path.clone())))
+        Some(Sasl::oauth_bearer(move || read_token(path.clone())))
     }
 
     #[cfg(all(feature = "sasl", not(feature = "oauth")))]
@@ -214,4 +214,11 @@ fn pairs(text: &str) -> Parsed<Vec<(&str, &str)>> {
     pairs
         .filter(|_| !text.contains('\\'))
         .ok_or_else(|| Fault::expected("NAME=VALUE pairs without backslashes, separated by commas"))
+}
+
+#[cfg(feature = "sasl")]
+async fn read_token(path: String) -> std::io::Result<String> {
+    const FILE_BYTES_MAX: u64 = 1 << 20;
+    let read = || jangbu_wire::text::read(std::fs::File::open(path)?, FILE_BYTES_MAX);
+    tokio::task::spawn_blocking(read).await?
 }

@@ -1,8 +1,10 @@
 //! The syntax of `.properties` files, as `java.util.Properties::load` defines it.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
+
+use jangbu_wire::text;
 
 use super::problem::Fault;
 use super::{Entry, PropertiesError};
@@ -11,36 +13,48 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 pub(super) fn read(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other("the file is larger than 1 MiB"));
-    }
-    if bytes.contains(&0) {
-        return Err(io::Error::other("the file is binary or UTF-16; save it as UTF-8"));
-    }
-    Ok(String::from_utf8(bytes)
-        .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect()))
+    Ok(text::decode_latin1_file(&text::read_bytes(File::open(path)?, FILE_BYTES_MAX)?)?)
 }
 
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, PropertiesError> {
     let (mut entries, mut problems) = (Vec::new(), Vec::new());
-    for (number, line) in logical_lines(text) {
-        let (name, value) = split(&line);
-        match (unescape(name), unescape(value)) {
-            (Some(name), Some(value)) => entries.push(Entry { name, value, line: Some(number) }),
-            _ => {
-                let fault = Fault::invalid("invalid \\u escape; write a backslash as \\\\");
-                problems.push(fault.of(format!("(line {number})")));
-            }
+    let mut refuse = |line: u64, reason: &str| {
+        problems.push(Fault::invalid(reason).of(format!("(line {line})")));
+    };
+    let text = text::decode_file(text.as_bytes()).unwrap_or_else(|error| {
+        refuse(error.line, &format!("{}; save the whole file as UTF-8", error.cause));
+        String::new()
+    });
+    for (line, pair) in pairs(&text) {
+        match pair {
+            None => refuse(line as u64, "invalid \\u escape; write a backslash as \\\\"),
+            Some((name, _)) if name.contains(is_deceptive) => refuse(
+                line as u64,
+                "the name has an invisible character or a symbol that is not ASCII; retype it",
+            ),
+            Some((name, value)) => entries.push(Entry { name, value, line: Some(line) }),
         }
     }
     PropertiesError::check(problems).map(|()| entries)
 }
 
+/// Such a character makes a known name an unknown one, which a reader may ignore.
+fn is_deceptive(letter: char) -> bool {
+    !(letter == ' ' || letter.is_ascii_graphic() || letter.is_alphanumeric())
+}
+
+/// Each property's first line, with its name and value unless an escape is invalid.
+fn pairs(text: &str) -> Vec<(usize, Option<(String, String)>)> {
+    let pair = |(number, line): (usize, String)| {
+        let (name, value) = split(&line);
+        (number, unescape(name).zip(unescape(value)))
+    };
+    logical_lines(text).into_iter().map(pair).collect()
+}
+
 /// Joins continued lines and drops comments. Each result has the number of its first line.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
-    let mut lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches(BLANKS)).zip(1..);
+    let mut lines = text.split('\n').map(|line| line.trim_start_matches(BLANKS)).zip(1..);
     let mut all = Vec::new();
     while let Some((mut line, number)) = lines.next() {
         if line.starts_with(['#', '!']) {
@@ -123,6 +137,15 @@ mod tests {
             assert_eq!(pairs, expected);
             assert_eq!(entries[4].line, Some(9));
         }
+    }
+
+    #[test]
+    fn a_name_that_is_not_what_it_seems_is_reported_by_its_line() {
+        for line in ["a\0=\01\0", "\u{a0}a=1", "a\u{200b}=1", "\x1aa=1", "a\u{ff1d}1"] {
+            let error = parse(&format!("größe=1\n{line}")).err().unwrap();
+            assert_eq!(error.problems()[0].name(), "(line 2)", "{line:?}");
+        }
+        assert_eq!(parse("a=1\n\u{feff}b=2\n\x1a").unwrap()[1].name, "b");
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl Parsed {
         let (mut fields, mut text_bytes) = (Vec::new(), 0);
         for text in dependencies.iter().chain([&root]) {
             let schema: Value =
-                serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(invalid)?;
+                serde_json::from_str(jangbu_wire::text::without_mark(text)).map_err(invalid)?;
             fields.push(json!({ "name": format!("f{}", fields.len()), "type": schema }));
             text_bytes += text.len();
         }

@@ -9,7 +9,7 @@ mod legacy;
 mod verifier;
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{error, fmt};
@@ -213,14 +213,9 @@ impl Source {
             Self::File(path) => path,
             Self::Text(text) => return Ok(text.clone()),
         };
-        let mut bytes = Zeroizing::new(Vec::new());
         File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-            .map_err(|error| format!("cannot read {self}: {error}"))?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(format!("{self} is larger than {} MiB", FILE_BYTES_MAX >> 20));
-        }
-        Ok(bytes)
+            .and_then(|file| jangbu_wire::text::read_bytes(file, FILE_BYTES_MAX))
+            .map_err(|error| format!("cannot read {self}: {error}"))
     }
 
     /// False for a pipe, which can be read only once.

@@ -1,18 +1,20 @@
 //! Reads certificates and private keys from PEM text.
 //!
-//! Line breaks are optional, because Kafka's `ssl.keystore.key` and similar properties have none. Text between blocks, a
-//! byte order mark and UTF-16 are accepted. No error quotes the input.
+//! Line breaks are optional, because Kafka's `ssl.keystore.key` and similar properties have none. Text between blocks may
+//! be in any 8-bit encoding. No error quotes the input.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use encoding_rs::WINDOWS_1252;
 use zeroize::Zeroizing;
 
 use super::kdf::Password;
 use super::{Error, Result, Secret, UNSUPPORTED, asn1, encryption};
+use crate::text::decode_unmixed;
 
 /// Every certificate, in order.
 pub(super) fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>> {
-    let text = compact(pem);
+    let text = compact(pem)?;
     let blocks = blocks(&text)?;
     if matches!(blocks[..], [("PKCS7", _)]) {
         return Err(UNSUPPORTED);
@@ -23,7 +25,7 @@ pub(super) fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>> {
 
 /// The first private key.
 pub(super) fn private_key(pem: &[u8], password: &mut Password<'_>) -> Result<Option<Secret>> {
-    let text = compact(pem);
+    let text = compact(pem)?;
     let found = blocks(&text)?.into_iter().find(|(label, _)| label.ends_with("PRIVATEKEY"));
     let key = found.map(|(label, body)| match (label, body.split_once("DEK-Info:")) {
         ("ENCRYPTEDPRIVATEKEY", _) => {
@@ -46,15 +48,16 @@ fn traditional(text: &str, password: &Password<'_>) -> Result<Secret> {
 }
 
 /// The printable ASCII characters, without spaces and without lines that are commented out with `#`.
-fn compact(pem: &[u8]) -> Zeroizing<String> {
+fn compact(pem: &[u8]) -> Result<Zeroizing<String>> {
+    let pem = Zeroizing::new(decode_unmixed(pem, WINDOWS_1252).map_err(Error::NotText)?);
     let mut text = Zeroizing::new(String::with_capacity(pem.len()));
-    for line in pem.split(|byte| matches!(byte, b'\r' | b'\n')) {
-        let mut line = line.iter().copied().filter(u8::is_ascii_graphic).map(char::from).peekable();
+    for line in pem.split(['\r', '\n']) {
+        let mut line = line.chars().filter(char::is_ascii_graphic).peekable();
         if line.peek() != Some(&'#') {
             text.extend(line);
         }
     }
-    text
+    Ok(text)
 }
 
 /// The label and body of each block of compacted text.
@@ -100,6 +103,22 @@ mod tests {
             assert_eq!(all, [[1, 2, 3], [4, 5, 6]]);
             assert_eq!(private_key(&form, None).unwrap(), vec![7, 8, 9].into());
         }
+    }
+
+    #[test]
+    fn a_block_that_was_appended_in_another_encoding_is_refused() {
+        let text = block("CERTIFICATE", "AQID");
+        let utf16: Vec<u8> =
+            format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let longer = format!("{text}\n");
+        for parts in
+            [[&utf16, text.as_bytes()], [&utf16, longer.as_bytes()], [text.as_bytes(), &utf16]]
+        {
+            let error = certificates(&parts.concat(), None).unwrap_err().to_string();
+            assert!(error.contains("line 4: ") && error.contains("UTF-16"), "{error}");
+        }
+        let named = [b"friendlyName: Zo\xeb\n", text.as_bytes()].concat();
+        assert_eq!(certificates(&named, None).unwrap(), [[1, 2, 3]]);
     }
 
     #[test]

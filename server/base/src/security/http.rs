@@ -20,6 +20,7 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioExecutor;
 use jangbu_boxed::boxed;
+use jangbu_wire::text::{self, UTF_8};
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::security::tls::files::{Authorities, system_roots};
@@ -122,7 +123,7 @@ impl Http {
         if !response.status().is_success() {
             return Err(format!("HTTP status {}", response.status()));
         }
-        Ok(String::from_utf8_lossy(response.body()).trim_start_matches('\u{feff}').to_owned())
+        text::decode(response.body(), UTF_8).map_err(|error| error.cause.to_string())
     }
 }
 

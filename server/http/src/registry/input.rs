@@ -124,7 +124,7 @@ impl<'a> Parameters<'a> {
 
 /// Parses a JSON object. A field of the wrong type gives `code`.
 pub(super) fn object<T: DeserializeOwned>(body: &[u8], code: Code) -> Result<T, Error> {
-    let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body).trim_ascii();
+    let body = jangbu_wire::text::bytes_without_mark(body).trim_ascii();
     if body.is_empty() || body.starts_with(b"[") {
         return Err(code.error("The request body must be a JSON object"));
     }

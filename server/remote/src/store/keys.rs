@@ -3,10 +3,11 @@
 //! Invariant: no error shows a key, or the file's path, which may be a key that was given by mistake.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use jangbu_base::config::Config;
+use jangbu_wire::text::{self, without_mark};
 
 use super::providers::Provider;
 use crate::{Error, Result};
@@ -29,7 +30,7 @@ impl Keys {
             (None, Some(path)) => read(path).map_err(|error| invalid(FILE, error))?,
             (None, None) => return Ok(None),
         };
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = without_mark(&text).trim();
         let (id, secret, token) = match (provider, profile(text)) {
             (Provider::Google, _) => {
                 return Ok(Some(Self { id: String::new(), secret: text.to_owned(), token: None }));
@@ -68,7 +69,7 @@ fn profile(text: &str) -> Option<[Option<&str>; 3]> {
 }
 
 fn line(what: &str, text: &str) -> Result<String> {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = without_mark(text).trim();
     if text.is_empty() || text.contains(char::is_control) {
         let reason = format!("the object store's {what} must be one non-empty line of text");
         return Err(Error::Config(reason));
@@ -77,7 +78,7 @@ fn line(what: &str, text: &str) -> Result<String> {
 }
 
 pub(super) fn read(path: &Path) -> io::Result<String> {
-    io::read_to_string(File::open(path)?.take(FILE_BYTES_MAX))
+    text::read(File::open(path)?, FILE_BYTES_MAX)
 }
 
 pub(super) fn invalid(key: &str, reason: impl std::fmt::Display) -> Error {

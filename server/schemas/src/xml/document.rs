@@ -15,7 +15,7 @@ const NAMESPACES_MAX: usize = 256;
 ///
 /// An external DTD may add attributes, so it stays to be refused, unless it is W3C's own for schemas.
 pub(super) fn without_doctype(text: &str) -> String {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = jangbu_wire::text::without_mark(text);
     let mut reader = Reader::from_str(text);
     loop {
         let start = text.len() - reader.get_ref().len();

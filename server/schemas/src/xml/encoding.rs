@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use jangbu_wire::text::{self, MARK, UTF_16BE, UTF_16LE};
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Encoding {
     Utf8,
@@ -13,19 +15,15 @@ enum Encoding {
     Ascii,
 }
 
-const BOM: char = '\u{feff}';
-
 /// The payload as text, without a byte order mark.
 pub(super) fn decode(payload: &[u8]) -> Result<Cow<'_, str>, String> {
     match payload {
-        [0xff, 0xfe, rest @ ..] | rest @ [b'<', 0, ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, b'<', b'\0', b'?', ..] => {
-            return utf16(rest, u16::from_be_bytes);
-        }
+        [0xff, 0xfe, ..] | [b'<', 0, ..] => return utf16(payload, UTF_16LE),
+        [0xfe, 0xff, ..] | [0, b'<', 0, b'?', ..] => return utf16(payload, UTF_16BE),
         _ => {}
     }
-    let bytes = payload.strip_prefix(b"\xef\xbb\xbf").unwrap_or(payload);
-    if bytes.starts_with(b"\xef\xbb\xbf") {
+    let bytes = text::bytes_without_mark(payload);
+    if bytes.starts_with(MARK.as_bytes()) {
         return Err("the document has two byte order marks".to_owned());
     }
     match declared(bytes)?.unwrap_or(Encoding::Utf8) {
@@ -44,7 +42,7 @@ pub(super) fn decode(payload: &[u8]) -> Result<Cow<'_, str>, String> {
 
 /// A document in the encoding that it declares.
 pub(super) fn encode(text: &str) -> Result<Cow<'_, [u8]>, String> {
-    let bare = text.strip_prefix(BOM).unwrap_or(text);
+    let bare = text.strip_prefix(MARK).unwrap_or(text);
     match declared(bare.as_bytes())?.unwrap_or(Encoding::Utf8) {
         Encoding::Utf8 | Encoding::Ascii => Ok(Cow::Borrowed(text.as_bytes())),
         Encoding::Latin1 => bare
@@ -62,15 +60,12 @@ fn not_ascii() -> String {
     "only ASCII characters are supported in the declared encoding; use UTF-8".to_owned()
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    match text {
-        Ok(text) if rest.is_empty() && !text.starts_with(BOM) => match declared(text.as_bytes())? {
-            None | Some(Encoding::Utf16 { .. }) => Ok(Cow::Owned(text)),
-            Some(_) => Err("the document is in UTF-16 but declares another encoding".to_owned()),
-        },
-        _ => Err("invalid UTF-16".to_owned()),
+fn utf16(payload: &[u8], order: &'static text::Encoding) -> Result<Cow<'static, str>, String> {
+    let text = text::decode(payload, order).ok().filter(|text| !text.starts_with(MARK));
+    let text = text.ok_or("invalid UTF-16")?;
+    match declared(text.as_bytes())? {
+        None | Some(Encoding::Utf16 { .. }) => Ok(Cow::Owned(text)),
+        Some(_) => Err("the document is in UTF-16 but declares another encoding".to_owned()),
     }
 }
 

@@ -3,11 +3,12 @@
 //! A figure has changed if its median has moved by more than the noise: the wider of the two runs' ranges, and a least share.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context, bail};
 use jangbu_terminal::output;
+use jangbu_wire::text;
 use serde_json::{Value, json};
 
 use super::passes::label;
@@ -34,11 +35,9 @@ pub(super) struct Change {
 impl Earlier {
     /// Reads it, and warns about settings that differ from `load`.
     pub(super) fn read(path: &Path, load: &Value) -> anyhow::Result<Self> {
-        let mut bytes = Vec::new();
-        let read =
-            File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-        read.with_context(|| format!("cannot read {}", path.display()))?;
-        let document = serde_json::from_str::<Value>(&decoded(&bytes)).ok();
+        let read = File::open(path).and_then(|file| text::read(file, FILE_BYTES_MAX));
+        let text = read.with_context(|| format!("cannot read {}", path.display()))?;
+        let document = serde_json::from_str::<Value>(&text).ok();
         let Some(document) =
             document.filter(|it| it["passes"].is_array() && it["load"].get("workload").is_some())
         else {
@@ -78,18 +77,6 @@ impl Earlier {
             }
         }
         changes
-    }
-}
-
-/// Text as a shell has saved it: PowerShell writes a byte order mark, and may write UTF-16.
-fn decoded(bytes: &[u8]) -> String {
-    let units = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => units(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => units(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
     }
 }
 

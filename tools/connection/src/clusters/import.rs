@@ -5,9 +5,9 @@
 //! - Secrets go to files of their own, which only the owner can read. They are removed if the import fails.
 //! - An entry with a registry has `registry_security`, even if it is empty, so the registry does not get the brokers' login.
 
-use std::fs::{DirBuilder, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
@@ -16,6 +16,7 @@ use jangbu_external::properties::{self, Properties};
 use jangbu_external::settings::{Provider, SaslMechanism, Settings, Source};
 use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::{output, secret};
+use jangbu_wire::text::{Encoding, UTF_8, UTF_16LE};
 use serde_json::json;
 
 const NAME_BYTES_MAX: usize = 64;
@@ -189,7 +190,7 @@ impl Import {
     fn write(&self, name: &str, file: &Path, dir: &Path) -> anyhow::Result<()> {
         let context = || format!("cannot add cluster {name} to {}", file.display());
         DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(context)?;
-        let opened = OpenOptions::new().append(true).create(true).mode(0o600).open(file);
+        let opened = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(file);
         let mut opened = opened.with_context(context)?;
         opened.lock().with_context(context)?;
         let text = super::read_file(file)?;
@@ -201,21 +202,35 @@ impl Import {
         );
         let addition = format!("{}{}", if text.is_empty() { "" } else { "\n" }, self.entry);
         super::parse(&format!("{text}{addition}")).with_context(context)?;
+        let addition = encoded_like(&opened, &addition).with_context(context)?;
+        let length = opened.metadata().with_context(context)?.len();
 
         let mut created = Vec::new();
         let written = self.secrets.iter().try_for_each(|(path, contents)| {
             secret::create(path, contents.as_bytes()).map(|()| created.push(path))
         });
         let written = written.and_then(|()| {
-            let appended = opened.write_all(addition.as_bytes()).and_then(|()| opened.sync_all());
+            let appended = opened.write_all(&addition).and_then(|()| opened.sync_all());
             appended.with_context(context)
         });
         if written.is_err() {
-            let _ = opened.set_len(text.len() as u64);
+            let _ = opened.set_len(length);
             for path in created {
                 let _ = std::fs::remove_file(path);
             }
         }
         written
     }
+}
+
+/// `text` in the encoding of `file`, so that appending it does not mix encodings.
+fn encoded_like(file: &File, text: &str) -> io::Result<Vec<u8>> {
+    let mut head = [0; 3];
+    let bytes = file.read_at(&mut head, 0)?;
+    let encoding = Encoding::for_bom(&head[..bytes]).map_or(UTF_8, |(marked, _)| marked);
+    if encoding == UTF_8 {
+        return Ok(text.into());
+    }
+    let order = if encoding == UTF_16LE { u16::to_le_bytes } else { u16::to_be_bytes };
+    Ok(text.encode_utf16().flat_map(order).collect())
 }

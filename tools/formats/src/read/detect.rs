@@ -4,10 +4,11 @@
 
 use anyhow::bail;
 use jangbu_terminal::explain::BadUsage;
+use jangbu_wire::text::UTF_8;
 
 use super::input::Options;
 use super::json;
-use crate::read::{Flags, InputFormat};
+use crate::read::{Flags, InputEncoding, InputFormat};
 
 /// What the first bytes of an input show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,9 +119,13 @@ pub(super) fn of_lines(head: &[u8], options: &Options) -> InputFormat {
     if args.format.is_some() || args.key_separator.is_some() {
         return InputFormat::Lines;
     }
-    // Without its zeros and its byte-order mark, UTF-16 is like UTF-8 here.
-    let text = head.iter().copied().filter(|byte| *byte != 0);
-    let text = text.skip_while(|byte| !byte.is_ascii_graphic());
+    let encoding = match args.encoding {
+        Some(InputEncoding::Named(encoding)) => encoding,
+        _ => UTF_8,
+    };
+    // The head may end within a character, and the reader reports invalid text.
+    let (text, ..) = encoding.decode(head);
+    let text = text.bytes().skip_while(|byte| !byte.is_ascii_graphic());
     let line: Vec<u8> = text.take_while(|byte| *byte != b'\n').collect();
     if args.keep_partitions && may_begin_export(line.trim_ascii_end()) {
         return InputFormat::Json;

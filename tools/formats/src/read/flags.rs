@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use encoding_rs::Encoding;
 use jangbu_client::{Compression, Header};
+use jangbu_wire::text::Encoding;
 
 /// Each field is the flag of the same name.
 #[derive(Debug, Clone, Default)]
@@ -62,10 +62,6 @@ pub enum InputFormat {
 pub enum InputEncoding {
     /// The bytes are neither unpacked nor decoded.
     Binary,
-    /// UTF-32, little-endian.
-    Utf32Le,
-    /// UTF-32, big-endian.
-    Utf32Be,
     /// An encoding of the WHATWG Encoding Standard.
     Named(&'static Encoding),
 }
@@ -78,8 +74,11 @@ impl FromStr for InputEncoding {
         // Names that Python and Windows use, but the standard lacks.
         let label = match name.replace(['-', '_'], "").as_str() {
             "binary" => return Ok(Self::Binary),
-            "utf32" | "utf32le" => return Ok(Self::Utf32Le),
-            "utf32be" => return Ok(Self::Utf32Be),
+            "utf32" | "utf32le" | "utf32be" => {
+                return Err(
+                    "UTF-32 is not supported; convert it with `iconv -f UTF-32 -t UTF-8`".into()
+                );
+            }
             "utf8sig" => "utf-8",
             "utf16" | "utf16le" => "utf-16le",
             "utf16be" => "utf-16be",

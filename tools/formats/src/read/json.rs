@@ -52,7 +52,7 @@ impl Reader for JsonRows {
 fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<Row, String> {
     let encoder = options.encoder.as_deref();
     if let Some(InputEncoding::Named(encoding)) = options.args.encoding
-        && encoding != encoding_rs::UTF_8
+        && encoding != jangbu_wire::text::UTF_8
         && !text.is_ascii()
         && envelope::is_from_kcat(&text)
     {

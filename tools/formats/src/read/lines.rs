@@ -1,11 +1,12 @@
 //! The lines format, in which each line is a value, and the XML format, in which the whole input is one.
 //!
-//! Lines are bytes. They end with LF or CRLF, or with CR in an input that has no LF. No line is read past the size limit.
+//! Lines end with LF or CRLF, or with CR in an input that has no LF. No line is read past the size limit.
 
 use std::io::{BufRead, Read};
 
 use bytes::Bytes;
 use jangbu_client::Record;
+use jangbu_wire::text::{MARK, line_ends};
 
 use super::input::{Bad, Options, Reader, Row, Text};
 use crate::read::InputEncoding;
@@ -53,7 +54,11 @@ impl Lines {
     /// Appends to `text` up to the next line end, or until it is too long.
     fn read_line(&mut self, text: &mut Vec<u8>) -> Result<(), Bad> {
         let mut from = self.from.by_ref().take(self.bytes_max as u64 + 1);
-        from.read_until(self.end, text).map_err(|error| (self.number, error.to_string()))?;
+        from.read_until(self.end, text).map_err(|error| {
+            // The first read covers several lines if they end with CR.
+            let skipped = if self.number == 1 { line_ends(text) } else { 0 };
+            (self.number + skipped, error.to_string())
+        })?;
         Ok(())
     }
 
@@ -97,8 +102,8 @@ impl Lines {
         };
         let mut text = Bytes::from(text);
         // Concatenated files have a byte-order mark each, which would change the key.
-        if text.starts_with("\u{feff}".as_bytes()) && !self.is_binary() {
-            text = text.slice(3..);
+        if text.starts_with(MARK.as_bytes()) && !self.is_binary() {
+            text = text.slice(MARK.len()..);
         }
         match text.windows(separator.len()).position(|window| window == separator.as_bytes()) {
             Some(at) => {

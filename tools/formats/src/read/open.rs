@@ -1,4 +1,4 @@
-//! Turns an input into readers: unpacks it, detects its format and encoding, and opens the reader of that format.
+//! Turns an input into readers: unpacks it, detects its format, and opens the reader of that format.
 //!
 //! ```text
 //! source.rs ──gzip, zstd, archive.rs──> detect.rs ──┬── decode.rs ──> lines, csv_rows, json
@@ -171,13 +171,10 @@ impl Layer {
         detect::check_flags(format, &options.args)?;
         detect::warn_of_unused(format, &options);
         options.delimiter_hint = detect::delimiter_hint(&options.name);
-        let text = |source, options: &Options| {
-            decode::text(source, options).map_err(|error| options.bad(0, error.to_string()))
-        };
         let reader = match format {
-            InputFormat::Lines => lines::open(text(source, &options)?, &options),
-            InputFormat::Csv => csv_rows::open(text(source, &options)?, &options)?,
-            InputFormat::Json => json::open(text(source, &options)?, &options)?,
+            InputFormat::Lines => lines::open(decode::text(source, format, &options), &options),
+            InputFormat::Csv => csv_rows::open(decode::text(source, format, &options), &options)?,
+            InputFormat::Json => json::open(decode::text(source, format, &options), &options)?,
             // A document declares its own encoding.
             InputFormat::Xml => lines::open_xml(Text::new(source.from, source.is_live), &options),
             #[cfg(not(feature = "parquet"))]

@@ -379,7 +379,7 @@ fn records_that_were_copied_while_the_registry_failed_are_listed_until_it_return
     let url = format!("http://{}/registry", registry.0.node(0).http());
     new.ok(&format!("link create old --registry {url} --source {}", old.0.brokers()));
     registry.0.node(0).signal(Signal::STOP);
-    old.put("produce orders", "\0\0\0\0\x01a\n");
+    old.put("produce orders --encoding binary", "\0\0\0\0\x01a\n");
     until("the record is copied", || (!new.read("orders").is_empty()).then_some(()));
     new.0.kill(0);
     new.0.restart(0);

@@ -3,11 +3,11 @@
 //! Invariant: an error names the flag, the file and the cause, and never quotes the file.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use jangbu_wire::keystore;
+use jangbu_wire::{keystore, text};
 use rustls::RootCertStore;
 use rustls::pki_types::{PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -63,7 +63,7 @@ impl Password {
         let bytes = read_bytes(path).map_err(|error| format!("cannot read the file: {error}"))?;
         let password = self.text.as_ref().and_then(|text| text.lines().next());
         decode(&bytes, password).map_err(|error| match error {
-            keystore::Error::Unusable(cause) => cause.to_owned(),
+            keystore::Error::Unusable(_) | keystore::Error::NotText(_) => error.to_string(),
             error => format!("{error}; see {}", self.flag),
         })
     }
@@ -160,33 +160,13 @@ impl Authorities {
 
 /// The content of a file of at most [`FILE_BYTES_MAX`].
 pub(super) fn read_bytes(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    let mut bytes = Zeroizing::new(Vec::with_capacity(16 << 10));
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it is larger than {FILE_BYTES_MAX} bytes")));
-    }
-    Ok(bytes)
+    text::read_bytes(File::open(path)?, FILE_BYTES_MAX)
 }
 
-/// The text of a file, in UTF-8 or in UTF-16 with a byte order mark. Invalid bytes become U+FFFD.
+/// The text of a file of at most [`FILE_BYTES_MAX`].
 pub(in crate::security) fn read_text(path: &Path) -> Result<Zeroizing<String>, String> {
-    let bytes = read_bytes(path).map_err(|error| format!("cannot read the file: {error}"))?;
-    Ok(decode(&bytes))
-}
-
-fn decode(bytes: &[u8]) -> Zeroizing<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| -> String {
-        let units = bytes.as_chunks().0.iter().copied().map(unit);
-        char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    };
-    let mut text = Zeroizing::new(match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    });
-    // Concatenated files have byte order marks in the middle.
-    text.retain(|c| c != '\u{feff}');
-    text
+    let read = File::open(path).and_then(|file| text::read(file, FILE_BYTES_MAX));
+    read.map(Zeroizing::new).map_err(|error| format!("cannot read the file: {error}"))
 }
 
 pub(super) fn signing_key(

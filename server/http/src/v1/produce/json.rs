@@ -19,7 +19,7 @@ pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
 
 /// Parses a request body, which must be an object and may begin with a byte order mark.
 pub(crate) fn parse<'de, T: Deserialize<'de>>(body: &'de [u8]) -> serde_json::Result<T> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let body = jangbu_wire::text::bytes_without_mark(body);
     // serde would also fill a struct from an array.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(Error::custom("expected a JSON object"));

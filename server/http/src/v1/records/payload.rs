@@ -192,7 +192,7 @@ pub(super) fn is_readable(text: &str) -> bool {
 }
 
 fn is_xml(text: &str) -> bool {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = jangbu_wire::text::without_mark(text).trim();
     let begins_tag = |first: char| first.is_alphabetic() || matches!(first, '?' | '!' | '_');
     text.strip_prefix('<').is_some_and(|rest| rest.starts_with(begins_tag) && rest.ends_with('>'))
 }

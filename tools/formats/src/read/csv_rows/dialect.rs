@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::io::{self, BufRead};
 
+use jangbu_wire::text::line_ends;
+
 use super::Source;
 use super::layout::{self, Index, Layout, Preamble, Rules};
 use super::tokenizer::{Cells, Dialect, Tokenizer};
@@ -40,12 +42,11 @@ pub(super) fn detect(
     let (args, is_sheet) = (&options.args, source == Source::Sheet);
     let skipped = args.skip_lines.unwrap_or(0);
     let line = skipped.saturating_add(1);
-    let failed = |error: io::Error| (0, error.to_string());
-    let has_more = skip_lines(from, skipped, is_sheet).map_err(failed)?;
+    let has_more = skip_lines(from, skipped, is_sheet)?;
     if !has_more {
         return Err((0, format!("there is no header below the {skipped} lines of --skip-lines")));
     }
-    let (mut sample, is_whole) = read_sample(from, source, options).map_err(failed)?;
+    let (mut sample, is_whole) = read_sample(from, line, source, options)?;
     let mut given = args.delimiter.and_then(|delimiter| u8::try_from(delimiter).ok());
     if is_sheet {
         given = Some(b',');
@@ -174,36 +175,39 @@ fn declared_delimiter(sample: &[u8]) -> Option<u8> {
 }
 
 /// Consumes `count` lines, or rows of a worksheet. Returns false if that leaves no input.
-fn skip_lines(from: &mut impl BufRead, mut count: u64, is_sheet: bool) -> io::Result<bool> {
+fn skip_lines(from: &mut impl BufRead, count: u64, is_sheet: bool) -> Result<bool, Bad> {
     if count == 0 {
         return Ok(true);
     }
-    let (mut is_after_cr, mut is_quoted) = (false, false);
+    let (mut skipped, mut is_after_cr, mut is_quoted) = (0, false, false);
     loop {
-        let Some(&byte) = from.fill_buf()?.first() else { return Ok(false) };
+        let chunk = from.fill_buf().map_err(|error| (skipped + 1, error.to_string()))?;
+        let Some(&byte) = chunk.first() else { return Ok(false) };
         let ends_crlf = is_after_cr && byte == b'\n';
-        if count == 0 && !ends_crlf {
+        if skipped == count && !ends_crlf {
             return Ok(true);
         }
         from.consume(1);
         is_quoted ^= is_sheet && byte == b'"';
         is_after_cr = byte == b'\r';
-        count -= u64::from(is_line_end(&byte) && !ends_crlf && !is_quoted);
+        skipped += u64::from(is_line_end(&byte) && !ends_crlf && !is_quoted);
     }
 }
 
-/// Reads the sample, and returns whether it is all of the input.
+/// Reads the sample, which begins at `line`, and returns whether it is all of the input.
 ///
 /// From a pipe it takes only the header and one row, which is when the first record is due, and what came with them.
 fn read_sample(
     from: &mut impl BufRead,
+    line: u64,
     source: Source,
     options: &Options,
-) -> io::Result<(Vec<u8>, bool)> {
+) -> Result<(Vec<u8>, bool), Bad> {
     let bytes_max = options.row_bytes_max.max(SAMPLE_BYTES);
     let (mut sample, mut lines, mut has_text) = (Vec::new(), 0, false);
     loop {
-        let chunk = from.fill_buf()?;
+        let chunk =
+            from.fill_buf().map_err(|error| (line + line_ends(&sample), error.to_string()))?;
         if chunk.is_empty() {
             return Ok((sample, true));
         }

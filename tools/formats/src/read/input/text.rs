@@ -1,6 +1,6 @@
 //! Buffered text for the readers: unpacked, without a byte-order mark, and transcoded to UTF-8.
 //!
-//! Input that needed no transcoding is not validated, and line ends are as in the input.
+//! Line ends are as in the input. `decode.rs` says which input may be invalid UTF-8.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 

@@ -7,13 +7,12 @@
 
 use std::io::{BufRead, ErrorKind};
 
+use jangbu_wire::text::{MARK, line_ends};
 use serde::de::IgnoredAny;
 
 use super::scan::{Scan, compact};
 use crate::read::input::Bad;
 
-/// Files that were joined with `cat` have one at the start of each part.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Precedes each value of a JSON text sequence (RFC 7464), as `jq --seq` writes it.
 const RECORD_SEPARATOR: u8 = 0x1e;
 
@@ -108,7 +107,7 @@ impl<R: BufRead> Documents<R> {
                     if !self.is_at_mark()? {
                         return self.value(&convert).map(Some);
                     }
-                    self.start += BYTE_ORDER_MARK.len() - 1;
+                    self.start += MARK.len() - 1;
                 }
             }
             self.start += 1;
@@ -148,7 +147,7 @@ impl<R: BufRead> Documents<R> {
                     return Ok(true);
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err((self.line, error.to_string())),
+                Err(error) => return Err((self.line + line_ends(self.rest()), error.to_string())),
             }
         }
         Ok(false)
@@ -159,8 +158,9 @@ impl<R: BufRead> Documents<R> {
         Ok(self.rest().get(index).copied())
     }
 
+    /// Concatenated files have a byte order mark each.
     fn is_at_mark(&mut self) -> Result<bool, Bad> {
-        for (index, byte) in BYTE_ORDER_MARK.iter().enumerate() {
+        for (index, byte) in MARK.as_bytes().iter().enumerate() {
             if self.peek(index)? != Some(*byte) {
                 return Ok(false);
             }
@@ -232,7 +232,7 @@ impl<R: BufRead> Documents<R> {
             return Err((line, self.rules.too_long.clone()));
         }
         let text = self.rest()[..length].trim_ascii_end();
-        let breaks = line_breaks(text);
+        let breaks = line_ends(text);
         let document = if is_element || breaks > 0 { compact(text) } else { text.to_vec() };
         let converted = convert(document, line).map_err(|reason| {
             let located = if breaks > 0 { syntax_error(text, line) } else { None };
@@ -274,16 +274,6 @@ fn line_length(text: &[u8]) -> Option<usize> {
     let mut unread = text;
     let length = unread.skip_until(b'\n').ok()?;
     text[..length].ends_with(b"\n").then_some(length)
-}
-
-/// Counts LF, CRLF and CR.
-fn line_breaks(text: &[u8]) -> u64 {
-    let is_break = |(at, byte): &(usize, &u8)| match byte {
-        b'\n' => true,
-        b'\r' => text.get(at + 1) != Some(&b'\n'),
-        _ => false,
-    };
-    text.iter().enumerate().filter(is_break).count() as u64
 }
 
 /// The syntax error of a value that begins at `line`, with its line in the input.

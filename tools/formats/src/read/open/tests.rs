@@ -62,8 +62,7 @@ fn refusal(name: &str, bytes: &[u8]) -> String {
 #[test]
 fn a_packed_file_gives_the_rows_of_the_plain_one() {
     let (first, second) = CSV.split_at(11);
-    let utf16 = "\u{feff}id\tcity\r\n1\tSeoul\r\n2\tBusan\r\n".encode_utf16();
-    let utf16: Vec<u8> = utf16.flat_map(u16::to_le_bytes).collect();
+    let utf16 = utf16("\u{feff}id\tcity\r\n1\tSeoul\r\n2\tBusan\r\n");
     for (name, bytes) in [
         ("a.csv.gz", gzip(CSV)),
         ("misnamed.csv", gzip(CSV)),
@@ -85,6 +84,50 @@ fn the_lines_format_unpacks_only_what_is_declared_as_text() {
     assert_eq!(read(&[]), ["a"]);
     assert_eq!(read(&["--format", "lines", "--encoding", "utf-8"]), ["a"]);
     assert!(read(&["--format", "lines"])[0].starts_with('\x1f'));
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn a_mark_or_the_flag_selects_the_encoding() {
+    for (bytes, flags) in [
+        (utf16("\u{feff}Zoë\r\n"), &[][..]),
+        (utf16("\u{feff}Zoë\r\n"), &["--format", "lines"]),
+        (utf16("Zoë\r\n"), &["--encoding", "utf-16"]),
+        (b"Zo\xeb".to_vec(), &["--encoding", "latin1"]),
+        ("\u{feff}Zoë".into(), &["--encoding", "cp949"]),
+    ] {
+        assert_eq!(values("a", &bytes, &Options::for_test(flags)).unwrap(), ["Zoë"], "{flags:?}");
+    }
+}
+
+#[test]
+fn what_is_not_text_is_refused_with_its_line() {
+    for (name, line) in [("a.txt", "ë"), ("a.csv", "ë"), ("a.json", r#"{"ë":1}"#)] {
+        for end in ["\n", "\r\n", "\r"] {
+            let line = format!("{line}{end}");
+            let latin1 = line.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+            for third in [utf16(&line), latin1] {
+                let refusal = refusal(name, &[line.repeat(2).into_bytes(), third].concat());
+                assert!(refusal.contains(&format!("{name}:3: ")), "{end:?}: {refusal}");
+                assert!(refusal.contains("with --encoding"), "{refusal}");
+            }
+        }
+        assert!(refusal(name, &utf16("id,city\n1,Seoul\n")).contains(":1: the text has a NUL"));
+    }
+}
+
+#[test]
+fn bytes_are_kept_if_a_flag_asks_for_them() {
+    for (bytes, flags, value) in [
+        (&b"\0\xe4\n"[..], ["--format", "lines"], "\0\u{fffd}"),
+        (b"\xff\xfe\0\n", ["--encoding", "binary"], "\u{fffd}\u{fffd}\0"),
+        (b"key\0value\n", ["--key-separator", "\0"], "value"),
+    ] {
+        assert_eq!(values("a", bytes, &Options::for_test(&flags)).unwrap(), [value]);
+    }
 }
 
 #[test]
@@ -133,12 +176,11 @@ fn keep_partitions_reads_only_an_export_as_json() {
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(values("a.log", text.as_bytes(), &options).unwrap(), lines);
     }
-    let utf16 = format!("\u{feff}{EXPORTED}\r\n");
     for bytes in [
         EXPORTED.into(),
         EXPORTED.replace('{', "{\n  ").into_bytes(),
         format!("[\n{EXPORTED}]").into_bytes(),
-        utf16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        utf16(&format!("\u{feff}{EXPORTED}\r\n")),
     ] {
         assert_eq!(values("a.txt", &bytes, &options).unwrap(), ["v"]);
     }
