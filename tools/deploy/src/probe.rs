@@ -24,7 +24,7 @@ pub fn run(args: &ProbeArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()
         let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()));
         let tls = tls.with_safe_default_protocol_versions()?.dangerous();
         let tls = tls.with_custom_certificate_verifier(Arc::new(AnyCertificate));
-        let http = Http::with_tls(tls.with_no_client_auth());
+        let http = Http::with_tls(tls.with_no_client_auth()).map_err(anyhow::Error::msg)?;
         let sending = http.send(Request::get(&url).body(Vec::new())?);
         let response = tokio::time::timeout(Duration::from_millis(args.timeout), sending).await;
         let response = response.unwrap_or_else(|_| Err("timed out".to_owned()));

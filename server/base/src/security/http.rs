@@ -1,4 +1,4 @@
-//! A small HTTP client, for identity providers and the commands that deploy nodes.
+//! The HTTP client for identity providers and the commands that deploy nodes.
 //!
 //! Invariants: a response has a bounded size; redirects are not followed. Only HTTPS requests to an identity provider use a proxy,
 //! as a tunnel, and never those to loopback.
@@ -7,20 +7,14 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HeaderValue, USER_AGENT};
+use http_body_util::{BodyExt, Limited};
+use hyper::header::ACCEPT;
 use hyper::http::request;
 use hyper::{Request, Response, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use hyper_util::rt::TokioExecutor;
 use jangbu_boxed::boxed;
 use jangbu_wire::text::{self, UTF_8};
+use reqwest::redirect::Policy;
+use reqwest::{Client, NoProxy, Proxy};
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::security::tls::files::{Authorities, system_roots};
@@ -28,9 +22,7 @@ use crate::security::tls::provider;
 
 #[derive(Debug)]
 pub struct Http {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    tls: ClientConfig,
-    proxies: Option<Matcher>,
+    client: Client,
     /// The largest response; at first 1 MiB.
     pub bytes_max: usize,
 }
@@ -39,75 +31,59 @@ impl Http {
     /// # Errors
     /// If TLS cannot be set up.
     pub fn new(roots: Arc<RootCertStore>) -> Result<Self, String> {
-        let tls = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?;
-        Ok(Self::with_tls(tls.with_root_certificates(roots).with_no_client_auth()))
+        Self::with_tls(trusting(roots)?)
+    }
+
+    /// # Errors
+    /// If TLS cannot be set up.
+    pub fn with_tls(tls: ClientConfig) -> Result<Self, String> {
+        Self::build(tls, None)
     }
 
     /// A client that follows `HTTPS_PROXY` and `NO_PROXY`.
     pub(super) fn for_provider(roots: Arc<RootCertStore>) -> Result<Self, String> {
         let variable = |name: &str| {
             let values = [name.to_owned(), name.to_lowercase()].map(std::env::var);
-            values.into_iter().flatten().find(|value| !value.is_empty()).unwrap_or_default()
+            values.into_iter().flatten().find(|value| !value.is_empty())
         };
-        Ok(Self::new(roots)?.with_proxy(&variable("HTTPS_PROXY"), &variable("NO_PROXY")))
-    }
-
-    pub(super) fn with_proxy(self, proxy: &str, exceptions: &str) -> Self {
-        Self { proxies: Some(Matcher::builder().https(proxy).no(exceptions).build()), ..self }
-    }
-
-    pub fn with_tls(tls: ClientConfig) -> Self {
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls.clone())
-            .https_or_http()
-            .enable_http1();
-        let mut client = Client::builder(TokioExecutor::new());
-        Self {
-            client: client.pool_max_idle_per_host(0).build(connector.build()),
-            tls,
-            proxies: None,
-            bytes_max: 1 << 20,
+        match variable("HTTPS_PROXY") {
+            Some(url) => Self::with_proxy(roots, &url, &variable("NO_PROXY").unwrap_or_default()),
+            None => Self::new(roots),
         }
+    }
+
+    pub(super) fn with_proxy(
+        roots: Arc<RootCertStore>,
+        url: &str,
+        exceptions: &str,
+    ) -> Result<Self, String> {
+        // The library's error may quote the proxy's password.
+        let proxy = Proxy::https(url).map_err(|_| "HTTPS_PROXY is not a valid URL")?;
+        let exceptions = NoProxy::from_string(&format!("{exceptions},localhost,127.0.0.0/8,::1"));
+        Self::build(trusting(roots)?, Some(proxy.no_proxy(exceptions)))
+    }
+
+    fn build(tls: ClientConfig, proxy: Option<Proxy>) -> Result<Self, String> {
+        let builder = Client::builder()
+            .tls_backend_preconfigured(tls)
+            .user_agent(concat!("jangbu/", env!("CARGO_PKG_VERSION")))
+            .redirect(Policy::none())
+            .pool_max_idle_per_host(0);
+        let builder = match proxy {
+            Some(proxy) => builder.proxy(proxy),
+            None => builder.no_proxy(),
+        };
+        Ok(Self { client: builder.build().map_err(reason)?, bytes_max: 1 << 20 })
     }
 
     /// # Errors
     /// Why there is no complete response.
     #[boxed]
-    pub async fn send(&self, mut request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, String> {
-        let agent = HeaderValue::from_static(concat!("jangbu/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
-        let proxies = self.proxies.as_ref().filter(|_| !is_loopback(request.uri()));
-        let request = request.map(Full::from);
-        let response = match proxies.and_then(|proxies| proxies.intercept(request.uri())) {
-            Some(proxy) => self.tunnel(&proxy, request).await,
-            None => self.client.request(request).await.map_err(|error| causes(&error)),
-        };
-        let (head, body) = response?.into_parts();
-        let body =
-            Limited::new(body, self.bytes_max).collect().await.map_err(|it| it.to_string())?;
+    pub async fn send(&self, request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, String> {
+        let response = self.client.execute(request.try_into().map_err(reason)?).await;
+        let (head, body) = Response::from(response.map_err(reason)?).into_parts();
+        let body = Limited::new(body, self.bytes_max).collect().await.map_err(|it| causes(&*it))?;
         Ok(Response::from_parts(head, body.to_bytes().into()))
-    }
-
-    async fn tunnel(
-        &self,
-        proxy: &Intercept,
-        request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, String> {
-        if proxy.uri().scheme_str() != Some("http") {
-            return Err(
-                "HTTPS_PROXY must be an http:// URL, or NO_PROXY must list this host".into()
-            );
-        }
-        let tunnel = Tunnel::new(proxy.uri().clone(), HttpConnector::new());
-        let tunnel = proxy.basic_auth().cloned().into_iter().fold(tunnel, Tunnel::with_auth);
-        let tls = HttpsConnectorBuilder::new().with_tls_config(self.tls.clone()).https_only();
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .build(tls.enable_http1().wrap_connector(tunnel));
-        let response = client.request(request).await;
-        response.map_err(|error| format!("through HTTPS_PROXY: {}", causes(&error)))
     }
 
     /// The text of a JSON document.
@@ -127,7 +103,19 @@ impl Http {
     }
 }
 
-/// hyper's own message does not say why a connection failed.
+fn trusting(roots: Arc<RootCertStore>) -> Result<ClientConfig, String> {
+    let tls = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
+    Ok(tls.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Without the URL, whose query may be a secret.
+fn reason(error: reqwest::Error) -> String {
+    causes(&error.without_url())
+}
+
+/// The outermost message does not say why a connection failed.
 pub(super) fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     let chain = std::iter::successors(Some(error), |error| error.source());
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
@@ -155,4 +143,40 @@ pub(super) fn roots(
         ));
     }
     Ok(roots)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Fetches from a server that sends `response` once.
+    async fn fetched(response: &str) -> Result<String, String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let uri = format!("http://{}/?key=hunter2", listener.local_addr().unwrap());
+        let serve = async move {
+            let mut client = BufReader::new(listener.accept().await.unwrap().0);
+            while client.read_line(&mut String::new()).await.unwrap() > 2 {}
+            client.write_all(response.as_bytes()).await.unwrap();
+        };
+        let http = Http { bytes_max: 5, ..Http::new(RootCertStore::empty().into()).unwrap() };
+        let uri = uri.parse().unwrap();
+        tokio::join!(http.get(&uri), serve).0
+    }
+
+    #[tokio::test]
+    async fn a_response_is_bounded_and_not_redirected_and_no_error_has_the_query() {
+        assert_eq!(fetched("HTTP/1.1 200 OK\r\n\r\n\u{feff}{}").await.unwrap(), "{}");
+        for (response, cause) in [
+            ("HTTP/1.1 200 OK\r\n\r\n123456", "length limit"),
+            ("HTTP/1.1 302 Found\r\nlocation: /other\r\n\r\n", "302"),
+            ("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n1", "body"),
+            ("", "closed"),
+        ] {
+            let error = fetched(response).await.unwrap_err();
+            assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
+        }
+    }
 }

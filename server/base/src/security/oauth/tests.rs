@@ -281,9 +281,9 @@ async fn a_provider_is_reached_through_a_proxy_unless_it_is_on_loopback() {
     *issuer.document.lock() = "keys".to_owned();
     let direct: hyper::Uri = issuer.config.oauth_jwks.as_ref().unwrap().parse().unwrap();
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let http = Http::new(roots(("", ""), Some(issuer.ca.path()), None).unwrap()).unwrap();
-    let http =
-        http.with_proxy(&format!("http://a:b@{}", proxy.local_addr().unwrap()), "other.test");
+    let roots = roots(("", ""), Some(issuer.ca.path()), None).unwrap();
+    let url = format!("http://a:b@{}", proxy.local_addr().unwrap());
+    let http = Http::with_proxy(roots, &url, "other.test").unwrap();
     assert_eq!(http.get(&direct).await.as_deref(), Ok("keys"));
     let tunnel = tokio::spawn(async move {
         let (mut client, mut head) =
