@@ -2,7 +2,7 @@
 //!
 //! Invariant: a registry's login goes only to the URLs that it is stored with.
 
-use std::net::IpAddr;
+use url::{Host, Url};
 
 use super::settings::Settings;
 
@@ -55,7 +55,7 @@ pub fn with_schemes(urls: &str, uses_tls: bool) -> String {
     complete.collect::<Vec<_>>().join(",")
 }
 
-/// A URL without its `USER:PASSWORD`, and that part.
+/// A URL without its `USER:PASSWORD`, and that part. `Url` would take an unescaped `/` in a password for the end of the host.
 pub fn split_login(url: &str) -> (String, Option<&str>) {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     match rest.rsplit_once('@') {
@@ -64,18 +64,23 @@ pub fn split_login(url: &str) -> (String, Option<&str>) {
     }
 }
 
-/// What precedes the host of a URL or a `HOST:PORT`, the host, and what follows it.
-pub fn split_host(url: &str) -> [&str; 3] {
-    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
-    let authority = rest.split('/').next().unwrap_or_default();
-    let host = authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
-    let (host, rest) = rest.split_at(host.map_or(authority, |(host, _)| host).len());
-    [scheme, host, rest]
+/// `url` on another host, which may be an IPv6 address without brackets. `None` if that is its host, or either is invalid.
+pub fn on_host(url: &str, host: &str) -> Option<String> {
+    let own = Url::parse(url).ok()?;
+    let mut other = own.clone();
+    match host.parse() {
+        Ok(address) => other.set_ip_host(address).ok()?,
+        Err(_) => other.set_host(Some(host)).ok()?,
+    }
+    (other != own).then(|| other.into())
 }
 
 pub fn is_loopback(url: &str) -> bool {
-    let host = split_host(url)[1].trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    Url::parse(url).is_ok_and(|url| match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        host => host == Some(Host::Domain("localhost")),
+    })
 }
 
 #[cfg(test)]
@@ -104,12 +109,10 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_found_in_urls_and_addresses() {
-        assert_eq!(
-            split_host("http://[::1]:9600/registry"),
-            ["http://", "[::1]", ":9600/registry"]
-        );
-        assert_eq!(split_host("::1:9092"), ["", "::1", ":9092"]);
+    fn hosts_are_found_in_urls() {
+        let url = "http://[::1]:9600/registry";
+        assert_eq!(on_host(url, "a").unwrap(), "http://a:9600/registry");
+        assert_eq!(on_host(url, "::1"), None);
         assert!(is_loopback("http://[::1]/a:b") && !is_loopback("http://localhost.example"));
     }
 }

@@ -60,23 +60,8 @@ fn nearest(name: &str, known: &BTreeSet<&'static str>) -> Option<&'static str> {
     if name.len() > NAME_BYTES_MAX {
         return None;
     }
-    let distances = known.iter().map(|it| (distance(name.as_bytes(), it.as_bytes()), *it));
+    let distances = known.iter().map(|it| (strsim::osa_distance(name, it), *it));
     let close = distances.min().filter(|(edits, _)| *edits <= (name.len() / 4).clamp(1, 4));
     let mut suffixes = name.match_indices('.').map(|(at, _)| &name[at + 1..]);
     close.map(|(_, it)| it).or_else(|| suffixes.find_map(|suffix| known.get(suffix).copied()))
-}
-
-/// The edit distance, with a swap of neighbours as one edit.
-fn distance(left: &[u8], right: &[u8]) -> usize {
-    let (mut older, mut last) = (Vec::<usize>::new(), (0..=right.len()).collect::<Vec<_>>());
-    for (i, a) in left.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, b) in right.iter().enumerate() {
-            let edits = (last[j] + usize::from(a != b)).min(last[j + 1] + 1).min(row[j] + 1);
-            let is_swap = i > 0 && j > 0 && *a == right[j - 1] && left[i - 1] == *b;
-            row.push(if is_swap { edits.min(older[j - 1] + 1) } else { edits });
-        }
-        older = std::mem::replace(&mut last, row);
-    }
-    last[right.len()]
 }

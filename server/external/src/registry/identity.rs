@@ -21,7 +21,7 @@ use jangbu_client_core::schema::{Error, HttpPorts, Streamed};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::separate::{is_loopback, split_host, split_login};
+use crate::separate::{is_loopback, on_host, split_login};
 
 const PATH: &str = "/v1/metadata/id";
 const ID_HEADER: &str = "jangbu-cluster-id";
@@ -72,17 +72,14 @@ impl Candidate {
 
     /// The URL that a broker advertises, and the same on the host of `broker`, which is the name that this client knows.
     pub(super) async fn advertised(node: usize, url: &str, broker: &str) -> Vec<Self> {
-        let ([scheme, own, rest], [_, host, _]) = (split_host(url), split_host(broker));
+        let host = broker.rsplit_once(':').map_or(broker, |(host, _)| host);
         let host = host.trim_matches(['[', ']']);
         let trust = match is_loopback(url) && !is_this_machine(host).await {
             true => Trust::ForeignLoopback,
             false => Trust::Advertised,
         };
         let mut all = vec![Self { node, url: url.to_owned(), trust }];
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        if host != own {
-            all.push(Self { node, url: format!("{scheme}{host}{rest}"), trust: Trust::Advertised });
-        }
+        all.extend(on_host(url, host).map(|url| Self { node, url, trust: Trust::Advertised }));
         all
     }
 
