@@ -15,6 +15,7 @@ mod problem;
 mod producer;
 mod reader;
 mod sasl;
+#[cfg(feature = "properties")]
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -23,15 +24,11 @@ mod unknown;
 mod value;
 
 use std::fmt;
-use std::path::Path;
-use std::str::FromStr;
 
 pub use problem::{PropertiesError, PropertyProblem, PropertyProblemKind};
 use reader::Reader;
 
-use crate::{
-    Client, Config, ConsumerConfig, Error, Options, ProducerConfig, Security, TransactionConfig,
-};
+use crate::{Client, Config, ConsumerConfig, Options, ProducerConfig, Security, TransactionConfig};
 
 /// Kafka client properties, with the names and values of the Java client or of librdkafka.
 ///
@@ -105,6 +102,7 @@ impl Properties {
     ///
     /// # Errors
     /// Lists the lines with a NUL, an invalid `\u` escape, or an invisible character in a name.
+    #[cfg(feature = "properties")]
     pub fn parse(text: &str) -> Result<Self, PropertiesError> {
         let mut properties = Self::new();
         for entry in syntax::parse(text)? {
@@ -117,11 +115,12 @@ impl Properties {
     /// directory, as in Kafka.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it cannot be read or parsed, mixes encodings, or is larger than 1 MiB.
-    pub fn from_file(path: impl AsRef<Path>) -> crate::Result<Self> {
+    /// [`Error::Invalid`](crate::Error::Invalid) if it cannot be read or parsed, mixes encodings, or is larger than 1 MiB.
+    #[cfg(feature = "properties")]
+    pub fn from_file(path: impl AsRef<std::path::Path>) -> crate::Result<Self> {
         let path = path.as_ref();
         let failed = |reason: &dyn fmt::Display| {
-            Error::Invalid(format!("cannot read {}: {reason}", path.display()))
+            crate::Error::Invalid(format!("cannot read {}: {reason}", path.display()))
         };
         let text = syntax::read(path).map_err(|error| failed(&error))?;
         Self::parse(&text).map_err(|error| failed(&error))
@@ -250,7 +249,8 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
     }
 }
 
-impl FromStr for Properties {
+#[cfg(feature = "properties")]
+impl std::str::FromStr for Properties {
     type Err = PropertiesError;
 
     fn from_str(text: &str) -> Result<Self, PropertiesError> {

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use jangbu_wire::text;
+use java_properties::{LineContent, PropertiesIter};
 
 use super::problem::Fault;
 use super::{Entry, PropertiesError};
@@ -45,70 +46,52 @@ fn is_deceptive(letter: char) -> bool {
 
 /// Each property's first line, with its name and value unless an escape is invalid.
 fn pairs(text: &str) -> Vec<(usize, Option<(String, String)>)> {
-    let pair = |(number, line): (usize, String)| {
-        let (name, value) = split(&line);
-        (number, unescape(name).zip(unescape(value)))
-    };
-    logical_lines(text).into_iter().map(pair).collect()
-}
-
-/// Joins continued lines and drops comments. Each result has the number of its first line.
-fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let mut lines = text.split('\n').map(|line| line.trim_start_matches(BLANKS)).zip(1..);
-    let mut all = Vec::new();
-    while let Some((mut line, number)) = lines.next() {
-        if line.starts_with(['#', '!']) {
-            continue;
+    // java-properties drops a last line that ends with a backslash, unless a line end follows.
+    let mut lines: Vec<_> = text.split('\n').map(|line| joined_pairs(trimmed(line))).collect();
+    lines.push(String::new());
+    let is_comment =
+        |number: usize| lines[number - 1].trim_start_matches(BLANKS).starts_with(['#', '!']);
+    let text = lines.join("\n");
+    let parsed = PropertiesIter::new_with_encoding(text.as_bytes(), text::UTF_8);
+    let pairs = parsed.filter_map(|line| match line {
+        Ok(line) => match (line.line_number(), line.consume_content()) {
+            (number, LineContent::KVPair(name, value)) => Some((number, Some((name, value)))),
+            (_, LineContent::Comment(_)) => None,
+        },
+        // Unlike Java, it checks the escapes of comments, such as `# C:\users`.
+        Err(error) => {
+            let number = error.line_number().expect("only I/O errors lack a line");
+            (!is_comment(number)).then_some((number, None))
         }
-        let mut joined = String::new();
-        while (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
-            joined.push_str(&line[..line.len() - 1]);
-            line = lines.next().map_or("", |(next, _)| next);
-        }
-        joined.push_str(line);
-        if !joined.is_empty() {
-            all.push((number, joined));
-        }
-    }
-    all
-}
-
-/// The name ends at the first unescaped `=`, `:` or blank.
-fn split(line: &str) -> (&str, &str) {
-    let mut is_escaped = false;
-    let end = line.find(|letter: char| {
-        let is_end = !is_escaped && (matches!(letter, '=' | ':') || BLANKS.contains(&letter));
-        is_escaped = !is_escaped && letter == '\\';
-        is_end
     });
-    let (name, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start_matches(BLANKS);
-    (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS))
+    pairs.collect()
 }
 
-/// Also drops unescaped blanks at the end. `\u` escapes are UTF-16 code units, so two may make one character.
-fn unescape(text: &str) -> Option<String> {
-    let (mut units, mut kept, mut letters) = (Vec::new(), 0, text.chars());
-    while let Some(letter) = letters.next() {
-        match (letter, if letter == '\\' { letters.next() } else { None }) {
-            (_, Some('u')) => {
-                let unit =
-                    (0..4).try_fold(0, |unit, _| Some(unit * 16 + letters.next()?.to_digit(16)?));
-                units.push(u16::try_from(unit?).ok()?);
-            }
-            (_, Some('t')) => units.push(0x09),
-            (_, Some('n')) => units.push(0x0a),
-            (_, Some('f')) => units.push(0x0c),
-            (_, Some('r')) => units.push(0x0d),
-            (_, Some(plain)) | (plain, None) => {
-                units.extend_from_slice(plain.encode_utf16(&mut [0; 2]))
-            }
-        }
-        if !BLANKS.contains(&letter) {
-            kept = units.len();
+/// Without unescaped blanks at the end.
+fn trimmed(line: &str) -> &str {
+    let bare = line.trim_end_matches(BLANKS);
+    let escaped_bytes = (bare.len() - bare.trim_end_matches('\\').len()) % 2;
+    line.get(..bare.len() + escaped_bytes).unwrap_or(line)
+}
+
+/// Replaces each surrogate pair of `\u` escapes, which Java writes and java-properties refuses, with its character.
+fn joined_pairs(mut rest: &str) -> String {
+    let mut line = String::new();
+    while let Some(at) = rest.find('\\') {
+        let unit = |at| u16::from_str_radix(rest.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+        let pair = unit(at).zip(unit(at + 6)).map(<[u16; 2]>::from);
+        let letter = pair.and_then(|pair| char::decode_utf16(pair).next()?.ok());
+        if let Some(letter) = letter.filter(|letter| letter.len_utf16() == 2) {
+            line.push_str(&rest[..at]);
+            line.push(letter);
+            rest = &rest[at + 12..];
+        } else {
+            let end = at + 1 + usize::from(rest[at + 1..].starts_with('\\'));
+            line.push_str(&rest[..end]);
+            rest = &rest[end..];
         }
     }
-    String::from_utf16(&units[..kept]).ok()
+    line + rest
 }
 
 #[cfg(test)]
@@ -119,7 +102,7 @@ mod tests {
 
     #[test]
     fn javas_syntax_is_understood() {
-        let text = "\u{feff}a=1 \t\n  # comment \\\n!too\n\nb : x=y\nc  two words\nd=one,\\\n   #two\\\\\n\
+        let text = "\u{feff}a=1 \t\n  # comment \\\n! C:\\users\n\nb : x=y\nc  two words\nd=one,\\\n   #two\\\\\n\
             e\\ \\:f=\\t\\u00e4\\ud83d\\ude00\\q\\  \nbare\ng==\nh=last\\";
         let expected = [
             ("a", "1"),
@@ -137,6 +120,12 @@ mod tests {
             assert_eq!(pairs, expected);
             assert_eq!(entries[4].line, Some(9));
         }
+    }
+
+    #[test]
+    fn text_is_unicode_and_an_escaped_backslash_begins_no_escape() {
+        assert_eq!(parse("a=ä장😀").unwrap()[0].value, "ä장😀");
+        assert_eq!(parse(r"a=\\ud83d\\ude00\u0041\u0042").unwrap()[0].value, r"\ud83d\ude00AB");
     }
 
     #[test]
