@@ -53,6 +53,7 @@ mod tail;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod to_the_end;
 mod transfer;
 mod transport;
 mod turns;

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::StreamExt;
 use jangbu_base::platform;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::mpsc;
 
 use super::responder::Responder;
@@ -96,7 +96,7 @@ impl Pipeline {
     }
 
     /// Hands an answer on; whether more can come.
-    fn answered(&mut self, result: StreamAppendResult<Types>) -> bool {
+    fn answered(&mut self, result: AppendResult<Types>) -> bool {
         let goes_on = result.is_ok();
         if let Some(responder) = self.waiting.pop_front() {
             responder.send(Ok(result));

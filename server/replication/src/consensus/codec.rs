@@ -69,6 +69,9 @@ fn from_proto_membership(membership: proto::Membership) -> io::Result<Membership
     if configs.is_empty() {
         return Ok(Membership::default());
     }
+    if configs.iter().any(BTreeSet::is_empty) {
+        return Err(invalid("membership", "a set of voters is empty"));
+    }
     let nodes: BTreeMap<u64, ()> = membership.replicas.into_iter().map(|id| (id, ())).collect();
     Membership::new(configs, nodes).map_err(|e| invalid("membership", e))
 }

@@ -17,18 +17,18 @@ const INSTALL_TIMEOUT_MS: u64 = 10_000;
 /// Pauses before a snapshot is sent again.
 const BACKOFF: &str = "20ms 40ms 80ms ...1000ms";
 
-/// `same_leader` goes on in the term in which this replica led. Else it stands for election, since a leader
-/// that restarts has lost the part of its state that was not checkpointed.
-pub(super) fn config(group: PartitionId, same_leader: bool) -> openraft::Config {
+pub(super) fn config(group: PartitionId) -> openraft::Config {
     openraft::Config {
         cluster_name: format!("partition {group}"),
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: DEADLINE_MS / 2,
         election_timeout_min: DEADLINE_MS,
         election_timeout_max: LEASE_MS,
         removed_leader_step_down: StepDownPolicy::Never,
         enable_pre_vote: Some(true),
-        enable_leader_restore: Some(same_leader),
+        // The supervisor decides who stands.
+        enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::Never,
         install_snapshot_timeout: INSTALL_TIMEOUT_MS,
         // The entries are the partition's records: a snapshot of what they came to must not take them away.
@@ -40,7 +40,7 @@ pub(super) fn config(group: PartitionId, same_leader: bool) -> openraft::Config 
         notification_channel_size: Some(PROPOSALS_MAX),
         // Six queues of timestamps for statistics that are not used.
         log_stage_capacity: Some(1),
-        backoff: BACKOFF.to_owned(),
+        backoff: Some(BACKOFF.to_owned()),
         // A follower may lose entries that it has confirmed: of a relaxed topic, or with a snapshot too recent to be noticed.
         // This only lets the leader resend them; it never lowers the commit index (server/replication/DESIGN.md, "Log reversion").
         allow_log_reversion: Some(true),

@@ -150,9 +150,7 @@ impl<L: Log> Control for Replica<L> {
         }
         let Ok(permit) = Arc::clone(&self.waiting).try_acquire_owned() else { return };
         let Some(raft) = self.running() else { return };
-        platform::spawn(
-            raft.call(|core| async move { (core.trigger().heartbeat().await, permit) }),
-        );
+        platform::spawn(async move { (raft.trigger().heartbeat().await, permit) });
     }
 }
 
@@ -198,7 +196,7 @@ impl<L: Log> Replica<L> {
         let Ok(raft) = self.awake().await else { return };
         self.release_lease(&raft).await;
         // It fails only if the replica has stopped.
-        let _ = raft.call(|core| async move { core.trigger().elect(true).await }).await;
+        let _ = raft.trigger().elect(true).await;
     }
 
     /// Lets a follower stand and vote. Its lease never expires, and openraft ends it only on notice of a leadership transfer.
@@ -209,8 +207,7 @@ impl<L: Log> Replica<L> {
         let leader = vote.leader_id().voted_for;
         if leader != self.id.0 {
             let notice = TransferLeaderRequest::new(vote, leader, None);
-            let _ =
-                raft.call(|core| async move { core.handle_transfer_leader(notice).await }).await;
+            let _ = raft.handle_transfer_leader(notice).await;
         }
     }
 }
@@ -220,15 +217,26 @@ pub(super) fn watch<L: Log>(group: u32, raft: &Instance<L>, router: &Router) {
     let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
     let dirty = Arc::clone(&router.dirty);
     platform::spawn(async move {
-        let mut runs = true;
+        let (mut runs, mut seen) = (true, None);
         while runs {
             let written = async {
                 let _ = data.changed().await;
                 tokio::time::sleep(TICK).await;
             };
+            let changed = async {
+                while server.changed().await.is_ok() {
+                    // Every append changes the time of the last contact.
+                    let mut current = server.borrow_watched().clone();
+                    current.last_leader_contact = None;
+                    if seen.replace(current) != seen {
+                        return true;
+                    }
+                }
+                false
+            };
             tokio::select! {
                 biased;
-                changed = server.changed() => runs = changed.is_ok(),
+                changed = changed => runs = changed,
                 () = written => {}
             }
             dirty.mark([group]);

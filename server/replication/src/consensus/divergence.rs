@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use jangbu_base::platform;
 use jangbu_engine::batch::Header;
 use jangbu_engine::{EntryKind, Index, PartitionId, PayloadPart, Term};
@@ -159,16 +159,12 @@ pub(super) fn with_checked_commit(
 /// The caller holds the staging lock, so that no snapshot begins meanwhile.
 pub(super) async fn accept<L: Log>(raft: &Instance<L>, vote: Vote) -> Inherited {
     let read = |state: &RaftState<Types>| (*state.vote_ref(), Committed::of(state));
-    let accepted = raft.call(move |core| async move {
-        // Needed even if the vote is known: while a snapshot is installed, the state is ahead of the log.
-        let empty =
-            AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
-        // An error shows again in the request that follows.
-        let mut responses = std::pin::pin!(core.stream_append(stream::iter([empty])));
-        while responses.next().await.is_some() {}
-        core.with_raft_state(read).await
-    });
-    accepted.await.ok().filter(|(current, _)| *current == vote)
+    // Needed even if the vote is known: the state is ahead of the log until the commands before this response have run.
+    let empty =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+    // An error shows again in the request that follows.
+    drop(raft.append_entries(empty).await);
+    raft.with_raft_state(read).await.ok().filter(|(current, _)| *current == vote)
 }
 
 /// Whether a heartbeat that the instance would accept follows an entry that contradicts the committed ones. openraft would
@@ -182,7 +178,7 @@ pub(super) async fn is_contradicted<L: Log>(
         let is_replaced = |Committed { id, .. }| previous.index <= id.index && previous > id;
         vote >= *state.vote_ref() && Committed::of(state).is_some_and(is_replaced)
     };
-    raft.call(move |core| async move { core.with_raft_state(read).await }).await.unwrap_or(false)
+    raft.with_raft_state(read).await.unwrap_or(false)
 }
 
 /// Brings the log into the state that openraft asserts when it installs a snapshot up to `last`: every entry is older than `last`.
@@ -200,7 +196,7 @@ pub(super) async fn prepare_for_snapshot<L: Log>(
     let probe = |previous, leader_commit| {
         let prev_log_id = Some(previous);
         let empty = AppendEntriesRequest { vote, prev_log_id, entries: vec![], leader_commit };
-        raft.call(move |core| async move { drop(core.append_entries(empty).await) })
+        raft.append_entries(empty).map(drop)
     };
     let (end, own) = (codec::engine_log_id(&last), || log.state().last.map(|own| own.index));
     if own() >= Some(end.index) {

@@ -1,12 +1,11 @@
 //! The handle of one Raft group: start, propose, who leads, sleep, stop.
 //!
 //! While a group is stable its replicas are quiesced: they work without a Raft instance (`steady.rs`), which saves most of their
-//! memory and CPU time. Neither transition changes the leader or the term.
+//! memory and CPU time. Neither transition changes the leader or the term, but a waking leader appends a blank entry.
 //!
 //! Not here: how instances are started and stopped (`group/switch.rs`).
 
 mod applied;
-mod memory;
 mod switch;
 
 use std::future::Future;
@@ -31,7 +30,7 @@ use tokio::sync::{Semaphore, oneshot};
 pub(super) use self::switch::{Pace, Switch};
 use super::config::METADATA;
 use super::flags::Flags;
-use super::instance::{Instance, to_the_end};
+use super::instance::Instance;
 use super::lease::has_sole_voter;
 use super::log::Log;
 use super::network::Network;
@@ -39,6 +38,7 @@ use super::purge::Held;
 use super::replica::{Replica, Runner, Seat, WAITING_MAX, stored_vote};
 use super::staging::Staging;
 use super::state_machine::Applier;
+use super::to_the_end::to_the_end;
 use super::transfer::Transfers;
 use super::turns::Turns;
 use super::types::{Payload, Types};
@@ -107,7 +107,7 @@ impl<L: Log> Group<L> {
         let (turns, first_last) = (Arc::<Turns>::default(), applier.log().state().last);
         let flags = Arc::<Flags>::default();
         let raft = loop {
-            match switch::instance(replica, &applier, (&turns, &flags), network, false).await {
+            match switch::instance(replica, &applier, (&turns, &flags), network).await {
                 Err(_) if group == METADATA.0 && network.repairs.is_held(METADATA) => {
                     network.repairs.progress().await
                 }
@@ -159,10 +159,10 @@ impl<L: Log> Group<L> {
         let id = raft.id();
         let is_sole =
             move |state: &RaftState<Types>| has_sole_voter(state.membership_state.effective(), id);
-        let sole = raft.call(move |core| async move { core.with_raft_state(is_sole).await });
-        if sole.await.map_err(|e| e.to_string())? && self.replica.may_lead() {
-            let elected = raft.call(|core| async move { core.trigger().elect(false).await });
-            elected.await.map_err(|e| e.to_string())?;
+        if raft.with_raft_state(is_sole).await.map_err(|e| e.to_string())?
+            && self.replica.may_lead()
+        {
+            raft.trigger().elect(false).await.map_err(|e| e.to_string())?;
         }
         Ok(())
     }
@@ -248,10 +248,10 @@ impl<L: Log> Group<L> {
         }
         let members: std::collections::BTreeSet<u64> = voters.iter().map(|r| r.0).collect();
         let raft = self.awake().await?;
-        match raft.call(|core| async move { core.is_initialized().await }).await {
+        match raft.is_initialized().await {
             Ok(true) => Ok(()),
             Ok(false) => {
-                match raft.call(|core| async move { core.initialize(members).await }).await {
+                match raft.initialize(members).await {
                     Ok(()) => Ok(()),
                     Err(error) if error.fatal().is_some() => Err(Error::Stopped),
                     // Lost a race with another initialization, which is just as good.
@@ -329,8 +329,7 @@ impl<L: Log> Group<L> {
         // The instance may be newer than the caller's check.
         self.renew_lease_of(&raft).await?;
         let (responder, answer) = ProgressResponder::complete_only();
-        let written =
-            raft.call(|core| async move { core.client_write_ff(write, Some(responder)).await });
+        let written = raft.client_write_ff(write, Some(responder));
         written.await.map(|()| Proposal(Answer::Raft(answer))).map_err(|_| Error::Stopped)
     }
 

@@ -67,7 +67,7 @@ impl<L: Log> Group<L> {
         for _ in (0..READ_ATTEMPTS).take_while(|_| self.has_quorum() && !self.has_abdicated()) {
             let timeout = BARRIER_TIMEOUT + 3 * self.sync_latency();
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
-            match raft.call(|core| async move { core.get_read_linearizer(option).await }).await {
+            match raft.get_read_linearizer(option).await {
                 Ok(linearizer) => return Ok(linearizer),
                 Err(RaftError::Fatal(_)) => return Err(Error::Stopped),
                 Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {}
@@ -98,7 +98,7 @@ impl<L: Log> Group<L> {
     /// heartbeats: openraft sends the next when the last is answered, for all who came meanwhile.
     ///
     /// A sole voter answers by itself, asleep or awake: what it has acknowledged it has applied, and nobody is elected
-    /// without its vote before its own members are others (openraft changes them through a joint configuration).
+    /// without its vote before its own members are others (they change through a joint configuration).
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Stopped`].
@@ -108,9 +108,13 @@ impl<L: Log> Group<L> {
         if is_sole_voter(&raft) && self.leadership().local {
             return Ok(());
         }
-        let linearizer = self.read_index(&raft).await?;
-        let applied = raft.call(|core| async move { linearizer.await_ready(&core).await });
-        applied.await.map(drop).map_err(|_| Error::Stopped)
+        self.barrier(&raft).await
+    }
+
+    /// Confirms the leadership, and waits until the first entry of this instance and all committed ones are applied.
+    pub(super) async fn barrier(&self, raft: &Instance<L>) -> Result<(), Error> {
+        let linearizer = self.read_index(raft).await?;
+        linearizer.await_ready(raft).await.map(drop).map_err(|_| Error::Stopped)
     }
 }
 

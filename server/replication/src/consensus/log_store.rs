@@ -325,8 +325,13 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let vote = codec::encode_vote(vote);
+        // A leader that resumes its term saves the vote with which the instance started, and that is durable.
+        if self.log.vote().as_ref() == Some(&vote) {
+            return Ok(());
+        }
         self.gate.pass(&self.log).await;
-        durably(|done| self.log.save_vote(codec::encode_vote(vote), done)).await
+        durably(|done| self.log.save_vote(vote, done)).await
     }
 
     /// Lazy by design: a lost value only means that a little more is applied again at start.

@@ -11,14 +11,16 @@ use jangbu_boxed::boxed;
 use jangbu_engine::{EntryKind, Index};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Instant as _, RaftState, ServerState};
+use openraft::raft::Precondition;
+use openraft::{ChangeMembers, EntryPayload, Instant as _, RaftState, ServerState};
 use tokio::time::Instant;
 
 use super::control::TICK;
-use super::instance::{Core, Instance, to_the_end};
+use super::instance::Instance;
 use super::log::Log;
 use super::replica::{Replica, Seat};
-use super::types::{Payload, StoredMembership, Types};
+use super::to_the_end::to_the_end;
+use super::types::{LogId, Membership, Payload, StoredMembership, Types};
 use super::{Error, Group, Members, ReplicaId};
 
 /// For so long, at most, a write that came while the leadership is handed over is not answered.
@@ -81,9 +83,7 @@ impl<L: Log> Group<L> {
         let (replica, switch) = (Arc::clone(&self.replica), Arc::clone(&self.switch));
         // openraft takes no more writes once it was told to hand over, until somebody is elected. So this must not be cancelled.
         to_the_end(async move {
-            let begun =
-                raft.call(move |core| async move { core.trigger().transfer_leader(to.0).await });
-            begun.await.map_err(|_| Error::Stopped)?;
+            raft.trigger().transfer_leader(to.0).await.map_err(|_| Error::Stopped)?;
             if let Some(led) = replica.within_transfer(to, deadline, led_by(&raft, to, term)).await
             {
                 return led;
@@ -110,8 +110,7 @@ impl<L: Log> Group<L> {
         let raft = self.awake().await?;
         self.renew_lease().await?;
         let empty = Payload::new(EntryKind::Blank, Bytes::new());
-        let written = raft.call(|core| async move { core.client_write(empty).await });
-        written.await.map_err(|error| refused(&error))?;
+        raft.client_write(empty).await.map_err(|error| refused(&error))?;
         let end = self.last_index();
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
         loop {
@@ -140,10 +139,7 @@ impl<L: Log> Group<L> {
         if voters.contains(&replica) || learners.contains(&replica) {
             return Ok(());
         }
-        let raft = self.awake().await?;
-        self.renew_lease().await?;
-        exclusively(&raft, move |core| async move { core.add_learner(replica.0, (), false).await })
-            .await
+        self.change_learners(ChangeMembers::AddNodes([(replica.0, ())].into())).await
     }
 
     /// Makes these the voters, in one joint step; voters that are not among them leave the group. Done once it is
@@ -154,9 +150,16 @@ impl<L: Log> Group<L> {
     #[boxed]
     pub async fn change_members(&self, voters: &[ReplicaId]) -> Result<(), Error> {
         let voters: BTreeSet<u64> = voters.iter().map(|replica| replica.0).collect();
-        let raft = self.awake().await?;
-        self.renew_lease().await?;
-        change(&raft, ChangeMembers::ReplaceAllVoters(voters)).await
+        let (raft, current) = self.prepare_change().await?;
+        to_the_end(async move {
+            let mut last = *current.log_id();
+            if let Some(joint) = joint(current.membership(), &voters)? {
+                let appended = raft.append_membership(joint, EntryPayload::Blank, follows(last));
+                last = Some(appended.await.map_err(|error| refused(&error))?.log_id);
+            }
+            change(&raft, ChangeMembers::ReplaceAllVoters(voters), last).await
+        })
+        .await
     }
 
     /// Lets all learners leave the group.
@@ -169,8 +172,7 @@ impl<L: Log> Group<L> {
         if learners.is_empty() {
             return Ok(());
         }
-        let raft = self.awake().await?;
-        change(&raft, ChangeMembers::RemoveNodes(learners)).await
+        self.change_learners(ChangeMembers::RemoveNodes(learners)).await
     }
 
     /// A learner leaves the group.
@@ -179,9 +181,24 @@ impl<L: Log> Group<L> {
     /// [`Error::NotLeader`], [`Error::Stopped`], [`Error::Members`].
     #[boxed]
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), Error> {
+        self.change_learners(ChangeMembers::RemoveNodes([replica.0].into())).await
+    }
+
+    async fn change_learners(&self, edit: ChangeMembers<u64, ()>) -> Result<(), Error> {
+        let (raft, current) = self.prepare_change().await?;
+        change(&raft, edit, *current.log_id()).await
+    }
+
+    /// The instance and its newest membership, once it may change that. A leader that has removed itself leaves changes to its
+    /// successor.
+    async fn prepare_change(&self) -> Result<(Instance<L>, Arc<StoredMembership>), Error> {
         let raft = self.awake().await?;
-        self.renew_lease().await?;
-        change(&raft, ChangeMembers::RemoveNodes([replica.0].into())).await
+        // openraft refuses a change until the instance has committed an entry.
+        self.barrier(&raft).await?;
+        let read = |state: &RaftState<Types>| Arc::clone(state.membership_state.effective());
+        let current = raft.with_raft_state(read).await.map_err(|_| Error::Stopped)?;
+        current.get_node(&raft.id()).ok_or(Error::NotLeader)?;
+        Ok((raft, current))
     }
 
     /// Who belongs to the group.
@@ -239,37 +256,43 @@ impl<L: Log> Group<L> {
 pub(super) fn members(stored: &StoredMembership) -> Members {
     Members {
         voters: stored.voter_ids().map(ReplicaId).collect(),
-        learners: stored.membership().learner_ids().map(ReplicaId).collect(),
+        learners: stored.membership().non_write_voter_ids().map(ReplicaId).collect(),
         joint: stored.membership().get_joint_config().len() > 1,
     }
 }
 
-async fn change<L: Log>(raft: &Instance<L>, change: ChangeMembers<u64, ()>) -> Result<(), Error> {
-    exclusively(raft, |core| async move { core.change_membership(change, false).await }).await
+/// Changes the membership at `last`, unless another has followed it.
+async fn change<L: Log>(
+    raft: &Instance<L>,
+    edit: ChangeMembers<u64, ()>,
+    last: Option<LogId>,
+) -> Result<(), Error> {
+    let changed = raft.change_membership_if(edit, false, follows(last)).await;
+    changed.map(drop).map_err(|error| refused(&error))
 }
 
-/// Runs a change of the members. A leader that has removed itself leaves that to its successor, as openraft asserts. Changes do not
-/// overlap, so that none removes it between the check and the proposal.
-async fn exclusively<L: Log, T, F>(
-    raft: &Instance<L>,
-    change: impl FnOnce(Core<L>) -> F + Send + 'static,
-) -> Result<(), Error>
-where
-    F: Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>> + Send,
-{
-    let in_progress = || Error::Members("another membership change is in progress".to_owned());
-    let (changing, own) = (raft.begin_change().ok_or_else(in_progress)?, raft.id());
-    let is_member = move |state: &RaftState<Types>| {
-        state.membership_state.effective().membership().get_node(&own).is_some()
+fn follows(last_membership_log_id: Option<LogId>) -> [Precondition<Types>; 1] {
+    [Precondition::LastMembershipLogId { last_membership_log_id }]
+}
+
+/// The joint configuration on the way to `voters`; `None` if they are a side of the current one.
+///
+/// openraft would skip it where all old and new majorities intersect. But the survivors of retired voters are a quorum too
+/// (`retired.rs`), and need not intersect a new majority: voters 1 and 3 could commit the step from {1, 2} to {1, 2, 3} without
+/// voter 2, which would then lead alone once voter 1 is retired.
+fn joint(current: &Membership, voters: &BTreeSet<u64>) -> Result<Option<Membership>, Error> {
+    let sides = current.get_joint_config();
+    if sides.contains(voters) {
+        return Ok(None);
+    }
+    let last = sides.last().cloned().unwrap_or_default();
+    let is_dropped = |id: &u64| {
+        sides.iter().any(|side| side.contains(id)) && !last.contains(id) && !voters.contains(id)
     };
-    let changed = raft.call(move |core| async move {
-        let _changing = changing;
-        if !core.with_raft_state(is_member).await.map_err(|_| Error::Stopped)? {
-            return Err(Error::NotLeader);
-        }
-        change(core).await.map(drop).map_err(|error| refused(&error))
-    });
-    changed.await
+    let nodes: BTreeSet<u64> =
+        current.nodes().map(|(id, ())| *id).filter(|id| !is_dropped(id)).collect();
+    let joint = Membership::new(vec![last, voters.clone()], nodes);
+    joint.map(Some).map_err(|error| Error::Members(error.to_string()))
 }
 
 /// Waits until a term after `term` has a leader, which should be `leader`.
@@ -322,5 +345,31 @@ fn refused(error: &RaftError<Types, ClientWriteError<Types>>) -> Error {
             Error::NotLeader
         }
         Some(other) => Error::Members(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn membership(sides: &[&[u64]], nodes: &[u64]) -> Membership {
+        let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<_>>();
+        Membership::new(sides.iter().copied().map(set).collect(), set(nodes)).unwrap()
+    }
+
+    #[test]
+    fn even_one_more_voter_joins_through_a_joint_configuration() {
+        let (two, three) = (membership(&[&[1, 2]], &[1, 2, 3]), BTreeSet::from([1, 2, 3]));
+        let both = membership(&[&[1, 2], &[1, 2, 3]], &[1, 2, 3]);
+        assert_eq!(joint(&two, &three), Ok(Some(both.clone())));
+        assert_eq!(joint(&both, &three), Ok(None));
+        assert!(joint(&two, &BTreeSet::from([1, 4])).is_err(), "replica 4 is no learner");
+    }
+
+    #[test]
+    fn a_new_target_replaces_the_older_side_of_a_joint_configuration() {
+        let current = membership(&[&[1], &[2]], &[1, 2, 3, 4]);
+        let expected = membership(&[&[2], &[3]], &[2, 3, 4]);
+        assert_eq!(joint(&current, &BTreeSet::from([3])), Ok(Some(expected)));
     }
 }

@@ -30,9 +30,8 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, v2::RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EntryPayload, OptionalSend, RPCTypes};
 
@@ -286,9 +285,9 @@ impl Way {
         &self,
         request: AppendEntriesRequest<Types>,
         fingerprint: Option<u32>,
-    ) -> Result<StreamAppendResult<Types>, Refused> {
+    ) -> Result<AppendResult<Types>, Refused> {
         let Some(proxy) = self.proxy() else { return self.send_append(request, fingerprint).await };
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let last = request.last_log_id();
         Box::pin(proxy.confirm(request.vote, last)).await.map(|()| Ok(last))
     }
 
@@ -296,7 +295,7 @@ impl Way {
         &self,
         request: AppendEntriesRequest<Types>,
         fingerprint: Option<u32>,
-    ) -> Result<StreamAppendResult<Types>, Refused> {
+    ) -> Result<AppendResult<Types>, Refused> {
         debug_assert!(
             !request.entries.first().is_some_and(is_stand_in),
             "a stand-in is never sent"
@@ -329,8 +328,8 @@ impl Way {
         let answer =
             answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
         Ok(match read(answer, |appended| wire::appended(appended, previous, last))? {
-            Err(StreamAppendError::HigherVote(vote)) => {
-                Err(StreamAppendError::HigherVote(self.disown(vote, term)))
+            Err(AppendError::HigherVote(vote)) => {
+                Err(AppendError::HigherVote(self.disown(vote, term)))
             }
             result => result,
         })
@@ -358,16 +357,6 @@ fn read<A, T>(answer: Option<A>, read: impl FnOnce(A) -> Result<T, String>) -> R
     understood.map_err(|why| RPCError::Network(NetworkError::from_string(why)))
 }
 
-/// openraft's answer to a single append.
-fn unary(result: StreamAppendResult<Types>, last: Option<LogId>) -> AppendEntriesResponse<Types> {
-    match result {
-        Ok(matching) if matching == last => AppendEntriesResponse::Success,
-        Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-        Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-        Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-    }
-}
-
 impl RaftNetworkV2<Types> for Way {
     type SnapshotData = Bytes;
 
@@ -375,10 +364,8 @@ impl RaftNetworkV2<Types> for Way {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, Refused> {
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let result = self.append(request, None).await?;
-        Ok(unary(result, last))
+    ) -> Result<AppendResult<Types>, Refused> {
+        self.append(request, None).await
     }
 
     /// Several requests on their way at once. The connection keeps their order, and the other end does too.
@@ -386,7 +373,7 @@ impl RaftNetworkV2<Types> for Way {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, Refused>>, Refused>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, Refused>>, Refused>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -401,7 +388,7 @@ impl RaftNetworkV2<Types> for Way {
         Box::pin(async move { Ok(Box::pin(input.then(beat)) as BoxStream<'s, _>) })
     }
 
-    /// openraft would back off after it has read the log. A stream does so before, and only a snapshot is left to openraft.
+    /// A stream backs off by itself, because openraft would also pause after each step of a search (`locate.rs`).
     fn backoff(&self) -> Option<Backoff> {
         (!self.is_for_snapshots).then(|| Backoff::new(std::iter::repeat(Duration::ZERO)))
     }

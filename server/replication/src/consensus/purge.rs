@@ -84,15 +84,12 @@ impl<L: Log> Group<L> {
             }
             self.move_boundary(upto).await?;
             if is_behind(data.borrow_watched().snapshot) {
-                let begun = raft.call(|core| async move { core.trigger().snapshot().await });
-                begun.await.map_err(stopped)?;
+                raft.trigger().snapshot().await.map_err(stopped)?;
             }
             while is_behind(data.borrow_watched().snapshot) {
                 data.changed().await.map_err(|_| Error::Stopped)?;
             }
-            let purged =
-                raft.call(move |core| async move { core.trigger().purge_log(upto.0).await });
-            purged.await.map_err(stopped)?;
+            raft.trigger().purge_log(upto.0).await.map_err(stopped)?;
             while is_behind(data.borrow_watched().purged) {
                 data.changed().await.map_err(|_| Error::Stopped)?;
             }

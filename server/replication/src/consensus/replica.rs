@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use jangbu_base::platform;
 use jangbu_engine::{LogId as EngineLogId, Term};
 use jangbu_panics::sync::{Mutex, RwLock};
@@ -12,7 +13,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
@@ -24,13 +25,14 @@ use super::divergence::Conflicts;
 use super::flags::Flags;
 use super::floors::Floors;
 use super::group::{Pace, Switch};
-use super::instance::{Instance, to_the_end};
+use super::instance::Instance;
 use super::log::{self, Log};
 use super::responder::{Destination, Responder};
-use super::router::{Answers, Remote};
+use super::router::{Answers, Ballot, Remote};
 use super::staging::{self, Piece, StageAnswer, Staging};
 use super::state_machine::{Applier, check_snapshot};
 use super::steady::Steady;
+use super::to_the_end::to_the_end;
 use super::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, log_id};
 use super::{Error, Leadership, ReplicaId};
 use super::{codec, divergence};
@@ -234,7 +236,10 @@ impl<L: Log> Remote for Replica<L> {
     ) -> BoxFuture<'static, Option<(Append, Answers)>> {
         Box::pin(async move {
             let (first, raft) = self.offer(first).await?;
-            Some((first, raft.appends(divergence::guard(self, raft.clone(), requests))))
+            Some((
+                first,
+                raft.stream_append(divergence::guard(self, raft.clone(), requests)).boxed(),
+            ))
         })
     }
 
@@ -282,7 +287,7 @@ impl<L: Log> Remote for Replica<L> {
     fn heartbeat(
         self: Arc<Self>,
         request: AppendEntriesRequest<Types>,
-    ) -> BoxFuture<'static, Result<StreamAppendResult<Types>, String>> {
+    ) -> BoxFuture<'static, Result<AppendResult<Types>, String>> {
         Box::pin(async move {
             self.hear(request.vote);
             let (matching, busy) = (request.prev_log_id, "the replica is waiting for its disk");
@@ -299,11 +304,9 @@ impl<L: Log> Remote for Replica<L> {
                             return Err(CONFLICT.to_owned());
                         }
                         let request = divergence::with_checked_commit(self.applier.log(), request);
-                        let asked = raft.call(|core| async move {
-                            (core.append_entries(request).await, permit)
-                        });
-                        let response = asked.await.0.map_err(|e| e.to_string())?;
-                        return Ok(response.into_stream_result(matching, matching));
+                        // The permit is held for as long as the instance holds the request.
+                        let asked = async move { (raft.append_entries(request).await, permit) };
+                        return to_the_end(asked).await.0.map_err(|e| e.to_string());
                     }
                 }
                 outcome.await.map_err(|_| busy)?
@@ -314,8 +317,8 @@ impl<L: Log> Remote for Replica<L> {
 
     fn vote(
         self: Arc<Self>,
-        request: VoteRequest<Types>,
-        pre: bool,
+        mut request: VoteRequest<Types>,
+        ballot: Ballot,
     ) -> BoxFuture<'static, Result<VoteResponse<Types>, String>> {
         Box::pin(async move {
             let last = request.last_log_id.as_ref().map(codec::engine_log_id);
@@ -332,10 +335,16 @@ impl<L: Log> Remote for Replica<L> {
                 to_the_end(switch.begin_anew()).await.map_err(|e| e.to_string())?;
             }
             self.release_lease(&self.asked().await?).await;
-            let asked = self.asked().await?.call(|core| async move {
-                if pre { core.pre_vote(request).await } else { core.vote(request).await }
-            });
-            asked.await.map_err(|e| e.to_string())
+            let raft = self.asked().await?;
+            if ballot == Ballot::Transfer {
+                // The request does not name the leader that has authorized it, which openraft compares with the one it knows.
+                request.leadership_transfer_from = stored_vote(self.applier.log());
+            }
+            let response = match ballot {
+                Ballot::PreVote => raft.pre_vote(request).await,
+                Ballot::Vote | Ballot::Transfer => raft.vote(request).await,
+            };
+            response.map_err(|e| e.to_string())
         })
     }
 
@@ -384,8 +393,8 @@ impl<L: Log> Remote for Replica<L> {
             let raft = self.asked().await?;
             divergence::prepare_for_snapshot(&raft, log, meta.last_log_id, inherited).await;
             let snapshot = Snapshot { meta, snapshot: data };
-            let installed = raft.call(|core| async move {
-                let installed = core.install_full_snapshot(vote, snapshot).await;
+            let installed = to_the_end(async move {
+                let installed = raft.install_full_snapshot(vote, snapshot).await;
                 drop(staging);
                 installed
             });
@@ -399,9 +408,7 @@ impl<L: Log> Remote for Replica<L> {
     ) -> BoxFuture<'static, Result<TransferLeaderResponse<Types>, String>> {
         Box::pin(async move {
             let raft = self.asked().await?;
-            let handed =
-                raft.call(|core| async move { core.handle_transfer_leader(request).await });
-            handed.await.map_err(|e| e.to_string())
+            raft.handle_transfer_leader(request).await.map_err(|e| e.to_string())
         })
     }
 }

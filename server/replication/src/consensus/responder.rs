@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jangbu_base::platform;
 use jangbu_panics::sync::Mutex;
-use openraft::raft::StreamAppendResult;
+use openraft::raft::AppendResult;
 use tokio::sync::oneshot;
 
 use super::types::Types;
@@ -15,7 +15,7 @@ use jangbu_base::protocol::proto::peer::{HeartbeatResults, heartbeat_results};
 use jangbu_base::resources::disk::Grant;
 
 /// What a replica made of an append, or why it did not take it.
-pub(super) type Outcome = Result<StreamAppendResult<Types>, String>;
+pub(super) type Outcome = Result<AppendResult<Types>, String>;
 
 /// The response to a frame of appends. It is sent when the last reference is dropped; a missing result is a refusal.
 #[derive(Debug)]

@@ -24,7 +24,7 @@ use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::Fatal;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::Notify;
@@ -47,10 +47,19 @@ use jangbu_base::resources::disk::{Disk, Grant};
 const STRAGGLER: Duration = Duration::from_secs(1);
 
 /// The answers of a replica to appends, in their order.
-pub(super) type Answers = BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;
+pub(super) type Answers = BoxStream<'static, Result<AppendResult<Types>, Fatal<Types>>>;
 
 /// Why a replica did not do what another one asked.
 type Outcome<T> = Result<T, String>;
+
+/// What a candidate asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ballot {
+    PreVote,
+    Vote,
+    /// A vote for the target of a leadership transfer, which no lease holds back.
+    Transfer,
+}
 
 /// What a replica does for the others of its group.
 pub(super) trait Remote: Control + fmt::Debug {
@@ -88,13 +97,13 @@ pub(super) trait Remote: Control + fmt::Debug {
     fn heartbeat(
         self: Arc<Self>,
         request: AppendEntriesRequest<Types>,
-    ) -> BoxFuture<'static, Outcome<StreamAppendResult<Types>>>;
+    ) -> BoxFuture<'static, Outcome<AppendResult<Types>>>;
 
-    /// Votes, or with `pre` tells how it would.
+    /// Votes, or tells how it would.
     fn vote(
         self: Arc<Self>,
         request: VoteRequest<Types>,
-        pre: bool,
+        ballot: Ballot,
     ) -> BoxFuture<'static, Outcome<VoteResponse<Types>>>;
 
     /// Takes in a part of what was settled below a snapshot.
@@ -282,8 +291,11 @@ impl Router {
             }
             Request::Appends(all) => plug::hold(|| self.appends(all.appends, payloads, reply)),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
-            Request::Vote(vote) => self.vote(vote, false, reply),
-            Request::PreVote(vote) => self.vote(vote, true, reply),
+            Request::Vote(vote) if vote.leadership_transfer => {
+                self.vote(vote, Ballot::Transfer, reply)
+            }
+            Request::Vote(vote) => self.vote(vote, Ballot::Vote, reply),
+            Request::PreVote(vote) => self.vote(vote, Ballot::PreVote, reply),
             Request::Stage(stage) => self.stage(stage, payloads, reply),
             Request::Snapshot(snapshot) => self.snapshot(snapshot, reply),
             Request::Transfer(transfer) => self.transfer(transfer, reply),
@@ -364,9 +376,9 @@ impl Router {
         }
     }
 
-    fn vote(&self, vote: proto::Vote, pre: bool, reply: Reply) {
+    fn vote(&self, vote: proto::Vote, ballot: Ballot, reply: Reply) {
         let asked = self.find_of(vote.group, vote.replica, vote.topic).and_then(|running| {
-            Ok(Arc::clone(&running.remote).vote(wire::vote_request(vote)?, pre))
+            Ok(Arc::clone(&running.remote).vote(wire::vote_request(vote)?, ballot))
         });
         answer(asked, reply, |response| Response::Voted(wire::to_voted(&response)));
     }

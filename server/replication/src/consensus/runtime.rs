@@ -6,11 +6,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use openraft_rt::{
+use openraft::impls::TokioRuntime;
+use openraft::rt::{
     AsyncRuntime, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError,
     TryRecvError,
 };
-use openraft_rt_tokio::TokioRuntime;
 use tokio::sync::mpsc;
 
 /// The runtime of all Raft instances.

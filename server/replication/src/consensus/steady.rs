@@ -317,7 +317,7 @@ impl<L: Log> Steady<L> {
     }
 }
 
-/// Whether an entry is a batch or a command. A blank entry announces a leadership transfer, for which a follower must be awake.
+/// Whether an entry is a batch or a command. A blank entry may announce a leadership transfer, for which a follower must be awake.
 pub(super) fn is_plain(entry: &Entry) -> bool {
     matches!(entry.payload, EntryPayload::Normal(_))
 }

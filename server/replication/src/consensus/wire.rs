@@ -14,8 +14,8 @@ use bytes::Bytes;
 use jangbu_engine::{EntryKind, at_rest};
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 
 use super::ReplicaId;
@@ -203,7 +203,7 @@ pub(super) fn append(
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub(super) fn to_appended(result: StreamAppendResult<Types>) -> proto::Appended {
+pub(super) fn to_appended(result: AppendResult<Types>) -> proto::Appended {
     let result_is = |result: proto::appended::Result| i32::from(result);
     match result {
         Ok(matching) => proto::Appended {
@@ -211,12 +211,12 @@ pub(super) fn to_appended(result: StreamAppendResult<Types>) -> proto::Appended 
             matching: optional(matching.as_ref()),
             vote: None,
         },
-        Err(StreamAppendError::Conflict(id)) => proto::Appended {
+        Err(AppendError::Conflict { log_id: id, .. }) => proto::Appended {
             result: result_is(proto::appended::Result::Conflict),
             matching: Some(to_log_id(&id)),
             vote: None,
         },
-        Err(StreamAppendError::HigherVote(vote)) => proto::Appended {
+        Err(AppendError::HigherVote(vote)) => proto::Appended {
             result: result_is(proto::appended::Result::HigherVote),
             matching: None,
             vote: Some(to_vote(&vote)),
@@ -229,7 +229,7 @@ pub(super) fn appended(
     answer: proto::Appended,
     previous: Option<LogId>,
     last: Option<LogId>,
-) -> Result<StreamAppendResult<Types>, String> {
+) -> Result<AppendResult<Types>, String> {
     match proto::appended::Result::try_from(answer.result) {
         Ok(proto::appended::Result::Success | proto::appended::Result::Partial) => {
             let matching = optional_log_id(answer.matching)?;
@@ -246,10 +246,10 @@ pub(super) fn appended(
         Ok(proto::appended::Result::Conflict) => {
             let previous =
                 previous.ok_or("the follower reported a conflict at the start of the log")?;
-            Ok(Err(StreamAppendError::Conflict(previous)))
+            Ok(Err(AppendError::Conflict { log_id: previous, hint: None }))
         }
         Ok(proto::appended::Result::HigherVote) => {
-            Ok(Err(StreamAppendError::HigherVote(vote(answer.vote)?)))
+            Ok(Err(AppendError::HigherVote(vote(answer.vote)?)))
         }
         Err(_) => Err(format!("unknown append result {}", answer.result)),
     }
@@ -261,7 +261,7 @@ pub(super) fn to_vote_request(to: To, request: &VoteRequest<Types>) -> proto::Vo
         replica: to.replica.0,
         vote: Some(to_vote(&request.vote)),
         last: optional(request.last_log_id.as_ref()),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         topic: 0,
     }
 }
@@ -271,9 +271,7 @@ pub(super) fn vote_request(sent: proto::Vote) -> Result<VoteRequest<Types>, Stri
     if vote.is_committed() {
         return Err(format!("the vote request carries the already committed vote {vote}"));
     }
-    let mut request = VoteRequest::new(vote, optional_log_id(sent.last)?);
-    request.leadership_transfer = sent.leadership_transfer;
-    Ok(request)
+    Ok(VoteRequest::new(vote, optional_log_id(sent.last)?))
 }
 
 pub(super) fn to_voted(response: &VoteResponse<Types>) -> proto::Voted {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use jangbu_boxed::boxed;
 use jangbu_engine::{Index, LogId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
 use openraft::{Raft, ServerState};
 
 pub(in crate::consensus) use self::quiesce::Pace;
@@ -27,10 +28,9 @@ use super::super::replica::{Replica, Seat, stored_vote};
 use super::super::state_machine::Applier;
 use super::super::transfer::Settled;
 use super::super::turns::Turns;
-use super::super::types::Vote;
+use super::super::types::{Vote, log_id};
 use super::super::{Error, ReplicaId};
 use super::super::{codec, config, control};
-use super::memory::untouched;
 use jangbu_base::platform::spawn_blocking;
 
 /// How long a group may take to lead again when it wakes; it waits for no disk.
@@ -73,21 +73,28 @@ impl<L: Log> Switch<L> {
         );
     }
 
+    /// Starts an instance. With `same_leader`, it continues the term that this replica leads, if that is still safe.
     async fn instance(&self, mut same_leader: bool) -> Result<Instance<L>, String> {
         self.assert_no_writer();
         let Replica { id, applier, flags, .. } = &*self.replica;
         let repairs = &self.network.repairs;
         let waits = || repairs.is_held(self.log().id()) && !self.is_closing.load(Ordering::Acquire);
-        loop {
-            match instance(*id, applier, (&self.turns, flags), &self.network, same_leader).await {
+        let last = self.log().state().last;
+        let raft = loop {
+            match instance(*id, applier, (&self.turns, flags), &self.network).await {
                 Err(_) if waits() => {
                     same_leader = false;
                     self.network.router().dirty.mark([self.log().id().0]);
                     repairs.progress().await;
                 }
-                started => return started,
+                started => break started?,
             }
+        };
+        // A leader must not write other entries in place of those that it has discarded.
+        if same_leader && self.log().state().last == last {
+            resume_term(&raft, self.log()).await;
         }
+        Ok(raft)
     }
 
     /// Stops the instance and starts another one, which leads only once it was elected anew.
@@ -240,19 +247,15 @@ pub(super) async fn instance<L: Log>(
     applier: &Applier<L>,
     (turns, flags): (&Arc<Turns>, &Arc<Flags>),
     network: &Network,
-    same_leader: bool,
 ) -> Result<Instance<L>, String> {
     let (log, repairs) = (applier.log(), &network.repairs);
     if faults::stays_held(applier, repairs) {
         return Err("it waits for the repair of corrupt entries".to_owned());
     }
-    let last = log.state().last;
     if let Err(error) = faults::discard(applier, repairs).await {
         jangbu_log::debug!(%error, log = %log.id(), "failed to truncate corrupt entries; will retry");
     }
-    // A leader must not write other entries in place of those that it has discarded.
-    let config = config::config(log.id(), same_leader && log.state().last == last);
-    let config = Arc::new(config.validate().map_err(|e| e.to_string())?);
+    let config = Arc::new(config::config(log.id()).validate().map_err(|e| e.to_string())?);
     let mut tries = 0;
     let started = loop {
         let source = Settled::new(log.clone(), applier.transfers().clone());
@@ -265,7 +268,7 @@ pub(super) async fn instance<L: Log>(
         let machine = applier.for_instance();
         let tenure = machine.tenure();
         let raft = Raft::new(replica.0, Arc::clone(&config), ways, store, machine);
-        match untouched(raft).await.map_err(|error| error.to_string()) {
+        match raft.await.map_err(|error| error.to_string()) {
             Err(error)
                 if patience.met_damage.load(Ordering::Acquire) && tries < START_TRIES_MAX =>
             {
@@ -282,6 +285,19 @@ pub(super) async fn instance<L: Log>(
         flags.retired.watch(Some(raft.server_metrics()));
         control::watch(log.id().0, raft, network.router());
     })
+}
+
+/// Makes a new instance the leader of the stored vote, if that is this replica's and committed. It appends a blank entry.
+///
+/// openraft starts a former leader as a follower, because a crash may have taken entries that others have, and their ids must not
+/// be reused. It leads again once it is shown its own committed vote. The caller guarantees that the log has every entry of that term.
+async fn resume_term<L: Log>(raft: &Instance<L>, log: &L) {
+    let is_own = |vote: &Vote| vote.is_committed() && vote.leader_id().voted_for == raft.id();
+    let Some(vote) = stored_vote(log).filter(is_own) else { return };
+    let response = raft.vote(VoteRequest::new(vote, log.state().last.map(log_id))).await;
+    if response.is_ok_and(|response| response.vote_granted) {
+        leads(raft, WAKE_TIMEOUT).await;
+    }
 }
 
 /// Waits until `raft` leads.

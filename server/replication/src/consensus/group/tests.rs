@@ -185,7 +185,7 @@ async fn whoever_asks_an_instance_whose_end_somebody_gave_up_waiting_for_is_refu
     let raft = alone.group.running().unwrap();
     let given_up = raft.shutdown();
     assert!(given_up.now_or_never().is_none(), "the core has to end first");
-    let asked = raft.call(|core| async move { core.is_initialized().await }).await;
+    let asked = raft.is_initialized().await;
     assert!(asked.is_err());
     assert_eq!(
         alone.group.propose(EntryKind::Command, Bytes::new()).await.err(),

@@ -1,6 +1,6 @@
 //! Finds the last entry that a follower shares with this leader, by appends without entries.
 //!
-//! openraft's own search starts in the middle of the log and sends entries with each step. This one starts where the follower most
+//! openraft's own search bisects the log and sends entries with each step. This one starts where the follower most
 //! likely is, so a failover usually takes one round trip and reads no record.
 //!
 //! openraft accepts no match beyond the few entries of its probe, but any match once it streams. So a position beyond the probe is
@@ -11,7 +11,7 @@
 
 use jangbu_base::platform;
 use jangbu_engine::Index;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 
 use super::reading::Outcome;
 use super::stream::{Answer, unreachable};
@@ -21,7 +21,7 @@ use super::{LogId, Refused, Types, Way};
 const GALLOP: u64 = 8;
 
 /// The end of a search: the last shared entry, if the leader still has it, or the response that ended it early.
-type Found = Result<Result<Option<LogId>, StreamAppendError<Types>>, Refused>;
+type Found = Result<Result<Option<LogId>, AppendError<Types>>, Refused>;
 
 /// The result of a search, while openraft knows only a part of it.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +54,7 @@ impl Way {
         };
         self.cursor.lock().needed = Some(shared.map_or(0, |id| id.index + 1));
         if let Some(previous) = previous.filter(|previous| shared < Some(*previous)) {
-            return Ok(Err(StreamAppendError::Conflict(previous)));
+            return Ok(Err(AppendError::Conflict { log_id: previous, hint: None }));
         }
         let Some(shared) = shared.filter(|shared| shared.index >= end) else {
             return Ok(Ok(shared));
@@ -85,7 +85,7 @@ impl Way {
         if !is_streaming {
             // openraft uses only the index of a conflict.
             let next = LogId::new_term_index(shared.committed_leader_id().term, reported.index + 1);
-            cursor.deferred = Some(Err(StreamAppendError::Conflict(next)));
+            cursor.deferred = Some(Err(AppendError::Conflict { log_id: next, hint: None }));
             cursor.unreported = Some(Unreported { is_streaming: true, ..found });
             return true;
         }
@@ -119,7 +119,7 @@ impl Way {
             let id = id_at(at)?;
             match self.ask(empty, id).await? {
                 Ok(_) => (low, shared) = (at + 1, Some(id)),
-                Err(StreamAppendError::Conflict(_)) => (high, has_missed) = (at, true),
+                Err(AppendError::Conflict { .. }) => (high, has_missed) = (at, true),
                 Err(refusal) => return Ok(Err(refusal)),
             }
             // Only the blank entry of this term follows, which costs less to send than to ask for.

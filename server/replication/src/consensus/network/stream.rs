@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::errors::{RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use super::locate::Unreported;
 use super::reading::{Outcome, Reading};
 use super::{Refused, Types, Way, payload_bytes};
 use crate::consensus::faults::is_stand_in;
-use crate::consensus::instance::to_the_end;
 use crate::consensus::space::PAUSE_STEP;
+use crate::consensus::to_the_end::to_the_end;
 use crate::consensus::window::Credit;
 
 /// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
@@ -27,7 +27,7 @@ const CONNECT_WAIT: Duration = Duration::from_secs(1);
 /// The pause after a failure, which doubles with each further one.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-pub(super) type Answer = Result<StreamAppendResult<Types>, Refused>;
+pub(super) type Answer = Result<AppendResult<Types>, Refused>;
 type Request = AppendEntriesRequest<Types>;
 
 /// What a leader knows of one follower's log.
@@ -39,7 +39,7 @@ pub(super) struct Cursor {
     pub(super) confirmed: Option<u64>,
     pub(super) unreported: Option<Unreported>,
     /// The only response of the next stream; see [`Way::defer`].
-    pub(super) deferred: Option<StreamAppendResult<Types>>,
+    pub(super) deferred: Option<AppendResult<Types>>,
     /// Failures in a row.
     failures: u32,
 }
@@ -170,7 +170,8 @@ impl Way {
         match answer {
             Ok(Ok(matching)) => cursor.confirmed = matching.map(|id| id.index),
             // A search has placed the cursor itself.
-            Ok(Err(StreamAppendError::Conflict(id))) if cursor.needed <= Some(id.index) => {}
+            Ok(Err(AppendError::Conflict { log_id: id, .. }))
+                if cursor.needed <= Some(id.index) => {}
             _ => cursor.needed = None,
         }
     }

@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
 use jangbu_panics::sync::{RwLock, RwLockReadGuard};
-use openraft_rt::deterministic_rng::DeterministicRng;
-use openraft_rt::watch::{self, RecvError, SendError};
-use openraft_rt::{AsyncRuntime, OptionalSend, OptionalSync};
-use openraft_rt_tokio::TokioRuntime;
+use openraft::impls::TokioRuntime;
+use openraft::rt::deterministic_rng::DeterministicRng;
+use openraft::rt::watch::{self, RecvError, SendError};
+use openraft::rt::{AsyncRuntime, OptionalSend, OptionalSync};
 use tokio::sync::Notify;
 
 use super::random::Random;

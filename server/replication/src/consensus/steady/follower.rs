@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 
 use super::super::appends::Append;
 use super::{CAPACITY_KEPT, Stage, State, Steady, is_plain};
@@ -36,11 +36,11 @@ impl<L: Log> Steady<L> {
     fn take(self: &Arc<Self>, append: Append) -> Option<Append> {
         let (request, state) = (&append.request, self.state.lock());
         let refusal = if request.vote < self.vote {
-            Ok(Err(StreamAppendError::HigherVote(self.vote)))
+            Ok(Err(AppendError::HigherVote(self.vote)))
         } else if state.stage != Stage::Open || request.vote != self.vote || self.leads() {
             return Some(append);
         } else if let Some(missing) = request.prev_log_id.filter(|id| id.index > state.last) {
-            Ok(Err(StreamAppendError::Conflict(missing)))
+            Ok(Err(AppendError::Conflict { log_id: missing, hint: None }))
         } else if state.unsynced.len() >= UNSYNCED_MAX {
             Err("the replica is waiting for its disk".to_owned())
         } else {

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jangbu_engine::Index;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use tokio::sync::oneshot;
 
 use super::super::log::Log;
@@ -225,7 +225,7 @@ impl<L: Log> Feed for Steady<L> {
                 (follower.sent, follower.told) = (follower.matched.unwrap_or(0), 0);
                 self.queue(follower, Urgency::Now);
             }
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => {
+            Some(Ok(Err(AppendError::Conflict { .. }))) => {
                 follower.matched = None;
                 self.wake("a follower lacks entries");
             }

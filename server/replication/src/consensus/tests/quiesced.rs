@@ -124,6 +124,16 @@ async fn a_deposed_leader_confirms_no_read_and_fails_its_proposals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_quiesced_leader_changes_the_members_at_once_and_in_its_term() {
+    let cluster = quiesced().await;
+    let group = cluster.node(1).group();
+    let before = group.leadership();
+    group.change_members(&[replica(1), replica(2)]).await.unwrap();
+    assert_eq!(group.voter_sets(), [[replica(1), replica(2)]]);
+    assert_eq!(group.leadership(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn leadership_moves_between_quiesced_replicas() {
     let cluster = quiesced().await;
     cluster.write(1, 40).await;

@@ -13,7 +13,7 @@ use super::*;
 
 const TO: To = To { group: 3, replica: ReplicaId(0x2_0000_0001) };
 
-fn payloads() -> impl Strategy<Value = EntryPayload<Payload, u64, ()>> {
+fn payloads() -> impl Strategy<Value = EntryPayload<Payload, Membership>> {
     let nodes = prop::collection::btree_set(1..9_u64, 1..4);
     let membership = nodes.prop_map(|ids: BTreeSet<u64>| {
         let nodes: BTreeMap<u64, ()> = ids.iter().map(|id| (*id, ())).collect();

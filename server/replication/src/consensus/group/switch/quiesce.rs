@@ -151,8 +151,7 @@ impl<L: Log> Switch<L> {
         let read = |state: &RaftState<Types>| {
             (*state.vote_ref(), state.log_ids.last().copied(), state.local_committed().copied())
         };
-        let state = raft.call(move |core| async move { core.with_raft_state(read).await });
-        let (vote, last, committed) = state.await.ok()?;
+        let (vote, last, committed) = raft.with_raft_state(read).await.ok()?;
         let end = if leads { last } else { committed }.map(|id| Index(id.index));
         while self.replica.applier.applied_index() < end
             || self.log().state().last.map(log_id) != last
@@ -189,9 +188,9 @@ impl<L: Log> Switch<L> {
         self.replica.flags.set_inherited(steady.vote, steady.progress());
         let raft = self.instance(steady.leads()).await?;
         // Its metrics are valid once it responds. An error shows in them.
-        let _ = raft.call(|core| async move { core.with_raft_state(|_| ()).await }).await;
+        let _ = raft.with_raft_state(|_| ()).await;
         if steady.is_sole() && raft.server_metrics().borrow_watched().state != ServerState::Leader {
-            let _ = raft.call(|core| async move { core.trigger().elect(false).await }).await;
+            let _ = raft.trigger().elect(false).await;
             leads(&raft, WAKE_TIMEOUT).await;
         }
         Ok(raft)
