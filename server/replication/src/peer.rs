@@ -73,19 +73,17 @@ use jangbu_boxed::boxed;
 
 /// Stands for a node without an ID, or for an unknown node, as in Kafka.
 pub const NO_NODE: i32 = -1;
-/// The first version in which 0 is a node ID.
-const NODE_ZERO_VERSION: u32 = 2;
 
 /// Connections of their own, so that bulk data keeps nothing waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// Log entries of partitions.
+    /// Log entries and snapshots of partitions.
     Append,
     /// Pings and heartbeats.
     Heartbeat,
-    /// Votes, snapshots, commands, and what clients of other nodes ask for.
+    /// Votes, commands, and what clients of other nodes ask for.
     Control,
-    /// Requests of the HTTP API, from version 7. It is connected only once [`Peers::open_relay`] asks for it.
+    /// Requests of the HTTP API. It is connected only once [`Peers::open_relay`] asks for it.
     Relay,
     /// Entries of the metadata log. It is connected only once [`Peers::metadata_lane`] asks for it.
     Metadata,
@@ -340,9 +338,6 @@ impl Peers {
     /// Where the other nodes are (`host:port`), replacing what was known; connections to new ones are opened and kept
     /// open, those to nodes that are gone are closed. This node's own entry is passed over. Must be called on a runtime.
     pub fn set_addresses(&self, addresses: BTreeMap<i32, String>) {
-        if addresses.contains_key(&0) {
-            self.require_version(NODE_ZERO_VERSION);
-        }
         self.book.set_addresses(addresses);
     }
 
@@ -441,11 +436,6 @@ impl Peers {
         let Some(peer) = self.book.peer(node) else { return Lane::Append };
         peer.metadata_wanted.cancel();
         if peer.link(Lane::Metadata).is_open() { Lane::Metadata } else { Lane::Append }
-    }
-
-    /// Whether a request on this lane needs no timeout, because the connection ends when no byte moves, and only then.
-    pub(crate) fn is_watched(&self, node: i32, lane: Lane) -> bool {
-        self.book.peer(node).is_some_and(|peer| peer.link(lane).reports_transfers())
     }
 
     /// Whether entries can be sent to `node`, and its process has said that it runs its partitions.

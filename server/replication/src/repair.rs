@@ -25,7 +25,7 @@ const UNEXPLAINED_MAX: Duration = Duration::from_secs(60);
 pub enum FaultState {
     /// Every replica has responded, and none has an intact copy.
     Lost,
-    /// Only these brokers may have a copy. They do not respond, or their release cannot send it.
+    /// Only these brokers may have a copy. They do not respond.
     Waiting(Vec<i32>),
     #[default]
     Repairing,

@@ -330,7 +330,7 @@ impl Cluster {
 
     /// Serves a request that came by a detour, or passes it on within the limit for its kind.
     fn detour(self: &Arc<Self>, incoming: Incoming, detour: Detour) {
-        let envelope = match Envelope::open(incoming.from, detour) {
+        let envelope = match Envelope::open(detour) {
             Ok(envelope) => envelope,
             Err(reason) => return incoming.reply.send(Err(reason)),
         };

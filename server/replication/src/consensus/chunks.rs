@@ -12,8 +12,6 @@ use tokio::time::Instant;
 
 use jangbu_base::protocol::proto::peer::{RaftVote, Snapshot, SnapshotChunk};
 
-/// The first peer version that accepts chunks.
-pub(super) const VERSION: u32 = 8;
 const CHUNK_BYTES: usize = 1 << 20;
 /// Over all incomplete snapshots of a node. One frame holds no more.
 const HELD_BYTES_MAX: usize = 1 << 30;

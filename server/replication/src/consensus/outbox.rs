@@ -26,7 +26,6 @@ use super::transport::Transport;
 use super::window::{Credit, Path, Window, Windows};
 use crate::peer::{self, Lane, Request, Response};
 use jangbu_base::protocol::proto::peer as proto;
-use jangbu_base::protocol::version;
 
 /// Entries of one append, and roughly the entries and appends of one frame.
 pub(super) const ENTRIES_MAX: u64 = 2048;
@@ -259,15 +258,8 @@ impl Sender {
     /// Sends a frame and hands each leader its outcome. Returns whether the frame was lost.
     async fn send(&self, Frame { appends, payloads, senders }: Frame, credit: Credit) -> bool {
         let (node, request) = (self.node, Request::Appends(proto::Appends { appends }));
-        let response = if self.transport.version(node) >= version::SHARED_FRAMES {
-            let timeout = self.transport.append_timeout(node, Lane::Append, &self.disks);
-            self.transport.call(node, Lane::Append, request, payloads, timeout).await
-        } else {
-            Err(peer::Error::Refused {
-                node,
-                reason: "the follower runs an older release".to_owned(),
-            })
-        };
+        let timeout = self.transport.append_timeout(node, Lane::Append, &self.disks);
+        let response = self.transport.call(node, Lane::Append, request, payloads, timeout).await;
         let outcome = match response {
             Ok(Response::Heartbeats(all)) if all.results.len() == senders.len() => {
                 credit.confirm(self.disks.sync_of(node));

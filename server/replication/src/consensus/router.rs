@@ -278,7 +278,7 @@ impl Router {
         Ok(running)
     }
 
-    /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot, Transfer and Behind. Never waits.
+    /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot and Transfer. Never waits.
     pub fn serve(&self, incoming: Incoming) {
         let Incoming { request, payloads, reply, .. } = incoming;
         self.check_disk();
@@ -299,7 +299,6 @@ impl Router {
             Request::Stage(stage) => self.stage(stage, payloads, reply),
             Request::Snapshot(snapshot) => self.snapshot(snapshot, reply),
             Request::Transfer(transfer) => self.transfer(transfer, reply),
-            Request::Behind(behind) => self.behind(&behind, reply),
             _ => reply.send(Err("not a Raft request".to_owned())),
         }
     }
@@ -418,16 +417,6 @@ impl Router {
         answer(asked, reply, |response| {
             Response::Transferred(proto::Transferred { accepted: response.is_ok() })
         });
-    }
-
-    /// Followers of release 0.2.0 and earlier request the commit index this way.
-    fn behind(&self, behind: &proto::Behind, reply: Reply) {
-        behind
-            .groups
-            .iter()
-            .filter_map(|group| self.control(*group))
-            .for_each(Control::send_heartbeat);
-        reply.send(Ok(Response::Told(proto::Told {})));
     }
 }
 

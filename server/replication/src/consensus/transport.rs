@@ -59,12 +59,10 @@ impl Transport {
         }
     }
 
-    /// Unlimited, except on a detour and to a release that does not report slow transfers.
+    /// Unlimited on an open, direct connection, which ends when no byte moves.
     pub(super) fn append_timeout(&self, to: i32, lane: Lane, disks: &Disks) -> Duration {
         match self {
-            Self::Peers(peers) if peers.is_watched(to, lane) && peers.is_direct(to) => {
-                Duration::MAX
-            }
+            Self::Peers(peers) if peers.is_open(to, lane) && peers.is_direct(to) => Duration::MAX,
             _ => append_timeout(disks.of(to)),
         }
     }
@@ -75,15 +73,6 @@ impl Transport {
             Self::Peers(peers) => peers.until_open(to, Lane::Append).await,
             #[cfg(test)]
             Self::Simulated(_) => {}
-        }
-    }
-
-    /// See [`Peers::version`].
-    pub(super) fn version(&self, node: i32) -> u32 {
-        match self {
-            Self::Peers(peers) => peers.version(node),
-            #[cfg(test)]
-            Self::Simulated(_) => jangbu_base::protocol::version::CURRENT,
         }
     }
 

@@ -55,7 +55,7 @@ pub(super) async fn authenticate(
     }
 }
 
-/// Sends a refusal that every release understands.
+/// Refuses a plaintext connection with a reason that its caller can log.
 async fn refuse(socket: TcpStream) {
     let (mut input, mut output) = Stream::Plain(socket).into_split();
     // Closing with the hello unread would reset the connection, which may discard the refusal.

@@ -191,10 +191,6 @@ impl Keeper {
         let mut backoff = settings.backoff_min;
         let (mut patient, mut brief) = (true, false);
         loop {
-            // Releases up to 0.3.0 refuse this lane.
-            while self.lane == Lane::Metadata && !self.peer.link(Lane::Append).reports_transfers() {
-                sleep(settings.backoff_max).await;
-            }
             // From here on, so that none is missed during the attempt.
             let retry = self.link().retry.notified();
             let mut wait = backoff;
@@ -278,7 +274,7 @@ impl Keeper {
             peer.link(lane).note_transfer();
             peer.note_congestion(delay);
         }));
-        self.link().open(&other);
+        self.link().open(other.incarnation);
         if self.is_heartbeat() {
             *self.peer.round_trip.lock() = round_trip;
             self.found(&other);

@@ -15,8 +15,7 @@ use futures_util::FutureExt;
 use super::{Error, Lane, Peers, Request, Response, frame};
 use jangbu_base::platform;
 use jangbu_base::protocol::proto::peer::undelivered::Kind;
-use jangbu_base::protocol::proto::peer::{self as proto, CancelRelay, Detour, detour::Body};
-use jangbu_base::protocol::version;
+use jangbu_base::protocol::proto::peer::{self as proto, CancelRelay, Detour};
 use jangbu_boxed::boxed;
 
 /// Bounds how long an intermediary waits for the destination.
@@ -70,26 +69,16 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Decodes what node `sender` has sent.
+    /// Decodes a detour.
     ///
     /// # Errors
     /// Why it is refused.
-    pub fn open(sender: i32, detour: Detour) -> Result<Self, String> {
-        let (request, payloads) = match detour.body {
-            Some(Body::VerifyTransaction(request)) => {
-                (Some(Request::VerifyTransaction(request)), Vec::new())
-            }
-            Some(Body::WriteMarkers(request)) => (Some(Request::WriteMarkers(request)), Vec::new()),
-            Some(Body::Frame(bytes)) => {
-                let (_, request, payloads) =
-                    frame::decode_request(bytes).map_err(|e| e.to_string())?;
-                (request, payloads)
-            }
-            None => (None, Vec::new()),
-        };
+    pub fn open(detour: Detour) -> Result<Self, String> {
+        let (_, request, payloads) =
+            frame::decode_request(detour.frame).map_err(|e| e.to_string())?;
         let request = request.filter(|request| !matches!(request, Request::Detour(_)));
         Ok(Self {
-            from: detour.from.unwrap_or(sender),
+            from: detour.from.ok_or("the detour has no sender")?,
             to: detour.to,
             request: request.ok_or("the detour has no request that can be forwarded")?,
             payloads,
@@ -98,26 +87,17 @@ impl Envelope {
         })
     }
 
-    /// Encodes it for a node of `peer_version`.
-    fn seal(self, peer_version: u32) -> Result<Detour, String> {
-        let is_old = peer_version < version::DETOURS;
-        let body = match self.request {
-            Request::VerifyTransaction(request) if is_old => Body::VerifyTransaction(request),
-            Request::WriteMarkers(request) if is_old => Body::WriteMarkers(request),
-            request => {
-                let frame = frame::encode_request(0, request, self.payloads)?;
-                let mut bytes = BytesMut::with_capacity(frame.bytes());
-                frame.into_chunks().for_each(|chunk| bytes.extend_from_slice(&chunk));
-                bytes.advance(frame::LENGTH_BYTES);
-                Body::Frame(bytes.freeze())
-            }
-        };
+    fn seal(self) -> Result<Detour, String> {
+        let frame = frame::encode_request(0, self.request, self.payloads)?;
+        let mut bytes = BytesMut::with_capacity(frame.bytes());
+        frame.into_chunks().for_each(|chunk| bytes.extend_from_slice(&chunk));
+        bytes.advance(frame::LENGTH_BYTES);
         Ok(Detour {
             from: Some(self.from),
             to: self.to,
             lane: (0..).zip(LANES).find(|(_, lane)| *lane == self.lane).map_or(0, |(at, _)| at),
             timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
-            body: Some(body),
+            frame: bytes.freeze(),
         })
     }
 }
@@ -209,7 +189,6 @@ impl Peers {
             Err(ForwardError::Timeout) => (Kind::Timeout, String::new()),
             Err(ForwardError::Lost(reason)) => (Kind::Lost, reason),
         };
-        // Version 7 does not know this response, and takes it for a failure too.
         Ok(Response::Undelivered(proto::Undelivered { kind: kind.into(), reason }))
     }
 
@@ -220,16 +199,14 @@ impl Peers {
     /// Sends a request to `next`, which is its destination or the intermediary.
     async fn hop(&self, next: i32, envelope: Envelope) -> Result<Response, ForwardError> {
         let peer = self.book.peer(next).filter(|_| self.is_direct(next));
-        let (peer, version) = (peer.ok_or(ForwardError::NoRoute)?, self.version(next));
+        let peer = peer.ok_or(ForwardError::NoRoute)?;
         let (lane, is_last) = (envelope.lane, next == envelope.to);
         let timeout =
             envelope.timeout.saturating_add(if is_last { Duration::ZERO } else { HOP_TIME });
-        if lane == Lane::Relay
-            && (version < version::RELAY || !self.open_relay(next, timeout).await)
-        {
+        if lane == Lane::Relay && !self.open_relay(next, timeout).await {
             return Err(ForwardError::NoRoute);
         }
-        if is_last && (envelope.from == self.own_id() || version < version::DETOURS) {
+        if is_last && envelope.from == self.own_id() {
             return Ok(self.call(next, lane, envelope.request, envelope.payloads, timeout).await?);
         }
         // `call` does not see a lookup inside an envelope.
@@ -240,7 +217,7 @@ impl Peers {
             }
             _ => None,
         };
-        let detour = Request::Detour(envelope.seal(version).map_err(ForwardError::Refused)?);
+        let detour = Request::Detour(envelope.seal().map_err(ForwardError::Refused)?);
         match self.call(next, lane, detour, Vec::new(), timeout).await? {
             Response::Undelivered(failure) => Err(match failure.kind() {
                 Kind::Lost => ForwardError::Lost(failure.reason),
@@ -251,15 +228,11 @@ impl Peers {
         }
     }
 
-    /// A node that may reach `to` and can pass `request` on. Among near ones it is random, so that retries try others,
+    /// A node that may reach `to`. Among near ones it is random, so that retries try others,
     /// except for appends, which must stay in order.
     fn intermediary(&self, to: i32, request: &Request) -> Option<i32> {
-        let needed = match request {
-            Request::VerifyTransaction(_) | Request::WriteMarkers(_) => version::RELAY,
-            _ => version::DETOURS,
-        };
         let states = self.states().borrow().clone();
-        let able = states.iter().filter(|(_, state)| state.alive && state.version >= needed);
+        let able = states.iter().filter(|(_, state)| state.alive);
         let random = RandomState::new();
         let able = able
             .map(|(node, _)| *node)
@@ -298,11 +271,9 @@ impl Drop for Awaited<'_> {
 mod tests {
     use super::*;
 
-    fn sealed(request: Request, version: u32) -> Detour {
+    fn sealed(request: Request) -> Detour {
         let (lane, timeout) = (Lane::Control, HOP_TIME);
-        Envelope { from: 1, to: 3, request, payloads: Vec::new(), lane, timeout }
-            .seal(version)
-            .unwrap()
+        Envelope { from: 1, to: 3, request, payloads: Vec::new(), lane, timeout }.seal().unwrap()
     }
 
     fn markers(count: usize) -> Request {
@@ -310,18 +281,17 @@ mod tests {
     }
 
     #[test]
-    fn version_7_gets_markers_in_the_form_that_it_knows() {
-        let old = Detour { from: None, ..sealed(markers(1), version::RELAY) };
-        assert!(matches!(old.body, Some(Body::WriteMarkers(_))));
-        let opened = Envelope::open(2, old).unwrap();
-        assert_eq!((opened.from, opened.request), (2, markers(1)));
+    fn a_detour_carries_its_request_and_its_sender() {
+        let opened = Envelope::open(sealed(markers(1))).unwrap();
+        assert_eq!((opened.from, opened.to, opened.request), (1, 3, markers(1)));
+        assert!(Envelope::open(Detour { from: None, ..sealed(markers(1)) }).is_err());
     }
 
     #[test]
     fn nested_detours_and_oversized_requests_are_refused() {
-        let nested = Request::Detour(sealed(markers(1), version::DETOURS));
+        let nested = Request::Detour(sealed(markers(1)));
         for request in [nested, markers(super::super::elements::ELEMENTS_MAX + 1)] {
-            assert!(Envelope::open(1, sealed(request, version::DETOURS)).is_err());
+            assert!(Envelope::open(sealed(request)).is_err());
         }
     }
 }

@@ -8,7 +8,7 @@
 //! `length` counts what follows it, `crc32c` covers what follows that; all three numbers are big-endian. Only requests
 //! that append entries or stage batches have payloads, as long as they say.
 //!
-//! From version 3 on, the top bit of `m` may be set in an append whose entries are all batches. `crc32c` then ends with the
+//! The top bit of `m` may be set in an append whose entries are all batches. `crc32c` then ends with the
 //! message: the follower verifies each batch against its own CRC in any case (`consensus/wire.rs`).
 //!
 //! If the top bit of `length` is set, the frame is compressed (`compression.rs`).
@@ -33,7 +33,6 @@ use super::transfer::Meter;
 use jangbu_base::protocol::proto::peer::{
     Append, Entry, Request, Response, Stage, request, response,
 };
-use jangbu_base::protocol::version;
 
 /// The largest record batch that is replicated: the upper bound of `request_bytes_max`, which may differ
 /// between nodes.
@@ -132,24 +131,11 @@ fn encode_covering(
     Ok(Frame { head: head.freeze(), payloads, bytes })
 }
 
-/// A request as a frame that every version takes.
+/// A request as a frame.
 ///
 /// # Errors
 /// Why the other node would not take it.
 pub(super) fn encode_request(
-    sequence: u64,
-    body: request::Body,
-    payloads: Vec<Bytes>,
-) -> Result<Frame, String> {
-    encode_request_in(version::OLDEST, sequence, body, payloads)
-}
-
-/// A request as a frame for a connection of `peer_version`.
-///
-/// # Errors
-/// Why the other node would not take it.
-pub(super) fn encode_request_in(
-    peer_version: u32,
     sequence: u64,
     body: request::Body,
     payloads: Vec<Bytes>,
@@ -180,7 +166,7 @@ pub(super) fn encode_request_in(
     if !fits {
         return Err("the payloads do not match the entries".to_owned());
     }
-    let covers_payloads = peer_version < version::STORAGE || !has_only_batches(&body);
+    let covers_payloads = !has_only_batches(&body);
     encode_covering(&Request { sequence, body: Some(body) }, payloads, covers_payloads)
 }
 

@@ -30,7 +30,7 @@ pub(super) const CLOSED: &str = "the connection was closed during the handshake"
 /// Begins the refusal of a process that has this node's id.
 pub const DUPLICATE_ID: &str = "two nodes have the ID";
 
-/// Part of the refusal of an unknown data directory, in every release.
+/// Part of the refusal of an unknown data directory.
 pub const OTHER_DIRECTORY: &str = "is registered with a different data directory";
 
 /// The other end of a connection.
@@ -44,8 +44,6 @@ pub(super) struct Other {
     pub(super) version: u32,
     /// Only a welcome says so.
     pub(super) holds_version: bool,
-    /// See `transfer.rs`.
-    pub(super) reports_transfers: bool,
     /// Whether it may be sent compressed frames, by its welcome.
     pub(super) accepts_compression: bool,
 }
@@ -105,6 +103,7 @@ pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
         lane,
         generation: 0,
         history: None,
+        // 0.5.0 reports slow transfers only to a node that sets this.
         reports_transfers: true,
     }
 }
@@ -119,8 +118,9 @@ pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
         directory: Bytes::copy_from_slice(&identity.directory),
         incarnation: identity.incarnation,
         holds_version: identity.holds_version,
+        // Without this, 0.5.0 would time appends out, and open no metadata lane.
         reports_transfers: true,
-        accepts_compression: !identity.holds_version,
+        accepts_compression: true,
         ..Welcome::default()
     }
 }
@@ -157,7 +157,7 @@ pub(super) fn judge(
     }
     let other = other(node, &hello.cluster_id, &hello.directory, hello.incarnation, version)?;
     check(&other, identity, known)?;
-    Ok(Other { reports_transfers: hello.reports_transfers, ..other })
+    Ok(other)
 }
 
 /// Whether this node uses a connection that it has opened to node `to`, or to whoever listens ([`NO_NODE`]).
@@ -186,9 +186,8 @@ pub(super) fn judge_welcome(
         negotiate(node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
-    let Welcome { holds_version, reports_transfers, .. } = *welcome;
-    let accepts_compression = welcome.accepts_compression && !identity.holds_version;
-    Ok(Other { holds_version, reports_transfers, accepts_compression, ..other })
+    let Welcome { holds_version, accepts_compression, .. } = *welcome;
+    Ok(Other { holds_version, accepts_compression, ..other })
 }
 
 /// The highest version in both the range of `node` and this node's.
@@ -241,7 +240,6 @@ fn other(
         incarnation,
         version,
         holds_version: false,
-        reports_transfers: false,
         accepts_compression: false,
     })
 }

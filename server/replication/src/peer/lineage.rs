@@ -1,6 +1,6 @@
 //! Separates a recovered cluster from the nodes it left behind.
 //!
-//! Each recovery appends `+` and eight hex digits to the cluster id that peers exchange. Every release refuses a peer with a
+//! Each recovery appends `+` and eight hex digits to the cluster id that peers exchange. A node refuses a peer with a
 //! different id, so the two sides cannot replicate. A node that sees an extension of its own id has been superseded.
 //! Clients and the metadata keep the id without suffixes.
 //!

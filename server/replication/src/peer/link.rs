@@ -16,10 +16,8 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::frame::{self, Answer, Frame};
-use super::handshake::Other;
 use super::writer::Source;
 use super::{Error, Request, Response};
-use jangbu_base::protocol::version;
 
 /// The slowest transfer that timeouts allow for without a report from the receiver (`transfer.rs`).
 const BYTES_PER_SECOND_MIN: usize = 2 << 20;
@@ -52,10 +50,8 @@ pub(super) struct Link {
 #[derive(Debug)]
 struct Inner {
     state: State,
-    /// Of the connection while it is open. A request that is encoded before then must suit any peer.
-    version: u32,
-    /// The other node's process, and whether it reports slow transfers, while the connection is open.
-    other: Option<(u64, bool)>,
+    /// Of the other node's process, while the connection is open.
+    incarnation: Option<u64>,
     /// When a slow transfer was last seen to move.
     moved: Option<Instant>,
     sequence: u64,
@@ -108,8 +104,7 @@ impl Link {
     pub(super) fn new(node: i32, bounds: Bounds) -> Self {
         let inner = Inner {
             state: State::Connecting,
-            version: version::OLDEST,
-            other: None,
+            incarnation: None,
             moved: None,
             sequence: 0,
             waiting: VecDeque::new(),
@@ -141,8 +136,7 @@ impl Link {
         timeout: Duration,
     ) -> Result<Response, Error> {
         let sequence = self.begin()?;
-        let version = self.inner.lock().version;
-        let frame = frame::encode_request_in(version, sequence, request, payloads)
+        let frame = frame::encode_request(sequence, request, payloads)
             .map_err(|reason| Error::Refused { node: self.node, reason })?;
         let bytes = frame.bytes() + self.inner.lock().bytes;
         let transfer = Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
@@ -167,13 +161,9 @@ impl Link {
         inner.responses += 1;
     }
 
-    pub(super) fn reports_transfers(&self) -> bool {
-        self.inner.lock().other.is_some_and(|(_, reports)| reports)
-    }
-
     /// The process at the other end, while there is a connection.
     pub(super) fn incarnation(&self) -> Option<u64> {
-        self.inner.lock().other.map(|(incarnation, _)| incarnation)
+        self.inner.lock().incarnation
     }
 
     fn unreachable(&self, reason: String) -> Error {
@@ -220,10 +210,10 @@ impl Link {
     }
 
     /// There is a connection.
-    pub(super) fn open(&self, other: &Other) {
+    pub(super) fn open(&self, incarnation: u64) {
         let mut inner = self.inner.lock();
-        (inner.state, inner.version) = (State::Open, other.version);
-        inner.other = Some((other.incarnation, other.reports_transfers));
+        inner.state = State::Open;
+        inner.incarnation = Some(incarnation);
         self.changed.notify_one();
         self.opened.notify_waiters();
     }
@@ -245,11 +235,9 @@ impl Link {
         matches!(self.inner.lock().state, State::Closed(_))
     }
 
-    /// How many responses have arrived, and for how long the requests in flight may be on the wire without a sign.
-    pub(super) fn progress(&self) -> (u64, Duration) {
-        let (is_reported, inner) = (self.reports_transfers(), self.inner.lock());
-        let unseen_bytes = if is_reported { 0 } else { inner.bytes };
-        (inner.responses, Duration::from_secs((unseen_bytes / BYTES_PER_SECOND_MIN) as u64))
+    /// Counts the responses, and the signs of a slow transfer.
+    pub(super) fn responses(&self) -> u64 {
+        self.inner.lock().responses
     }
 
     /// The bytes of the requests that wait or are in flight.
@@ -261,8 +249,8 @@ impl Link {
     /// There is no connection: everything that waits fails, and so does what is called from now on.
     pub(super) fn close(&self, reason: &str) {
         let mut inner = self.inner.lock();
-        (inner.state, inner.version) = (State::Closed(reason.to_owned()), version::OLDEST);
-        (inner.bytes, inner.other, inner.moved) = (0, None, None);
+        inner.state = State::Closed(reason.to_owned());
+        (inner.bytes, inner.incarnation, inner.moved) = (0, None, None);
         let flights = std::mem::take(&mut inner.flights);
         let waiting = std::mem::take(&mut inner.waiting);
         drop(inner);

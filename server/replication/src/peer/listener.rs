@@ -301,12 +301,10 @@ impl Host {
         let settings = &self.core.settings;
         let answers = Answers::new(settings.held);
         let (notices, peers) = (Arc::clone(&answers), self.peers.clone());
-        let (node, accepts_notices) = (other.node, other.reports_transfers);
+        let node = other.node;
         input.measure(Meter::new(move |delay| {
             peers.book.peer(node).inspect(|peer| peer.note_congestion(delay));
-            if accepts_notices {
-                notices.notify_receiving(delay);
-            }
+            notices.notify_receiving(delay);
         }));
         let over = async {
             match &place {

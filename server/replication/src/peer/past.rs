@@ -32,7 +32,7 @@ pub(super) struct Past {
 }
 
 impl Past {
-    /// Checks the history in the handshake of a member, and remembers its position. Releases up to 0.3.0 present none.
+    /// Checks the history in the handshake of a member, and remembers its position.
     ///
     /// # Errors
     /// Why the node is refused.

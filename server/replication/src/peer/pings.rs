@@ -72,21 +72,20 @@ pub(super) async fn exchange_status(core: &Core, peer: &Peer, incarnation: u64) 
 /// Returns when nothing arrives on `link` although a ping is outstanding.
 pub(super) async fn keep_alive(core: &Core, peer: &Peer, link: &Link) {
     loop {
-        let (responses, _) = link.progress();
+        let responses = link.responses();
         sleep(IDLE * slowdown(core, peer)).await;
-        let (later, transfer) = link.progress();
-        if later != responses {
+        if link.responses() != responses {
             continue;
         }
         let mut ping = pin!(link.call(Request::Ping(Ping::default()), Vec::new(), UNLIMITED));
         // Counted in steps, so that a pause of this process does not count.
         let mut silent = Duration::ZERO;
-        while timeout(IDLE, &mut ping).await.is_err() && link.progress().0 == responses {
+        while timeout(IDLE, &mut ping).await.is_err() && link.responses() == responses {
             silent += IDLE;
             // A peer stops reading while its disk is behind.
             let latency = *peer.sync_latency.lock() + *peer.round_trip.lock();
             let is_excused = !peer.congestion().is_zero() && silent < CONGESTION_MAX;
-            if silent + IDLE / 2 > SILENCE_MAX + transfer + 2 * latency && !is_excused {
+            if silent + IDLE / 2 > SILENCE_MAX + 2 * latency && !is_excused {
                 return jangbu_log::warn!(
                     node = peer.node,
                     ?silent,

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-/// A node that reports nothing, such as one of an earlier release, has unlimited room.
+/// A node that reports nothing has unlimited room.
 #[derive(Debug, Clone, Copy)]
 pub struct Room {
     /// What it reported, less what this node has accepted for it since.

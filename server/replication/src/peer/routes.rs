@@ -23,7 +23,7 @@ pub(super) struct Routes(Mutex<BTreeMap<i32, Route>>);
 
 #[derive(Debug, Default)]
 struct Route {
-    /// From its last hello. Version 1 announces none.
+    /// From its last hello.
     announced: Option<String>,
     /// Of the process that sent that hello.
     incarnation: Option<u64>,
@@ -103,7 +103,7 @@ mod tests {
         let routes = Routes::default();
         let candidates = || routes.candidates(0, "registered:1".into());
         assert!(routes.suggest(0, "hint:1") && !routes.suggest(0, "hint:1"));
-        assert!(routes.announce(0, 7, ""), "a node of version 1");
+        assert!(routes.announce(0, 7, ""), "a node that has no address yet");
         assert_eq!(candidates(), ["registered:1", "hint:1"]);
         assert!(routes.announce(0, 8, "new:1") && !routes.announce(0, 8, "new:1"));
         assert!(!routes.suggest(0, "hint:2"));

@@ -91,7 +91,7 @@ impl Peers {
         &self.core().changed_claims
     }
 
-    /// Whether `via` last said that it reaches `to`. `None` if it has sent no status, as releases up to 0.2.0 never do.
+    /// Whether `via` last said that it reaches `to`. `None` before its first status.
     pub fn reaches(&self, via: i32, to: i32) -> Option<bool> {
         Some(self.book.peer(via)?.status.lock().as_ref()?.reaches.contains(&to))
     }

@@ -55,15 +55,9 @@ impl Way {
             None
         };
         let message = wire::to_snapshot(self.to, &vote, &snapshot.meta, snapshot.snapshot, staged);
-        let (lane, messages) =
-            if self.network.transport.version(self.to.replica.broker()) >= chunks::VERSION {
-                let stream = self.network.streams.fetch_add(1, Ordering::Relaxed);
-                (self.lane(), chunks::split(message, stream))
-            } else {
-                (Lane::Control, vec![message])
-            };
+        let (lane, stream) = (self.lane(), self.network.streams.fetch_add(1, Ordering::Relaxed));
         let mut installed = None;
-        for message in messages {
+        for message in chunks::split(message, stream) {
             installed = match self.call(lane, Request::Snapshot(message), Vec::new(), timeout).await
             {
                 Ok(Response::Installed(installed)) => Some(installed),

@@ -60,13 +60,13 @@ fn take(wire: &[u8]) -> Result<Vec<Bytes>, Error> {
 }
 
 #[test]
-fn batches_are_left_to_their_own_checksum_only_for_a_peer_that_knows_it() {
+fn only_batches_are_left_to_their_own_checksum() {
     let payloads = [Bytes::from_static(b"a batch")];
-    for (peer_version, kind, is_covered) in [(3, 1, false), (2, 1, true), (3, 4, true)] {
+    for (kind, is_covered) in [(1, false), (4, true)] {
         let mut append = append(&payloads);
         append.entries[0].kind = kind;
         let body = request::Body::Append(append);
-        let sent = wire(encode_request_in(peer_version, 9, body, payloads.to_vec()).unwrap());
+        let sent = wire(encode_request(9, body, payloads.to_vec()).unwrap());
         assert_eq!(take(&sent).unwrap(), payloads);
         for at in LENGTH_BYTES..sent.len() {
             let mut damaged = sent.clone();

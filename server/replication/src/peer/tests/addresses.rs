@@ -129,8 +129,9 @@ async fn a_node_outside_the_cluster_can_neither_announce_nor_read_addresses() {
 
 #[test]
 fn a_handshake_tells_node_zero_from_a_node_without_an_id() {
-    // Version 1 of a joining node: `version` and `directory`, without `node` and `to`.
-    let joining = [&[0x08, 1, 0x2a, 16][..], &[9; 16]].concat();
+    // A joining node: `version` and `directory`, without `node` and `to`.
+    let version = u8::try_from(jangbu_base::protocol::version::CURRENT).unwrap();
+    let joining = [&[0x08, version, 0x2a, 16][..], &[9; 16]].concat();
     let other = handshake::judge(&Hello::decode(&joining[..]).unwrap(), &identity(0), None);
     assert_eq!(other.unwrap().node, NO_NODE);
 
@@ -143,4 +144,15 @@ fn a_handshake_tells_node_zero_from_a_node_without_an_id() {
     let welcome = Welcome::decode(&bytes[..]).unwrap();
     let refused = handshake::judge_welcome(&welcome, &identity(1), 0, None).unwrap_err();
     assert!(refused.contains("found a node without an ID"), "{refused}");
+}
+
+#[test]
+fn a_held_version_leaves_compression_to_the_receiver() {
+    let holder = |node| Identity { holds_version: true, ..identity(node) };
+    let compresses = |welcome: &Welcome| {
+        handshake::judge_welcome(welcome, &holder(1), 2, None).unwrap().accepts_compression
+    };
+    let welcome = handshake::welcome(&holder(2), String::new());
+    assert!(compresses(&welcome));
+    assert!(!compresses(&Welcome { accepts_compression: false, ..welcome }));
 }

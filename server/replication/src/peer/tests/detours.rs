@@ -21,7 +21,7 @@ fn send(one: &Node, request: Request) -> JoinHandle<Result<Response, ForwardErro
 async fn receive(node: &mut Node) -> (Envelope, Reply) {
     let incoming = node.next().await;
     let Request::Detour(detour) = incoming.request else { panic!("not a detour") };
-    (Envelope::open(incoming.from, detour).unwrap(), incoming.reply)
+    (Envelope::open(detour).unwrap(), incoming.reply)
 }
 
 async fn pass_on(two: &mut Node) {

@@ -22,7 +22,6 @@ use crate::consensus::members::members;
 use crate::consensus::replica::{Seat, stored_vote};
 use crate::consensus::steady::{POLL, Steady};
 use crate::consensus::types::{Types, Vote, log_id};
-use jangbu_base::protocol::version;
 
 /// How long an instance stays after it was last needed, plus four syncs. It doubles whenever a replica is woken early.
 const STAY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(16));
@@ -129,12 +128,11 @@ impl<L: Log> Switch<L> {
         }
         let (transport, progress) = (&self.network.transport, raft.progress());
         let mut reachable = progress.iter().filter(|(id, _)| transport.is_open(id.broker()));
-        let are_level = reachable.all(|(id, matched)| {
-            transport.version(id.broker()) >= version::SHARED_FRAMES
-                && matched.is_some_and(|id| {
-                    Some(Index(id.index)) >= level
-                        && id.committed_leader_id().term == vote.leader_id().term
-                })
+        let are_level = reachable.all(|(_, matched)| {
+            matched.is_some_and(|id| {
+                Some(Index(id.index)) >= level
+                    && id.committed_leader_id().term == vote.leader_id().term
+            })
         });
         let leads =
             metrics.state == ServerState::Leader && progress.len() + 1 == members.voters.len();
