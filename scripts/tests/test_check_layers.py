@@ -9,12 +9,12 @@ from pathlib import Path
 CHECK = Path(__file__).resolve().parent.parent / "check-layers"
 
 
-def check(text, name="broker/topics.rs"):
+def check(text, name="broker/topics.rs", crate="server"):
     with tempfile.TemporaryDirectory() as source:
         file = Path(source, name)
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
-        done = subprocess.run([CHECK, source], capture_output=True, text=True, check=False)
+        done = subprocess.run([CHECK, source, "--crate", crate], capture_output=True, text=True, check=False)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -69,6 +69,21 @@ class CheckLayers(unittest.TestCase):
                 code, output = check(text)
                 self.assertEqual(code, 1)
                 self.assertIn("hides", output)
+
+    def test_the_folders_of_consensus_import_one_way(self):
+        for text, problem in [
+            ("use crate::consensus::group::Group;", "`stable` must not use the higher layer `group`"),
+            ("use crate::{consensus::{shared::log, group}, peer};", "the higher layer `group`"),
+            ("use super::super::recovery::faults;", "the higher layer `recovery`"),
+            ("use super::super::super::consensus::group;", "the higher layer `group`"),
+            ("#[cfg(test)] use crate::consensus::simulation::Link;", "the higher layer `simulation`"),
+            ("use crate::consensus::Group;", "`crate::consensus::Group` hides its layer"),
+            ("use crate::consensus;", "hides its layer"),
+            ("use crate::consensus::adapters::instance; use super::outbox;", " 0 problems"),
+            ("use crate::{peer::Peers, repair}; pub(in crate::consensus) fn f() {}", " 0 problems"),
+        ]:
+            with self.subTest(text):
+                self.assertIn(problem, check(text, "stable/steady.rs", "consensus")[1])
 
     def test_a_crate_depends_only_on_those_below_it(self):
         problems = runpy.run_path(str(CHECK))["dependency_problems"]

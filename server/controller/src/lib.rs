@@ -452,7 +452,7 @@ impl Controller {
         }
     }
 
-    /// Replaces old entries of this broker's metadata log by a snapshot (`consensus/tail.rs`).
+    /// Replaces old entries of this broker's metadata log by a snapshot (`consensus/adapters/tail.rs`).
     ///
     /// # Errors
     /// [`consensus::Error::Stopped`].

@@ -90,3 +90,18 @@ impl Stored {
         aborted.iter().map(|one| (one.producer_id, one.first.0, one.marker.0)).collect()
     }
 }
+
+/// A batch with `count` records, whose bytes are all `fill` and do not parse.
+pub(crate) fn filled(count: i32, fill: u8) -> Bytes {
+    let mut bytes = vec![fill; 61 + 20];
+    bytes[..61].fill(0);
+    let length = i32::try_from(bytes.len() - 12).unwrap();
+    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    bytes[16] = 2;
+    bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
+    bytes[43..57].fill(0xff);
+    bytes[57..61].copy_from_slice(&count.to_be_bytes());
+    let crc = crc32c::crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes.into()
+}

@@ -1,6 +1,6 @@
 //! Decides whether a node salvages a damaged store by itself, and removes the quarantined files once the node is whole again.
 //!
-//! Not here: the salvage (`jangbu_engine::inspect`), resuming its logs (`consensus/repaired.rs`), renewing its replicas.
+//! Not here: the salvage (`jangbu_engine::inspect`), resuming its logs (`consensus/recovery/repaired.rs`), renewing its replicas.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -121,7 +121,7 @@ impl Replicas {
         done.map_err(|error| error.to_string())
     }
 
-    /// Prepares a log that may have lost entries under its Raft id (`server/replication/src/consensus/floors.rs`).
+    /// Prepares a log that may have lost entries under its Raft id (`server/replication/src/consensus/recovery/floors.rs`).
     pub(super) async fn resume_outdated(
         &self,
         log: &PartitionLog,

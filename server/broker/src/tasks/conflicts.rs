@@ -8,7 +8,7 @@
 //!
 //! The task also lifts the floors that replicas have reached.
 //!
-//! Not here: noticing a conflict (`server/replication/src/consensus/divergence.rs`), one of the metadata (`conflicts/fork.rs`).
+//! Not here: noticing a conflict (`server/replication/src/consensus/group/divergence.rs`), one of the metadata (`conflicts/fork.rs`).
 
 pub mod displaced;
 pub mod fork;

@@ -6,6 +6,13 @@
 //! Not here: how instances are started and stopped (`group/switch.rs`).
 
 mod applied;
+mod control;
+mod divergence;
+mod lease;
+mod members;
+mod network;
+mod purge;
+mod replica;
 mod switch;
 
 use std::future::Future;
@@ -27,35 +34,35 @@ use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
 use tokio::sync::{Semaphore, oneshot};
 
-pub(super) use self::switch::{Pace, Switch};
-use super::config::METADATA;
-use super::flags::Flags;
-use super::instance::Instance;
-use super::lease::has_sole_voter;
-use super::log::Log;
-use super::network::Network;
-use super::purge::Held;
-use super::replica::{Replica, Runner, Seat, WAITING_MAX, stored_vote};
-use super::staging::Staging;
-use super::state_machine::Applier;
-use super::to_the_end::to_the_end;
-use super::transfer::Transfers;
-use super::turns::Turns;
-use super::types::{Payload, Types};
-use super::{Applied, Error, Leadership, ReplicaId, StateMachine};
+use self::lease::has_sole_voter;
+pub use self::network::Network;
+use self::purge::Held;
+use self::replica::{Replica, Runner, Seat, WAITING_MAX};
+use self::switch::Switch;
+use super::adapters::instance::Instance;
+use super::adapters::state_machine::Applier;
+use super::adapters::transfer::Transfers;
+use super::exchange::staging::Staging;
+use super::shared::api::{Applied, Error, Leadership, METADATA, ReplicaId, StateMachine};
+use super::shared::codec::stored_vote;
+use super::shared::flags::Flags;
+use super::shared::log::Log;
+use super::shared::to_the_end::to_the_end;
+use super::shared::turns::Turns;
+use super::shared::types::{Payload, Types};
 use crate::repair::Repairs;
 use jangbu_base::resources::disk::Disk;
 
 /// One replica of one group.
 #[derive(Debug)]
 pub struct Group<L: Log = PartitionLog> {
-    pub(super) replica: Arc<Replica<L>>,
-    pub(super) switch: Arc<Switch<L>>,
+    replica: Arc<Replica<L>>,
+    switch: Arc<Switch<L>>,
     /// Held while it purges.
-    pub(super) purging: tokio::sync::Mutex<()>,
-    pub(super) held: Mutex<Option<Held>>,
+    purging: tokio::sync::Mutex<()>,
+    held: Mutex<Option<Held>>,
     /// Held for writing while it hands over its leadership.
-    pub(super) handing: tokio::sync::RwLock<()>,
+    handing: tokio::sync::RwLock<()>,
 }
 
 /// A proposal on its way: resolves once it is durable on a majority and applied here.
@@ -168,11 +175,11 @@ impl<L: Log> Group<L> {
     }
 
     /// The running instance, if the group is awake.
-    pub(super) fn running(&self) -> Option<Instance<L>> {
+    fn running(&self) -> Option<Instance<L>> {
         self.replica.running()
     }
 
-    pub(super) fn log(&self) -> &L {
+    fn log(&self) -> &L {
         self.replica.applier.log()
     }
 
@@ -182,7 +189,7 @@ impl<L: Log> Group<L> {
         Some(act())
     }
 
-    pub(super) fn transfers(&self) -> &Transfers {
+    fn transfers(&self) -> &Transfers {
         self.replica.applier.transfers()
     }
 

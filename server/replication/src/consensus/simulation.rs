@@ -2,7 +2,7 @@
 //!
 //! The code under test is that of production, from [`Partition::append`](crate::partition::Partition) down to what is
 //! handed to the engine: producers' state, groups, openraft, messages as bytes. Replaced are the engine (`disk.rs`), the
-//! connections (`link.rs`), and where openraft draws and wakes (`runtime.rs`); time is tokio's paused clock.
+//! connections (`link.rs`), and where openraft draws and wakes (`shared/runtime/repeatable.rs`); time is tokio's paused clock.
 //!
 //! - `clients.rs`, `transactions.rs` and `incidents.rs` say what happens, `oracle.rs` and `ledger.rs` what must hold all the while.
 //! - `JANGBU_SIM_SEED=1234` replays one seed and prints its trace, `JANGBU_SIM_SEEDS=5000` runs as many, from
@@ -19,9 +19,7 @@ mod ledger;
 mod link;
 mod oracle;
 mod plan;
-mod random;
 mod records;
-mod runtime;
 mod scenarios;
 mod transactions;
 mod world;
@@ -39,14 +37,12 @@ use jangbu_panics::sync::Mutex;
 use self::clients::Clients;
 use self::incidents::Incidents;
 use self::plan::Plan;
-use self::random::Random;
 use self::transactions::Transactor;
 use self::world::World;
+use super::shared::runtime::random::Random;
+use super::shared::runtime::repeatable;
 
 use crate::mutation::{self, Mutation};
-
-pub(crate) use self::link::Link;
-pub(crate) use self::runtime::{Rng, Watch, thread_rng};
 
 /// The group of a simulation.
 const GROUP: PartitionId = PartitionId(7);
@@ -81,7 +77,7 @@ fn simulate_with(
     adjust: impl FnOnce(Plan) -> Plan,
     script: impl AsyncFnOnce(&Arc<World>),
 ) -> Outcome {
-    runtime::seed_thread(Some(seed));
+    repeatable::seed_thread(Some(seed));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -102,7 +98,7 @@ fn simulate_with(
     let transactions = world.known(|oracle| oracle.ledger.outcomes);
     let trace = world.trace();
     drop(runtime);
-    runtime::seed_thread(None);
+    repeatable::seed_thread(None);
     assert_eq!(Arc::strong_count(&world), 1, "memory lasts for any number of seeds");
     Outcome { trace, violation, acknowledged, transactions }
 }

@@ -8,10 +8,10 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::log_store::LogStore;
-use super::state_machine::Applier;
-use super::types::Types;
-use super::{Committed, StateMachine};
+use super::adapters::log_store::LogStore;
+use super::adapters::state_machine::Applier;
+use super::shared::api::{Committed, StateMachine};
+use super::shared::types::Types;
 
 /// Counts what it applied.
 #[derive(Debug, Default)]

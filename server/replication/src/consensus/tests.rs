@@ -10,25 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index, Offset};
 
-use super::{Error, Log, ReplicaId};
+use super::shared::api::{Error, ReplicaId};
+use super::shared::log::Log;
+use crate::fixtures::filled as batch;
 use crate::peer::{self, Lane, Request};
 use cluster::{Cluster, GROUP, eventually, propose, replica};
 use jangbu_base::protocol::proto::peer as proto;
-
-/// A batch of `count` records that nobody will look at; `fill` makes batches differ.
-pub(super) fn batch(count: i32, fill: u8) -> Bytes {
-    let mut bytes = vec![fill; 61 + 20];
-    bytes[..61].fill(0);
-    let length = i32::try_from(bytes.len() - 12).unwrap();
-    bytes[8..12].copy_from_slice(&length.to_be_bytes());
-    bytes[16] = 2;
-    bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
-    bytes[43..57].fill(0xff);
-    bytes[57..61].copy_from_slice(&count.to_be_bytes());
-    let crc = crc32c::crc32c(&bytes[21..]);
-    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-    bytes.into()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_replica_holds_the_same_bytes_and_applies_the_same() {

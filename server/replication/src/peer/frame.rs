@@ -9,7 +9,7 @@
 //! that append entries or stage batches have payloads, as long as they say.
 //!
 //! The top bit of `m` may be set in an append whose entries are all batches. `crc32c` then ends with the
-//! message: the follower verifies each batch against its own CRC in any case (`consensus/wire.rs`).
+//! message: the follower verifies each batch against its own CRC in any case (`consensus/exchange/wire.rs`).
 //!
 //! If the top bit of `length` is set, the frame is compressed (`compression.rs`).
 //!

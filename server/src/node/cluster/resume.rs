@@ -1,7 +1,7 @@
 //! Lets an outdated node continue under its Raft ids when it cannot be renewed, as after all nodes were restored from snapshots.
 //!
 //! It asks every other node how far its logs reach. Whatever this node has confirmed and forgotten, and still exists anywhere, is in
-//! one of those logs, so their ends are its floors (`server/replication/src/consensus/floors.rs`).
+//! one of those logs, so their ends are its floors (`server/replication/src/consensus/recovery/floors.rs`).
 //!
 //! Invariant: a node resumes only if every other node has responded from a directory that is neither empty nor salvaged.
 

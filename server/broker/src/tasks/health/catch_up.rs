@@ -7,7 +7,7 @@
 //! What a broker may get (`follower.replication.throttled.rate`) is shared out evenly among the leaders that send to it:
 //! each knows from the metadata how many they are.
 //!
-//! Not here: waiting for one's turn (`consensus/throttle.rs`).
+//! Not here: waiting for one's turn (`consensus/exchange/throttle.rs`).
 
 use std::collections::{BTreeSet, HashMap};
 

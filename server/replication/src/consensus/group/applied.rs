@@ -5,7 +5,7 @@ use jangbu_engine::Index;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{Error, Group};
-use crate::consensus::log::Log;
+use crate::consensus::shared::log::Log;
 
 impl<L: Log> Group<L> {
     /// The entry applied last.

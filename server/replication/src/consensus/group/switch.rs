@@ -17,20 +17,24 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 use openraft::{Raft, ServerState};
 
-pub(in crate::consensus) use self::quiesce::Pace;
-use super::super::faults::{self, Patience};
-use super::super::flags::Flags;
-use super::super::instance::Instance;
-use super::super::log::Log;
-use super::super::log_store::{LogStore, durably, to_io};
-use super::super::network::Network;
-use super::super::replica::{Replica, Seat, stored_vote};
-use super::super::state_machine::Applier;
-use super::super::transfer::Settled;
-use super::super::turns::Turns;
-use super::super::types::{Vote, log_id};
-use super::super::{Error, ReplicaId};
-use super::super::{codec, config, control};
+pub(super) use self::quiesce::Pace;
+use super::control;
+use super::network::Network;
+use super::replica::{Replica, Seat};
+use crate::consensus::adapters::config;
+use crate::consensus::adapters::instance::Instance;
+use crate::consensus::adapters::log_store::LogStore;
+use crate::consensus::adapters::network::Ways;
+use crate::consensus::adapters::patience::Patience;
+use crate::consensus::adapters::state_machine::Applier;
+use crate::consensus::adapters::transfer::Settled;
+use crate::consensus::recovery::faults;
+use crate::consensus::shared::api::{Error, ReplicaId};
+use crate::consensus::shared::codec::{self, stored_vote};
+use crate::consensus::shared::flags::Flags;
+use crate::consensus::shared::log::{Log, durably, to_io};
+use crate::consensus::shared::turns::Turns;
+use crate::consensus::shared::types::{Vote, log_id};
 use jangbu_base::platform::spawn_blocking;
 
 /// How long a group may take to lead again when it wakes; it waits for no disk.
@@ -40,10 +44,10 @@ const START_TRIES_MAX: u32 = 8;
 
 /// Starts and stops the instances of one replica.
 #[derive(Debug)]
-pub(in crate::consensus) struct Switch<L: Log> {
+pub(super) struct Switch<L: Log> {
     pub(super) replica: Arc<Replica<L>>,
     /// Held while the group falls asleep, wakes, begins anew or stops.
-    pub(in crate::consensus) changing: tokio::sync::Mutex<()>,
+    pub(super) changing: tokio::sync::Mutex<()>,
     pub(super) network: Network,
     pub(super) turns: Arc<Turns>,
     /// Set when the replica is to stop for good.
@@ -99,7 +103,7 @@ impl<L: Log> Switch<L> {
 
     /// Stops the instance and starts another one, which leads only once it was elected anew.
     #[boxed]
-    pub(in crate::consensus) async fn begin_anew(self: Arc<Self>) -> Result<(), Error> {
+    pub(super) async fn begin_anew(self: Arc<Self>) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         let Some(before) = self.replica.running() else { return Ok(()) };
         // Whatever waits for the old one is answered that it has stopped.
@@ -108,7 +112,7 @@ impl<L: Log> Switch<L> {
     }
 
     /// Restarts the replica without the faulty entries that can never be committed, if it has any.
-    pub(in crate::consensus) async fn discard_uncommitted(self: Arc<Self>) {
+    pub(super) async fn discard_uncommitted(self: Arc<Self>) {
         if self.replica.quiesced().is_some_and(|steady| steady.is_open())
             && faults::discardable(&self.replica.applier, &self.network.repairs).is_some()
         {
@@ -144,7 +148,7 @@ impl<L: Log> Switch<L> {
 
     /// Restarts the replica with the entries from `first` on no longer committed or applied. If that is not possible, the
     /// replica stops and counts as corrupt, so that it is rebuilt.
-    pub(in crate::consensus) async fn roll_back(self: Arc<Self>, first: Index) {
+    pub(super) async fn roll_back(self: Arc<Self>, first: Index) {
         // The leader resends its request, which asks for this again if it is still needed.
         let Ok(_changing) = self.changing.try_lock() else { return };
         let Some(before) = self.replica.running() else { return };
@@ -171,7 +175,7 @@ impl<L: Log> Switch<L> {
     }
 
     /// Moves the replica on to `term` without a candidate, unless it is there already.
-    pub(in crate::consensus) async fn raise_term(self: Arc<Self>, term: Term) {
+    pub(super) async fn raise_term(self: Arc<Self>, term: Term) {
         drop(self.replica.awake().await);
         let (_changing, log) = (self.changing.lock().await, self.replica.applier.log());
         let is_behind = || stored_vote(log).is_some_and(|vote| vote.leader_id().term < term.0);
@@ -186,7 +190,7 @@ impl<L: Log> Switch<L> {
         let _ = self.restart().await;
     }
 
-    /// See [`super::Group::cut`].
+    /// See [`crate::consensus::Group::cut`].
     pub(super) async fn cut(
         self: Arc<Self>,
         first: Index,
@@ -200,7 +204,7 @@ impl<L: Log> Switch<L> {
             if applier.log().state().last != last {
                 return Ok(false);
             }
-            let committed = crate::consensus::committed(applier.log()).map(|id| id.index);
+            let committed = codec::committed(applier.log()).map(|id| id.index);
             if applier.applied_index().max(committed) >= Some(first) {
                 applier.roll_back(first)?;
             }
@@ -259,7 +263,13 @@ pub(super) async fn instance<L: Log>(
     let mut tries = 0;
     let started = loop {
         let source = Settled::new(log.clone(), applier.transfers().clone());
-        let ways = network.of(log.id().0, replica, Arc::new(source), Arc::clone(flags));
+        let ways = Ways {
+            outbound: Arc::clone(&network.outbound),
+            group: log.id().0,
+            replica,
+            source: Arc::new(source),
+            flags: Arc::clone(flags),
+        };
         let (applied, lost) = (applier.applied_index(), repairs.lost(log.id()));
         let patience =
             Arc::new(Patience { repairs: Arc::clone(repairs), applied, ..Patience::default() });

@@ -4,10 +4,10 @@ use jangbu_engine::{Engine, Offset, Options, PartitionId, PartitionLog, Retentio
 
 use futures_util::FutureExt;
 
-use super::super::Committed;
-use super::super::tests::batch;
 use super::switch::WAKE_TIMEOUT;
 use super::*;
+use crate::consensus::shared::api::Committed;
+use crate::fixtures::filled as batch;
 use crate::peer::{Identity, Peers};
 
 /// Counts what it applied.

@@ -17,11 +17,12 @@ use tokio::sync::Notify;
 
 use super::GROUP;
 use super::image::{self, Change, Image};
-use super::random::Random;
 use super::records::{records, retain};
 use super::world::World;
-use crate::consensus::log::{Done, Log};
-use crate::consensus::{ReplicaId, codec};
+use crate::consensus::shared::api::ReplicaId;
+use crate::consensus::shared::codec;
+use crate::consensus::shared::log::{Done, Log};
+use crate::consensus::shared::runtime::random::Random;
 
 /// Batches that one read gives at most: what is sent of a settled part takes several pieces.
 const READ_MAX: usize = 3;

@@ -7,7 +7,8 @@ use std::time::Duration;
 use jangbu_engine::{CleanRules, EntryKind, Index, Offset};
 
 use super::world::{Replica, World};
-use crate::consensus::{ReplicaId, codec};
+use crate::consensus::shared::api::ReplicaId;
+use crate::consensus::shared::codec;
 
 /// Something that happens.
 #[derive(Debug, Clone, Copy)]

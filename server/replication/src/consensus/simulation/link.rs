@@ -10,13 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::world::World;
-use crate::consensus::ReplicaId;
+use crate::consensus::exchange::transport::Simulated;
+use crate::consensus::shared::api::ReplicaId;
 use crate::peer::{self, Incoming, Lane, Request, Response, loopback};
 use jangbu_base::protocol::proto::peer as proto;
 
@@ -76,8 +78,7 @@ impl Link {
         Self { world: Arc::clone(world), node, dead }
     }
 
-    /// See [`peer::Peers::call`].
-    pub(crate) async fn call(
+    async fn exchange(
         &self,
         to: i32,
         lane: Lane,
@@ -271,5 +272,18 @@ fn lose(world: &World, answer: oneshot::Sender<Answer>) {
             let mut answer = answer;
             answer.closed().await;
         });
+    }
+}
+
+impl Simulated for Link {
+    fn call(
+        &self,
+        to: i32,
+        lane: Lane,
+        request: Request,
+        payloads: Vec<Bytes>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Response, peer::Error>> {
+        Box::pin(self.exchange(to, lane, request, payloads, timeout))
     }
 }

@@ -20,8 +20,9 @@ use jangbu_engine::{Entry, EntryKind, Error as EngineError, Index, LogId, Offset
 use super::image::Image;
 use super::ledger::Ledger;
 use super::records::{Record, records};
-use crate::consensus::types::{Membership, Vote};
-use crate::consensus::{ReplicaId, codec};
+use crate::consensus::shared::api::ReplicaId;
+use crate::consensus::shared::codec;
+use crate::consensus::shared::types::{Membership, Vote};
 use crate::partition;
 use crate::producers::{MarkerTime, Producers};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::random::Random;
+use crate::consensus::shared::runtime::random::Random;
 
 /// How a simulation differs from others, beside what happens in it.
 #[derive(Debug, Clone)]

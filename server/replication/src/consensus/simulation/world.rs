@@ -16,10 +16,12 @@ use super::image::Image;
 use super::link::{Lanes, Link};
 use super::oracle::{Oracle, Verdict};
 use super::plan::Plan;
-use super::random::Random;
-use crate::consensus::transport::Transport;
-use crate::consensus::types::Membership;
-use crate::consensus::{Network, ReplicaId, begin};
+use crate::consensus::exchange::transport::Transport;
+use crate::consensus::group::Network;
+use crate::consensus::recovery::begin;
+use crate::consensus::shared::api::ReplicaId;
+use crate::consensus::shared::runtime::random::Random;
+use crate::consensus::shared::types::Membership;
 use crate::partition::{DiskReads, Partition, Quick, Readers, Shared};
 use jangbu_base::resources::metrics::Metrics;
 
@@ -256,7 +258,7 @@ impl World {
         }
         let dead = CancellationToken::new();
         let link = Link::new(self, node, dead.clone());
-        let network = Network::over(Transport::Simulated(link));
+        let network = Network::over(Transport::Simulated(Arc::new(link)));
         let process = Process { network: network.clone(), dead, partition: None };
         self.set_process(node, Some(process.clone()));
         let shared = Shared {

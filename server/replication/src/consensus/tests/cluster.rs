@@ -16,9 +16,11 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::batch;
-use crate::consensus::{
-    Applied, Committed, Error, Group, Log, Network, ReplicaId, StateMachine, router::Router,
-};
+use crate::consensus::exchange::router::Router;
+use crate::consensus::group::Group;
+use crate::consensus::group::Network;
+use crate::consensus::shared::api::{Applied, Committed, Error, ReplicaId, StateMachine};
+use crate::consensus::shared::log::Log;
 use crate::peer::{self, Identity, Incoming, Peers, Service};
 use jangbu_base::platform::net::TcpListener;
 

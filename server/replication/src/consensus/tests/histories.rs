@@ -9,10 +9,12 @@ use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 
 use super::cluster::{Cluster, GROUP, PATIENCE, eventually, replica};
-use crate::consensus::codec::{self, Checkpoint};
-use crate::consensus::force::membership;
-use crate::consensus::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
-use crate::consensus::wire::{self, To};
+use crate::consensus::exchange::wire::{self, To};
+use crate::consensus::recovery::force::membership;
+use crate::consensus::shared::codec::{self, Checkpoint};
+use crate::consensus::shared::types::{
+    Entry, LogId, Membership, SnapshotMeta, StoredMembership, Vote,
+};
 use crate::peer::{Lane, Request, Response};
 
 fn id(term: u64, index: u64) -> LogId {

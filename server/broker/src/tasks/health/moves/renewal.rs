@@ -1,7 +1,7 @@
 //! Carries out renewals where this node leads: removes the retired members, and promotes their successors.
 //!
 //! Retired voters are removed at once, however long the refill takes. The remaining voters then have every committed entry
-//! between them as before, and the group survives the loss of another disk (`consensus/retired.rs`).
+//! between them as before, and the group survives the loss of another disk (`consensus/shared/retired.rs`).
 //!
 //! A successor does not wait for a reassignment of its partition: the steps of the two alternate.
 

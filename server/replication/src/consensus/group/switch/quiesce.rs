@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use jangbu_base::platform;
 use jangbu_boxed::boxed;
 use jangbu_engine::{Index, Term};
@@ -14,14 +15,15 @@ use openraft::{RaftState, ServerState};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Switch, WAKE_TIMEOUT, leads};
-use crate::consensus::Error;
-use crate::consensus::control::TICK;
-use crate::consensus::instance::Instance;
-use crate::consensus::log::Log;
-use crate::consensus::members::members;
-use crate::consensus::replica::{Seat, stored_vote};
-use crate::consensus::steady::{POLL, Steady};
-use crate::consensus::types::{Types, Vote, log_id};
+use crate::consensus::adapters::instance::Instance;
+use crate::consensus::exchange::supervision::TICK;
+use crate::consensus::group::members::members;
+use crate::consensus::group::replica::Seat;
+use crate::consensus::shared::api::Error;
+use crate::consensus::shared::codec::stored_vote;
+use crate::consensus::shared::log::Log;
+use crate::consensus::shared::types::{Types, Vote, log_id};
+use crate::consensus::stable::steady::{POLL, Steady, Wake};
 
 /// How long an instance stays after it was last needed, plus four syncs. It doubles whenever a replica is woken early.
 const STAY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(16));
@@ -32,7 +34,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Keeps a replica from changing its state over and over.
 #[derive(Debug, Default)]
-pub(in crate::consensus) struct Pace {
+pub(in crate::consensus::group) struct Pace {
     needed: Option<Instant>,
     quiesced: Option<Instant>,
     stay: Duration,
@@ -42,14 +44,14 @@ pub(in crate::consensus) struct Pace {
 
 impl Pace {
     /// Notes something that only an instance can do.
-    pub(in crate::consensus) fn need(&mut self) {
+    pub(in crate::consensus::group) fn need(&mut self) {
         self.needed = Some(Instant::now());
     }
 }
 
 impl<L: Log> Switch<L> {
     /// Quiesces the replica in the background as soon as it is stable.
-    pub(in crate::consensus) fn quiesce_when_stable(self: &Arc<Self>) {
+    pub(in crate::consensus::group) fn quiesce_when_stable(self: &Arc<Self>) {
         let quiesces = self.replica.applier.quiesces();
         let mut pace = self.replica.pace.lock();
         let is_early = pace.quiesced.is_some_and(|at| at.elapsed() < 2 * pace.stay);
@@ -64,14 +66,15 @@ impl<L: Log> Switch<L> {
     /// Stops the instance if the group is stable and all reachable followers have the entry `level`. Returns whether the replica
     /// is quiesced.
     #[boxed]
-    pub(in crate::consensus) async fn sleep(self: Arc<Self>, level: Option<Index>) -> bool {
+    pub(in crate::consensus::group) async fn sleep(self: Arc<Self>, level: Option<Index>) -> bool {
         let _changing = self.changing.lock().await;
         let replica = &self.replica;
         let Some(raft) = replica.running() else { return replica.is_asleep() };
         let Some(vote) = self.stable_vote(&raft, level) else { return false };
         let (needed, limit) =
             (replica.pace.lock().needed, DRAIN_TIMEOUT + 3 * replica.sync_latency());
-        let steady = Steady::new(replica, vote, &self.network);
+        let (state, waker) = ((&replica.applier, &replica.flags), Arc::<Self>::downgrade(&self));
+        let steady = Steady::new(replica.id, vote, state, &self.network.host, waker);
         steady.set_progress(raft.progress());
         *replica.seat.write() = Seat::Asleep(Arc::clone(&steady));
         replica.quiescing.notify_one();
@@ -126,7 +129,7 @@ impl<L: Log> Switch<L> {
             let follows = flags.heard().is_some_and(|(it, _)| it == vote);
             return (is_stable && follows && members.voters.len() > 1).then_some(vote);
         }
-        let (transport, progress) = (&self.network.transport, raft.progress());
+        let (transport, progress) = (&self.network.outbound.transport, raft.progress());
         let mut reachable = progress.iter().filter(|(id, _)| transport.is_open(id.broker()));
         let are_level = reachable.all(|(_, matched)| {
             matched.is_some_and(|id| {
@@ -161,7 +164,7 @@ impl<L: Log> Switch<L> {
 
     /// The running instance; a quiesced replica is woken.
     #[boxed]
-    pub(in crate::consensus) async fn awake(self: Arc<Self>) -> Result<Instance<L>, Error> {
+    pub(in crate::consensus::group) async fn awake(self: Arc<Self>) -> Result<Instance<L>, Error> {
         let _changing = self.changing.lock().await;
         match self.replica.quiesced() {
             Some(steady) => self.resume(&steady).await,
@@ -206,6 +209,13 @@ impl<L: Log> Switch<L> {
         *self.replica.seat.write() = Seat::Stopped;
         self.replica.applier.abandon_proposals();
         self.network.router().dirty.mark([self.log().id().0]);
+    }
+}
+
+impl<L: Log> Wake for Switch<L> {
+    fn wake(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        // A failure is logged, and leaves the replica broken.
+        Box::pin(async move { drop(self.awake().await) })
     }
 }
 

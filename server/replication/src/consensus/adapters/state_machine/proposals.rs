@@ -1,0 +1,46 @@
+//! The proposals of a quiesced leader. They wait here, so that they complete whoever applies their entries.
+
+use std::collections::VecDeque;
+
+use tokio::sync::oneshot;
+
+use super::{Applied, Applier, LogId};
+use crate::consensus::shared::log::Log;
+
+/// In log order. There is one for each unapplied entry, and one for each waiting barrier.
+#[derive(Debug, Default)]
+pub(super) struct Proposals(VecDeque<(LogId, oneshot::Sender<Applied>)>);
+
+impl Proposals {
+    /// Completes the proposal of an applied entry, and fails those that the entry supersedes.
+    pub(super) fn complete(&mut self, id: LogId, applied: &Applied) {
+        while let Some((proposed, proposer)) = self.0.pop_front_if(|(proposed, _)| *proposed <= id)
+        {
+            let _ =
+                proposer.send(if proposed == id { applied.clone() } else { Applied::nothing() });
+        }
+        if self.0.is_empty() {
+            self.0.shrink_to(8);
+        }
+    }
+}
+
+impl<L: Log> Applier<L> {
+    /// Resolves when the entry is applied or superseded.
+    pub(crate) fn when_applied(&self, id: LogId) -> oneshot::Receiver<Applied> {
+        let ((proposer, applied), mut state) = (oneshot::channel(), self.shared.lock());
+        if state.applied >= Some(id) {
+            let _ = proposer.send(Applied::nothing());
+        } else {
+            let waiting = &mut state.proposals.0;
+            waiting.pop_back_if(|(_, proposer)| proposer.is_closed());
+            waiting.insert(waiting.partition_point(|(other, _)| *other <= id), (id, proposer));
+        }
+        applied
+    }
+
+    /// Tells all proposers that the replica has stopped.
+    pub(crate) fn abandon_proposals(&self) {
+        self.shared.lock().proposals = Proposals::default();
+    }
+}
