@@ -64,7 +64,6 @@ pub fn controller_code(error: &jangbu_controller::Error) -> ResponseError {
         }
         jangbu_controller::Error::OtherDirectory => ResponseError::DuplicateBrokerRegistration,
         jangbu_controller::Error::NotReassigning => ResponseError::NoReassignmentInProgress,
-        jangbu_controller::Error::MetadataVersion { .. } => ResponseError::UnsupportedVersion,
         jangbu_controller::Error::TooManyAcls | jangbu_controller::Error::TooManyUsers => {
             ResponseError::PolicyViolation
         }

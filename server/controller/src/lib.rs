@@ -117,12 +117,6 @@ pub enum Error {
     /// No entry of the metadata group holds it.
     #[error("the change is too large for one request")]
     TooLarge,
-    /// The cluster's metadata version is below the one that the change needs.
-    #[error(
-        "the change needs metadata version {needed}, but a broker is down, holds the version or runs an older release; upgrade every broker first, \
-        then run `jangbu cluster finalize`"
-    )]
-    MetadataVersion { needed: u32 },
     /// The limit on ACLs is reached.
     #[error("the cluster stores at most {} ACLs with {} MiB of names", ACLS_MAX, acls::ACL_BYTES_MAX >> 20)]
     TooManyAcls,

@@ -5,33 +5,13 @@
 //! until it returns or is removed. If any broker holds the version, it rises only on request.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::{Command, Controller, Data, Error, outcome, proto};
 use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_replication::peer::PeerState;
 
-/// How long a change waits for its version. The controller of a new cluster raises it a moment after the last broker connects.
-const RAISE_TIMEOUT: Duration = Duration::from_secs(2);
-
 impl Controller {
-    /// Waits briefly until the metadata version is at least `needed`.
-    ///
-    /// # Errors
-    /// [`Error::MetadataVersion`].
-    pub async fn wait_for_version(&self, needed: u32) -> Result<(), Error> {
-        let mut changes = self.changes();
-        let raised = async {
-            while self.image().metadata_version < needed {
-                changes.changed().await.ok()?;
-            }
-            Some(())
-        };
-        let raised = tokio::time::timeout(RAISE_TIMEOUT, raised).await;
-        raised.ok().flatten().ok_or(Error::MetadataVersion { needed })
-    }
-
     /// Raises the metadata version if all brokers allow it. For the leader of the metadata group.
     ///
     /// # Errors

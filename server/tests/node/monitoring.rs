@@ -180,7 +180,7 @@ async fn one_node_exports_the_lag_of_remote_partitions_and_the_last_node_reports
     export(&nodes, LAG, &lags).await;
     export(&nodes, "jangbu_metadata_has_leader", &[" 1"; 3]).await;
     export(&nodes, "jangbu_metadata_is_leader", &[" 0", " 0", " 1"]).await;
-    export(&nodes, "jangbu_metadata_version ", &["13"; 3]).await;
+    export(&nodes, "jangbu_metadata_version ", &["14"; 3]).await;
     export(&nodes, "jangbu_partitions_offline", &[" 0"; 3]).await;
 
     let coordinator = coordinator(&nodes[0], "g").await;

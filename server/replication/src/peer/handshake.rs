@@ -183,7 +183,7 @@ pub(super) fn judge_welcome(
         return Err(format!("node {node} does not belong to a cluster yet"));
     }
     let version =
-        negotiate(node, version::OLDEST..=version::decode(welcome.version_max), identity)?;
+        negotiate(node, version::OLDEST..=welcome.version_max, identity)?;
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
     let Welcome { holds_version, accepts_compression, .. } = *welcome;
