@@ -133,7 +133,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: jangbu:0.5.0
+          image: jangbu:0.6.0
           command:
             - bash
             - -euc
@@ -208,7 +208,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: jangbu}
       containers:
         - name: jangbu
-          image: jangbu:0.5.0
+          image: jangbu:0.6.0
           # The first three pods form the cluster. The others join it and get new ids, because a removed id is never reused.
           command:
             - bash

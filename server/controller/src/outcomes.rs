@@ -120,7 +120,8 @@ mod tests {
         let id = vec![1; 16];
         let create = proto::CreateTopic { name: "t".into(), id: id.clone(), ..Default::default() };
         let delete = proto::DeleteTopic { id, last_term: 0 };
-        for (version, returns) in [(version::REQUEST_IDS, false), (version::REQUEST_IDS - 1, true)] {
+        for (version, returns) in [(version::REQUEST_IDS, false), (version::REQUEST_IDS - 1, true)]
+        {
             let mut replica = Replica::new(version);
             replica.apply(1, 0, Command::CreateTopic(create.clone()));
             replica.apply(2, 1, Command::DeleteTopic(delete.clone()));

@@ -182,8 +182,7 @@ pub(super) fn judge_welcome(
     if to != NO_NODE && welcome.cluster_id.is_empty() && !identity.cluster_id.is_empty() {
         return Err(format!("node {node} does not belong to a cluster yet"));
     }
-    let version =
-        negotiate(node, version::OLDEST..=welcome.version_max, identity)?;
+    let version = negotiate(node, version::FIRST..=welcome.version_max, identity)?;
     let other = other(node, &welcome.cluster_id, &welcome.directory, welcome.incarnation, version)?;
     check(&other, identity, known)?;
     let Welcome { holds_version, accepts_compression, .. } = *welcome;
