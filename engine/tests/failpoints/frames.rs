@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
 
 use fail::FailScenario;
 use jangbu_engine::inspect::Store;
@@ -11,10 +10,7 @@ use jangbu_engine::{
     Engine, Error, Index, LogId, Offset, Options, PartitionId, PartitionLog, RetentionClass, Term,
 };
 
-use crate::fixture::{
-    PowerCut, append, batch_entry, durable, log, open, payload_files, plain_and_stored, small,
-    try_reclaim,
-};
+use crate::fixture::{PowerCut, append, batch_entry, log, open, payload_files, small, try_reclaim};
 
 const LARGE: usize = 200_000;
 

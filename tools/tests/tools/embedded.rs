@@ -49,7 +49,6 @@ fn an_embedded_store_refuses_the_directory_of_a_broker() {
 fn a_store_without_its_empty_files_is_still_known_as_embedded() {
     let dir = TempDir::new().unwrap();
     Store::open(&dir).unwrap().log("orders").unwrap().append("a").unwrap();
-    // Release 0.4.0 refuses any number above its own.
     let format = fs::read_to_string(dir.path().join("jangbu-format")).unwrap();
     assert_eq!(format, "jangbu storage format 1006\n");
     fs::remove_file(dir.path().join("jangbu-embedded")).unwrap();

@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_name_that_is_not_what_it_seems_is_reported_by_its_line() {
-        for line in ["a\0=\01\0", "\u{a0}a=1", "a\u{200b}=1", "\x1aa=1", "a\u{ff1d}1"] {
+        for line in ["a\0=\x001\0", "\u{a0}a=1", "a\u{200b}=1", "\x1aa=1", "a\u{ff1d}1"] {
             let error = parse(&format!("größe=1\n{line}")).err().unwrap();
             assert_eq!(error.problems()[0].name(), "(line 2)", "{line:?}");
         }

@@ -136,10 +136,6 @@ impl Placement {
         eligible.filter(|record| self.suits(partition, record)).map(bytes).sum()
     }
 
-    pub(super) fn has_frames(&self) -> bool {
-        !self.classes.is_empty()
-    }
-
     /// Whether the batches of `command` go to a payload file, if they [suit](Placement::suits) it.
     pub(super) fn takes(&self, command: &Command, partition: &Partition) -> bool {
         self.classes.contains(&partition.class())
