@@ -51,7 +51,7 @@ class Reference(unittest.TestCase):
         self.assertIn(r"<A\|B>", commands.flag_table([short]))
 
     def test_a_skipped_field_is_not_a_key(self):
-        self.assertEqual(list(node_settings.fields(STRUCT, "Config")), [("size", "u64", "Two lines.")])
+        self.assertEqual(list(node_settings.fields(STRUCT, "Config")), [("size", "Two lines.")])
 
     def test_labels_belong_to_the_family_before_them(self):
         text = 'gauge("a", "A.", f),\ncounter(\n"b", "B.", f)\n.labels(&["x", "y"]),'

@@ -67,7 +67,10 @@ fn replicas_agree_on_checksums_and_retention_whichever_form_they_store() {
 #[test]
 fn a_live_bucket_is_not_copied_because_other_buckets_of_its_log_are_compressed() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), Options { bucket_bytes_max: 1 << 20, ..Options::default() });
+    let engine = open(
+        dir.path(),
+        Options { bucket_bytes_max: 1 << 20, spare_buckets: false, ..Options::default() },
+    );
     for at in 0..200 {
         let (plain, stored) = plain_and_stored(batch_entry(at, 1, 1, BYTES));
         append(&log(&engine, 1), vec![if (90..115).contains(&at) { plain } else { stored }]);

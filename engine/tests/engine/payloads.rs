@@ -21,7 +21,7 @@ use crate::fixture::{
 const LARGE: usize = 200_000;
 
 fn uncached() -> Options {
-    Options { cache_bytes_max: 0, ..Options::default() }
+    Options { cache_bytes_max: 0, spare_buckets: false, ..Options::default() }
 }
 
 fn append_large(log: &PartitionLog, range: Range<u64>) {

@@ -16,7 +16,7 @@ const BATCHES: u64 = WAL_BYTES / BATCH_BYTES as u64;
 #[test]
 fn sizes_change_while_appends_go_on() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), Options::default());
+    let engine = open(dir.path(), Options { spare_buckets: false, ..Options::default() });
     let (log, mut appended) = (log(&engine, 1), 0);
     for options in [Options::default().fit(64 << 20), Options::default()] {
         std::thread::scope(|scope| {

@@ -15,7 +15,7 @@ use crate::fixture::{PowerCut, append, batch_entry, log, open, payload_files, sm
 const LARGE: usize = 200_000;
 
 fn options() -> Options {
-    Options { cache_bytes_max: 0, ..Options::default() }
+    Options { cache_bytes_max: 0, spare_buckets: false, ..Options::default() }
 }
 
 fn open_failing(dir: &Path, options: Options) -> Result<Engine, Error> {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use tempfile::tempdir;
 
 use super::forming::{Plan, start, start_together, started, stop_all, tells};
-use super::harness::{Client, topic_name};
+use super::harness::{Client, config, topic_name};
 use super::ports::free_addresses;
 use super::replication::{create, produce, topic, until};
 

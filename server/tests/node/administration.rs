@@ -23,7 +23,7 @@ use kafka_protocol::protocol::StrBytes;
 use tempfile::tempdir;
 
 use super::forming::{Plan, stop_all};
-use super::harness::{Client, Sequence, batch, start, start_node, topic_name};
+use super::harness::{Client, Sequence, batch, config, start, start_node, topic_name};
 use super::replication::{create, described, topic, until};
 
 const INVALID_REQUEST: i16 = 42;

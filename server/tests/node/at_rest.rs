@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use crate::configs::{BROKER, TOPIC, set};
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, NO_SEQUENCE, batch, record_bytes, start, start_node};
+use crate::harness::{Client, NO_SEQUENCE, batch, config, record_bytes, start, start_node};
 use crate::keys::{compacted, http, keyed};
 use crate::metrics::whole_samples;
 use crate::replication::{create, leader, topic, until};

@@ -243,11 +243,11 @@ async fn a_topic_that_is_compacted_and_deleted_keeps_the_last_of_each_key_until_
 async fn what_is_cleaned_after_a_restart_gives_its_space_back() {
     let dir = tempdir().unwrap();
     let small = || Config { retention_check_ms: 200, memory: Some(32 << 20), ..config(dir.path()) };
-    let node = start_node(small()).await.unwrap();
+    let node = started(start_node(small())).await;
     assert_eq!(create(&node, eager("t", &[1])).await.0, 0);
     let expected = fill(&node, 80, 60_000).await;
     node.shutdown().await;
-    let node = start_node(small()).await.unwrap();
+    let node = started(start_node(small())).await;
     look_often(&node).await;
     until("the space is back", async || (samples(&node).await[STORED] < 12e6).then_some(())).await;
     assert_eq!(table(&node).await.0, expected);
@@ -482,7 +482,7 @@ async fn a_follower_that_was_away_is_sent_what_was_cleaned_and_answers_the_same_
 #[tokio::test(flavor = "multi_thread")]
 async fn the_minimum_lag_protects_records_without_a_timestamp_by_their_append_time() {
     let dir = tempdir().unwrap();
-    let node = start_node(config(dir.path())).await.unwrap();
+    let node = started(start_node(config(dir.path()))).await;
     let lag = [("min.cleanable.dirty.ratio", "0.001"), ("min.compaction.lag.ms", "3600000")];
     assert_eq!(create(&node, compacted("t", &[1], &lag)).await.0, 0);
     let mut client = Client::connect(&node).await;

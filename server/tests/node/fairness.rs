@@ -20,7 +20,7 @@ use super::configs::{BROKER, TOPIC, set};
 use super::forming::PATIENCE;
 use super::groups::{NOT_AVAILABLE, coordinator, group, heartbeat, joining};
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, fetch_request,
+    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, config, fetch_request,
     produce_request, record_bytes, records, start_node,
 };
 use super::keys::{compacted, keyed};

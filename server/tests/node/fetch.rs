@@ -9,7 +9,8 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use tempfile::tempdir;
 
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, batch, fetch_request, http_get, records, start, start_node,
+    Client, FETCH_VERSION, NO_SEQUENCE, batch, config, fetch_request, http_get, records, start,
+    start_node,
 };
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ use tempfile::{TempDir, tempdir};
 use tokio::task::JoinHandle;
 
 use super::configs::{TOPIC, described, set};
-use super::harness::{Client, config, http_get_at, start_node};
+use super::harness::{Client, config, config_with, http_get_at, start_node};
 use super::ports::free_addresses;
 use super::replication::until;
 use super::restart::ready;

@@ -8,7 +8,7 @@ use tempfile::{TempDir, tempdir};
 
 use super::configs::{BROKER, SET, TOPIC, described as described_config, edit, set};
 use super::forming::{Plan, start, started, stop_all, tells};
-use super::harness::{Client, NO_SEQUENCE, batch, noise, produce_request};
+use super::harness::{Client, NO_SEQUENCE, batch, config, noise, produce_request};
 use super::metrics::samples;
 use super::ports::free_addresses;
 use super::replication::{catch_up, create, described, moving, reassign, topic, until};

@@ -7,7 +7,9 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::tempdir;
 
-use super::harness::{Client, NO_SEQUENCE, Sequence, batch, records, start_node, topic_name};
+use super::harness::{
+    Client, NO_SEQUENCE, Sequence, batch, config, records, start_node, topic_name,
+};
 use super::metrics::samples;
 use super::replication::until;
 

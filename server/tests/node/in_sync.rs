@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::forming::{start, started, stop_all, tells};
-use super::harness::{Client, NO_SEQUENCE, batch, topic_name};
+use super::harness::{Client, NO_SEQUENCE, batch, config, topic_name};
 use super::metrics::samples;
 use super::ports::free_addresses;
 use super::replication::{create, described, leader, produce, topic, until};

@@ -12,8 +12,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use super::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, fetch_request, http_get,
-    key, produce_request, records, start, start_node, topic_name,
+    Client, FETCH_VERSION, NO_SEQUENCE, PRODUCE_VERSION, ask_hasty, batch, config, fetch_request,
+    http_get, key, produce_request, records, start, start_node, topic_name,
 };
 use super::metrics::samples;
 use super::replication::until;

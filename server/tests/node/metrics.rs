@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use jangbu_server::{Config, Node};
 use tempfile::tempdir;
 
-use super::harness::{Client, NO_SEQUENCE, Sequence, batch, http_get, start, start_node};
+use super::harness::{Client, NO_SEQUENCE, Sequence, batch, config, http_get, start, start_node};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

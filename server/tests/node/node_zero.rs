@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use super::configs::{BROKER, described, set};
 use super::forming::{start, start_together, started, stop_all, tells};
-use super::harness::Client;
+use super::harness::{Client, config};
 use super::ports::free_addresses;
 use super::replication::{create, leader, moving, produce, reassign, topic, until};
 

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use crate::forming::{self, PATIENCE, started, stop_all, tells};
 use crate::harness::{
-    Client, NO_SEQUENCE, PRODUCE_VERSION, Sequence, batch, produce_request, records, start,
+    Client, NO_SEQUENCE, PRODUCE_VERSION, Sequence, batch, config, produce_request, records, start,
     topic_name,
 };
 use crate::in_sync::{Hello, on_all};

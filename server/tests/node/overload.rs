@@ -8,7 +8,9 @@ use jangbu_server::{Config, Node};
 use kafka_protocol::messages::ProduceRequest;
 use tempfile::tempdir;
 
-use super::harness::{Client, NO_SEQUENCE, PRODUCE_VERSION, batch, produce_request, start_node};
+use super::harness::{
+    Client, NO_SEQUENCE, PRODUCE_VERSION, batch, config, produce_request, start_node,
+};
 use super::metrics::samples;
 
 const PRODUCERS: i32 = 8;

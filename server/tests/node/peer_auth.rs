@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use super::certificates::Authority;
 use super::forming::{Plan, start, started, stop_all, tells};
-use super::harness::{config, http_get_at, start_cluster_with};
+use super::harness::{config_with, http_get_at, start_cluster_with};
 use super::ports::free_addresses;
 use super::rejoin::in_sync;
 use super::replication::{create, produce, topic, until};
@@ -87,7 +87,7 @@ async fn a_running_cluster_is_secured_by_two_rolling_restarts() {
             nodes.remove(0).shutdown().await;
             let offset = produce(&nodes, "t", mode).await;
             assert!(offset > std::mem::replace(&mut last, offset));
-            nodes.push(started(start(plan.config(id), security.clone())).await);
+            nodes.push(started(start(plan.config_with(id, security.clone()))).await);
         }
     }
     stop_all(nodes).await;

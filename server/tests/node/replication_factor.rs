@@ -10,7 +10,7 @@ use tempfile::tempdir;
 use super::configs::{BROKER, set};
 use super::forming::{Plan, start, started, stop_all, tells};
 use super::groups::{commit, committed, coordinator};
-use super::harness::{Client, topic_name};
+use super::harness::{Client, config, topic_name};
 use super::metrics::whole_samples;
 use super::ports::free_addresses;
 use super::replication::{create, described, produce, topic, until};

@@ -14,8 +14,8 @@ use tempfile::{TempDir, tempdir};
 use crate::configs::{SET, TOPIC, described, edit, set};
 use crate::forming::{Plan, Start, started, stop_all};
 use crate::harness::{
-    Client, NO_SEQUENCE, Sequence, batch, config, security, start, start_node, start_with,
-    timed_batch,
+    Client, NO_SEQUENCE, Sequence, batch, config, config_with, security, start, start_node,
+    start_with, timed_batch,
 };
 use crate::rejoin::{in_sync, place};
 use crate::replication::until;
@@ -171,8 +171,7 @@ async fn a_node_can_be_restored_after_the_others_have_written_a_point() {
     stop_all(nodes).await;
     let request = |node, plan: Option<&String>| Request {
         plan: plan.cloned(),
-        object_store: store(&objects),
-        ..Request::new(cluster.config(node), store(&objects))
+        ..Request::new(backed_up(cluster.config(node), &objects), store(&objects))
     };
     let plan = Restore::prepare(request(1, None)).await.unwrap().summary.plan;
     let start = |node| started(launch(backed_up(cluster.config(node), &objects)));
@@ -245,8 +244,7 @@ async fn old_records_stay_until_the_retention_of_their_topic_is_changed() {
 async fn users_acls_quotas_and_group_configs_are_restored_and_no_schema_id_is_reused() {
     const TIMEOUT: &str = "consumer.session.timeout.ms";
     let (objects, old, new) = (Memory::new(), tempdir().unwrap(), tempdir().unwrap());
-    let mut secured = backed_up(config(old.path()), &objects);
-    secured.security = acls::authorizing();
+    let secured = backed_up(config_with(old.path(), acls::authorizing()), &objects);
     let node = started(launch(secured)).await;
     let client = &mut Client::connect(&node).await;
     set_password(client, "alice", "secret").await;

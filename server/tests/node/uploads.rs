@@ -11,7 +11,7 @@ use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::section::SectionIndex;
 use jangbu_remote::testing::Memory;
 use jangbu_remote::{names, points};
-use jangbu_server::{Config, Node};
+use jangbu_server::Node;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::records::{Compression, Record};

@@ -39,7 +39,7 @@ impl Startup {
     /// Starts a node, and returns it once the file is applied. After `stop` or an error, it is shut down.
     pub(crate) async fn start(
         &self,
-        mut settings: Config,
+        mut settings: jangbu_server::Config,
         stop: impl Future<Output = ()> + Send,
         stop_timeout: Duration,
     ) -> anyhow::Result<Option<Node>> {

@@ -18,6 +18,11 @@ use super::{DAY_MS, address, file, units};
 /// A node's settings. In a file, a size or a duration is a number of bytes or milliseconds, or a string with a unit as
 /// the flags take it.
 #[derive(Clone, Deserialize)]
+#[cfg_attr(test, derive(PartialEq))]
+#[cfg_attr(
+    test,
+    allow(unpredictable_function_pointer_comparisons, reason = "no file sets a function")
+)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// Where the data lies. Default `./jangbu-data`.

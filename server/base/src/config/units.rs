@@ -151,24 +151,27 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::config::KEYS;
-    use crate::config::security::from_toml;
+    use crate::config::Config;
 
     #[test]
     fn every_size_and_duration_in_the_file_takes_a_unit() {
         let mut checked = 0;
-        for key in KEYS.iter().chain(&["sasl_reauth_ms"]) {
-            let (text, number) = match *key {
+        for key in Config::keys() {
+            let (text, number) = match key {
                 key if key.ends_with("_ms") => ("2m", 120_000),
                 key if key.contains("bytes") || key == "memory" => ("512MiB", 512 << 20),
                 _ => continue,
             };
-            let with_unit = from_toml(&format!("{key} = '{text}'")).unwrap();
-            assert_eq!(with_unit, from_toml(&format!("{key} = {number}")).unwrap(), "{key}");
-            assert_ne!(with_unit, from_toml("").unwrap(), "{key}");
+            let with_unit = Config::from_toml(&format!("{key} = '{text}'")).unwrap();
+            assert_eq!(
+                with_unit,
+                Config::from_toml(&format!("{key} = {number}")).unwrap(),
+                "{key}"
+            );
+            assert_ne!(with_unit, Config::from_toml("").unwrap(), "{key}");
             checked += 1;
         }
-        assert!(checked >= 14, "{checked} keys");
+        assert!(checked >= 18, "{checked} keys");
     }
 
     #[test]
@@ -180,7 +183,7 @@ mod tests {
             ("idle_ms = '10'", "use ms, s, m, h, d or w"),
             ("sasl_reauth_ms = true", "a number of milliseconds"),
         ] {
-            let error = from_toml(&format!("node = 1\n{line}")).unwrap_err().to_string();
+            let error = Config::from_toml(&format!("node = 1\n{line}")).unwrap_err().to_string();
             assert!(error.contains("line 2") && error.contains(remedy), "{error}");
         }
     }
@@ -190,7 +193,7 @@ mod tests {
         fn the_file_and_the_flags_accept_the_same_text(
             text in " ?[-+]?[0-9.]{0,21} ?(|[kKmMgG](iB|B)?|ms|s|min|h|d|é)",
         ) {
-            let file = |key: &str| from_toml(&format!("{key} = '{text}'")).ok().map(|both| both.0);
+            let file = |key: &str| Config::from_toml(&format!("{key} = '{text}'")).ok();
             prop_assert_eq!(file("memory").and_then(|c| c.memory), parse_bytes(&text).ok());
             prop_assert_eq!(file("idle_ms").map(|c| c.idle_ms), parse_duration_ms(&text).ok());
         }

@@ -198,9 +198,9 @@ fn usual_issuers(clients: Option<&Authorities>) -> Arc<RootCertStore> {
     roots
 }
 
-/// The advertised hosts of the TLS listeners, which `Config` alone cannot define.
+/// The advertised hosts of the TLS listeners.
 fn hosts(config: &Config) -> Vec<String> {
-    let listeners = config.listeners(&Config::default()).into_iter().flatten();
+    let listeners = config.listeners().into_iter().flatten();
     let with_tls = listeners.filter(|listener| listener.protocol.is_tls());
     with_tls.map(|it| it.advertised.map_or(it.host, |(host, _)| host)).collect()
 }

@@ -17,7 +17,7 @@ use crate::sasl_client::{AUDIENCE, ISSUER, Issuer, bearer};
 const SESSION: &str = "/api/v1/session";
 const ACLS: &str = "/api/v1/acls";
 
-fn with_tokens(issuer: &Issuer, dir: &Path, groups_claim: Option<&str>) -> Config {
+fn with_tokens(issuer: &Issuer, dir: &Path, groups_claim: Option<&str>) -> jangbu_server::Config {
     let (mut settings, jwks) = (secured(), dir.join("jwks.json"));
     std::fs::write(&jwks, issuer.jwks()).unwrap();
     settings.oauth_jwks = Some(jwks.display().to_string());

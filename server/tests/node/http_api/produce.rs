@@ -12,7 +12,7 @@ use super::client::{Http, add_users, allow, secured};
 use crate::configs::{TOPIC, set};
 use crate::forming::{Plan, stop_all};
 use crate::harness::{
-    Client, FETCH_VERSION, decoded, fetch_request, record_bytes, start, start_cluster_with,
+    Client, FETCH_VERSION, config, decoded, fetch_request, record_bytes, start, start_cluster_with,
     start_node,
 };
 use crate::quotas::alter;

@@ -9,7 +9,7 @@ use super::{
     settings,
 };
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, config, start_cluster_with, start_with};
+use crate::harness::{Client, start_cluster_with, start_with};
 use crate::keys::{compacted, write};
 use crate::replication::{create, described, until};
 use crate::schema_registry::{ints, record};

@@ -156,7 +156,7 @@ pub(in crate::config) fn explain_lines(
 mod tests {
     use super::*;
     use crate::config::kafka::broker_configs;
-    use crate::config::{Error, Settings};
+    use crate::config::{self, Error};
 
     #[test]
     fn every_config_of_kafka_has_a_fate() {
@@ -182,7 +182,7 @@ mod tests {
         for (fate, _) in TABLE {
             match fate {
                 Setting(key) => {
-                    let read = Settings::from_toml(&format!("{key} = 1"));
+                    let read = config::Config::from_toml(&format!("{key} = 1"));
                     assert!(!matches!(read, Err(Error::UnknownKey { .. })), "{key}");
                 }
                 Config(name) => assert!(is_dynamic(name), "{name}"),
@@ -203,9 +203,10 @@ mod tests {
             ("listener.name.in.ssl.key.password=secret", "`tls_key_password_file`"),
             ("listener.name.in.plain.sasl.jaas.config=secret", "`bootstrap_user_file`"),
         ] {
-            let error = Settings::from_toml(&format!("# log.dirs=a\nnum_partitions = 2\n{line}"))
-                .unwrap_err()
-                .to_string();
+            let error =
+                config::Config::from_toml(&format!("# log.dirs=a\nnum_partitions = 2\n{line}"))
+                    .unwrap_err()
+                    .to_string();
             assert!(
                 error.starts_with("line 3") && error.contains(remedy) && !error.contains("secret"),
                 "{error}"
