@@ -214,11 +214,6 @@ pub trait Service: Send + Sync + 'static {
         false
     }
 
-    /// Whether a replica here should not lead. Nodes that read no claims are told that the whole node steps back, or they would
-    /// keep returning the leadership to it.
-    fn has_unfit_replica(&self) -> bool {
-        false
-    }
     /// How long this node's WAL syncs currently take; sent with every ping response.
     fn sync_latency(&self) -> Duration {
         Duration::ZERO

@@ -201,11 +201,6 @@ impl Repairs {
         self.read(id, LogRepair::is_elsewhere)
     }
 
-    /// The same for any log.
-    pub fn is_any_elsewhere(&self) -> bool {
-        self.logs.lock().values().any(LogRepair::is_elsewhere)
-    }
-
     /// The faulty entries of which no replica has a copy.
     pub fn lost(&self, id: PartitionId) -> Vec<Fault> {
         self.read(id, |known| {

@@ -493,10 +493,6 @@ impl Service for Answers {
         self.0.broker().is_ok_and(|broker| broker.steps_back())
     }
 
-    fn has_unfit_replica(&self) -> bool {
-        self.0.network.repairs.is_any_elsewhere()
-    }
-
     fn room_bytes(&self) -> Option<u64> {
         self.0.broker().ok().map(|broker| broker.reported_room())
     }

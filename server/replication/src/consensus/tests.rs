@@ -7,7 +7,6 @@ mod quiesced;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use jangbu_engine::{EntryKind, Index, Offset};
 
 use super::shared::api::{Error, ReplicaId};

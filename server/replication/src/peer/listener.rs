@@ -372,8 +372,7 @@ impl Host {
             Request::Ping(ping) => {
                 let seen = ping.claims_seen.filter(|_| terms == Terms::Everything);
                 let status = seen.map(|seen| self.peers.status_for(other.node, seen));
-                let steps_back = self.service.steps_back()
-                    || (ping.claims_seen.is_none() && self.service.has_unfit_replica());
+                let steps_back = self.service.steps_back();
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
                 let room_bytes = self.service.room_bytes();

@@ -21,7 +21,7 @@ use jangbu_engine::{Entry, Index, Offset};
 use openraft::base::BoxFuture;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
-use crate::consensus::shared::fingerprint::fingerprint::fingerprint;
+use crate::consensus::shared::fingerprint::fingerprint;
 use crate::consensus::shared::log::{Log, id_at};
 use crate::consensus::shared::reads;
 use crate::consensus::shared::types::{LogId, log_id};

@@ -27,7 +27,7 @@ use crate::consensus::recovery::conflicts::{Conflict, Conflicts};
 use crate::consensus::shared::api::{METADATA, ReplicaId};
 use crate::consensus::shared::codec;
 use crate::consensus::shared::entries::is_plain;
-use crate::consensus::shared::fingerprint::fingerprint::fingerprint;
+use crate::consensus::shared::fingerprint::fingerprint;
 use crate::consensus::shared::log::{self, Log};
 use crate::consensus::shared::types::{LogId, Types, Vote};
 use crate::mutation::{self, Mutation};

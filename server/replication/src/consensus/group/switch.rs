@@ -304,9 +304,12 @@ pub(super) async fn instance<L: Log>(
 async fn resume_term<L: Log>(raft: &Instance<L>, log: &L) {
     let is_own = |vote: &Vote| vote.is_committed() && vote.leader_id().voted_for == raft.id();
     let Some(vote) = stored_vote(log).filter(is_own) else { return };
-    let response = raft.vote(VoteRequest::new(vote, log.state().last.map(log_id))).await;
+    let last = log.state().last.map(log_id);
+    let response = raft.vote(VoteRequest::new(vote, last)).await;
     if response.is_ok_and(|response| response.vote_granted) {
-        leads(raft, WAKE_TIMEOUT).await;
+        // The metrics follow the response. They may never show a leader, since a follower can depose it at once.
+        let (wait, end) = (raft.wait(Some(WAKE_TIMEOUT)), last.map(|id| id.index));
+        drop(wait.metrics(|metrics| metrics.last_log_index > end, "the blank entry").await);
     }
 }
 

@@ -18,7 +18,7 @@ use super::oracle::{Oracle, Verdict};
 use super::plan::Plan;
 use crate::consensus::exchange::transport::Transport;
 use crate::consensus::group::Network;
-use crate::consensus::recovery::begin;
+use crate::consensus::recovery::begin::begin;
 use crate::consensus::shared::api::ReplicaId;
 use crate::consensus::shared::runtime::random::Random;
 use crate::consensus::shared::types::Membership;

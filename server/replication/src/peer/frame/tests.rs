@@ -11,7 +11,8 @@ fn append(payloads: &[Bytes]) -> Append {
     let entries = payloads.iter().enumerate().map(|(index, payload)| Entry {
         term: 3,
         index: index as u64,
-        kind: 1,
+        // Commands, whose payloads the checksum covers.
+        kind: 4,
         payload_bytes: u32::try_from(payload.len()).unwrap(),
     });
     Append {

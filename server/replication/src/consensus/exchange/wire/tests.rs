@@ -9,7 +9,7 @@ use prost::Message;
 
 use super::*;
 use crate::consensus::shared::types::Membership;
-use crate::consensus::tests::batch;
+use crate::fixtures::filled as batch;
 
 const TO: To = To { group: 3, replica: ReplicaId(0x2_0000_0001) };
 
