@@ -412,6 +412,13 @@ impl PartitionLog {
         from >= state.end || from < state.log_start || state.tail.find(from).is_some()
     }
 
+    /// Whether RocksDB has yet to get a change of this log. An append completes before that.
+    #[cfg(feature = "failpoints")]
+    #[must_use]
+    pub fn awaits_apply(&self) -> bool {
+        self.check_open().is_ok() && self.partition.state.lock().has_unwritten()
+    }
+
     /// Whether the entry at `index`, and so every entry after it, is served from memory.
     #[must_use]
     pub fn is_index_cached(&self, index: Index) -> bool {

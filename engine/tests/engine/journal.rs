@@ -10,7 +10,7 @@ use jangbu_engine::inspect::Store;
 use jangbu_engine::{Engine, Error, Offset, Options, PartitionId};
 
 use crate::damage::{Files, directory, files, is_of, stable_files};
-use crate::fixture::{append, batch_entry, indexes, log, open, segments, small};
+use crate::fixture::{append, append_durably, batch_entry, indexes, log, open, segments, small};
 
 const BYTES: usize = 3000;
 
@@ -48,7 +48,9 @@ fn a_busy_journal_overwrites_its_files_and_stays_bounded() {
     // The first name of each inode. Open files keep their inodes from being allocated again.
     let (mut seen, mut is_reused) = (HashMap::new(), false);
     for round in 0..70 {
-        write(&engine, round * 100..round * 100 + 100);
+        for index in round * 100..round * 100 + 100 {
+            append_durably(&log(&engine, 1), vec![batch_entry(index, 1, 1, BYTES)]);
+        }
         let bytes = engine.store_stats().unwrap().wal_bytes;
         assert!(bytes <= 4 * options().memtables_bytes_max as u64, "{bytes} bytes");
         for path in segments(dir.path()) {

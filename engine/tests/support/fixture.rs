@@ -141,8 +141,16 @@ pub(crate) fn durable(
     receiver.recv().unwrap()
 }
 
-/// Appends and waits until it is durable.
+/// Appends and waits until RocksDB has the entries, so that statistics and maintenance see them.
 pub(crate) fn append(log: &PartitionLog, entries: Vec<NewEntry>) {
+    append_durably(log, entries);
+    while log.awaits_apply() {
+        std::thread::yield_now();
+    }
+}
+
+/// Appends and waits until it is durable.
+pub(crate) fn append_durably(log: &PartitionLog, entries: Vec<NewEntry>) {
     durable(|done| log.append(entries, done)).unwrap();
 }
 
