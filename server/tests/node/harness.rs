@@ -23,7 +23,7 @@ use kafka_protocol::records::{
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::forming::{PATIENCE, Plan, started};
+use super::forming::{Plan, started};
 use super::replication::until;
 
 pub(crate) const PRODUCE_VERSION: i16 = 9;

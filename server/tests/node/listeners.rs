@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use tempfile::tempdir;
 
 use super::configs::described;
-use super::forming::{PATIENCE, Plan, started, stop_all};
+use super::forming::{Plan, started, stop_all};
 use super::harness::{
     Client, NO_SEQUENCE, address, batch, config_with, fetch_request, produce_request, security,
     start_cluster_with, start_node, start_with, topic_name,

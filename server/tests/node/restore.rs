@@ -3,6 +3,7 @@
 //! The consistency of every point under faults is tested in the cluster simulation.
 
 use jangbu_base::protocol::proto::metadata::State;
+use jangbu_base::protocol::version;
 use jangbu_remote::points;
 use jangbu_remote::testing::{Fault, Memory, Op};
 use jangbu_server::restore::{Error, Request, Restore};
