@@ -412,11 +412,13 @@ impl PartitionLog {
         from >= state.end || from < state.log_start || state.tail.find(from).is_some()
     }
 
-    /// Whether RocksDB has yet to get a change of this log. An append completes before that.
+    /// Whether RocksDB has yet to get a change of this log. An append completes before that. Always false for a
+    /// relaxed log, whose changes wait for the next background sync.
     #[cfg(feature = "failpoints")]
     #[must_use]
     pub fn awaits_apply(&self) -> bool {
-        self.check_open().is_ok() && self.partition.state.lock().has_unwritten()
+        let is_relaxed = self.partition.answers.relaxed.load(Ordering::Acquire);
+        !is_relaxed && self.check_open().is_ok() && self.partition.state.lock().has_unwritten()
     }
 
     /// Whether the entry at `index`, and so every entry after it, is served from memory.

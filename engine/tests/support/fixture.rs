@@ -145,7 +145,8 @@ pub(crate) fn durable(
 pub(crate) fn append(log: &PartitionLog, entries: Vec<NewEntry>) {
     append_durably(log, entries);
     while log.awaits_apply() {
-        std::thread::yield_now();
+        // Spinning would starve the flush threads, which have a low priority.
+        std::thread::sleep(Duration::from_micros(100));
     }
 }
 
