@@ -32,7 +32,7 @@ pub enum Cause {
         "the text has a NUL byte, so it is binary, UTF-32, or UTF-16 without a byte order mark"
     )]
     Nul,
-    /// A UTF-16 character is also valid as two ASCII characters, in a format that would skip it.
+    /// A UTF-16 character is also valid as two ASCII characters, which may have been appended.
     #[error("the text is UTF-16, but this line may be in another encoding")]
     Mixed,
 }
@@ -96,9 +96,9 @@ pub fn decode(bytes: &[u8], encoding: &'static Encoding) -> Result<String, Error
 /// The text of a file, with LF line ends. It has neither the marks of concatenated files nor the final Ctrl-Z of DOS tools.
 ///
 /// # Errors
-/// As [`decode`] for UTF-8.
+/// As [`decode`] for UTF-8, and at the first line of UTF-16 that may be in another encoding.
 pub fn decode_file(bytes: &[u8]) -> Result<String, Error> {
-    decode(bytes, UTF_8).map(normalized)
+    decode_unmixed(bytes, UTF_8).map(normalized)
 }
 
 /// As [`decode_file`], for a format whose standard has ISO 8859-1: that is the encoding of a file without a mark, unless one of
@@ -111,17 +111,19 @@ pub fn decode_latin1_file(bytes: &[u8]) -> Result<String, Error> {
     let is_unicode = Encoding::for_bom(bytes).is_some()
         || lines.any(|line| !line.is_ascii() && str::from_utf8(line).is_ok());
     match is_unicode {
-        true => decode_unmixed(bytes, UTF_8).map(normalized),
+        true => decode_file(bytes),
         false => decode_file(encoding_rs::mem::decode_latin1(bytes).as_bytes()),
     }
 }
 
-/// As [`decode`], for a format that skips what it does not know. ASCII that was appended to UTF-16 is valid there, as CJK characters.
+/// As [`decode`], but refuses what may be ASCII that was appended to UTF-16. That decodes as CJK characters, which a comment would hide.
 pub(crate) fn decode_unmixed(bytes: &[u8], encoding: &'static Encoding) -> Result<String, Error> {
     let text = decode(bytes, encoding)?;
     let is_utf16 = Encoding::for_bom(bytes).is_some_and(|(marked, _)| marked != UTF_8);
-    let is_ascii_pair =
-        |letter: char| matches!(u32::from(letter).to_be_bytes(), [0, 0, b' '..=b'~', b' '..=b'~']);
+    let is_ascii = |byte| matches!(byte, b'\n' | b'\r' | b' '..=b'~');
+    let is_ascii_pair = |letter: char| {
+        u16::try_from(letter).is_ok_and(|unit| unit.to_be_bytes().into_iter().all(is_ascii))
+    };
     match text.find(is_ascii_pair).filter(|_| is_utf16) {
         Some(at) => Err(Error::after(&Zeroizing::new(text)[..at], Cause::Mixed)),
         None => Ok(text),

@@ -12,7 +12,7 @@ use super::{Cause, transcode};
 
 const INPUT_BYTES: usize = 64 << 10;
 
-/// Decodes as [`decode`](super::decode) does. An error ends with `remedy`.
+/// Decodes as [`decode`](super::decode) does, and refuses UTF-16 that ends with a line of another encoding. An error ends with `remedy`.
 pub fn decoding(from: impl Read, encoding: &'static Encoding, remedy: &'static str) -> impl Read {
     Decoding {
         from: BufReader::with_capacity(INPUT_BYTES, from),
@@ -20,6 +20,7 @@ pub fn decoding(from: impl Read, encoding: &'static Encoding, remedy: &'static s
         text: String::new(),
         taken: 0,
         end: None,
+        ends_with_foreign_line: false,
         remedy,
     }
 }
@@ -30,6 +31,7 @@ pub fn refusing_nul(from: impl Read, remedy: &'static str) -> impl Read {
 }
 
 fn error(cause: Cause, remedy: &str) -> io::Error {
+    let remedy = if cause == Cause::Mixed { "save the whole file as UTF-8" } else { remedy };
     io::Error::new(io::ErrorKind::InvalidData, format!("{cause}; {remedy}"))
 }
 
@@ -41,6 +43,8 @@ struct Decoding<R> {
     taken: usize,
     /// What follows `text`, if it is the last.
     end: Option<Result<(), Cause>>,
+    /// Whether the last byte so far is a line feed, and the last character is not.
+    ends_with_foreign_line: bool,
     remedy: &'static str,
 }
 
@@ -54,7 +58,12 @@ impl<R: Read> Read for Decoding<R> {
             let (input_bytes, is_last) = (input.len(), input.is_empty());
             self.text.clear();
             self.taken = 0;
-            let result = transcode(&mut self.decoder, input, is_last, &mut self.text);
+            let mut result = transcode(&mut self.decoder, input, is_last, &mut self.text);
+            if !is_last {
+                self.ends_with_foreign_line = input.ends_with(b"\n") && !self.text.ends_with('\n');
+            } else if self.ends_with_foreign_line {
+                result = Err(Cause::Mixed);
+            }
             self.end = (is_last || result.is_err()).then_some(result);
             self.from.consume(input_bytes);
         }

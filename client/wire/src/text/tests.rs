@@ -97,6 +97,18 @@ fn a_line_that_was_appended_in_another_encoding_is_refused() {
 }
 
 #[test]
+fn ascii_after_utf16_is_refused_in_every_file_and_at_the_end_of_a_stream() {
+    for appended in ["\r\n", "\r\nauthorize=true\r\n", "Zurich1\n"] {
+        for first in &marked("a\n# b")[..2] {
+            let bytes = [first, appended.as_bytes()].concat();
+            assert_eq!(decode_file(&bytes), Err(Error { line: 2, cause: Cause::Mixed }));
+            let error = io::read_to_string(decoding(&bytes[..], UTF_8, "")).unwrap_err();
+            assert!(error.to_string().contains("another encoding"), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_read_is_bounded_and_its_error_has_the_line_and_the_remedy() {
     assert_eq!(read(&b"abc"[..], 3).unwrap(), "abc");
     assert_eq!(read(io::repeat(b'a'), 3).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
