@@ -270,6 +270,11 @@ impl Peers {
         own.or_else(|| self.states().borrow().iter().find_map(holder))
     }
 
+    /// A member that has been seen to run a release before the previous one, and so cannot be connected.
+    pub fn obsolete_member(&self) -> Option<i32> {
+        self.book.core.obsolete.get().copied()
+    }
+
     /// The version negotiated with `node`; 0 if it was never connected.
     pub fn version(&self, node: i32) -> u32 {
         self.states().borrow().get(&node).map_or(0, |state| state.version)

@@ -307,7 +307,7 @@ impl Opened {
                 "" => "the metadata quorum to elect a leader",
                 missing => missing,
             };
-            self.status.wait_for(match version::advice(controller) {
+            self.status.wait_for(match version::advice(self, controller)? {
                 Some(advice) => format!("{awaited}; {advice}"),
                 None => awaited.to_owned(),
             });

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A node serves, and raises its storage format, only once it has applied [`version::OLDEST`]. Until then, the release that
 //!   wrote its data directory can still open it.
-//! - That version is committed only while no broker of an earlier release is connected, and never with `--hold-version`.
+//! - That version is committed only while no broker of an earlier release runs, and never with `--hold-version`.
 //!
 //! Not here: finalizing an upgrade from the previous release (`server/controller/src/version.rs`).
 
@@ -47,8 +47,15 @@ pub(super) fn check_supported(controller: &Controller) -> Result<(), Error> {
 }
 
 /// What to do, if this node's metadata is from a cluster that cannot be upgraded one broker at a time.
-pub(super) fn advice(controller: &Controller) -> Option<String> {
-    too_old(controller).map(remedy)
+///
+/// # Errors
+/// The same advice, if a broker runs a release that this one cannot connect to. A node that went on waiting would finalize the
+/// upgrade with the next one that is upgraded.
+pub(super) fn advice(opened: &Opened, controller: &Controller) -> Result<Option<String>, Error> {
+    match (too_old(controller), opened.cluster.peers.obsolete_member()) {
+        (Some(found), Some(node)) => Err(beside_older(node, found)),
+        (found, _) => Ok(found.map(remedy)),
+    }
 }
 
 /// Waits for [`version::OLDEST`], which the controller commits, and then raises the storage format. The node must have caught
@@ -59,8 +66,7 @@ pub(super) async fn upgrade(opened: &Opened, controller: &Controller) -> Result<
             return Err(cannot_hold(found));
         }
         if let Some(node) = older_peer(opened) {
-            let remedy = remedy(found);
-            return Err(Error::Start(format!("node {node} runs an earlier release; {remedy}")));
+            return Err(beside_older(node, found));
         }
         if controller.leads() {
             opened.retried(controller.set_version(version::OLDEST).await)?;
@@ -82,17 +88,22 @@ fn too_old(controller: &Controller) -> Option<u32> {
 }
 
 fn older_peer(opened: &Opened) -> Option<i32> {
-    let peers = opened.cluster.peers.states().borrow().clone();
-    peers.iter().find(|(_, peer)| peer.alive && peer.version < version::CURRENT).map(|(id, _)| *id)
+    let states = opened.cluster.peers.states().borrow().clone();
+    let previous = states.iter().find(|(_, peer)| peer.alive && peer.version < version::CURRENT);
+    previous.map(|(id, _)| *id).or(opened.cluster.peers.obsolete_member())
 }
 
 fn remedy(found: u32) -> String {
     format!(
-        "the cluster has metadata version {found}, and a rolling upgrade needs {}: either stop \
-         all brokers and start them on this release without --hold-version, or go back on this \
-         broker, upgrade the cluster to {PREVIOUS_RELEASE} and run `jangbu cluster finalize`",
+        "the cluster has metadata version {found}, but this release needs {}: either stop every \
+         broker and start them on this release without --hold-version, or start this one on its \
+         former release, upgrade the cluster to {PREVIOUS_RELEASE} and run `jangbu cluster finalize`",
         version::OLDEST
     )
+}
+
+fn beside_older(node: i32, found: u32) -> Error {
+    Error::Start(format!("node {node} runs an earlier release; {}", remedy(found)))
 }
 
 fn cannot_hold(found: u32) -> Error {

@@ -344,6 +344,6 @@ async fn an_old_point_is_restored_at_the_previous_version_where_a_node_can_lose_
     let brokers = jangbu_client::Config::for_brokers(&nodes[0].kafka_addr().to_string());
     let admin = jangbu_client::Client::connect(brokers).await.unwrap();
     let raised = until("finalizing", async || admin.finalize_upgrade().await.ok()).await;
-    assert_eq!(raised, (version::OLDEST, version::CURRENT));
+    assert_eq!(raised, (13, 14));
     stop_all(nodes).await;
 }

@@ -30,6 +30,8 @@ pub(super) struct Core {
     pub(super) past: super::past::Past,
     /// How many nodes of this cluster were connected to this one when it last accepted a connection.
     pub(super) callers: std::sync::atomic::AtomicUsize,
+    /// The first member that has responded with a release before the previous one.
+    pub(super) obsolete: OnceLock<i32>,
     identity: RwLock<Identity>,
     /// Where this node listens for peers.
     pub(super) advertised: OnceLock<String>,
@@ -148,6 +150,7 @@ impl Book {
             generation: Default::default(),
             past: Default::default(),
             callers: Default::default(),
+            obsolete: OnceLock::new(),
             identity: RwLock::new(identity),
             advertised: OnceLock::new(),
             routes: Routes::default(),

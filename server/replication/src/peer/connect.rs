@@ -22,6 +22,7 @@ use super::handshake::{self, Other, Terms};
 use super::lineage;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::proto::peer::{Hello, Welcome};
+use jangbu_base::protocol::version;
 use jangbu_base::security::peer::PeerAuth;
 use jangbu_base::security::stream::{ReadHalf, Stream, WriteHalf};
 
@@ -190,6 +191,13 @@ impl Attempt<'_> {
         }
         let is_member =
             handshake::terms(&welcome.cluster_id, &identity.cluster_id) == Terms::Everything;
+        if welcome.version_max < version::OLDEST && welcome.node.is_some() {
+            if is_member {
+                self.core.obsolete.get_or_init(|| node);
+            }
+            // Its own reason would ask for an upgrade of one node after the other.
+            return Err(Failure::Refused(handshake::obsolete(node)));
+        }
         if welcome.outdated && is_member {
             self.core.past.outdated.cancel();
         }

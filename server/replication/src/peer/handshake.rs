@@ -197,12 +197,26 @@ fn negotiate(node: i32, other: RangeInclusive<u32>, identity: &Identity) -> Resu
     if version >= oldest.max(own_oldest) {
         return Ok(version);
     }
+    if newest < version::OLDEST {
+        return Err(obsolete(node));
+    }
     let (node, own) = (describe(node), describe(own));
     let older = if newest < own_oldest { &node } else { &own };
     Err(format!(
         "{node} supports peer protocol versions {oldest} to {newest}, but {own} accepts \
          {own_oldest} to {own_newest}; upgrade {older}"
     ))
+}
+
+/// Why a node of a release before the previous one is refused.
+pub(super) fn obsolete(node: i32) -> String {
+    format!(
+        "{} runs a release before {}, which cannot share a cluster with {}; see \"Older clusters\" in \
+         the upgrade guide before you upgrade another broker",
+        describe(node),
+        version::PREVIOUS_RELEASE,
+        env!("CARGO_PKG_VERSION")
+    )
 }
 
 /// A node's name in a message.

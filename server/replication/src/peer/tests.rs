@@ -78,7 +78,7 @@ fn identity(node: i32) -> Identity {
         cluster_id: "beans".to_owned(),
         directory,
         incarnation: 100,
-        version_min: 1,
+        version_min: jangbu_base::protocol::version::OLDEST,
         holds_version: false,
     }
 }

@@ -36,7 +36,7 @@ const REPLICA: ReplicaId = ReplicaId(1 << 32);
 async fn start(log: &PartitionLog) -> Group {
     let network = Network::new(Peers::new(Identity {
         holds_version: false,
-        version_min: 1,
+        version_min: jangbu_base::protocol::version::OLDEST,
         node: 1,
         cluster_id: String::new(),
         directory: [1; 16],

@@ -132,7 +132,7 @@ impl Node {
         let engine = open(&dir);
         let identity = Identity {
             holds_version: false,
-            version_min: 1,
+            version_min: jangbu_base::protocol::version::OLDEST,
             node: id,
             cluster_id: "tests".to_owned(),
             directory: [u8::try_from(id).unwrap(); 16],

@@ -8,7 +8,7 @@ use crate::peer::handshake::{self, ONCE};
 use crate::peer::writer::write_frame;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::proto::peer::{Form, Formed, Hello, Response as WireResponse, Welcome};
-use jangbu_base::protocol::version::CURRENT;
+use jangbu_base::protocol::version::{CURRENT, OLDEST};
 use jangbu_base::security::stream::{ReadHalf, Stream, WriteHalf};
 
 /// A connection whose hello the test has written itself.
@@ -32,14 +32,17 @@ fn hello_to_two() -> Hello {
 }
 
 #[tokio::test]
-async fn an_older_release_is_accepted_until_the_cluster_requires_a_newer_version() {
+async fn only_the_previous_release_is_accepted_until_the_cluster_requires_a_newer_version() {
     let two = Node::start(identity(2), settings()).await;
-    let first_release = Hello { version: 1, version_max: 0, ..hello_to_two() };
+    let release = |version_max| Hello { version: 1, version_max, ..hello_to_two() };
     let later_release = Hello { version: CURRENT, version_max: CURRENT + 1, ..hello_to_two() };
-    assert_eq!(hello_to_two().version, 1, "the first release accepts nothing else");
-    assert_eq!(connect(&two, &first_release).await.welcome.refused, "");
+    for version_max in [0, OLDEST - 1] {
+        let refused = connect(&two, &release(version_max)).await.welcome.refused;
+        assert!(refused.contains("node 1 runs a release before"), "{refused}");
+    }
+    assert_eq!(connect(&two, &release(OLDEST)).await.welcome.refused, "");
     two.peers.require_version(CURRENT);
-    let refused = connect(&two, &first_release).await.welcome.refused;
+    let refused = connect(&two, &release(OLDEST)).await.welcome.refused;
     assert!(refused.contains("upgrade node 1"), "{refused}");
     assert_eq!(connect(&two, &later_release).await.welcome.refused, "");
 }
