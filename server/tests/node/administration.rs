@@ -220,14 +220,12 @@ async fn api_versions_reports_kafkas_metadata_version_and_the_clusters_own() {
         .with_client_software_name(StrBytes::from_static_str("test"))
         .with_client_software_version(StrBytes::from_static_str("1"));
     for version in [3, 4] {
-        let response = until("the controller has raised the version", async || {
-            Some(client.ask(&request, version).await).filter(|r| r.finalized_features_epoch == 13)
-        })
-        .await;
+        let response = client.ask(&request, version).await;
+        assert_eq!(response.finalized_features_epoch, 14, "a new cluster has the current version");
         let supported = response.supported_features.iter();
         let supported: Vec<_> =
             supported.map(|f| (&*f.name, f.min_version, f.max_version)).collect();
-        assert_eq!(supported[1..3], [("jangbu.version", 1, 13), ("metadata.version", 33, 33)]);
+        assert_eq!(supported[1..3], [("jangbu.version", 13, 14), ("metadata.version", 33, 33)]);
         let min = i16::from(version < 4);
         assert_eq!(
             supported[3..],
@@ -239,7 +237,7 @@ async fn api_versions_reports_kafkas_metadata_version_and_the_clusters_own() {
         );
         let finalized = response.finalized_features.iter();
         let finalized: Vec<_> = finalized.map(|f| (&*f.name, f.max_version_level)).collect();
-        assert_eq!(finalized[1..3], [("jangbu.version", 13), ("metadata.version", 33)]);
+        assert_eq!(finalized[1..3], [("jangbu.version", 14), ("metadata.version", 33)]);
         assert_eq!(
             finalized[3..],
             [("share.version", 2), ("streams.version", 1), ("transaction.version", 2)]

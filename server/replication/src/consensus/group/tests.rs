@@ -74,7 +74,7 @@ impl Alone {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_applied_before_a_sleep_is_not_applied_again_after_a_crash() {
-    let Alone { engine, log, group, .. } = {
+    let Alone { engine, log, group, _dir } = {
         let alone = Alone::new().await;
         for _ in 0..5 {
             alone.write().await;
