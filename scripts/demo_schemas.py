@@ -79,7 +79,7 @@ def refuse_bad_record(cli: Cli) -> None:
     schema_id = json.loads(cli.run("schema", "get", SUBJECT, "--json", quiet=True))["id"]
     print(f"sending a record that has the valid schema id {schema_id} but ends after its first field")
     record = b"\0" + schema_id.to_bytes(4, "big") + b"\xba\x1f"
-    refusal = cli.run("produce", TOPIC, stdin=record, code=1)
+    refusal = cli.run("produce", TOPIC, "--encoding", "binary", stdin=record, code=1)
     require("month" in refusal, "the broker's message does not name the missing field")
 
 
