@@ -290,6 +290,7 @@ impl Opened {
             return Err(Error::Start(text));
         }
         loop {
+            let advice = version::advice(self, controller)?;
             if controller.wait_for_leader(LOOK_EVERY).await {
                 match controller.linearize().await {
                     Ok(()) => return Ok(()),
@@ -307,7 +308,7 @@ impl Opened {
                 "" => "the metadata quorum to elect a leader",
                 missing => missing,
             };
-            self.status.wait_for(match version::advice(self, controller)? {
+            self.status.wait_for(match advice {
                 Some(advice) => format!("{awaited}; {advice}"),
                 None => awaited.to_owned(),
             });
