@@ -72,10 +72,12 @@ def folders(is_core: bool) -> list[str]:
     )
 
 
-def rust_tests(subject: str, selection: Sequence[str]) -> list[Step]:
+def rust_tests(subject: str, selection: Sequence[str], threads_per_core: int = 2) -> list[Step]:
+    """Other builds go on while the tests run."""
     build = cargo(f"build the tests of {subject}", *rust.build(selection))
-    run = suite(f"Rust tests of {subject}", *rust.test(selection=selection), minutes=60)
-    return [build, replace(run, load=CAPACITY_PER_CORE, needs=[build.name], resource="cargo")]
+    command = rust.test(selection=selection, threads_per_core=threads_per_core)
+    run = suite(f"Rust tests of {subject}", *command, minutes=60)
+    return [build, replace(run, load=CAPACITY_PER_CORE, needs=[build.name])]
 
 
 def simulation(name: str, *seeds: str) -> Step:
@@ -120,7 +122,8 @@ def system() -> list[Step]:
     """What is cheap and broad, and a short run of the durability suites. A long run belongs in soak.py."""
     return [
         BUILD,
-        *rust_tests("the client and the tools", folders(is_core=False)),
+        # These mostly wait for the processes that they start.
+        *rust_tests("the client and the tools", folders(is_core=False), threads_per_core=4),
         replace(cargo("doctests", "cargo", "test", "--locked", "--workspace", "--doc"), has_tests=True),
         script("cluster faults", "cluster.sh", "--faults", "isolate,wiped"),
         script("power cuts", "powercut.sh", "--cuts", "8", "--memory", "32MiB"),

@@ -32,10 +32,10 @@ def build(selection: Sequence[str]) -> list[str]:
     return ["cargo", "test", "--locked", "--no-run", *selection]
 
 
-def test(*filters: str, selection: Sequence[str]) -> list[str]:
+def test(*filters: str, selection: Sequence[str], threads_per_core: int = 2) -> list[str]:
     """Runs the tests whose name contains one of `filters`."""
     # Many tests wait for a node.
-    threads = f"--test-threads={2 * len(os.sched_getaffinity(0))}"
+    threads = f"--test-threads={threads_per_core * len(os.sched_getaffinity(0))}"
     if nextest := os.environ.get("JANGBU_NEXTEST"):
         return [nextest, "nextest", "run", "--locked", threads, *selection, "--", *filters]
     return ["cargo", "test", "--locked", "--no-fail-fast", *selection, "--", threads, *filters]
