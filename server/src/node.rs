@@ -74,6 +74,8 @@ const VALIDATOR_IDLE: Duration = Duration::from_secs(600);
 
 /// How long it takes until the log says again which partitions have no leader.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause before waiting again. The wait for a replica that has stopped ends at once.
+const LEADERS_RETRY: Duration = Duration::from_millis(20);
 /// How long connections may take to be answered at the end.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long leaderships may take to be handed over before that.
@@ -423,11 +425,14 @@ async fn report_readiness(broker: &Broker, status: &Status) {
     replicas.wait_for_deferred(&|id| broker.is_led_elsewhere(id)).await;
     while !replicas.wait_for_leaders(LEADERS_TIMEOUT).await {
         status.wait_for("partitions to elect their leaders".to_owned());
+        tokio::time::sleep(LEADERS_RETRY).await;
     }
     if has_deferred {
         status.ready();
         replicas.wait_for_deferred(&|_| false).await;
-        while !replicas.wait_for_leaders(LEADERS_TIMEOUT).await {}
+        while !replicas.wait_for_leaders(LEADERS_TIMEOUT).await {
+            tokio::time::sleep(LEADERS_RETRY).await;
+        }
     }
     status.set_all_replicas_started();
     status.ready();
