@@ -3,6 +3,7 @@
 //! Start: ports and engine (`node/opened.rs`) → cluster (`cluster.rs`) → metadata group → partitions → clients. Stop:
 //! listeners → connections (answering what they have taken in) → partitions (checkpoints) → metadata → engine.
 
+mod access;
 mod cluster;
 mod error;
 mod fence;
@@ -163,6 +164,10 @@ impl Node {
         Self::spawn_repairs(opened, &ports.disk);
         remote.check(opened).await?;
         let controller = fence::guard(opened, opened.take_part()).await?;
+        let mut recorder = access::Recorder::default();
+        while let Err(error) = recorder.record(&controller, opened.status.security()).await {
+            opened.retried(Err(error))?;
+        }
         let cluster_id = controller.image().cluster_id.clone();
         let store = remote.attach(opened, &cluster_id).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
@@ -221,6 +226,7 @@ impl Node {
             draining: opened.draining.clone(),
         });
         Self::start_replicas(opened, &broker).await?;
+        opened.tasks.spawn(platform::task(recorder.run(Arc::clone(&broker))));
         Ok(Self::launch(broker, kafka, opened))
     }
 
@@ -278,7 +284,6 @@ impl Node {
         let services = Arc::new(Services::new(Arc::clone(&coordinators), backups, links));
         local::open_port(&services, opened);
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
-        self.tasks.spawn(platform::task(security::warn_of_unapplied_acls(Arc::clone(broker))));
         self.tasks.spawn(platform::task(topic_restore::run(Arc::clone(broker))));
         let (doorbell, draining) = (broker.peers.doorbell().clone(), broker.draining.clone());
         self.tasks.spawn(platform::task(async move {

@@ -41,10 +41,6 @@ pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
             ))?;
         }
     }
-    if restore.has_acls() {
-        let text = "the restore point has ACLs; start the nodes with --authorize and the original's security settings, or everyone has access";
-        output::labelled("warning", text, json);
-    }
     if args.dry_run {
         return say(json, "nothing was written", report(args, &restore, &[]));
     }
@@ -54,11 +50,17 @@ pub(crate) async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
     if let Err(error) = done {
         return Err(explain_loss(&restore, error).await);
     }
+    let advice = match restore.enforces_acls() {
+        true => {
+            "the cluster enforces ACLs; add the original's listeners, TLS, token and super user settings to:"
+        }
+        false => "start the node with:",
+    };
     let text = format!(
-        "restored as cluster {}; retention and compaction resume at {}\nstart the node with:\n  {}",
+        "restored as cluster {}; retention and compaction resume at {}\n{advice}\n  {}",
         summary.cluster_id,
         Timestamp(summary.retention_paused_until_ms),
-        serve_command(args)
+        serve_command(args, &restore)
     );
     say(json, &text, report(args, &restore, &others))
 }
@@ -174,7 +176,8 @@ fn report(args: &RestoreArgs, restore: &Restore, others: &[String]) -> Value {
         "dry_run": args.dry_run,
         "plan": summary.plan,
         "restore_commands": others,
-        "serve_command": serve_command(args),
+        "enforces_acls": restore.enforces_acls(),
+        "serve_command": serve_command(args, restore),
     })
 }
 
@@ -184,14 +187,17 @@ fn restore_command(node: i32, summary: &Summary) -> String {
     format!("jangbu restore{words} --node {node} --plan {}", quoted(Path::new(&summary.plan)))
 }
 
-fn serve_command(args: &RestoreArgs) -> String {
+fn serve_command(args: &RestoreArgs, restore: &Restore) -> String {
     let words = given(|flag| {
         ["--data", "--node", "--cluster", "--disk-reserve"].contains(&flag)
             || (args.object_store.is_some() && flag.starts_with("--object-store"))
     });
     let rack = args.racks.iter().rfind(|(id, _)| *id == args.node.unwrap_or(1));
     let rack = rack.map(|(_, name)| format!(" --rack {}", quoted(Path::new(name))));
-    format!("jangbu serve{words}{}", rack.unwrap_or_default())
+    // Without a login, grants to `User:*` would apply to anyone.
+    let security =
+        restore.enforces_acls().then_some(" --authorize --listen SASL_PLAINTEXT://127.0.0.1:9092");
+    format!("jangbu serve{words}{}{}", rack.unwrap_or_default(), security.unwrap_or_default())
 }
 
 /// The wanted flags of this command line with their values, for a shell. No flag takes a secret.

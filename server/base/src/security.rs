@@ -12,6 +12,7 @@ pub mod mapping;
 mod oauth;
 pub mod peer;
 pub mod principal;
+pub mod rules;
 pub mod sasl;
 pub mod scram;
 pub mod stream;
@@ -55,6 +56,7 @@ pub struct Security {
     /// For the console's single sign-on.
     pub oidc: Option<oidc::Provider>,
     pub authorizer: acl::Authorizer,
+    pub rules: Arc<rules::Rules>,
     pub audit: audit::Audit,
     /// The budget for the unsent TLS records of clients, in bytes. The node adds its share at startup.
     pub tls_buffers: Arc<Semaphore>,
@@ -78,12 +80,14 @@ impl Security {
             HttpAuth::Required => true,
             HttpAuth::Optional => false,
         };
+        let rules = Arc::new(rules::Rules::new(&config));
         Ok(Self {
             tls: tls::ServerTls::load(&config)?,
             peers: peer::PeerAuth::load(&config)?,
-            sasl: sasl::Authenticator::load(&config)?,
-            oidc: oidc::Provider::load(&config)?,
-            authorizer: acl::Authorizer::new(&config)?,
+            sasl: sasl::Authenticator::load(&config, &rules)?,
+            oidc: oidc::Provider::load(&config, &rules)?,
+            authorizer: acl::Authorizer::new(&config, &rules)?,
+            rules,
             audit: audit::Audit::default(),
             tls_buffers: Arc::new(Semaphore::new(0)),
             http_requires_auth,

@@ -28,6 +28,7 @@ use jangbu_base::resources::journal::Journal;
 use jangbu_base::resources::metrics::Traffic;
 use jangbu_base::resources::quotas::Table;
 use jangbu_base::security::acl::AclSet;
+use jangbu_base::security::rules::Rules;
 use jangbu_base::security::scram::Users;
 use jangbu_replication::consensus::ReplicaId;
 
@@ -149,6 +150,8 @@ impl Topic {
 pub struct Holder {
     pub broker: i32,
     pub started: BrokerValues,
+    /// Kept equal to [`Data::access`].
+    pub rules: Arc<Rules>,
 }
 
 /// Everything group 0 knows.
@@ -190,6 +193,8 @@ pub struct Data {
     pub acls: Arc<AclSet>,
     /// The total length of their names, principals and hosts.
     pub(super) acl_bytes: usize,
+    /// Whether the ACLs are enforced, and which claims name the groups; `None` until that is recorded.
+    pub access: Option<proto::AccessRules>,
     /// The SCRAM users.
     pub users: Arc<Users>,
     /// The topics that are being restored from a backup.
@@ -254,6 +259,11 @@ impl Data {
     /// Roughly the size of a checkpoint, without encoding one.
     pub(super) fn checkpoint_bytes(&self) -> u64 {
         (32 * self.groups.len() + 64 * self.topics.len() + self.acl_bytes) as u64
+    }
+
+    /// Whether the cluster makes this node enforce ACLs.
+    pub fn binds_holder(&self) -> bool {
+        self.binds(self.holder)
     }
 
     /// The configs of this node, by the place where they were set.
@@ -529,11 +539,13 @@ pub type Image<'a> = RwLockReadGuard<'a, Data>;
 pub(crate) struct SharedImage {
     data: RwLock<Data>,
     version: watch::Sender<u64>,
+    rules: Arc<Rules>,
 }
 
 impl SharedImage {
     pub(crate) fn new(holder: &Holder) -> Self {
-        Self { data: RwLock::new(Data::new(holder)), version: watch::Sender::new(0) }
+        let (data, rules) = (RwLock::new(Data::new(holder)), Arc::clone(&holder.rules));
+        Self { data, version: watch::Sender::new(0), rules }
     }
 
     pub(crate) fn read(&self) -> Image<'_> {
@@ -546,7 +558,12 @@ impl SharedImage {
 
     /// Changes the image and tells the watchers.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Data) -> T) -> T {
-        let result = change(&mut self.data.write());
+        let mut data = self.data.write();
+        let result = change(&mut data);
+        if let Some(stored) = &data.access {
+            self.rules.adopt(stored, data.holder);
+        }
+        drop(data);
         self.version.send_modify(|version| *version += 1);
         result
     }

@@ -12,6 +12,7 @@
     reason = "internal to the server"
 )]
 
+pub mod access;
 mod acls;
 mod backup;
 mod endpoint;

@@ -157,6 +157,7 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         Command::SetGroupConfigs(c) => set_group_configs(data, c),
         Command::SetSubscription(c) => super::subscriptions::apply(data, c),
         Command::AlterQuotas(c) => quotas::alter(data, c),
+        Command::ChangeAccessRules(c) => super::access::apply(data, &c),
         Command::CreateAcls(c) => acls::create(data, &c),
         Command::DeleteAcls(c) => acls::delete(data, &c),
         Command::RestoreUser(c) => users::restore(data, c).map(|()| sessions::close_outdated(data)),

@@ -95,7 +95,8 @@ impl Controller {
             Group::start(replica, log.clone(), Box::new(machine), network)
         };
         // It replays the log into an image of its own, and hands that over as its checkpoint.
-        let catching_up = start(Arc::new(SharedImage::new(holder))).await?;
+        let apart = Holder { rules: Arc::default(), ..holder.clone() };
+        let catching_up = start(Arc::new(SharedImage::new(&apart))).await?;
         let index = index.max(self.applied_index().unwrap_or_default());
         let caught_up = catching_up.wait_for_applied(index).await;
         catching_up.shutdown().await;

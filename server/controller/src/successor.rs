@@ -114,6 +114,7 @@ pub fn plan(
         restores: Default::default(),
         failed_restores: Vec::new(),
         backup,
+        access: source.restored_access(),
         ..state
     };
     Data::decode(&state.encode_to_vec())

@@ -25,7 +25,7 @@ const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Whether the principal of a request can make a difference.
 pub(super) fn is_secured(security: &Security) -> bool {
-    security.http_requires_auth || security.config.authorize
+    security.http_requires_auth || security.authorizer.is_enabled()
 }
 
 /// # Errors

@@ -93,7 +93,9 @@ impl Links {
         let audit = |action| access.changed(action, name, &request.topics.join(","));
         match action {
             Action::Describe if name.is_empty() => {
-                return Ok(Response { links: self.statuses().await, ..Response::default() });
+                let (links, groups_claims) =
+                    (self.statuses().await, self.node.broker.security.rules.claims());
+                return Ok(Response { links, groups_claims, ..Response::default() });
             }
             Action::Describe => {}
             Action::Create | Action::Replace => {

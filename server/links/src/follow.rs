@@ -8,6 +8,7 @@
 pub(crate) mod acls;
 mod configs;
 mod ends;
+pub(crate) mod enforcement;
 mod gaps;
 mod groups;
 mod schemas;
@@ -280,7 +281,7 @@ impl Runner {
         }
         status.findings.extend(self.findings_of(Part::Ends));
         status.findings.extend(self.unreadable_tiers());
-        status.findings.extend(self.unenforced_acls().into_iter().chain(self.missing_keys()));
+        status.findings.extend(self.unread_groups().into_iter().chain(self.missing_keys()));
         Status { problems: problems.into_iter().collect(), ..status }
     }
 

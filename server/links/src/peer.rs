@@ -16,6 +16,7 @@ use prost::Message;
 use tokio::time::timeout;
 
 use crate::Links;
+use crate::follow::enforcement;
 use crate::layout::{Layout, informed};
 use crate::source::{self, Result, Source};
 
@@ -90,7 +91,7 @@ pub(crate) async fn call_each(
     join_all(others.map(call)).await.into_iter().collect()
 }
 
-/// Connects to every broker of a source, and to its registry.
+/// Connects to every broker of a source and to its registry, and compares its access rules.
 pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<(Arc<dyn Source>, Layout)> {
     let checking = async {
         let source = source::connect(broker, spec).await?;
@@ -101,6 +102,7 @@ pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<(Arc<dyn Sourc
                 format!("cannot reach broker {id} at its advertised address: {reason}")
             })?;
         }
+        enforcement::check(broker, spec, &*source).await?;
         if !spec.skips_schemas {
             check_registry(&*source).await.map_err(|reason| {
                 format!("{reason}; name the registry with --registry, or use --skip schemas")

@@ -12,6 +12,7 @@ use std::time::SystemTime;
 
 pub use async_trait::async_trait;
 use jangbu_base::platform::spawn_blocking;
+use jangbu_base::protocol::proto::links::GroupsClaims;
 pub use jangbu_base::protocol::proto::links::Spec;
 pub use jangbu_base::security::acl::Acl;
 use jangbu_broker::Broker;
@@ -79,6 +80,16 @@ pub trait Source: Send + Sync {
 
     /// `None` without an authorizer.
     async fn acls(&self) -> Result<Option<Vec<Acl>>>;
+
+    /// Whether it has an authorizer. This needs no permission.
+    async fn enforces_acls(&self) -> Result<bool> {
+        Ok(self.acls().await?.is_some())
+    }
+
+    /// Only jangbu has any.
+    async fn groups_claims(&self) -> Result<Option<GroupsClaims>> {
+        Ok(None)
+    }
 
     /// Whether it reports `allow.everyone.if.no.acl.found=true`.
     async fn allows_if_no_acl(&self) -> Result<bool> {

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use super::listeners::{self, Bound};
 use super::parts::{self, bind, host_port, peer_address};
-use super::{fence, reported, security, version};
+use super::{access, fence, reported, security, version};
 use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
 use crate::node::error::Error;
 use jangbu_base::config::Config;
@@ -199,6 +199,7 @@ impl Opened {
         }
         version::check_supported(&controller)?;
         version::upgrade(self, &controller).await?;
+        access::check(&self.config, &controller)?;
         if self.cluster.nodes().len() < 2
             && let Some(known) =
                 controller.image().brokers.get(&standing.node).map(|known| known.directory)
@@ -250,7 +251,11 @@ impl Opened {
         for (name, value) in &self.config.broker_configs {
             started.set(name, value.as_str()).map_err(|error| Error::Start(error.to_string()))?;
         }
-        let holder = Holder { broker: standing.node, started };
+        let holder = Holder {
+            broker: standing.node,
+            started,
+            rules: Arc::clone(&self.status.security().rules),
+        };
         let rebuilder = Rebuilder { cluster: Arc::clone(&self.cluster), holder };
         let controller = Arc::new(rebuilder.start().await?);
         self.cluster.set_controller(Arc::clone(&controller));

@@ -260,10 +260,10 @@ impl Restore {
         self.source.point.manifest
     }
 
-    /// Whether the point has ACLs, which only a node with an authorizer enforces.
+    /// Whether the restored cluster enforces ACLs, so that its nodes need `--authorize`.
     #[must_use]
-    pub fn has_acls(&self) -> bool {
-        self.metadata.acls.iter().next().is_some()
+    pub fn enforces_acls(&self) -> bool {
+        self.metadata.binds(self.request.node_id())
     }
 
     /// The ranges of offsets that the point is known to lack, described. Only [`Self::prepare_with_gaps`] finds all.

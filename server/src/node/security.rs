@@ -9,7 +9,6 @@ use crate::node::error::Error;
 use jangbu_base::config::Config;
 use jangbu_base::config::security::ListenerConfig;
 use jangbu_base::security::Security;
-use jangbu_broker::Broker;
 use jangbu_controller::Controller;
 
 /// Checks the settings and reads the files that they name.
@@ -64,37 +63,4 @@ async fn is_locked_out(
     }
     controller.linearize().await?;
     Ok(has_none())
-}
-
-/// Warns once the cluster has ACLs that this node does not apply.
-pub(super) async fn warn_of_unapplied_acls(broker: Arc<Broker>) {
-    let authorizer = &broker.security.authorizer;
-    let (has_one, text): (fn(&jangbu_controller::Data) -> bool, _) = if !authorizer.is_enabled() {
-        (
-            |image| image.acls.iter().next().is_some(),
-            "the cluster has ACLs, but this node enforces none; start it with --authorize",
-        )
-    } else if !authorizer.reads_groups() {
-        (
-            |image| image.acls.names_a_group(),
-            "Group: ACLs, including denials, match no login on this node; set --oauth-groups-claim or --oidc-groups-claim",
-        )
-    } else {
-        return;
-    };
-    broker.draining.run_until_cancelled(wait_until(&broker.controller, has_one)).await;
-    if has_one(&broker.controller.image()) {
-        jangbu_log::warn!("{text}");
-    }
-}
-
-async fn wait_until(controller: &Controller, holds: impl Fn(&jangbu_controller::Data) -> bool) {
-    let mut changes = controller.changes();
-    loop {
-        changes.mark_unchanged();
-        let done = holds(&controller.image());
-        if done || changes.changed().await.is_err() {
-            return;
-        }
-    }
 }

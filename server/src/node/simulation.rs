@@ -30,6 +30,8 @@ pub struct ReplicaState {
     pub is_renewing: bool,
     /// Whether this node takes the topic for relaxed.
     pub is_relaxed: bool,
+    /// For the metadata group: whether its access rules make this node enforce ACLs.
+    pub is_bound: bool,
 }
 
 /// The replicas on `node`, that of the metadata group first.
@@ -38,6 +40,7 @@ pub fn replicas(node: &Node) -> Vec<ReplicaState> {
     let controller = &node.broker.controller;
     let (leadership, voters) = controller.raft_state();
     let mut states = vec![state(None, leadership, &voters)];
+    states[0].is_bound = node.broker.security.rules.is_binding();
     for replica in node.broker.replicas.all() {
         let image = controller.image();
         let Some((topic, index)) = image.partition(replica.id()) else { continue };

@@ -56,6 +56,7 @@ pub(super) fn configure(config: &mut Config, args: &ServeArgs) -> anyhow::Result
     config.oauth_allow_no_audience =
         args.oauth_allow_no_audience.unwrap_or(config.oauth_allow_no_audience);
     config.authorize = args.authorize.unwrap_or(config.authorize);
+    config.disable_acls = args.disable_acls.unwrap_or(config.disable_acls);
     config.allow_everyone_if_no_acl =
         args.allow_everyone_if_no_acl.unwrap_or(config.allow_everyone_if_no_acl);
     config.http_tls = args.http_tls.unwrap_or(config.http_tls);

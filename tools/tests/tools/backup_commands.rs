@@ -186,22 +186,6 @@ fn without_an_object_store_every_command_names_the_flag() {
 }
 
 #[test]
-fn a_restore_and_its_node_warn_of_acls_that_are_not_enforced() {
-    let home = TempDir::new().unwrap();
-    let (url, data) = (format!("file://{}/store", home.path().display()), home.path().join("data"));
-    let flags = ["--object-store", &url, "--authorize", "--super-users", "User:ANONYMOUS"];
-    let cluster = Cluster::start(1, &flags);
-    assert_exit(&run(&cluster, "acl add --deny-principal eve --operation read --topic t"), 0, "");
-    assert_exit(&run(&cluster, "backup now"), 0, "");
-    let restored = jangbu().args(["restore", "--from", &url, "--data"]).arg(&data).output();
-    assert_exit(&restored.unwrap(), 0, "start the nodes with --authorize");
-    let node = Serve::new().data(&data).start();
-    node.await_log("this node enforces none");
-    let health = node.run(&["cluster", "health"]);
-    assert!(String::from_utf8_lossy(&health.stdout).contains("ACLs are not enforced"));
-}
-
-#[test]
 fn a_topic_restore_shows_and_sets_positions_and_outlasts_a_lowered_default() {
     let store = TempDir::new().unwrap();
     let (cluster, _) = start(1, &store);

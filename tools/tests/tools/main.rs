@@ -25,6 +25,7 @@ mod credentials;
 mod dead_letters;
 mod embedded;
 mod everyday;
+mod fail_closed;
 mod healing;
 mod init;
 mod link;

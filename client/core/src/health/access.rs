@@ -8,13 +8,21 @@ use super::view::View;
 pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     let reports = || view.vitals().filter_map(|(_, vitals)| vitals.access.as_ref());
     let enforcing = || reports().filter(|report| report.enforces_acls);
-    // Otherwise the cluster may be open on purpose: it is being secured, or is a restored copy for tests.
+    // Otherwise the cluster may be open on purpose: it is being secured, or its ACLs were disabled.
     let status = if enforcing().any(|report| !report.trusts_anonymous) { Warning } else { Notice };
     let is_expected = reports().any(|report| report.has_acls || report.enforces_acls);
     let finding = (status, "ACLs are not enforced", "start every broker with --authorize");
     let unenforced = about_vitals(view, finding, |vitals| {
         (is_expected && !vitals.access.as_ref()?.enforces_acls)
             .then(|| "every client has full access".to_owned())
+    });
+    let finding = (
+        Warning,
+        "clients without a login are refused, and a restart would fail",
+        "restart with --authorize",
+    );
+    let unconfigured = about_vitals(view, finding, |vitals| {
+        vitals.access.as_ref()?.lacks_authorize.then(|| "the cluster enforces ACLs".to_owned())
     });
     let is_closed = enforcing().any(|report| !report.allows_if_no_acl);
     let finding =
@@ -33,6 +41,7 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     };
     let findings = [
         unenforced,
+        unconfigured,
         wider,
         unfetched(Warning, "bearer tokens are refused for lack of a key set", false),
         unfetched(Notice, "the key set for bearer tokens cannot be refreshed", true),

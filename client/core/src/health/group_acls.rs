@@ -1,6 +1,6 @@
-//! The check that the ACLs of `Group:` principals apply on every broker.
+//! The check that every broker knows the groups of its logins.
 //!
-//! A finding is a warning only if a Deny fails to apply to someone who logs in, because that grants access.
+//! A finding is a warning only if a group's Deny applies to logins outside that group, because their groups are unknown.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
         return Vec::new();
     }
     let status = if reports().any(|report| report.deny_logins) { Warning } else { Notice };
-    let what = "Group: ACLs, including denials, do not apply";
-    let remedy = "set --oauth-groups-claim or --oidc-groups-claim on every broker";
+    let what = "tokens meet every group's Deny and no group's Allow";
+    let remedy = "restart a broker with --oauth-groups-claim or --oidc-groups-claim";
     let unread = about_vitals(view, (status, what, remedy), |vitals| {
         (!vitals.group_acls.as_ref()?.reads_groups).then(|| "no groups claim is set".to_owned())
     });
@@ -39,7 +39,6 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     let misnamed = absent((status, what, "correct the name of the groups claim"), true);
     let remedy =
         "unless these users have no groups, check the claim's name, and that the provider sends it";
-    let lacking =
-        absent((Notice, "no login has had groups, so Group: ACLs have not applied", remedy), false);
+    let lacking = absent((Notice, what, remedy), false);
     [unread, different, misnamed, lacking, unchecked(view)].into_iter().flatten().collect()
 }

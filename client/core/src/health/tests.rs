@@ -462,6 +462,7 @@ fn unenforced_acls_and_missing_keys_are_reported() {
         (&Access { trusts_anonymous: true, ..enforcing.clone() }, open.clone(), Notice),
         (&Access { has_acls: false, ..enforcing.clone() }, Access::default(), Warning),
         (&enforcing, Access { allows_if_no_acl: true, ..enforcing.clone() }, Warning),
+        (&enforcing, Access { lacks_authorize: true, ..enforcing.clone() }, Warning),
         (&enforcing, keyless.clone(), Warning),
         (&enforcing, Access { has_earlier_keys: true, ..keyless }, Notice),
     ] {

@@ -177,6 +177,9 @@ pub struct Access {
     pub trusts_anonymous: bool,
     #[prost(bool, tag = "6")]
     pub allows_if_no_acl: bool,
+    /// It enforces ACLs only because the cluster has begun to, and will not start again with its settings.
+    #[prost(bool, tag = "7")]
+    pub lacks_authorize: bool,
 }
 /// Whether the ACLs with a `Group:` principal can apply on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -187,7 +190,7 @@ pub struct GroupAcls {
     /// One of them is a Deny, and the node accepts tokens or sign-ons.
     #[prost(bool, tag = "2")]
     pub deny_logins: bool,
-    /// Its settings name a groups claim.
+    /// It knows a groups claim.
     #[prost(bool, tag = "3")]
     pub reads_groups: bool,
     /// Describes the claim if every login since the node's start has lacked it.

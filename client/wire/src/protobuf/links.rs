@@ -288,6 +288,17 @@ pub struct Response {
     /// For PROMOTE of a whole link.
     #[prost(message, optional, tag = "6")]
     pub handover: ::core::option::Option<Handover>,
+    /// For DESCRIBE without a name: those of the responding cluster.
+    #[prost(message, optional, tag = "7")]
+    pub groups_claims: ::core::option::Option<GroupsClaims>,
+}
+/// The claims whose values are the groups of a login.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupsClaims {
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub sign_on: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Status {

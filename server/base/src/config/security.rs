@@ -33,12 +33,6 @@ impl Config {
         MECHANISMS.into_iter().filter(is_enabled).collect()
     }
 
-    /// The groups claim of sign-ons or of tokens. Each defaults to the other, so that neither way to log in escapes a Deny.
-    pub fn groups_claim(&self, is_sign_on: bool) -> Option<&str> {
-        let (oauth, oidc) = (self.oauth_groups_claim.as_deref(), self.oidc_groups_claim.as_deref());
-        if is_sign_on { oidc.or(oauth) } else { oauth.or(oidc) }
-    }
-
     /// Whether this node has a certificate or a secret for other nodes.
     pub fn has_peer_credentials(&self) -> bool {
         self.peer_cert.is_some() || self.peer_secret.is_some() || self.peer_secret_file.is_some()

@@ -153,7 +153,7 @@ pub struct Config {
     pub oauth_allow_no_audience: bool,
     /// The claim that holds the user name. Default `sub`.
     pub oauth_principal_claim: Option<String>,
-    /// The claim whose values match `Group:` ACLs; dots select a nested one. Default: `oidc_groups_claim`, else no groups.
+    /// The claim whose values match `Group:` ACLs; dots select a nested one. Default: `oidc_groups_claim`, else the cluster's.
     pub oauth_groups_claim: Option<String>,
     /// Certificates of the CAs that verify the `oauth_jwks` server. Default: the system's.
     pub oauth_ca: Option<PathBuf>,
@@ -170,7 +170,7 @@ pub struct Config {
     pub oidc_scopes: Vec<String>,
     /// The claim of the ID token or UserInfo that holds the user name. Default `sub`.
     pub oidc_principal_claim: Option<String>,
-    /// The claim of the ID token and UserInfo whose values match `Group:` ACLs. Default: `oauth_groups_claim`, else no groups.
+    /// The claim of the ID token and UserInfo whose values match `Group:` ACLs. Default: `oauth_groups_claim`, else the cluster's.
     pub oidc_groups_claim: Option<String>,
     /// Whether only the ID token is read, for a provider whose UserInfo refuses its access tokens. Default false.
     pub oidc_skip_userinfo: bool,
@@ -181,8 +181,10 @@ pub struct Config {
     pub bootstrap_user: Option<Secret>,
     /// A file that holds the first user as `name:password`.
     pub bootstrap_user_file: Option<PathBuf>,
-    /// Whether ACLs are enforced. Default false.
+    /// Whether ACLs are enforced. The cluster records it, and then refuses nodes without it. Default false.
     pub authorize: bool,
+    /// Whether starting this node ends the cluster's enforcement of ACLs. Default false.
+    pub disable_acls: bool,
     /// Principals that ACLs do not restrict, each as `User:name`.
     #[serde(deserialize_with = "file::semicolons")]
     pub super_users: Vec<String>,
@@ -351,6 +353,7 @@ impl Default for Config {
             bootstrap_user: None,
             bootstrap_user_file: None,
             authorize: false,
+            disable_acls: false,
             super_users: Vec::new(),
             allow_everyone_if_no_acl: false,
             http_tls: false,

@@ -1,7 +1,7 @@
 //! The decision that follows from ACLs ([`jangbu_wire::acl`]).
 //!
 //! The order is that of Kafka's `StandardAuthorizer`: a super user, then any Deny, then any Allow; otherwise denied.
-//! The ACLs of a caller's groups count as its own. If this node reads groups and the caller's are unknown, every group's Deny applies.
+//! The ACLs of a caller's groups count as its own. If its groups are unknown, every group's Deny applies.
 //!
 //! Not here: where ACLs are stored (`controller`), what a request needs (`server/kafka/src/dispatch.rs`), who asks (`server/broker/src/access.rs`).
 
@@ -11,12 +11,14 @@ mod shared;
 mod tests;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 pub use jangbu_wire::acl::{Acl, Codes, Filter, Operation, PatternType, Permission, ResourceType};
 use jangbu_wire::acl::{CLUSTER_NAME, WILDCARD};
 use kafka_protocol::ResponseError;
 
 use super::principal::{Caller, GROUP, Principal};
+use super::rules::Rules;
 use crate::config::Config;
 pub use set::{ACLS_MAX, AclSet};
 use set::{Subject, Verdict};
@@ -82,44 +84,37 @@ impl<'a> Resource<'a> {
     }
 }
 
-/// The node's authorization settings.
+/// The node's authorization settings, under the cluster's rules.
 #[derive(Debug, Default)]
 pub struct Authorizer {
-    enabled: bool,
+    /// The node lacks `--authorize`.
+    is_unconfigured: bool,
+    rules: Arc<Rules>,
     super_users: HashSet<Principal>,
     allow_if_no_acl: bool,
-    reads_groups: bool,
 }
 
 impl Authorizer {
     /// # Errors
     /// A super user that is not written as `User:NAME`.
-    pub fn new(config: &Config) -> Result<Self, String> {
+    pub fn new(config: &Config, rules: &Arc<Rules>) -> Result<Self, String> {
         Ok(Self {
-            enabled: config.authorize,
+            is_unconfigured: !config.authorize,
+            rules: Arc::clone(rules),
             super_users: parse_super_users(&config.super_users)?,
             allow_if_no_acl: config.allow_everyone_if_no_acl,
-            reads_groups: config.oauth_groups_claim.is_some() || config.oidc_groups_claim.is_some(),
         })
     }
 
     /// Whether ACLs are enforced.
     pub fn is_enabled(&self) -> bool {
-        self.enabled
+        !self.is_unconfigured || self.rules.is_binding()
     }
 
-    /// Whether the node's settings name a groups claim.
-    pub fn reads_groups(&self) -> bool {
-        self.reads_groups
-    }
-
-    /// Whether this node would have read groups that the login of `principal` left unread.
-    fn misses_groups_of(&self, principal: &Principal) -> bool {
-        self.reads_groups && principal.groups().is_none()
-    }
-
-    fn subject<'a>(&self, caller: &'a Caller) -> Subject<'a> {
-        Subject { caller, may_be_in_any_group: self.misses_groups_of(&caller.principal) }
+    /// Whether a caller is denied whatever the ACLs say. The ports of a node without `--authorize` were not meant to be secure, so
+    /// there a grant to `User:*` would admit clients that the other nodes ask for a login.
+    fn shuts_out(&self, caller: &Caller) -> bool {
+        self.is_unconfigured && caller.principal.is_anonymous()
     }
 
     pub(super) fn super_users(&self) -> impl Iterator<Item = &Principal> {
@@ -139,7 +134,8 @@ impl Authorizer {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        match acls.decide(self.subject(caller), operation, resource) {
+        match acls.decide(Subject { caller }, operation, resource) {
+            _ if self.shuts_out(caller) => false,
             Verdict::Allowed => true,
             Verdict::NoAcl => self.allow_if_no_acl,
             Verdict::NoMatch | Verdict::Denied => false,
@@ -150,7 +146,7 @@ impl Authorizer {
     pub fn allows_any_topic(&self, acls: &AclSet, caller: &Caller, operation: Operation) -> bool {
         // Only wildcard ACLs cover the empty name, so it stands for a topic without ACLs of its own.
         self.allows(acls, caller, operation, Resource::Topic(""))
-            || acls.allows_any_topic(self.subject(caller), operation)
+            || (!self.shuts_out(caller) && acls.allows_any_topic(Subject { caller }, operation))
     }
 }
 

@@ -31,13 +31,19 @@ impl Security {
         let callers = known.map(|principal| Caller { principal, host: anywhere }).chain(named);
         let found = callers.filter(|it| self.can_log_in(users, &it.principal) && may_alter(it));
         let groups =
-            on_cluster.iter().filter(|_| self.authorizer.reads_groups()).filter_map(|acl| {
+            on_cluster.iter().filter(|_| self.rules.claims().is_some()).filter_map(|acl| {
                 let groups = Groups::new([acl.principal.strip_prefix(GROUP)?]);
                 let principal = Principal::with_groups("", Some(groups));
                 let member = Caller { principal, host: acl.host.parse().unwrap_or(anywhere) };
                 may_alter(&member).then(|| acl.principal.clone())
             });
         found.map(|caller| caller.principal.name().to_owned()).chain(groups).collect()
+    }
+
+    /// Whether a client can be a super user without a login, as while a running cluster is being secured.
+    pub fn trusts_anyone(&self) -> bool {
+        let anonymous = Principal::anonymous();
+        self.authorizer.is_super_user(&anonymous) && self.can_log_in(&Users::default(), &anonymous)
     }
 
     fn can_log_in(&self, users: &Users, principal: &Principal) -> bool {

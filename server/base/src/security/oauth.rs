@@ -16,6 +16,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use jsonwebtoken::errors::ErrorKind;
@@ -23,6 +24,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
 use serde_json::{Map, Value};
 
 use super::principal::Principal;
+use super::rules;
 use super::sasl::Error;
 use crate::config::Config;
 pub use absence::AbsentClaim;
@@ -61,14 +63,17 @@ struct Rules {
 
 impl Verifier {
     /// `None` without `oauth_jwks`. A file is read now; a URL is not, so that a node can start while its issuer is down.
-    pub(super) fn load(config: &Config) -> Result<Option<Self>, String> {
+    pub(super) fn load(
+        config: &Config,
+        access: &Arc<rules::Rules>,
+    ) -> Result<Option<Self>, String> {
         let Some(location) = &config.oauth_jwks else { return Ok(None) };
         let issuer = config.oauth_issuer.as_ref().ok_or("--oauth-jwks needs --oauth-issuer")?;
         let (ca, password) = (config.oauth_ca.as_deref(), config.oauth_ca_password_file.as_deref());
         let keys = Refreshed::new(Source::new(location, ca, password)?)?;
         let mut rules = Rules::new(issuer, &config.oauth_audience);
         rules.allows_no_audience = config.oauth_allow_no_audience;
-        Ok(Some(Self { keys, rules, mapping: Mapping::of_bearer_tokens(config) }))
+        Ok(Some(Self { keys, rules, mapping: Mapping::of_bearer_tokens(config, access) }))
     }
 
     /// Refreshes the key set periodically; never returns.

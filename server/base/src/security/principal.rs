@@ -79,7 +79,7 @@ impl Principal {
         Self(Arc::new(Identity { name: [USER, name].concat().into(), groups }))
     }
 
-    /// `None` if it may have groups that the authenticating node did not read.
+    /// `None` if they are unknown: no groups claim is set, or the login lacked it.
     pub fn groups(&self) -> Option<&Groups> {
         self.0.groups.as_ref()
     }

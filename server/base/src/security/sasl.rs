@@ -15,6 +15,7 @@ mod passwords;
 mod tests;
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
@@ -26,6 +27,7 @@ use super::oauth::{AbsentClaim, KeySetFailure, Verifier};
 use super::principal::Principal;
 use super::scram::{self, Credential, ITERATIONS_MIN, User, Users};
 use crate::config::Config;
+use crate::security::rules::Rules;
 pub use exchange::{Exchange, Login, Step};
 use passwords::Passwords;
 
@@ -91,7 +93,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// A message that names the setting and the cause.
-    pub fn load(config: &Config) -> Result<Self, String> {
+    pub fn load(config: &Config, rules: &Arc<Rules>) -> Result<Self, String> {
         let enabled = config.mechanisms();
         let mechanisms = Mechanism::ALL.into_iter().filter(|it| enabled.contains(&it.name()));
         Ok(Self {
@@ -100,7 +102,7 @@ impl Authenticator {
             is_bootstrap_retired: AtomicBool::new(false),
             mock_key: hmac::Key::new(hmac::HMAC_SHA256, &scram::random()),
             passwords: Passwords::new()?,
-            tokens: Verifier::load(config)?,
+            tokens: Verifier::load(config, rules)?,
         })
     }
 

@@ -218,6 +218,7 @@ fn access(broker: &Broker) -> Access {
         enforces_acls: broker.security.authorizer.is_enabled(),
         trusts_anonymous: broker.security.authorizer.is_super_user(&Principal::anonymous()),
         allows_if_no_acl: config.allow_everyone_if_no_acl,
+        lacks_authorize: !config.authorize && broker.security.authorizer.is_enabled(),
         has_earlier_keys: failure.as_ref().is_some_and(|it| it.has_earlier_keys),
         key_set_error: failure.map(|it| format!("{:.400}", it.error)),
     }
@@ -230,11 +231,11 @@ fn group_acls(broker: &Broker) -> GroupAcls {
     GroupAcls {
         exist,
         deny_logins: exist && security.accepts_claims() && image.acls.denies_a_group(),
-        reads_groups: security.authorizer.reads_groups(),
+        reads_groups: security.rules.claims().is_some(),
         is_misnamed: absent.as_ref().is_some_and(|absent| absent.meant.is_some()),
         absent_claim: absent.map(|absent| absent.to_string()),
         token_claim: (security.config.oauth_jwks.as_ref())
-            .and(security.config.groups_claim(false))
+            .and(security.rules.groups_claim(false))
             .map(|claim| format!("{claim:.400}")),
     }
 }

@@ -75,6 +75,7 @@ pub(super) fn encode(data: &Data) -> Vec<u8> {
         quotas: quotas::all(&data.quotas),
         subscriptions: subscriptions::encode(&data.subscriptions),
         acls: acls::encode(&data.acls),
+        access: data.access.clone(),
         users: users::encode(&data.users),
         restores: data.restores.pending.clone(),
         failed_restores: data.restores.failed.clone(),
@@ -117,6 +118,7 @@ pub(super) fn decode(bytes: &[u8], holder: &Holder) -> Result<Data, String> {
     data.quotas = Arc::new(table);
     data.subscriptions = Arc::new(subscriptions::decode(stored.subscriptions));
     acls::restore(&mut data, &stored.acls).ok_or("invalid ACL")?;
+    data.access = stored.access;
     data.users = Arc::new(users::decode(stored.users).ok_or("a user has no credential")?);
     (data.restores.pending, data.restores.failed) = (stored.restores, stored.failed_restores);
     data.backup = stored.backup.unwrap_or_default();

@@ -57,6 +57,9 @@ fn security_command() -> impl Strategy<Value = Command> {
         (5..7_u32)
             .prop_map(|version| Command::SetMetadataVersion(proto::SetMetadataVersion { version })),
         list().prop_map(Command::CreateAcls),
+        (0..5_i32, 0..3_i32).prop_map(|(change, broker)| {
+            Command::ChangeAccessRules(proto::ChangeAccessRules { change, broker, claims: None })
+        }),
         list().prop_map(Command::DeleteAcls),
         ("[ab]", 0..2_u8)
             .prop_map(|(name, key)| Command::BootstrapUser(users::tests::first(&name, key))),

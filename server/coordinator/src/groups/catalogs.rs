@@ -43,7 +43,7 @@ struct Newest {
 }
 
 impl Catalogs {
-    /// `is_restricted`: whether ACLs are enforced.
+    /// `is_restricted`: whether the node enforces ACLs whatever the cluster's rules.
     pub fn new(is_restricted: bool) -> Self {
         Self { newest: Mutex::default(), is_restricted }
     }
@@ -59,7 +59,7 @@ impl Catalogs {
         let mut newest = self.newest.lock();
         if newest.catalog.layout < image.layout {
             let mut catalog = read(image, &mut newest);
-            catalog.is_restricted = self.is_restricted;
+            catalog.is_restricted = self.is_restricted || image.binds_holder();
             catalog.write_limit = WriteLimit::of(image, OFFSETS_TOPIC);
             let rules = |group: &String| (group.clone(), Rules::from(image.share_settings(group)));
             catalog.share_overrides = image.group_configs().keys().map(rules).collect();

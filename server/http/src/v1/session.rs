@@ -176,7 +176,7 @@ async fn open(
     grant: Grant,
 ) -> Result<(HeaderMap, Json<Session>), ApiError> {
     let broker = status.broker().ok_or_else(|| starting(status))?;
-    let (session, id) = store::create(&broker.security.config, &caller.principal, grant)?;
+    let (session, id) = store::create(&broker.security.rules, &caller.principal, grant)?;
     let former = logout_of(status, headers).await.unwrap_or_default();
     status.security().audit.changed(&caller, "open_session", caller.principal.name(), "");
     record(status, former.into_iter().chain([session]).collect()).await?;

@@ -26,8 +26,11 @@ pub(crate) const TOGETHER_MAX: usize = 1000;
 
 impl Runner {
     pub(super) async fn follow_acls(&self) -> Result<Vec<Finding>> {
-        if self.link.spec.skips_acls || self.is_ended() {
+        if self.is_ended() {
             return Ok(Vec::new());
+        } else if self.link.spec.skips_acls {
+            let enforces = self.checked_source().await?.enforces_acls().await?;
+            return if enforces { self.follow_enforcement(false).await } else { Ok(Vec::new()) };
         }
         let mut seen = self.following.acls.lock().await;
         let found = self.checked_source().await?.acls().await;
@@ -35,6 +38,8 @@ impl Runner {
         let (Some(found), Some(owned)) = (found, self.read(owned_acls)) else {
             return Ok(Vec::new());
         };
+        let has_group_acls = found.iter().any(|acl| acl.principal.starts_with("Group:"));
+        let differences = self.follow_enforcement(has_group_acls).await?;
         let topics = self.topics(&[]);
         let names = |is_mirror| {
             topics
@@ -74,9 +79,7 @@ impl Runner {
             *seen = sides.source;
             self.forget_probes();
         }
-        let mut findings = plan.findings;
-        findings.extend(self.wider_default().await?);
-        Ok(findings)
+        Ok(plan.findings.into_iter().chain(differences).collect())
     }
 
     /// The denials that keep the ACLs of the `source` from exposing the records that were set aside from `topics`.
@@ -94,17 +97,6 @@ impl Runner {
         denials
     }
 
-    /// The entry for a cluster that opens the resources without an ACL, although its source may not.
-    async fn wider_default(&self) -> Result<Option<Finding>> {
-        let config = &self.broker().security.config;
-        let is_wider = config.authorize
-            && config.allow_everyone_if_no_acl
-            && self.source().await?.allows_if_no_acl().await != Ok(true);
-        let detail = "resources without an ACL are open to everyone here, but the source does not report that it opens them; \
-                      start this cluster's nodes without --allow-everyone-if-no-acl";
-        Ok(is_wider.then(|| finding(Kind::Acl, Severity::Notice, "", detail)))
-    }
-
     /// The source's ACLs as the link last saw them.
     pub(crate) fn copied_acls(&self) -> BTreeSet<Acl> {
         let shared = self.kept().into_iter().filter_map(|item| match item {
@@ -112,26 +104,6 @@ impl Runner {
             _ => None,
         });
         self.read(owned_acls).unwrap_or_default().into_iter().chain(shared).collect()
-    }
-
-    /// Why copied ACLs do not apply on this node.
-    pub(super) fn unenforced_acls(&self) -> Option<Finding> {
-        let (security, node) = (&self.broker().security, self.broker().id());
-        if self.link.spec.skips_acls {
-            return None;
-        } else if !security.config.authorize {
-            let detail = "the source has ACLs, but this cluster enforces none; start its nodes with --authorize";
-            let has_copies = self.read(|link| !link.acls.is_empty())?;
-            return has_copies.then(|| finding(Kind::Acl, Severity::Notice, "", detail));
-        }
-        let has_groups = self.broker().controller.image().acls.names_a_group();
-        let severity = if security.accepts_claims() { Severity::Warning } else { Severity::Notice };
-        let detail = format!(
-            "Group: ACLs, including denials, do not apply on broker {node}; set --oauth-groups-claim or --oidc-groups-claim as on the source"
-        );
-        let is_misnamed = security.absent_groups_claim().is_some_and(|it| it.meant.is_some());
-        (has_groups && (is_misnamed || !security.authorizer.reads_groups()))
-            .then(|| finding(Kind::Acl, severity, "", &detail))
     }
 
     /// The entry for a node at which clients could not log in with a token after a failover.

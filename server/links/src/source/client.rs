@@ -14,7 +14,7 @@ use jangbu_client_core::{
 };
 use jangbu_external::{queues, registry};
 use jangbu_wire::protobuf::links::request::Action;
-use jangbu_wire::protobuf::links::{Request, State};
+use jangbu_wire::protobuf::links::{Request, Response, State};
 use kafka_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -22,7 +22,7 @@ use kafka_protocol::messages::{
 use tokio::sync::Mutex;
 
 use super::access::{Access, access};
-use super::{Acl, Config, Connection, Group, Place, Positions, Result, Source, Spec};
+use super::{Acl, Config, Connection, Group, GroupsClaims, Place, Positions, Result, Source, Spec};
 
 pub(super) struct Cluster {
     client: Client,
@@ -52,6 +52,15 @@ fn chain(error: anyhow::Error) -> String {
 }
 
 impl Cluster {
+    /// Kafka has no links.
+    async fn describe_links(&self) -> Result<Response> {
+        let request = Request { action: Action::Describe.into(), ..Request::default() };
+        match links::manage(&self.client, &request).await {
+            Err(Error::Unsupported { .. }) => Ok(Response::default()),
+            described => described.map_err(explain),
+        }
+    }
+
     /// Reads `credentials`, a Kafka `client.properties`. The first request connects.
     pub(super) async fn new(spec: &Spec, credentials: Option<PathBuf>) -> Result<Self> {
         let (source, registry) = (spec.source.clone(), spec.registry.clone());
@@ -197,6 +206,25 @@ impl Source for Cluster {
         stored.collect::<Result<_>>().map(Some)
     }
 
+    async fn enforces_acls(&self) -> Result<bool> {
+        // A filter that keeps the response short.
+        let mut filter = AclFilter::default();
+        filter.principal = Some("User:jangbu-link".to_owned());
+        match self.client.describe_acls(&filter).await {
+            Ok(_) => Ok(true),
+            Err(error) => match error.code() {
+                Some(ErrorCode::SecurityDisabled) => Ok(false),
+                Some(ErrorCode::ClusterAuthorizationFailed) => Ok(true),
+                _ => Err(explain(error)),
+            },
+        }
+    }
+
+    async fn groups_claims(&self) -> Result<Option<GroupsClaims>> {
+        let claims = self.describe_links().await?.groups_claims;
+        Ok(claims.map(|it| GroupsClaims { token: it.token, sign_on: it.sign_on }))
+    }
+
     async fn allows_if_no_acl(&self) -> Result<bool> {
         let brokers = self.client.describe_cluster().await.map_err(explain)?.brokers;
         let Some(broker) = brokers.iter().find(|it| it.alive) else { return Ok(false) };
@@ -208,12 +236,7 @@ impl Source for Cluster {
     }
 
     async fn mirrors(&self) -> Result<BTreeSet<String>> {
-        let request = Request { action: Action::Describe.into(), ..Request::default() };
-        let described = match links::manage(&self.client, &request).await {
-            Err(Error::Unsupported { .. }) => return Ok(BTreeSet::new()),
-            described => described.map_err(explain)?,
-        };
-        let topics = described.links.into_iter().flat_map(|link| link.topics);
+        let topics = self.describe_links().await?.links.into_iter().flat_map(|link| link.topics);
         Ok(topics.filter(|it| it.state() != State::Promoted).map(|it| it.name).collect())
     }
 

@@ -5,6 +5,7 @@
 //! 3. Each then completes another operation, since the first may have preceded the cluster's reaction to the faults.
 //! 4. Within [`DEADLINE`], every node of the core serves, and its renewed replicas of those groups vote, unless the leader is outside the
 //!    core: it keeps its majority, and may be unable to reach them.
+//! 5. Within [`DEADLINE`], the cluster's access rules bind every node of the core, since each has `--authorize`.
 //!
 //! Meanwhile, no node of the core may keep reporting a healthy cluster while an actor is stalled, with or without a majority.
 
@@ -54,6 +55,7 @@ pub(super) async fn check(run: &Run) -> Checked {
         phase.stable_terms().await?;
         phase.progress().await?;
         phase.renewals().await?;
+        phase.access_rules().await?;
         phase.passed.set(true);
         Ok(())
     };
@@ -104,6 +106,21 @@ impl Liveness<'_> {
                 };
                 ensure!(since.elapsed() < DEADLINE, "liveness/renewal", "node {node} {late}");
             }
+        }
+        Ok(())
+    }
+
+    async fn access_rules(&self) -> Checked {
+        let (since, core) = (Instant::now(), self.quorums.borrow().core.clone());
+        let is_unbound =
+            |node: &&i32| world::replicas(**node).first().is_some_and(|it| !it.is_bound);
+        while let Some(node) = core.iter().find(is_unbound) {
+            ensure!(
+                since.elapsed() < DEADLINE,
+                "liveness/access",
+                "no access rules bind node {node}"
+            );
+            self.poll().await;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - An id passes to another process only while its broker is marked dead.
+//! - A cluster that enforces ACLs admits no node that would not.
 //! - A salvaged directory rejoins only if it is the registered one.
 //! - An outdated directory is renewed only if every partition can continue without its vote. Otherwise it resumes (`resume.rs`).
 //!
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use super::Cluster;
 use super::join::ASSIGN;
+use crate::node::access;
 use crate::node::error::Error;
 use jangbu_base::config::parse_host_port;
 use jangbu_base::protocol::proto::peer::{Join, Joined};
@@ -53,6 +55,9 @@ impl Cluster {
         if let Some(incarnation) = join.incarnation {
             broker.id = former_id(&controller.image(), &broker);
             controller.note_rejoining(broker.id, incarnation);
+        }
+        if join.ignores_acls && controller.image().binds(broker.id) {
+            return Ok(Joined { conflict: access::REFUSAL.to_owned(), ..not_leader });
         }
         if let Some(advice) = controller.lost_majority() {
             return Err(advice);

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::resume::{Attempt, Resumption};
 use super::{Cluster, Standing};
+use crate::node::access;
 use crate::node::error::Error;
 use jangbu_base::config::parse_host_port;
 use jangbu_base::protocol::proto::peer::{Join, Joined};
@@ -116,6 +117,7 @@ impl Cluster {
             salvaged: self.directory.must_rejoin()?,
             outdated: !self.directory.is_salvaged()? && self.directory.is_outdated()?,
             cluster_id: self.directory.cluster_id()?.unwrap_or_default(),
+            ignores_acls: access::ignores_acls(&self.status.security().config),
         })
     }
 

@@ -79,7 +79,7 @@ async fn a_re_authentication_replaces_the_groups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_holds_while_the_nodes_get_the_groups_claim_one_by_one() {
+async fn a_deny_holds_without_a_groups_claim_and_one_node_gives_the_claim_to_all() {
     let (plan, keys, issuer) = (Plan::new(), tempdir().unwrap(), Issuer::new("a"));
     let mut nodes = start_cluster_with(&plan, &with_tokens(&issuer, keys.path(), None)).await;
     add_users(&nodes, &["alice"]).await;
@@ -89,11 +89,14 @@ async fn a_deny_holds_while_the_nodes_get_the_groups_claim_one_by_one() {
     let (dana, lee) = (token(&issuer, "dana", &["staff"]), token(&issuer, "lee", &["contractors"]));
     with_bearer(&nodes[0], &dana).get(ACLS).await.expect(403);
     let early = cookie(&nodes[2], &lee).await;
-    Http::new(&nodes[2]).header("cookie", &early).get(ACLS).await.expect(200);
+    Http::new(&nodes[2]).header("cookie", &early).get(ACLS).await.expect(403);
 
     nodes.pop().unwrap().shutdown().await;
     let reading = with_tokens(&issuer, keys.path(), Some("groups"));
     nodes.push(start_node(plan.config_with(3, reading)).await.unwrap());
+    for node in &nodes {
+        until("the node has the claim", async || node.catch_up().await.then_some(())).await;
+    }
     let responds = async |http: Http, path: &str, status: u16| {
         let is_expected = async || {
             let response = http.get(path).await;
@@ -104,6 +107,7 @@ async fn a_deny_holds_while_the_nodes_get_the_groups_claim_one_by_one() {
     let (of_first, of_third) = ("/api/v1/brokers/1/configs", "/api/v1/brokers/3/configs");
     responds(Http::new(&nodes[2]).header("cookie", &early), ACLS, 401).await;
     responds(with_bearer(&nodes[2], &dana), of_first, 200).await;
+    responds(with_bearer(&nodes[0], &dana), of_third, 200).await;
     responds(with_bearer(&nodes[0], &lee), of_third, 403).await;
     responds(Http::new(&nodes[0]).user("alice"), of_third, 200).await;
     for (token, group, status) in [(&dana, "staff", 200), (&lee, "contractors", 403)] {

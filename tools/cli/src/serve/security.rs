@@ -120,6 +120,11 @@ pub struct NodeSecurityArgs {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new())]
     pub authorize: Option<bool>,
+    /// End the enforcement of ACLs in the whole cluster, which gives every client full access
+    #[arg(long, env = "JANGBU_DISABLE_ACLS", value_name = "BOOL", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new())]
+    pub disable_acls: Option<bool>,
     /// Principals that ACLs do not restrict, separated by semicolons
     #[arg(long, env = "JANGBU_SUPER_USERS", value_name = "User:NAME;...")]
     pub super_users: Vec<String>,

@@ -63,7 +63,7 @@ fn a_denial_arrives_with_the_grant_that_it_limits_or_is_listed() {
     old.ok("acl add --deny-principal * --operation write --topic flights");
     new.ok(&format!("link create old --topic flights --source {}", old.0.brokers()));
     allows(&new, &["contractor"]);
-    new.lists("acl", "Group: ACLs, including denials, do not apply on broker");
+    new.lists("acl", "reads no groups");
     new.ok("link failover old");
     new.lists("acl", "Deny User:* from * Write on Topic:Literal:flights is not copied");
     new.ok("link reverse old");

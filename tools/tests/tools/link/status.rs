@@ -226,7 +226,7 @@ fn records_that_only_the_former_source_has_compacted_are_listed_or_copied_again(
 fn rights_that_hide_topics_are_listed() {
     let old =
         Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);
-    let new = Side::start(&[]);
+    let new = Side::start(&["--disable-acls"]);
     for topic in ["orders", "payments"] {
         old.put(&format!("produce {topic}"), "a\n");
     }
@@ -240,7 +240,7 @@ fn rights_that_hide_topics_are_listed() {
 fn a_denial_that_hides_a_topic_is_listed_even_if_acls_are_skipped() {
     let old =
         Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);
-    let new = Side::start(&[]);
+    let new = Side::start(&["--disable-acls"]);
     old.put("produce orders", "a\n");
     old.ok("acl add --deny-principal ANONYMOUS --operation all --topic secrets");
     new.ok(&format!("link create old --source {} --skip acls", old.0.brokers()));
@@ -251,7 +251,7 @@ fn a_denial_that_hides_a_topic_is_listed_even_if_acls_are_skipped() {
 fn a_dry_run_refuses_a_stalled_mirror() {
     let old =
         Side::start(&["--authorize", "--super-users", "User:admin", "--allow-everyone-if-no-acl"]);
-    let new = Side::start(&[]);
+    let new = Side::start(&["--disable-acls"]);
     old.put("produce orders", "a\n");
     old.ok("acl add --allow-principal ANONYMOUS --operation describe-configs --operation write --topic orders");
     new.link_to(&old);
@@ -260,15 +260,15 @@ fn a_dry_run_refuses_a_stalled_mirror() {
 }
 
 #[test]
-fn a_standby_that_opens_more_resources_than_its_source_is_listed() {
+fn a_standby_that_opens_more_resources_than_its_source_is_refused() {
     let closed = ["--authorize", "--super-users", "User:ANONYMOUS"];
     let open = [&closed[..], &["--allow-everyone-if-no-acl"]].concat();
     let (closed, open, new) = (Side::start(&closed), Side::start(&open), Side::start(&open));
     new.link_to(&open);
     assert!(new.ok("link failover old --dry-run").contains("everything is protected"));
     new.ok("link delete old");
-    new.link_to(&closed);
-    new.lists("acl", "without --allow-everyone-if-no-acl");
+    let create = format!("link create old --source {}", closed.0.brokers());
+    new.refuses(&create, 1, "without --allow-everyone-if-no-acl");
 }
 
 #[test]

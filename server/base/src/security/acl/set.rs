@@ -27,8 +27,6 @@ const GROUP_DENIALS: &str = "group denials";
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) caller: &'a Caller,
-    /// Whether the Deny ACLs of every group apply, because the caller's groups are unknown.
-    pub(super) may_be_in_any_group: bool,
 }
 
 impl<'a> Subject<'a> {
@@ -37,11 +35,10 @@ impl<'a> Subject<'a> {
     }
 
     fn groups(self) -> impl Iterator<Item = &'a str> {
-        let known = self.caller.principal.groups().filter(|groups| !groups.is_empty());
+        let groups = self.caller.principal.groups();
+        let known = groups.filter(|groups| !groups.is_empty());
         let named = known.into_iter().flat_map(Groups::principals);
-        named
-            .chain(known.map(|_| ANY_GROUP))
-            .chain(self.may_be_in_any_group.then_some(GROUP_DENIALS))
+        named.chain(known.map(|_| ANY_GROUP)).chain(groups.is_none().then_some(GROUP_DENIALS))
     }
 }
 

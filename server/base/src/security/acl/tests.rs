@@ -206,11 +206,7 @@ fn assert_agrees(set: &AclSet, model: &[Acl]) {
         for topic in ["", "a", "ax", "ab", "abx", "é", "éx", "*", "*x"] {
             let verdict = scan(model, operation, topic);
             assert_eq!(
-                set.decide(
-                    Authorizer::default().subject(&client),
-                    operation,
-                    Resource::Topic(topic)
-                ),
+                set.decide(Subject { caller: &client }, operation, Resource::Topic(topic)),
                 verdict
             );
             on_any |= verdict == Verdict::Allowed;
@@ -299,8 +295,8 @@ fn a_name_makes_no_member_and_a_group_no_user() {
 }
 
 #[test]
-fn unknown_groups_get_every_deny_and_no_allow_where_groups_are_read() {
-    let reading = Authorizer { reads_groups: true, ..Authorizer::default() };
+fn unknown_groups_get_every_deny_and_no_allow() {
+    let reading = Authorizer::default();
     let denials = [of("Group:b", Deny), of("Group:c", Deny)];
     let mut acls: AclSet = [of("Group:a", Allow)].into_iter().collect();
     assert!(!writes(&reading, &acls, "alice", None));
@@ -308,9 +304,18 @@ fn unknown_groups_get_every_deny_and_no_allow_where_groups_are_read() {
         acls.insert(acl);
     }
     for denial in &denials {
-        assert!(writes(&Authorizer::default(), &acls, "alice", None));
+        assert!(writes(&reading, &acls, "alice", Some("")));
         assert!(!writes(&reading, &acls, "alice", None));
         acls.remove(denial);
     }
     assert!(writes(&reading, &acls, "alice", None));
+}
+
+#[test]
+fn a_node_without_authorize_gives_a_client_without_a_login_nothing() {
+    let bound = Authorizer::new(&Config::default(), &Arc::default()).unwrap();
+    let acls: AclSet = [of("User:*", Allow)].into_iter().collect();
+    assert!(writes(&bound, &acls, "alice", Some("")));
+    assert!(!writes(&bound, &acls, "ANONYMOUS", Some("")));
+    assert!(writes(&Authorizer::default(), &acls, "ANONYMOUS", Some("")));
 }

@@ -1,4 +1,4 @@
-//! Notices a groups claim that no login has, because no `Group:` ACL then applies, not even a Deny.
+//! Notices a groups claim that no login has, because every login then meets each group's Deny and no group's Allow.
 //!
 //! One token without the claim proves nothing: providers omit it for a user without groups, and for services.
 //!
@@ -59,7 +59,7 @@ impl Absence {
         let absent = AbsentClaim { claim: claim.to_owned(), meant: meant(claim, documents) };
         if is_first || absent.meant.is_some() {
             jangbu_log::warn!(
-                "{absent}; Group: ACLs, including denials, do not apply to a login without it"
+                "{absent}; a login without it meets every group's Deny and no group's Allow"
             );
             *state = State::Absent(absent);
         }

@@ -2,10 +2,13 @@
 //!
 //! Invariants:
 //! - A login has all groups that its claims list, or is refused. Dropping one could lift a Deny.
+//! - The groups of a login without the claim are unknown, since the claim may be misspelt or the provider may withhold it.
 //! - An address that any of the documents marks as unverified is never the user's name.
 
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -13,6 +16,7 @@ use super::Claims;
 use super::absence::Absence;
 use crate::config::Config;
 use crate::security::principal::{Groups, Principal};
+use crate::security::rules::Rules;
 use crate::security::sasl::Error;
 
 const NAME_BYTES_MAX: usize = 1024;
@@ -36,23 +40,25 @@ const MALFORMED: Error = Error::Identity(
 /// Which claims name the user and the groups.
 pub(super) struct Mapping {
     principal_claim: String,
-    groups_claim: Option<String>,
+    rules: Arc<Rules>,
+    is_sign_on: bool,
     pub(super) absence: Absence,
 }
 
 impl Mapping {
-    pub(super) fn of_bearer_tokens(config: &Config) -> Self {
-        Self::new(config.oauth_principal_claim.as_deref(), config.groups_claim(false))
+    pub(super) fn of_bearer_tokens(config: &Config, rules: &Arc<Rules>) -> Self {
+        Self::new(config.oauth_principal_claim.as_deref(), rules, false)
     }
 
-    pub(super) fn of_sign_on(config: &Config) -> Self {
-        Self::new(config.oidc_principal_claim.as_deref(), config.groups_claim(true))
+    pub(super) fn of_sign_on(config: &Config, rules: &Arc<Rules>) -> Self {
+        Self::new(config.oidc_principal_claim.as_deref(), rules, true)
     }
 
-    fn new(principal_claim: Option<&str>, groups_claim: Option<&str>) -> Self {
+    fn new(principal_claim: Option<&str>, rules: &Arc<Rules>, is_sign_on: bool) -> Self {
         Self {
             principal_claim: principal_claim.unwrap_or("sub").to_owned(),
-            groups_claim: groups_claim.map(str::to_owned),
+            rules: Arc::clone(rules),
+            is_sign_on,
             absence: Absence::default(),
         }
     }
@@ -64,7 +70,7 @@ impl Mapping {
             let may_be_address = self.principal_claim != "sub" && name.contains('@');
             (may_be_address || self.is_address(name, &[token])) && !has_verification
         };
-        self.groups_claim.is_some() || self.name(&[token]).is_none_or(may_be_unverified)
+        self.rules.claims().is_some() || self.name(&[token]).is_none_or(may_be_unverified)
     }
 
     /// The name is that of the first document that has one, and the groups are those of all.
@@ -79,14 +85,17 @@ impl Mapping {
         if self.is_address(name, documents) && verifications.any(|it| it.is_some_and(is_not_true)) {
             return Err(UNVERIFIED);
         }
-        let Some(claim) = &self.groups_claim else { return Ok(Principal::with_groups(name, None)) };
-        let groups = groups(claim, documents)?;
-        if documents.iter().any(|claims| matches!(find(claims, claim), Ok(Some(_)))) {
+        let Some(claim) = self.rules.groups_claim(self.is_sign_on) else {
+            return Ok(Principal::with_groups(name, None));
+        };
+        let groups = groups(&claim, documents)?;
+        let has_claim = documents.iter().any(|claims| matches!(find(claims, &claim), Ok(Some(_))));
+        if has_claim {
             self.absence.note_present();
         } else {
-            self.absence.note_absent(claim, documents);
+            self.absence.note_absent(&claim, documents);
         }
-        Ok(Principal::with_groups(name, Some(groups)))
+        Ok(Principal::with_groups(name, has_claim.then_some(groups)))
     }
 
     fn name<'a>(&self, documents: &[&'a Claims]) -> Option<&'a str> {

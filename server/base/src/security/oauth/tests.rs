@@ -66,7 +66,9 @@ fn config(location: &str) -> Config {
 fn verifier(keys: &[Value]) -> Verifier {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), format!("\u{feff}{}\r\n", json!({ "keys": keys }))).unwrap();
-    Verifier::load(&config(&format!("file://{}", file.path().display()))).unwrap().unwrap()
+    Verifier::load(&config(&format!("file://{}", file.path().display())), &Arc::default())
+        .unwrap()
+        .unwrap()
 }
 
 async fn user(verifier: &Verifier, token: &str) -> Result<String, Error> {
@@ -121,7 +123,7 @@ async fn allowing_no_audience_does_not_allow_a_foreign_one() {
         let mut config = config(file.path().to_str().unwrap());
         (config.oauth_audience, config.oauth_allow_no_audience) = (expected.to_vec(), true);
         config.validate_security(&[]).unwrap();
-        let verifier = Verifier::load(&config).unwrap().unwrap();
+        let verifier = Verifier::load(&config, &Arc::default()).unwrap().unwrap();
         for (audience, is_accepted) in [
             (Value::Null, true),
             (json!("kafka"), !expected.is_empty()),
@@ -240,7 +242,7 @@ impl Issuer {
 #[tokio::test]
 async fn a_rotated_key_is_fetched_once_for_all_waiting_tokens() {
     let (issuer, old, new) = (Issuer::start().await, Signer::new("old"), Signer::new("new"));
-    let verifier = Verifier::load(&issuer.config).unwrap().unwrap();
+    let verifier = Verifier::load(&issuer.config, &Arc::default()).unwrap().unwrap();
     let (old_token, new_token) = (old.sign(&claims()), new.sign(&claims()));
     issuer.publish(&old);
     assert!(user(&verifier, &old_token).await.is_ok());
@@ -254,7 +256,7 @@ async fn a_rotated_key_is_fetched_once_for_all_waiting_tokens() {
 #[tokio::test]
 async fn a_failed_fetch_keeps_the_keys_and_is_not_an_invalid_token() {
     let (issuer, signer) = (Issuer::start().await, Signer::new("a"));
-    let verifier = Verifier::load(&issuer.config).unwrap().unwrap();
+    let verifier = Verifier::load(&issuer.config, &Arc::default()).unwrap().unwrap();
     issuer.publish(&signer);
     assert!(user(&verifier, &signer.sign(&claims())).await.is_ok());
     *issuer.document.lock() = "<html>".to_owned();
@@ -268,7 +270,7 @@ async fn keys_are_not_taken_from_a_server_of_another_ca() {
         (Issuer::start().await, Issuer::start().await, Signer::new("a"));
     issuer.publish(&signer);
     issuer.config.oauth_ca = Some(other.ca.path().to_owned());
-    let verifier = Verifier::load(&issuer.config).unwrap().unwrap();
+    let verifier = Verifier::load(&issuer.config, &Arc::default()).unwrap().unwrap();
     assert_eq!(user(&verifier, &signer.sign(&claims())).await, Err(Error::Busy));
     assert_eq!(issuer.requests.load(Ordering::SeqCst), 0);
 }

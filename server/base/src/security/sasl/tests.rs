@@ -4,7 +4,7 @@ use super::*;
 
 fn with_bootstrap(text: &str) -> Authenticator {
     let config = Config { bootstrap_user: Some(text.into()), ..Config::default() };
-    Authenticator::load(&config).unwrap()
+    Authenticator::load(&config, &Arc::default()).unwrap()
 }
 
 fn only(name: &str, password: &str) -> Users {
@@ -52,7 +52,7 @@ async fn a_bootstrap_file_is_read_as_editors_save_it() {
     for bytes in [text.as_bytes(), &utf16[..]] {
         std::fs::write(&path, bytes).unwrap();
         let config = Config { bootstrap_user_file: Some(path.clone()), ..Config::default() };
-        let authenticator = Authenticator::load(&config).unwrap();
+        let authenticator = Authenticator::load(&config, &Arc::default()).unwrap();
         assert!(authenticator.password(&Users::new(), "admin", "pässword").await.is_ok());
     }
 }

@@ -6,8 +6,8 @@
 //! Invariants:
 //! - A session is valid only if neither the metadata nor a pending logout closes it.
 //! - A session is reported as unknown only by a node that has caught up with the controller.
-//! - A session never counts without its groups: a node that reads groups refuses a token's or sign-on's session whose
-//!   groups were not read, or were read from another claim.
+//! - A session never counts without its groups: a token's or sign-on's session is refused if it was opened under another
+//!   groups claim, or before there was one.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,9 +21,9 @@ use tokio::sync::Notify;
 use super::grant::{Grant, ended, unix_ms};
 use crate::v1::context::catch_up;
 use crate::v1::error::{ApiError, Kind};
-use jangbu_base::config::Config;
 use jangbu_base::protocol::proto::metadata::Session;
 use jangbu_base::security::principal::{Groups, Principal};
+use jangbu_base::security::rules::Rules;
 use jangbu_broker::Broker;
 use jangbu_controller::SessionTable;
 
@@ -48,7 +48,7 @@ pub struct Sessions {
 /// # Errors
 /// 400 if the principal's name is too long.
 pub(super) fn create(
-    config: &Config,
+    rules: &Rules,
     principal: &Principal,
     grant: Grant,
 ) -> Result<(Session, String), ApiError> {
@@ -60,9 +60,9 @@ pub(super) fn create(
     rand::fill(&mut random).expect("AWS-LC aborts if the system has no entropy source");
     let (id, now) = (URL_SAFE_NO_PAD.encode(random), SystemTime::now());
     let groups = principal.groups().filter(|_| grant.credentials.is_none()).map(Groups::encode);
-    // Of the logins with groups, only a token has an expiry.
-    let is_sign_on = groups.is_some() && grant.expires_ms.is_none();
-    let claim = groups.as_ref().and(config.groups_claim(is_sign_on));
+    // Of the logins without a password, only a token has an expiry.
+    let is_sign_on = grant.credentials.is_none() && grant.expires_ms.is_none();
+    let claim = rules.groups_claim(is_sign_on).filter(|_| grant.credentials.is_none());
     let session = Session {
         digest: digest(&id),
         user: principal.name().to_owned(),
@@ -71,7 +71,7 @@ pub(super) fn create(
         credentials: grant.credentials,
         closed: false,
         groups,
-        groups_claim: claim.unwrap_or_default().to_owned(),
+        groups_claim: claim.unwrap_or_default(),
         is_sign_on,
     };
     Ok((session, id))
@@ -93,8 +93,8 @@ fn principal(session: &Session) -> Principal {
 }
 
 /// Whether a new login on this node could yield groups that the session lacks.
-fn has_stale_groups(config: &Config, session: &Session) -> bool {
-    let claim = config.groups_claim(session.is_sign_on);
+fn has_stale_groups(rules: &Rules, session: &Session) -> bool {
+    let claim = rules.groups_claim(session.is_sign_on);
     session.credentials.is_none() && claim.is_some_and(|claim| claim != session.groups_claim)
 }
 
@@ -107,7 +107,7 @@ impl Sessions {
         id: &str,
     ) -> Result<(Principal, Grant), ApiError> {
         let session = self.look_up(broker, id).await?.ok_or_else(ended)?;
-        let is_stale = has_stale_groups(&broker.security.config, &session);
+        let is_stale = has_stale_groups(&broker.security.rules, &session);
         let (principal, grant) = (principal(&session), Grant::by_session(session));
         grant.check(broker, self, &principal)?;
         if is_stale {
@@ -170,13 +170,15 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
+    use jangbu_base::config::Config;
+
     use super::*;
 
     #[test]
     fn a_session_keeps_its_groups() {
         for groups in [None, Some(""), Some("a\nb")].map(|lines| lines.map(Groups::decode)) {
             let login = Principal::with_groups("dana", groups.clone());
-            let (session, id) = create(&Config::default(), &login, Grant::default()).unwrap();
+            let (session, id) = create(&Rules::default(), &login, Grant::default()).unwrap();
             assert_eq!(
                 (principal(&session).groups(), &session.digest),
                 (groups.as_ref(), &digest(&id))
@@ -196,24 +198,24 @@ mod tests {
             let mut config = Config::default();
             [config.oauth_groups_claim, config.oidc_groups_claim] =
                 [oauth, oidc].map(|it| Some(it.to_owned()));
-            config
+            Rules::new(&config)
         };
         let login = Principal::with_groups("dana", Some(Groups::decode("a")));
         let sessions = [Grant::until(SystemTime::now() + LIFETIME), Grant::default()]
             .map(|grant| create(&reading("groups", "roles"), &login, grant).unwrap().0);
-        for (config, stale) in [
+        for (rules, stale) in [
             (reading("groups", "roles"), [false, false]),
             (reading("roles", "roles"), [true, false]),
             (reading("groups", "groups"), [false, true]),
-            (Config::default(), [false, false]),
+            (Rules::default(), [false, false]),
         ] {
-            assert_eq!(sessions.each_ref().map(|it| has_stale_groups(&config, it)), stale);
+            assert_eq!(sessions.each_ref().map(|it| has_stale_groups(&rules, it)), stale);
         }
     }
 
     #[test]
     fn a_session_ends_with_its_lifetime_or_its_token() {
-        let open = |grant| create(&Config::default(), &Principal::user("a"), grant).unwrap().0;
+        let open = |grant| create(&Rules::default(), &Principal::user("a"), grant).unwrap().0;
         let (soon, late) = (SystemTime::now() + LIFETIME / 2, SystemTime::now() + LIFETIME * 2);
         assert_eq!(open(Grant::until(soon)).expires_ms, unix_ms(soon));
         for session in [open(Grant::default()), open(Grant::until(late))] {

@@ -5,7 +5,8 @@ use serde_json::json;
 use super::*;
 
 fn mapping(principal_claim: &str, groups_claim: Option<&str>) -> Mapping {
-    Mapping::new(Some(principal_claim), groups_claim)
+    let config = Config { oauth_groups_claim: groups_claim.map(Into::into), ..Config::default() };
+    Mapping::new(Some(principal_claim), &Arc::new(Rules::new(&config)), false)
 }
 
 fn principal(mapping: &Mapping, documents: &[Value]) -> Result<Principal, Error> {
@@ -58,8 +59,11 @@ fn groups_that_may_be_incomplete_refuse_the_login() {
 fn groups_are_read_only_with_a_setting_and_then_from_every_document() {
     let documents = [json!({"sub": "a", "groups": "x"}), json!({"groups": ["y"]})];
     assert_eq!(principal(&mapping("sub", None), &documents).unwrap().groups(), None);
+    assert_eq!(principal(&mapping("sub", Some("group")), &documents).unwrap().groups(), None);
     let config = Config { oauth_groups_claim: Some("groups".into()), ..Config::default() };
-    let found = principal(&Mapping::of_sign_on(&config), &documents).unwrap();
+    let found =
+        principal(&Mapping::of_sign_on(&config, &Arc::new(Rules::new(&config))), &documents)
+            .unwrap();
     assert_eq!(found.groups(), Some(&Groups::decode("x\ny")));
 }
 
