@@ -1,8 +1,10 @@
 //! Kafka's ACL model (KIP-140, KIP-290): one ACL, and the filters that select ACLs for DescribeAcls and DeleteAcls.
 //!
-//! Stored ACLs are read back through [`Acl::new`], so its checks may be relaxed but never tightened.
+//! Stored ACLs are read back through [`Acl::new`], so its checks may be relaxed but never tightened. New ones must also pass
+//! [`Acl::defect`].
 
 mod codes;
+mod defect;
 
 use std::fmt;
 
@@ -10,6 +12,7 @@ pub use codes::{
     AclOperation, AclPattern, AclPermission, AclResourceType, Operation, PatternType, Permission,
     ResourceType,
 };
+pub use defect::defect_in_quota_user;
 
 /// The name of the only cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -52,7 +55,7 @@ pub struct Acl {
     pub name: String,
     /// How `name` is matched.
     pub pattern_type: PatternType,
-    /// An IP address or `*`. As in Kafka, other text is accepted and matches no client.
+    /// An IP address or `*`. Other text matches no client.
     pub host: String,
     /// What it allows or denies.
     pub operation: Operation,

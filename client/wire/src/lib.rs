@@ -27,6 +27,7 @@ pub mod records;
 pub mod scram;
 #[cfg(feature = "text")]
 pub mod text;
+pub mod topic;
 pub mod varint;
 
 pub use offset::Offset;

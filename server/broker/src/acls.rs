@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use super::Broker;
 use super::access::Access;
 use super::topics::Refusal;
-use jangbu_base::security::acl::{Acl, AclSet, ResourceType};
+use jangbu_base::security::acl::{Acl, AclSet, Permission, ResourceType};
 use jangbu_boxed::boxed;
 use jangbu_controller::{Data, Error};
 
@@ -23,9 +23,25 @@ pub fn check_enabled(access: &Access) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseError::SecurityDisabled, message))
 }
 
-/// Stores all of `acls` or none.
+/// Refuses a new Deny that matches nobody. As in Kafka, such an Allow passes, since it exposes nothing.
+pub fn validate(broker: &Broker, acl: &Acl) -> Result<(), Refusal> {
+    let is_new = || !broker.controller.image().acls.contains(acl);
+    match acl.defect() {
+        Some(defect) if acl.permission == Permission::Deny && is_new() => {
+            Err(Refusal::new(ResponseError::InvalidRequest, defect))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Validates and stores all of `acls`, or none.
 #[boxed]
 pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
+    acls.iter().try_for_each(|acl| validate(broker, acl))?;
+    store(broker, access, acls).await
+}
+
+pub(crate) async fn store(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     if !acls.is_empty() {
         // A first Allow also ends `allow.everyone.if.no.acl.found`.
         let may_revoke = acls.iter().any(|acl| is_on_cluster(acl));

@@ -17,6 +17,8 @@ use uuid::Uuid;
 use crate::{Broker, Lookup};
 use jangbu_boxed::boxed;
 use jangbu_controller::{Candidate, NewTopic, TopicPartition, candidates, place};
+use jangbu_wire::topic::NAME_BYTES_MAX;
+pub use jangbu_wire::topic::is_valid_name;
 
 /// Where consumer groups and their offsets are stored, as in Kafka.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -24,8 +26,6 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const SCHEMAS_TOPIC: &str = "__jangbu_schemas";
 /// Where the transaction coordinator stores its state, as in Kafka.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-/// As in Kafka: the name is part of file and metric names there.
-const NAME_BYTES_MAX: usize = 249;
 /// What Kafka keeps its metadata in.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// How long a request waits at most for new partitions to have leaders.
@@ -86,12 +86,6 @@ pub fn check_protected(
         }
         _ => Ok(()),
     }
-}
-
-/// Whether `name` is one that Kafka allows.
-pub fn is_valid_name(name: &str) -> bool {
-    let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
-    !matches!(name, "" | "." | "..") && name.len() <= NAME_BYTES_MAX && name.bytes().all(allowed)
 }
 
 /// Checks a new topic's name, alone and against the topics that exist: `.` and `_` are one in

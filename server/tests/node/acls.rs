@@ -130,7 +130,8 @@ async fn acls_are_created_selected_and_deleted_in_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_acl_fails_alone_and_an_oversized_request_changes_nothing() {
+async fn an_invalid_grant_fails_alone_and_a_useless_denial_or_an_oversized_request_changes_nothing()
+{
     let dir = tempdir().unwrap();
     let node = start_with(dir.path(), authorizing()).await;
     let client = &mut Client::connect(&node).await;
@@ -145,6 +146,8 @@ async fn an_invalid_acl_fails_alone_and_an_oversized_request_changes_nothing() {
         valid().with_operation(ANY),
     ];
     assert_eq!(create(client, acls, 3).await, [42, 42, 42, 0, 42, 42, 42]);
+    let useless = reading("t", LITERAL).with_host(text("localhost")).with_permission_type(2);
+    assert_eq!(create(client, vec![reading("t", LITERAL), useless], 3).await, [42, 42]);
     assert_eq!(create(client, vec![reading("t", LITERAL); 10_001], 3).await, [44; 10_001]);
     assert_eq!(describe(client, None, ANY, 3).await.unwrap(), ["valid 1"]);
 

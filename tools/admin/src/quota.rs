@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::quota::{DeleteArgs, QuotaCommand, SetArgs, Target};
 use jangbu_client::{Client, Execution, QuotaChanges, QuotaEntity};
@@ -13,7 +13,7 @@ use jangbu_terminal::explain::{BadUsage, NotFound};
 use jangbu_terminal::output;
 use serde_json::{Value, json};
 
-use crate::acl::slips::{resembles_default, slip_in_name};
+use crate::acl::slips::{defect_in_entity, resembles_default, slip_in_name};
 
 /// Runs one of the quota commands.
 pub fn run(command: &QuotaCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
@@ -101,6 +101,9 @@ async fn list(target: &Target, json: bool) -> anyhow::Result<()> {
 
 async fn set(args: &SetArgs, json: bool) -> anyhow::Result<()> {
     let entity = entity(&args.target)?;
+    if let Some(defect) = defect_in_entity(&entity) {
+        return Err(anyhow!(BadUsage("no quota was set")).context(defect));
+    }
     let changes = args.limits.iter().map(|(key, limit)| (key.clone(), Some(*limit))).collect();
     alter(&connect(&args.target.brokers).await?, &entity, changes, json).await?;
     warn_of_literals(&entity, json);

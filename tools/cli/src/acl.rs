@@ -1,7 +1,5 @@
 //! The arguments of `jangbu acl`. They follow `kafka-acls`, except that `--cluster` names a profile here.
 
-use std::net::IpAddr;
-
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use jangbu_client::{AclOperation, AclPattern};
@@ -135,10 +133,10 @@ pub struct Rules {
     #[arg(long = "deny-principal", value_name = "PRINCIPAL", value_parser = principal)]
     pub deny_principals: Vec<String>,
     /// Client address for --allow-principal; may be repeated [default: any]
-    #[arg(long = "allow-host", value_name = "IP", value_parser = host, requires = "allow_principals")]
+    #[arg(long = "allow-host", value_name = "IP", requires = "allow_principals")]
     pub allow_hosts: Vec<String>,
     /// Client address for --deny-principal; may be repeated [default: any]
-    #[arg(long = "deny-host", value_name = "IP", value_parser = host, requires = "deny_principals")]
+    #[arg(long = "deny-host", value_name = "IP", requires = "deny_principals")]
     pub deny_hosts: Vec<String>,
     /// Operation; may be repeated
     #[arg(long = "operation", value_name = "OPERATION", value_delimiter = ',', ignore_case = true,
@@ -220,23 +218,13 @@ impl From<Operation> for AclOperation {
     }
 }
 
-/// A principal with its type. Other types than `User` and `Group` are passed on, for Kafka's custom authorizers.
+/// A principal with its type. Any spelling passes, because `list` and `remove` must reach every stored ACL.
 fn principal(text: &str) -> Result<String, String> {
-    let (kind, name) = text.split_once(':').unwrap_or(("User", text));
-    if kind.is_empty() || name.is_empty() {
-        return Err("expected NAME, User:NAME or Group:NAME".to_owned());
+    match text {
+        "" => Err("expected NAME, User:NAME or Group:NAME".to_owned()),
+        _ if text.contains(':') => Ok(text.to_owned()),
+        _ => Ok(format!("User:{text}")),
     }
-    // Brokers compare the type exactly, so `user:alice` would match nobody.
-    let kind =
-        ["User", "Group"].into_iter().find(|it| kind.eq_ignore_ascii_case(it)).unwrap_or(kind);
-    Ok(format!("{kind}:{name}"))
-}
-
-fn host(text: &str) -> Result<String, String> {
-    if text == "*" || text.parse::<IpAddr>().is_ok() {
-        return Ok(text.to_owned());
-    }
-    Err("expected an IP address or '*'; host names and ranges match no client".to_owned())
 }
 
 #[cfg(test)]
@@ -247,15 +235,12 @@ mod tests {
 
     #[test]
     fn a_bare_name_is_a_user() {
-        for text in ["alice", "User:alice", "user:alice"] {
+        for text in ["alice", "User:alice"] {
             assert_eq!(principal(text).as_deref(), Ok("User:alice"));
         }
-        assert_eq!(principal("group:a:b").as_deref(), Ok("Group:a:b"));
         assert_eq!(principal("CN=a,O=b").as_deref(), Ok("User:CN=a,O=b"));
         assert_eq!(principal("Group:a:b").as_deref(), Ok("Group:a:b"));
-        for text in ["", "User:", ":alice"] {
-            assert!(principal(text).is_err(), "{text}");
-        }
+        assert!(principal("").is_err());
     }
 
     proptest! {

@@ -94,12 +94,14 @@ fn the_shortcuts_allow_producing_and_consuming_until_they_are_removed() {
     assert_eq!(exit_code(&node, alice, consume), 0);
     assert_eq!(exit_code(&node, alice, "acl list"), 1);
 
-    for principal in ["Groups:temps", "Group:temp*", "Group:a,Group:b"] {
-        let line = format!("acl add --deny-principal {principal} --operation read --group slips");
-        let warning = String::from_utf8(run_as(&node, ADMIN, &line, "").stderr).unwrap();
-        assert!(warning.contains(&format!("warning: principal {principal:?}")), "{warning}");
-        assert_eq!(warning.contains("no groups claim is set"), principal.starts_with("Group:"));
+    let deny = |name| format!("acl add --deny-principal {name} --operation read --group slips");
+    for principal in ["Groups:temps", "Group:a,Group:b"] {
+        assert_eq!(exit_code(&node, ADMIN, &deny(principal)), 2, "{principal}");
     }
+    assert_eq!(exit_code(&node, ADMIN, "quota set --name user=User:a producer_byte_rate=1"), 2);
+    let warning = String::from_utf8(run_as(&node, ADMIN, &deny("Group:temp*"), "").stderr).unwrap();
+    assert!(warning.contains("warning: principal \"Group:temp*\""), "{warning}");
+    assert!(warning.contains("no groups claim is set"), "{warning}");
     admin(&node, "acl remove --group slips", "");
 
     assert_eq!(admin(&node, "acl list --topic flights", "").len(), 5);

@@ -1,6 +1,7 @@
 //! CreateAcls (30), versions 1 to 3: stores ACLs (KIP-140, KIP-290).
 //!
 //! Each ACL is validated by itself. The valid ones are stored by one metadata command, so all of them or none.
+//! If a Deny is refused, so is every Allow of the request, which would otherwise grant more than was asked for.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -9,9 +10,9 @@ use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use super::describe_acls::{invalid, text};
 use crate::call::Call;
-use jangbu_base::security::acl::{Acl, Codes};
+use jangbu_base::security::acl::{Acl, Codes, Permission};
 use jangbu_broker::Broker;
-use jangbu_broker::acls::{check_enabled, create};
+use jangbu_broker::acls::{check_enabled, create, validate};
 use jangbu_broker::topics::Refusal;
 
 /// Entries in one request that changes ACLs or users, as in Kafka.
@@ -26,7 +27,8 @@ pub(crate) async fn handle(
     if let Err(refusal) = check_enabled(call.access()).and_then(|()| check_entries(count)) {
         return CreateAclsResponse::default().with_results(vec![result(Some(&refusal)); count]);
     }
-    let parsed: Vec<Result<Acl, Refusal>> = request.creations.iter().map(parse).collect();
+    let mut parsed: Vec<_> = request.creations.iter().map(|it| parse(broker, it)).collect();
+    withhold_grants(&request.creations, &mut parsed);
     let valid: Vec<&Acl> = parsed.iter().flatten().collect();
     let failure = create(broker, call.access(), &valid).await.err();
     let results = parsed.iter().map(|acl| result(acl.as_ref().err().or(failure.as_ref())));
@@ -42,7 +44,20 @@ pub(super) fn check_entries(count: usize) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseError::PolicyViolation, message))
 }
 
-fn parse(creation: &AclCreation) -> Result<Acl, Refusal> {
+fn withhold_grants(creations: &[AclCreation], parsed: &mut [Result<Acl, Refusal>]) {
+    let refused = creations.iter().zip(parsed.iter()).find_map(|(creation, acl)| {
+        acl.as_ref().err().filter(|_| creation.permission_type == Permission::Deny.code())
+    });
+    let Some(refused) = refused else { return };
+    let message = format!("a Deny of the same request was refused: {:.300}", refused.message);
+    for acl in parsed {
+        if acl.as_ref().is_ok_and(|it| it.permission == Permission::Allow) {
+            *acl = Err(invalid(message.clone()));
+        }
+    }
+}
+
+fn parse(broker: &Broker, creation: &AclCreation) -> Result<Acl, Refusal> {
     let codes = Codes {
         resource_type: creation.resource_type,
         name: creation.resource_name.as_str(),
@@ -52,7 +67,9 @@ fn parse(creation: &AclCreation) -> Result<Acl, Refusal> {
         operation: creation.operation,
         permission: creation.permission_type,
     };
-    Acl::new(codes).map_err(invalid)
+    let acl = Acl::new(codes).map_err(invalid)?;
+    validate(broker, &acl)?;
+    Ok(acl)
 }
 
 fn result(refusal: Option<&Refusal>) -> AclCreationResult {

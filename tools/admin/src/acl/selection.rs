@@ -1,5 +1,6 @@
 //! Turns the flags of `jangbu acl` into ACLs and filters. `--producer` and `--consumer` expand as in `kafka-acls`.
 
+use anyhow::{anyhow, bail};
 use jangbu_cli::acl::{AddArgs, ListArgs, Pattern, RemoveArgs, Resources, Rules};
 use jangbu_client::AclOperation::{
     self, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
@@ -9,25 +10,37 @@ use jangbu_client::AclResourceType::{Group, Topic, TransactionalId};
 use jangbu_client::{Acl, AclFilter, AclPattern, AclPermission, AclResource};
 use jangbu_terminal::explain::BadUsage;
 
-/// The ACLs of `acl add`.
-pub(super) fn to_add(AddArgs { rules, resources, .. }: &AddArgs) -> Result<Vec<Acl>, BadUsage> {
+use super::slips::defect_in;
+
+/// The ACLs of `acl add`. One that could never apply refuses them all.
+pub(super) fn to_add(AddArgs { rules, resources, .. }: &AddArgs) -> anyhow::Result<Vec<Acl>> {
     if matches!(resources.pattern, Some(Pattern::Any | Pattern::Match)) {
-        return Err(BadUsage("an ACL's --pattern is literal or prefixed"));
+        bail!(BadUsage("an ACL's --pattern is literal or prefixed"));
     }
     let mut acls = Vec::new();
     for resource in named(resources, rules.idempotent, Pattern::Literal) {
         check(&resource, rules)?;
         for operation in operations(&resource, rules)? {
             for (permission, principal, host) in subjects(rules) {
-                let mut acl = Acl::allow(principal, operation, resource.clone());
+                let mut acl = Acl::allow(with_exact_type(principal), operation, resource.clone());
                 acl.permission = permission;
                 acls.push(acl.with_host(host.unwrap_or("*")));
             }
         }
     }
+    if let Some(defect) = acls.iter().find_map(defect_in) {
+        return Err(anyhow!(BadUsage("no ACL was added")).context(defect));
+    }
     acls.sort();
     acls.dedup();
     Ok(acls)
+}
+
+/// Corrects `user:alice`. Filters are not corrected, so that they can select an ACL that is stored with that spelling.
+fn with_exact_type(principal: &str) -> String {
+    let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
+    let exact = ["User", "Group"].into_iter().find(|it| kind.eq_ignore_ascii_case(it));
+    format!("{}:{name}", exact.unwrap_or(kind))
 }
 
 /// The filters of `acl list`.
@@ -138,16 +151,8 @@ fn operations(resource: &AclResource, rules: &Rules) -> Result<Vec<AclOperation>
     Ok(operations.to_vec())
 }
 
-/// Refuses a new ACL that could never apply.
+/// Refuses an operation that the resource does not have, as `kafka-acls` does.
 fn check(resource: &AclResource, rules: &Rules) -> Result<(), BadUsage> {
-    if resource.name.ends_with('*')
-        && (resource.name != "*" || resource.pattern != AclPattern::Literal)
-        && resource.kind == Topic
-    {
-        return Err(BadUsage(
-            "'*' is a wildcard only as a whole literal name; for a prefix, omit it and add --pattern prefixed",
-        ));
-    }
     let (valid, message): (&[AclOperation], _) = match resource.kind {
         Topic => (
             &[All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
@@ -247,14 +252,25 @@ mod tests {
             ("--producer --topic t --group g", "--group needs"),
             ("--producer --topic t --deny-principal b", "cannot be used"),
             ("--operation write --group g", "a group's operations"),
-            ("--operation read --topic t*", "--pattern prefixed"),
+            ("--operation read --topic t*", "pattern prefixed"),
             ("--operation read --topic t --pattern match", "literal or prefixed"),
-            ("--operation read --topic t --allow-host localhost", "an IP address"),
+            ("--operation read --topic t --allow-host localhost", "the IP address"),
+            ("--operation read --topic t --deny-principal Users:b", "User: or Group:"),
+            ("--operation read --topic a,b --deny-principal b", "matches no topic"),
             ("--operation read --topic t --deny-host ::1", "--deny-principal"),
         ] {
             let error = added(&format!("--allow-principal a {flags}")).unwrap_err();
             assert!(error.contains(expected), "{flags}: {error}");
         }
+    }
+
+    #[test]
+    fn a_misspelt_type_is_corrected_in_a_new_acl_but_not_in_a_filter() {
+        let flags = "--deny-principal user:a --operation read --topic t";
+        assert_eq!(added(flags).unwrap(), ["DENY User:a from * READ on LITERAL TOPIC t"]);
+        let filter = removed(&format!("{flags} --deny-host localhost")).remove(0);
+        assert_eq!(filter.principal.as_deref(), Some("user:a"));
+        assert_eq!(filter.host.as_deref(), Some("localhost"));
     }
 
     #[test]

@@ -1,46 +1,66 @@
-//! Finds the typing mistakes after which an ACL or a quota matches nobody. Brokers store such ones, so they only get warnings.
+//! Finds typing mistakes in ACLs and quotas.
+//!
+//! A *defect* keeps a rule from ever matching; [`jangbu_wire::acl`] defines them. A *slip* is valid but unlikely, and gets a warning.
 
-use std::net::IpAddr;
+use jangbu_client::{Acl, AclPattern, AclResourceType, QuotaEntity};
+use jangbu_wire::acl::{self as wire, Codes};
 
-use jangbu_client::{Acl, AclPattern, AclResourceType};
+/// The ACL as a broker reads it. CreateAcls cannot validate without storing, so the tools run the broker's checks first.
+///
+/// # Errors
+/// What the broker would refuse it for.
+pub fn parse(acl: &Acl) -> Result<wire::Acl, String> {
+    wire::Acl::new(Codes {
+        resource_type: acl.resource.kind.code(),
+        name: &acl.resource.name,
+        pattern_type: acl.resource.pattern.code(),
+        principal: &acl.principal,
+        host: &acl.host,
+        operation: acl.operation.code(),
+        permission: acl.permission.code(),
+    })
+}
+
+/// Why `acl` is invalid or matches no request.
+pub fn defect_in(acl: &Acl) -> Option<String> {
+    parse(acl).map_or_else(Some, |acl| acl.defect())
+}
+
+/// Why a quota of `entity` applies to nobody. Brokers check an IP address themselves.
+pub fn defect_in_entity(entity: &QuotaEntity) -> Option<String> {
+    wire::defect_in_quota_user(entity.0.get("user")?.as_deref()?)
+}
 
 /// A warning for each part of `acl` that is unlikely to match what was meant.
 pub fn slips_in(acl: &Acl) -> Vec<String> {
-    let (Acl { principal, host, .. }, name) = (acl, &acl.resource.name);
+    let (principal, name) = (&acl.principal, &acl.resource.name);
     let mut slips = Vec::new();
-    if host != "*" && host.parse::<IpAddr>().is_err() {
-        slips.push(format!("host {host} is not an IP address, so it matches no client"));
-    }
     slips
         .extend(slip_in_principal(principal).map(|slip| format!("principal {principal:?} {slip}")));
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if acl.resource.kind == AclResourceType::Topic
-        && !name.trim_end_matches('*').chars().all(is_legal)
-    {
-        slips.push(format!("no topic can have the name {name:?}, so the ACL matches none"));
+    if name == "*" {
+        if acl.resource.pattern == AclPattern::Prefixed {
+            slips.push(
+                "* is a wildcard only as a literal; as a prefix it matches names that begin with *"
+                    .into(),
+            );
+        }
+    } else if name.ends_with('*') {
+        slips.push("* is a wildcard only by itself; for a prefix, set pattern to prefixed".into());
     } else if is_padded(name) {
         slips.push(format!("the name {name:?} begins or ends with a space, which must match too"));
-    } else if name == "*" && acl.resource.pattern == AclPattern::Prefixed {
-        slips.push(
-            "* is a wildcard only as a literal; as a prefix it matches names that begin with *"
-                .into(),
-        );
-    }
-    if name.len() > 1 && name.ends_with('*') {
-        slips.push("* is a wildcard only by itself; for a prefix, set pattern to prefixed".into());
+    } else if acl.resource.kind == AclResourceType::Topic
+        && !jangbu_wire::topic::is_valid_prefix(name)
+    {
+        slips.push(format!("no topic can have the name {name:?}, only a schema subject"));
     }
     slips
 }
 
-/// Principals are compared exactly.
 fn slip_in_principal(principal: &str) -> Option<&'static str> {
-    match principal.split_once(':') {
-        Some(("User" | "Group", "")) => Some("has no name, so it matches no client"),
-        Some(("User", name)) => slip_in_name(name),
+    match principal.split_once(':')? {
         // A provider may spell a distinguished name in any way.
-        Some(("Group", name)) if name.contains('=') && !is_padded(name) => None,
-        Some(("Group", name)) => slip_in_name(name),
-        _ => Some("matches no client: every principal begins with User: or Group:"),
+        ("Group", name) if name.contains('=') => None,
+        (_, name) => slip_in_name(name),
     }
 }
 
@@ -55,9 +75,6 @@ pub fn slip_in_name(name: &str) -> Option<&'static str> {
         _ if name.len() > 1 && name.contains('*') && !name.contains('=') => {
             Some("matches only itself: * is a wildcard only as a whole name")
         }
-        _ if name.starts_with("User:") => Some("has User: within its name"),
-        _ if name.starts_with("Group:") => Some("has Group: within its name"),
-        _ if name.contains(",User:") || name.contains(",Group:") => Some("is one name, not a list"),
         _ if is_distinguished => {
             Some("matches no certificate: a distinguished name has no spaces around , and =")
         }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use jangbu_admin::acl::slips::slips_in;
+use jangbu_admin::acl::slips::{defect_in, slips_in};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Acl, AclFilter, AclPermission, AclResourceType, Client, ErrorCode};
 
@@ -23,6 +23,20 @@ pub(super) async fn existing(client: &Client) -> jangbu_client::Result<Option<Ve
     match client.describe_acls(&AclFilter::default()).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
         other => other.map(Some),
+    }
+}
+
+/// Refuses the file for a new Deny that matches nobody. Such an Allow exposes nothing, and gets a warning.
+fn check(acl: &Acl, line: usize, review: &mut Review) {
+    match defect_in(acl) {
+        Some(defect) if acl.permission == AclPermission::Deny => {
+            // An entry with several operations is several ACLs.
+            if review.mistakes.last().is_none_or(|last| last.line != line) {
+                review.refuse(line, defect);
+            }
+        }
+        Some(defect) => review.warn(line, defect),
+        None => slips_in(acl).into_iter().for_each(|slip| review.warn(line, slip)),
     }
 }
 
@@ -45,7 +59,7 @@ impl Plan {
         for rule in rules {
             for acl in &rule.value {
                 if wanted.insert(acl) && existing.binary_search(acl).is_err() {
-                    slips_in(acl).into_iter().for_each(|slip| review.warn(rule.line, slip));
+                    check(acl, rule.line, review);
                     if acl.principal.starts_with("Group:") {
                         review.new_group_acl.get_or_insert(rule.line);
                     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jangbu_admin::acl::slips::{resembles_default, slip_in_name};
+use jangbu_admin::acl::slips::{defect_in_entity, resembles_default, slip_in_name};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, Execution, QuotaChanges, QuotaEntity};
 
@@ -41,6 +41,11 @@ impl Plan {
                 (_, None) => Action::Delete,
                 _ => Action::Update,
             };
+            if let (None, Some(quota)) = (has, listed.get(entity))
+                && let Some(defect) = defect_in_entity(entity)
+            {
+                review.refuse(quota.line, defect);
+            }
             for (kind, name) in
                 entity.0.iter().filter_map(|(kind, name)| Some((kind, name.as_deref()?)))
             {

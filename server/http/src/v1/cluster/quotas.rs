@@ -16,6 +16,7 @@ use crate::v1::topics::require_quorum;
 use jangbu_base::resources::quotas::{Entity, Kind, Name};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::client_quotas::{self, CLIENT, IP, USER};
+use jangbu_wire::acl::defect_in_quota_user;
 
 /// The quotas of one entity.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -58,6 +59,12 @@ pub(super) async fn alter_quotas(
 ) -> Result<StatusCode, ApiError> {
     require(&context.access, Operation::AlterConfigs, Resource::Cluster)?;
     require_quorum(&context.broker).await?;
+    if let Some(Some(user)) = quota.entity.get(USER)
+        && quota.limits.values().any(Option::is_some)
+        && let Some(defect) = defect_in_quota_user(user)
+    {
+        return Err(ApiError::invalid(defect));
+    }
     let parts: Vec<_> =
         quota.entity.iter().map(|(kind, name)| (&**kind, name.as_deref())).collect();
     let limits: Vec<_> = quota.limits.iter().map(|(key, limit)| (&**key, *limit)).collect();

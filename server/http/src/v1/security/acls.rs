@@ -125,17 +125,6 @@ fn admit(context: &Context, operation: Operation) -> Result<(), ApiError> {
     Ok(acls::check_enabled(&context.access)?)
 }
 
-/// Types are compared exactly, so a Deny of `group:NAME` would deny nobody.
-fn check_principal_type(principal: &str) -> Result<(), ApiError> {
-    let (given, name) = principal.split_once(':').unwrap_or_default();
-    match ["User", "Group"].into_iter().find(|it| given.eq_ignore_ascii_case(it) && given != *it) {
-        Some(meant) => Err(ApiError::invalid(format!(
-            "principal {principal:?} matches no client; write {meant}:{name}"
-        ))),
-        None => Ok(()),
-    }
-}
-
 /// List ACLs.
 ///
 /// Needs Describe on the cluster.
@@ -166,7 +155,7 @@ async fn list_acls(
 
 /// Create an ACL.
 ///
-/// Creating one that exists changes nothing. Needs Alter on the cluster.
+/// Creating one that exists changes nothing. A new one that can match nobody is refused. Needs Alter on the cluster.
 #[utoipa::path(
     post,
     path = "/acls",
@@ -181,7 +170,10 @@ async fn create_acl(
 ) -> Result<(StatusCode, Json<Acl>), ApiError> {
     admit(&context, Operation::Alter)?;
     let acl = body.parse()?;
-    check_principal_type(&acl.principal)?;
+    let is_stored = context.broker.controller.image().acls.contains(&acl);
+    if let Some(defect) = acl.defect().filter(|_| !is_stored) {
+        return Err(ApiError::invalid(defect));
+    }
     acls::create(&context.broker, &context.access, &[&acl]).await?;
     Ok((StatusCode::CREATED, Json(body)))
 }

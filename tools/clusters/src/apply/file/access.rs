@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use jangbu_admin::acl::slips;
 use jangbu_cli::quota::LIMITS;
 use jangbu_client::{
     Acl, AclOperation, AclPattern, AclPermission, AclResource, AclResourceType, QuotaEntity,
     ScramCredential, ScramMechanism,
 };
 use jangbu_terminal::secret;
-use jangbu_wire::acl::{self as wire, Codes};
+use jangbu_wire::acl as wire;
 
 use super::{At, config_value};
 use crate::apply::document::{Checked, Node, mistake};
@@ -98,17 +99,7 @@ pub(super) fn rule(node: &Node) -> Checked<Rule> {
         acl.permission =
             permission.choice("permission", [AclPermission::Allow, AclPermission::Deny])?;
     }
-    // CreateAcls cannot validate without storing, so the broker's own check runs here.
-    let checked = wire::Acl::new(Codes {
-        resource_type: acl.resource.kind.code(),
-        name: &acl.resource.name,
-        pattern_type: acl.resource.pattern.code(),
-        principal: &acl.principal,
-        host: &acl.host,
-        operation: acl.operation.code(),
-        permission: acl.permission.code(),
-    });
-    checked.map_err(|reason| mistake(node.line_of("principal"), reason))?;
+    slips::parse(&acl).map_err(|reason| mistake(node.line_of("principal"), reason))?;
     let acls = some(node.require("operations")?)?.iter().map(|operation| {
         let known = (0..i8::MAX).filter(|code| wire::Operation::from_code(*code).is_some());
         acl.operation = operation.choice("operation", known.map(AclOperation::from_code))?;
