@@ -280,7 +280,7 @@ async fn begin_restore(
         pause_retention_ms: *pause_retention_ms,
         allows_gaps: *allows_gaps,
     };
-    let started = topic_restore::start(broker, request, progress).await?;
+    let started = topic_restore::start(broker, access, request, progress).await?;
     let detail = format!("source={topic} time_ms={}", started.time_ms);
     access.changed("restore_topic", new_name, &detail);
     Ok(started)

@@ -10,6 +10,8 @@ mod positions;
 mod source;
 mod worker;
 
+use std::sync::Arc;
+
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
@@ -18,7 +20,10 @@ pub(crate) use self::source::topics_at;
 pub use self::worker::run;
 use crate::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::proto::metadata as proto;
+use jangbu_base::security::acl::AclSet;
 use jangbu_boxed::boxed;
+use jangbu_broker::access::Access;
+use jangbu_broker::copies::{self, TopicCopy};
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::Data;
@@ -73,6 +78,7 @@ impl Started {
 #[boxed]
 pub async fn start(
     broker: &Broker,
+    access: &Access,
     request: Request,
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<Started, Refusal> {
@@ -101,7 +107,7 @@ pub async fn start(
     }
     check_name(broker, name)?;
     let source::Incarnation { last: point, topic: source, .. } = source::only(found)?;
-    let ends = find_ends(store, &request, (point, &source)).await?;
+    let (ends, acls) = read_point(store, &request, (point, &source)).await?;
     let gaps = find_gaps(store, &request, (point, &source), progress).await?;
     let id = Uuid::new_v4();
     let term = first_term(&source);
@@ -129,8 +135,26 @@ pub async fn start(
             "a tiered topic is restored into the object store, which another cluster writes to; see `jangbu backup status`",
         ));
     }
+    protect(broker, access, &request, &restore.source_id, &acls).await?;
     broker.controller.restore_topic(id, Step::Begin(restore)).await?;
     Ok(started)
+}
+
+/// Keeps the restored topic from being more readable than its source. The point's `acls` count too if the source has been deleted.
+async fn protect(
+    broker: &Broker,
+    access: &Access,
+    request: &Request,
+    source_id: &[u8],
+    acls: &AclSet,
+) -> Result<(), Refusal> {
+    // The search for gaps can take long.
+    topics::catch_up(broker).await;
+    let (original, name) = (&request.name, request.new_name.as_ref().unwrap_or(&request.name));
+    topics::check_name(broker, name)?;
+    let exists = broker.topic(original).is_some_and(|it| it.id.as_bytes()[..] == *source_id);
+    let copy = TopicCopy { original, name, former_acls: (!exists).then_some(acls) };
+    copies::protect(broker, access, copy).await.map(drop)
 }
 
 /// The leader epoch with which a restored copy of `source` begins.
@@ -139,12 +163,12 @@ fn first_term(source: &proto::Topic) -> u64 {
     last.unwrap_or(0).saturating_add(TERM_GAP)
 }
 
-/// Describes the ends that the point lacks of the topic, and of the log that decides its transactions.
-async fn find_ends(
+/// Describes the ends that the point lacks of the topic, and of the log that decides its transactions. Also returns its ACLs.
+async fn read_point(
     store: &Store,
     request: &Request,
     (id, source): (PointId, &proto::Topic),
-) -> Result<Vec<String>, Refusal> {
+) -> Result<(Vec<String>, Arc<AclSet>), Refusal> {
     let point = points::load(store, id).await.map_err(store_failed)?;
     let metadata = Data::decode(&point.metadata).map_err(store_failed)?;
     let described = point.lacking.iter().filter_map(|one| {
@@ -156,7 +180,7 @@ async fn find_ends(
         Some(ends) => Err(store_failed(
             gaps::advice_for_ends(store, id.manifest, &ends).await.map_err(store_failed)?,
         )),
-        None => Ok(described.collect()),
+        None => Ok((described.collect(), Arc::clone(&metadata.acls))),
     }
 }
 

@@ -41,6 +41,7 @@ pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(
     store(broker, access, acls).await
 }
 
+#[boxed]
 pub(crate) async fn store(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     if !acls.is_empty() {
         // A first Allow also ends `allow.everyone.if.no.acl.found`.

@@ -14,6 +14,7 @@ pub mod acls;
 pub mod balance;
 pub mod client_quotas;
 pub mod configs;
+pub mod copies;
 pub mod endpoints;
 pub mod error_codes;
 pub mod fetch_sessions;

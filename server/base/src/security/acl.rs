@@ -5,6 +5,7 @@
 //!
 //! Not here: where ACLs are stored (`controller`), what a request needs (`server/kafka/src/dispatch.rs`), who asks (`server/broker/src/access.rs`).
 
+pub mod copy;
 mod set;
 mod shared;
 #[cfg(test)]

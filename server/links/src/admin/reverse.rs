@@ -10,6 +10,7 @@ use jangbu_base::config::links::{is_internal, selects_topic};
 use jangbu_base::protocol::proto::links::{Cut, Handover, Request, Spec, State, TopicStatus};
 use jangbu_base::resources::quotas::Client;
 use jangbu_broker::access::Access;
+use jangbu_broker::copies::{self, TopicCopy};
 use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::topics::{Refusal, deletion};
 use jangbu_broker::{Broker, now_ms};
@@ -271,12 +272,8 @@ async fn protect(
     old: &str,
     new: &str,
 ) -> Result<Vec<String>, Refusal> {
-    let allows_if_no_acl = broker.security.config.allow_everyone_if_no_acl;
-    let denials =
-        acls::tail::denials(broker.controller.image().acls.iter(), (old, new), allows_if_no_acl);
-    for some in denials.chunks(acls::TOGETHER_MAX) {
-        jangbu_broker::acls::create(broker, access, &Vec::from_iter(some)).await?;
-    }
+    let copy = TopicCopy { original: old, name: new, former_acls: None };
+    let denials = copies::protect(broker, access, copy).await?;
     let describe =
         |acl| format!("added the ACL {acl}, because the ACLs of {old} do not protect that name");
     Ok(denials.iter().rev().take(NAMED_MAX).map(describe).collect())

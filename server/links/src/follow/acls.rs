@@ -22,7 +22,7 @@ use crate::runner::Runner;
 use crate::source::Result;
 
 /// ACLs in one command.
-pub(crate) const TOGETHER_MAX: usize = 1000;
+const TOGETHER_MAX: usize = 1000;
 
 impl Runner {
     pub(super) async fn follow_acls(&self) -> Result<Vec<Finding>> {

@@ -5,7 +5,9 @@ mod positions;
 use std::time::Duration;
 
 use jangbu_cli::backup::TopicRestoreArgs;
-use jangbu_client::{BackupProgress, Client, Error, ErrorCode};
+use jangbu_client::{
+    AclFilter, AclPermission, AclResource, BackupProgress, Client, Error, ErrorCode,
+};
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::meter::Meter;
 use jangbu_terminal::output;
@@ -65,6 +67,7 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
     if !json {
         // Reading the positions can take long.
         output::line(&std::mem::take(&mut text))?;
+        note_denials(&client, name).await;
     }
     let set = match Positions::read(&client, args, Some(time.0)).await {
         Ok(mut positions) => {
@@ -84,6 +87,16 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
         say(json, text.trim_start(), result)?;
     }
     set
+}
+
+/// The cluster adds denials if the restored topic would be more readable than its source.
+async fn note_denials(client: &Client, name: &str) {
+    let filter = AclFilter::from(AclResource::topic(name)).with_permission(AclPermission::Deny);
+    if client.describe_acls(&filter).await.is_ok_and(|acls| !acls.is_empty()) {
+        output::note(&format!(
+            "{name} has Deny ACLs, so that it is no more readable than the original; see `jangbu acl list --topic {name}`"
+        ));
+    }
 }
 
 async fn set_positions(

@@ -118,7 +118,7 @@ fn records_that_are_set_aside_get_no_new_readers() {
     let write = || topics.map(|topic| old.put(&format!("produce {topic}"), "a\n"));
     write();
     for acl in [
-        "--allow-principal * --topic den --topic nea --topic pre --pattern prefixed",
+        "--allow-principal ann --topic den --topic nea --topic pre --pattern prefixed",
         "--deny-principal eve --topic denied",
         "--allow-principal ada --topic literal",
         "--allow-principal eve --topic near. --pattern prefixed",
@@ -129,7 +129,7 @@ fn records_that_are_set_aside_get_no_new_readers() {
     new.ok("link failover old");
     write();
     let said = new.put("link reverse old --set-aside", "");
-    for (user, topic) in [("eve", "denied"), ("*", "literal"), ("*", "near")] {
+    for (user, topic) in [("eve", "denied"), ("*", "literal"), ("eve", "near")] {
         let acl = format!("Deny User:{user} from * Read on Topic:Literal:{topic}.diverged-1");
         assert!(said.contains(&format!("added the ACL {acl}")), "{said}");
     }
@@ -145,8 +145,7 @@ fn records_that_are_set_aside_get_no_new_readers() {
             |line: &str| [user, "prefixed.diverged-1"].iter().all(|it| line.contains(it));
         assert!(acls.lines().any(is_denial), "{acls}");
     }
-    // The link has also denied `near.diverged-1` to eve.
-    assert_eq!(acls.matches(".diverged-1").count(), 6, "{acls}");
+    assert_eq!(acls.matches(".diverged-1").count(), 5, "{acls}");
 }
 
 #[test]

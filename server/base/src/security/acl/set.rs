@@ -17,9 +17,9 @@ use crate::security::principal::{Caller, GROUP, Groups};
 
 /// The most ACLs that a cluster stores.
 pub const ACLS_MAX: usize = 100_000;
-const EVERYONE: &str = "User:*";
+pub(super) const EVERYONE: &str = "User:*";
 /// Matches a caller with at least one group.
-const ANY_GROUP: &str = "Group:*";
+pub(super) const ANY_GROUP: &str = "Group:*";
 /// The key under which the index repeats the Deny ACLs of all groups. No principal lacks a colon.
 const GROUP_DENIALS: &str = "group denials";
 

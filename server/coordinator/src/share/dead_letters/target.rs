@@ -1,6 +1,7 @@
 //! Finds or creates a group's dead-letter topic, and sends letters to it.
 //!
 //! The broker is the producer, so the name prefix and the topic's opt-in take the place of a Write ACL.
+//! Every letter has its record's headers, so the topic is protected as a copy of each source.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use super::obstacle::{OTHER_CHECKS, Obstacle, Outcome};
 use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::resources::quotas::Client;
 use jangbu_base::security::principal::{Caller, Principal};
+use jangbu_broker::copies::{self, TopicCopy};
 use jangbu_broker::topics::creation::{self, Spec};
 use jangbu_broker::topics::quota::MutationQuota;
 use jangbu_broker::topics::{Refusal, is_valid_name, wait_until_ready};
@@ -58,6 +60,7 @@ impl Target {
         if placed.and_then(|placed| broker.leader_of(placed.group)).is_none() {
             return Err(Obstacle::new(&format!("{name}-{partition} has no leader"), OTHER_CHECKS));
         }
+        protect(broker, name, &origin.topic).await?;
         Ok(Self { topic, partition })
     }
 
@@ -97,8 +100,31 @@ fn check_name(name: &str, prefix: &str, source: &str) -> Result<(), Obstacle> {
     Err(Obstacle::new(reason, RENAME))
 }
 
+fn node() -> Caller {
+    Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() }
+}
+
+async fn protect(broker: &Broker, name: &str, source: &str) -> Result<(), Obstacle> {
+    let copy = TopicCopy { original: source, name, former_acls: None };
+    let access = broker.access(&node());
+    let added = copies::protect(broker, &access, copy).await.map_err(|refusal| {
+        let reason = format!("cannot add the denials that {name} needs: {}", refusal.message);
+        Obstacle::new(&reason, &format!("give {name} no readers that {source} lacks"))
+    })?;
+    if let Some(first) = added.first() {
+        jangbu_log::warn!(
+            topic = name,
+            source,
+            count = added.len(),
+            first = ?first.to_string(),
+            "added Deny ACLs to a dead-letter topic that was more readable than its source"
+        );
+    }
+    Ok(())
+}
+
 async fn create(broker: &Broker, name: &str) -> Result<(), Refusal> {
-    let caller = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
+    let caller = node();
     let client = Client { user: caller.principal.name(), id: "jangbu-dead-letters" };
     let (access, mut quota) = (broker.access(&caller), MutationQuota::new(broker, client, false));
     let spec = Spec {
