@@ -106,7 +106,7 @@ pub use admin::share::ShareOffset;
 #[cfg(feature = "admin")]
 pub use admin::transactions::{TransactionDescription, TransactionListing};
 #[cfg(all(feature = "admin", feature = "sasl"))]
-pub use admin::users::{ScramCredential, ScramMechanism, UserDescription};
+pub use admin::users::{ScramCredential, ScramMechanism, UserConnections, UserDescription};
 #[cfg(feature = "admin")]
 pub use admin::{Broker, ClusterDescription, Move, Moving};
 #[doc(no_inline)]

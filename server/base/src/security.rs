@@ -8,6 +8,7 @@ pub mod acl;
 mod administrators;
 pub mod audit;
 pub mod http;
+pub mod logins;
 pub mod mapping;
 mod oauth;
 pub mod peer;

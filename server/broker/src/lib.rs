@@ -21,6 +21,7 @@ pub mod fetch_sessions;
 pub mod ignored_configs;
 pub mod isolation;
 pub mod leadership;
+pub mod logins;
 pub mod lookup;
 pub mod offsets;
 pub mod replicas;

@@ -28,6 +28,7 @@ use jangbu_base::resources::journal::Journal;
 use jangbu_base::resources::metrics::Traffic;
 use jangbu_base::resources::quotas::Table;
 use jangbu_base::security::acl::AclSet;
+use jangbu_base::security::logins::Logins;
 use jangbu_base::security::scram::Users;
 use jangbu_replication::consensus::ReplicaId;
 
@@ -192,6 +193,8 @@ pub struct Data {
     pub(super) acl_bytes: usize,
     /// The SCRAM users.
     pub users: Arc<Users>,
+    /// Their connections to this node. They are not metadata, but live here so that applying a command can end them.
+    pub logins: Arc<Logins>,
     /// The topics that are being restored from a backup.
     pub restores: super::restores::Restores,
     /// The policy and the writer of the backup.
@@ -244,6 +247,8 @@ impl Data {
     pub(super) fn replace(&mut self, new: Self) {
         let old = std::mem::replace(self, new);
         self.layout = old.layout + 1;
+        self.logins = Arc::clone(&old.logins);
+        self.logins.end_outdated(&old.users, &self.users);
         let has_deletions = old.names.keys().any(|id| !self.names.contains_key(id));
         self.deletions = old.deletions + u64::from(has_deletions);
         (self.replica_changes, self.topic_changes) = (old.replica_changes, old.topic_changes);

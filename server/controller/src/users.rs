@@ -4,6 +4,7 @@
 //! - A user exists exactly while it has a credential. Its super-user flag ends with it.
 //! - Only the bootstrap user of a node's settings gets that flag.
 //! - Applying a command twice changes nothing more.
+//! - Deleting a credential ends this node's logins that rest on it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,9 +64,20 @@ impl Controller {
             mechanism: change.mechanism.code().into(),
             credential: change.credential.as_ref().map(credential_to_proto),
         };
-        let command =
-            proto::AlterCredentials { changes: changes.iter().map(to_proto).collect(), guard };
+        let changes = changes.iter().map(to_proto).collect();
+        let command = proto::AlterCredentials { changes, guard, ends_logins_of: None };
         self.submit(Command::AlterCredentials(command)).await.map(|_| ())
+    }
+
+    /// Ends the password logins of `user` on every node. The caller checks for metadata version 14.
+    ///
+    /// # Errors
+    /// [`Error::Consensus`].
+    #[boxed]
+    pub async fn end_logins(&self, user: &str) -> Result<(), Error> {
+        let ends_logins_of = Some(user.to_owned());
+        let command = proto::AlterCredentials { changes: Vec::new(), guard: None, ends_logins_of };
+        self.submit(Command::AlterCredentials(command)).await.map(drop)
     }
 }
 
@@ -84,6 +96,9 @@ pub(super) fn bootstrap(data: &mut Data, command: proto::User) -> Result<(), out
 pub(super) fn restore(data: &mut Data, command: proto::User) -> Result<(), outcome::Error> {
     let user = user_from_proto(command).filter(|_| data.metadata_version >= version::RESTORE_USER);
     let (name, user) = user.ok_or(outcome::Error::Stale)?;
+    if data.users.get(&name).is_some_and(|replaced| *replaced != user) {
+        data.logins.end(&name, None);
+    }
     Arc::make_mut(&mut data.users).insert(name, user);
     Ok(())
 }
@@ -104,8 +119,14 @@ pub(super) fn alter(
     if !added.is_empty() && data.users.len() + added.len() > USERS_MAX {
         return Err(outcome::Error::TooManyUsers);
     }
+    if let Some(name) = &command.ends_logins_of {
+        data.logins.end(name, None);
+    }
     let users = Arc::make_mut(&mut data.users);
     for CredentialChange { user: name, mechanism, credential } in changes {
+        if credential.is_none() {
+            data.logins.end(&name, Some(mechanism));
+        }
         let mut user = users.remove(&name).unwrap_or_default();
         match mechanism {
             Mechanism::Sha256 => user.sha256 = credential,
@@ -187,7 +208,7 @@ pub(super) mod tests {
     pub(crate) fn change(user: &str, mechanism: i32, key: Option<u8>) -> proto::AlterCredentials {
         let (user, credential) = (user.to_owned(), key.map(credential));
         let change = proto::alter_credentials::Change { user, mechanism, credential };
-        proto::AlterCredentials { changes: vec![change], guard: None }
+        proto::AlterCredentials { changes: vec![change], guard: None, ends_logins_of: None }
     }
 
     fn data() -> Data {

@@ -43,6 +43,7 @@ use authenticate::Session;
 use jangbu_base::protocol::Key;
 use jangbu_base::protocol::frame::{self, FrameReader};
 use jangbu_base::resources::metrics::Failure;
+use jangbu_base::security::logins::{Ending, Registration};
 use jangbu_base::security::stream::ReadHalf;
 use jangbu_broker::Broker;
 use jangbu_produce::order::ProduceOrder;
@@ -128,6 +129,9 @@ struct Connection {
     stale_metadata: u8,
     /// The SASL session, if it expires.
     session: Option<Session>,
+    ending: Ending,
+    /// Lets a change of the user end the connection, if it logged in with a password.
+    _registration: Option<Registration>,
 }
 
 /// A response, if the client expects one, and the memory of its request.
@@ -261,7 +265,11 @@ impl Connection {
             Some(received) => received,
             None => {
                 let receiving = pin!(input::receive(&broker, &mut self.frames, bytes));
-                self.responses.beside(&broker, receiving).await??
+                let receiving = self.responses.beside(&broker, receiving);
+                let Some(received) = unless_revoked(&self.ending, receiving).await else {
+                    return Ok(ControlFlow::Break(()));
+                };
+                received??
             }
         };
         let mut call = self.parse(body)?;
@@ -289,7 +297,11 @@ impl Connection {
                 let completed = ticket.complete(&broker, response);
                 self.responses.complete(&broker).await?;
                 self.responses.push(completed);
-                self.responses.output.flush(&broker).await?;
+                let flushing = self.responses.output.flush(&broker);
+                let Some(flushed) = unless_revoked(&self.ending, flushing).await else {
+                    return Ok(ControlFlow::Break(()));
+                };
+                flushed?;
             }
             Answer::Later(response) => {
                 self.responses.pending.push(ticket, response);
@@ -308,8 +320,8 @@ impl Connection {
         Call::parse(&self.broker, frame, format, host, origin, Arc::clone(&self.services))
     }
 
-    /// Runs the handler, and adds its time to `ticket`. `None` when the client has gone, which is looked at where the answer
-    /// may wait.
+    /// Runs the handler, and adds its time to `ticket`. `None` when the client has gone or its login was revoked, which is
+    /// looked at where the answer may wait.
     async fn answer(
         &mut self,
         call: Call,
@@ -331,6 +343,7 @@ impl Connection {
                 biased;
                 answer = handling => Some(answer),
                 () = self.frames.lost(grace), if may_wait => None,
+                () = self.ending.revoked.cancelled(), if may_wait => None,
             }
         });
         let answered = self.responses.beside(&self.broker, answering.as_mut()).await;
@@ -416,6 +429,15 @@ impl Responses {
 /// For so long a client may ask nothing, or take nothing of an answer.
 fn idle_max(broker: &Broker) -> Duration {
     Duration::from_millis(broker.config.connection_idle_ms)
+}
+
+/// Waits for a slow client, unless its login is revoked. Work that is ready completes regardless.
+async fn unless_revoked<T>(ending: &Ending, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = ending.revoked.cancelled() => None,
+    }
 }
 
 async fn rest_until(at: Option<Instant>) {

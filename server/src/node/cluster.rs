@@ -239,6 +239,11 @@ impl Cluster {
         self.broker.get().and_then(Weak::upgrade).ok_or("the node is starting")
     }
 
+    fn count_logins(&self, incoming: Incoming, user: &str) {
+        let count = self.controller.get().map_or(0, |it| it.image().logins.count(user));
+        incoming.reply.send(Ok(Response::LoginCount(count)));
+    }
+
     /// The supervisor of this node's Raft groups, which is created with the first of them.
     pub(crate) fn supervisor(&self, controller: &Arc<Controller>) -> &Arc<Supervisor> {
         self.supervisor.get_or_init(|| {
@@ -447,6 +452,7 @@ impl Service for Answers {
             Request::ReadSizes(_) => cluster.spawn(incoming, async move |cluster| {
                 cluster.broker()?.read_sizes().await.map(Response::SizesRead)
             }),
+            Request::CountLogins(request) => cluster.count_logins(incoming, &request.user),
             Request::Schemas(request) => cluster.schemas(incoming, request),
             Request::VerifyTransaction(request) => cluster.verify_transaction(incoming, request),
             Request::WriteMarkers(request) => cluster.spawn(incoming, async move |cluster| {

@@ -1,6 +1,8 @@
-//! AlterUserScramCredentials and DescribeUserScramCredentials: what they store and refuse.
+//! AlterUserScramCredentials and DescribeUserScramCredentials: what they store and refuse, and which connections they end.
 //!
 //! Not here: logging in (`sasl.rs`).
+
+use std::time::Duration;
 
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -13,7 +15,8 @@ use kafka_protocol::protocol::StrBytes;
 use tempfile::tempdir;
 
 use crate::forming::{Plan, stop_all};
-use crate::harness::{Client, security, start, start_cluster_with};
+use crate::harness::{Client, address, fetch_request, security, start, start_cluster_with};
+use crate::sasl_client::{login, set_password};
 
 const SHA_256: i8 = 1;
 const SHA_512: i8 = 2;
@@ -119,6 +122,39 @@ async fn a_credential_set_through_one_broker_can_be_deleted_at_once_through_anot
         assert_eq!(alter(one, vec![], vec![set("a", SHA_512)]).await, [0]);
         assert_eq!(alter(next, vec![unset("a", SHA_512)], vec![]).await, [0]);
         assert_eq!(describe(one, &["a"]).await, ["a 91 []"]);
+    }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_change_counts_the_connections_of_all_brokers_and_a_deletion_ends_them() {
+    const TAG_CONNECTIONS: i32 = 27_234;
+    let plan = Plan::new();
+    let nodes = start_cluster_with(&plan, &security(&["PLAINTEXT", "SASL_PLAINTEXT"])).await;
+    let admin = &mut Client::connect_to(address(&nodes[0], "PLAINTEXT")).await;
+    admin.create_topic("t", 1).await;
+    set_password(admin, "a", "old").await;
+    let mut open = Vec::new();
+    for node in &nodes {
+        // The broker catches up with the controller before it responds.
+        describe(&mut Client::connect_to(address(node, "PLAINTEXT")).await, &["a"]).await;
+        open.push(login(address(node, "SASL_PLAINTEXT"), "a", "old").await);
+    }
+    set_password(admin, "a", "new").await;
+    let request = AlterUserScramCredentialsRequest::default()
+        .with_unknown_tagged_field(TAG_CONNECTIONS, "a".into());
+    let counted = admin.ask(&request, 0).await.unknown_tagged_fields;
+    assert_eq!(counted[&TAG_CONNECTIONS][..], 3_u64.to_be_bytes());
+
+    // The leader's connection waits for records, and the others are idle after their errors.
+    for client in &mut open {
+        client.send(&fetch_request("t", 0, 1, Duration::from_secs(3600)), 12).await;
+    }
+    assert_eq!(alter(admin, vec![unset("a", SHA_512)], vec![]).await, [0]);
+    set_password(admin, "a", "old").await;
+    for mut client in open {
+        let closed = async { while client.receive_frame().await.is_some() {} };
+        tokio::time::timeout(Duration::from_secs(30), closed).await.expect("the connection ends");
     }
     stop_all(nodes).await;
 }

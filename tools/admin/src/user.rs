@@ -7,8 +7,10 @@
 
 use anyhow::{Context, bail};
 use futures_util::future::LocalBoxFuture;
-use jangbu_cli::user::{DeleteArgs, Mechanism, PasswordArgs, UserCommand};
-use jangbu_client::{AclFilter, Client, ScramCredential, ScramMechanism, UserDescription};
+use jangbu_cli::user::{ChangeArgs, DeleteArgs, Mechanism, PasswordArgs, UserCommand};
+use jangbu_client::{
+    AclFilter, Client, ScramCredential, ScramMechanism, UserConnections, UserDescription,
+};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{self, NotFound};
 use jangbu_terminal::output::{self, say, visible};
@@ -40,13 +42,40 @@ async fn create(args: &PasswordArgs, json: bool) -> anyhow::Result<()> {
     say(json, &text, json!({ "created": args.name, "credentials": to_json(&credentials) }))
 }
 
-async fn change_password(args: &PasswordArgs, json: bool) -> anyhow::Result<()> {
+async fn change_password(change: &ChangeArgs, json: bool) -> anyhow::Result<()> {
+    let args = &change.password;
     let client = connect(&args.brokers).await?;
     let user = find(&client, &args.name).await?;
     let credentials = set_password(&client, args, &user.credentials).await?;
     let name = visible(&args.name);
-    let text = format!("changed the password of {name} ({})", mechanisms(&credentials));
-    say(json, &text, json!({ "changed": args.name, "credentials": to_json(&credentials) }))
+    let mut text = format!("changed the password of {name} ({})", mechanisms(&credentials));
+    let mut result = json!({ "changed": args.name, "credentials": to_json(&credentials) });
+    if change.disconnect {
+        let ended = client.disconnect_user(&args.name).await;
+        ended.context("the password was changed, but the user's connections may remain open")?;
+        text += " and ended its connections";
+        result["open_connections"] = json!(0);
+    } else if let Ok(Some(connections)) = client.user_connections(&args.name).await {
+        text += &format!("; {}", describe(&connections));
+        result["open_connections"] = json!(connections.open);
+        result["uncounted_brokers"] = json!(connections.uncounted_brokers);
+    } else {
+        text += "; its connections stay open, and cannot be counted";
+    }
+    say(json, &text, result)
+}
+
+fn describe(UserConnections { open, uncounted_brokers, .. }: &UserConnections) -> String {
+    let verb = if *open == 1 { "remains" } else { "remain" };
+    let mut text = format!("{} {verb} open", output::plural(open, "connection"));
+    if !uncounted_brokers.is_empty() {
+        let ids: Vec<_> = uncounted_brokers.iter().map(i32::to_string).collect();
+        text += &format!(", not counting those of broker {}", ids.join(", "));
+    }
+    if *open > 0 || !uncounted_brokers.is_empty() {
+        text += "; to end them, repeat the command with --disconnect";
+    }
+    text
 }
 
 /// Replaces the `old` credentials, and returns the new ones.

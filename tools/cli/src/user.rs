@@ -26,8 +26,8 @@ pub enum UserCommand {
     List(Brokers),
     /// Change a user's password.
     #[command(after_help = PASSWORD_HELP)]
-    Password(PasswordArgs),
-    /// Delete users. Their ACLs remain.
+    Password(ChangeArgs),
+    /// Delete users and end their connections. Their ACLs remain.
     #[command(after_help = "\
 Examples:
   jangbu user delete alice
@@ -46,10 +46,12 @@ Examples:
 
 const PASSWORD_HELP: &str = "\
 The password comes from --new-password-file, JANGBU_NEW_PASSWORD or a prompt. The old password stops working for every
-mechanism: with --mechanism, the credential of any other mechanism is deleted.
+mechanism: with --mechanism, the credential of any other mechanism is deleted. Kafka connections stay open without
+--disconnect, and the command says how many there are.
 
 Examples:
   jangbu user password alice
+  jangbu user password alice --disconnect
   pass show kafka/alice | jangbu user password alice --new-password-file -";
 
 /// A user and its new password.
@@ -70,6 +72,16 @@ pub struct PasswordArgs {
     pub iterations: Option<u32>,
     #[command(flatten)]
     pub brokers: Brokers,
+}
+
+/// A password change.
+#[derive(Debug, Args)]
+pub struct ChangeArgs {
+    /// End the connections that logged in with the user's password, on every broker
+    #[arg(long)]
+    pub disconnect: bool,
+    #[command(flatten)]
+    pub password: PasswordArgs,
 }
 
 /// Which users to delete.

@@ -68,7 +68,9 @@ fn a_user_logs_in_with_its_current_password_until_it_is_deleted() {
 #[test]
 fn the_admin_changes_its_own_password_and_stays_a_super_user() {
     let node = secured().start();
-    admin(&node, "user password admin --new-password-file -", "changed");
+    let kept = admin(&node, "user password admin --new-password-file -", ADMIN.1);
+    assert!(kept[0]["open_connections"].as_u64() >= Some(1), "its own: {kept:?}");
+    admin(&node, "user password admin --new-password-file - --disconnect", "changed");
     assert_eq!(exit_code(&node, ADMIN, "user list"), 1);
     assert_eq!(
         exit_code(&node, ("admin", "changed"), "user list --sasl-mechanism SCRAM-SHA-256"),
@@ -189,5 +191,12 @@ fn restoring_a_topic_needs_alter_on_the_cluster_read_on_the_source_and_create_on
         assert!(error.contains("no ACL allows"), "{rule}: {error}");
         acl("add", rule);
     }
+    admin(
+        &node,
+        "acl add --allow-principal eve --operation read --topic co --pattern prefixed",
+        "",
+    );
     assert_eq!(exit_code(&node, alice, restore), 0);
+    let denial = &admin(&node, "acl list --topic copy --pattern literal --principal eve", "")[0];
+    assert_eq!((&denial["permission"], &denial["operation"]), (&json!("DENY"), &json!("READ")));
 }

@@ -23,6 +23,9 @@ use crate::{Client, Error, ErrorCode, Result};
 
 /// A jangbu broker's tagged field on a user that is stored as a super user.
 const TAG_SUPER_USER: i32 = 27_234;
+/// Tagged fields of AlterUserScramCredentials that ask a jangbu broker to count and to end the connections of a user.
+const TAG_CONNECTIONS: i32 = 27_234;
+const TAG_DISCONNECT: i32 = 27_235;
 
 /// The hash function of a SCRAM credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -98,6 +101,16 @@ pub struct UserDescription {
     pub is_super: bool,
 }
 
+/// The Kafka connections that logged in with a user's password.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserConnections {
+    /// How many are open on the brokers that were counted.
+    pub open: u64,
+    /// The brokers that did not respond, or cannot be asked during an upgrade.
+    pub uncounted_brokers: Vec<i32>,
+}
+
 impl Client {
     /// All users, sorted by name.
     ///
@@ -159,7 +172,7 @@ impl Client {
         self.alter_user(&request, &format!("delete {mechanism} credential of user {user}")).await
     }
 
-    /// Deletes a user with all its credentials; its ACLs remain. A user that may not be deleted keeps every credential.
+    /// Deletes a user with all its credentials; its ACLs remain, and jangbu ends its connections. A user that may not be deleted keeps every credential.
     ///
     /// # Errors
     /// As [`Client::delete_scram_credential`], or `PolicyViolation` for the last administrator of a jangbu cluster.
@@ -176,10 +189,62 @@ impl Client {
             Err(error) if error.code() == Some(ErrorCode::DuplicateResource) => {}
             outcome => return outcome,
         }
-        for credential in &user.credentials {
+        // Deleting the credential of this client's own login ends its connection.
+        let mut credentials = user.credentials.clone();
+        credentials.sort_by_key(|it| self.logs_in_with(it.mechanism));
+        for credential in credentials {
             self.delete_scram_credential(&user.name, credential.mechanism).await?;
         }
         Ok(())
+    }
+
+    /// Counts the connections of a user across the cluster. `None` without Alter on the cluster, or if the broker is Kafka or
+    /// jangbu before 0.6.0.
+    ///
+    /// # Errors
+    /// [`Error::Broker`] for an invalid name, and those of the connection.
+    pub async fn user_connections(&self, user: &str) -> Result<Option<UserConnections>> {
+        let about = format!("count the connections of user {user}");
+        let value = self.ask_about_user(TAG_CONNECTIONS, user, &about).await?;
+        let parts = value.as_deref().and_then(|value| value.split_first_chunk::<8>());
+        Ok(parts.map(|(open, ids)| {
+            let ids = ids.as_chunks::<4>().0.iter().copied().map(i32::from_be_bytes);
+            UserConnections { open: u64::from_be_bytes(*open), uncounted_brokers: ids.collect() }
+        }))
+    }
+
+    /// Ends the connections that logged in with a user's password, on every broker. Clients that know the current password
+    /// connect again.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without Alter on the cluster, or if the broker is Kafka or jangbu before 0.6.0; [`Error::Broker`]
+    /// with `PolicyViolation` during an upgrade.
+    pub async fn disconnect_user(&self, user: &str) -> Result<()> {
+        let about = format!("end the connections of user {user}");
+        let value = self.ask_about_user(TAG_DISCONNECT, user, &about).await?;
+        let unsupported =
+            "ending a user's connections needs jangbu 0.6.0 or later, and Alter on the cluster";
+        value.map(drop).ok_or_else(|| Error::Invalid(unsupported.to_owned()))
+    }
+
+    /// Sends a request without changes, and returns the response's field with the same tag.
+    async fn ask_about_user(&self, tag: i32, user: &str, about: &str) -> Result<Option<Bytes>> {
+        let request = AlterUserScramCredentialsRequest::default()
+            .with_unknown_tagged_field(tag, Bytes::from(user.to_owned()));
+        let about = || about;
+        self.retry(about, async || {
+            let response = self.cluster().controller().await?.call(&request).await?;
+            for result in &response.results {
+                Error::check(result.error_code, result.error_message.as_deref(), about)?;
+            }
+            Ok(response.unknown_tagged_fields.get(&tag).cloned())
+        })
+        .await
+    }
+
+    fn logs_in_with(&self, mechanism: ScramMechanism) -> bool {
+        let sasl = self.cluster().security.sasl.as_ref();
+        sasl.is_some_and(|sasl| sasl.mechanism() == mechanism.wire().name())
     }
 
     async fn alter_user(

@@ -24,6 +24,7 @@ use crate::origin::Origin;
 use jangbu_base::platform::net::TcpStream;
 use jangbu_base::protocol::frame::{self, FrameReader};
 use jangbu_base::resources::metrics::Failure;
+use jangbu_base::security::logins::Ending;
 use jangbu_base::security::principal::Principal;
 use jangbu_base::security::stream::Stream;
 use jangbu_base::security::{Listener, tls};
@@ -58,7 +59,7 @@ pub(crate) async fn serve(
     let is_sasl = listener.protocol.is_sasl();
     let principal = certified.unwrap_or_else(Principal::anonymous);
     let origin = Origin::new(peer, listener, principal);
-    let mut connection = Connection::new(broker, services, stream, origin);
+    let mut connection = Connection::new(broker, services, stream, origin, &close);
     if is_sasl {
         let logging_in = Box::pin(connection.login_until(deadline));
         if close.run_until_cancelled(logging_in).await != Some(true) {
@@ -66,6 +67,7 @@ pub(crate) async fn serve(
         }
     }
     authenticated();
+    let close = connection.ending.close.clone();
     let doorbell = connection.broker.peers.doorbell().clone();
     let ended = doorbell.around(pin!(plug::around(pin!(connection.run(&close))))).await;
     if let Err(error) = ended {
@@ -118,6 +120,7 @@ impl Connection {
         services: Arc<Services>,
         stream: Stream,
         origin: Origin,
+        close: &CancellationToken,
     ) -> Self {
         let (input, output) = stream.with_budget(&broker.security.tls_buffers).into_split();
         let responses = Responses {
@@ -139,6 +142,8 @@ impl Connection {
             fenced_until: None,
             stale_metadata: 0,
             session: None,
+            ending: Ending::new(close),
+            _registration: None,
         }
     }
 

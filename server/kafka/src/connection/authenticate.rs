@@ -27,7 +27,9 @@ use crate::call::{Answer, Call, Response};
 use crate::dispatch;
 use jangbu_base::protocol::Key;
 use jangbu_base::protocol::frame::{self, FRAME_BYTES_MIN};
+use jangbu_base::security::logins::PasswordLogin;
 use jangbu_base::security::sasl::{self, Exchange, Login, Mechanism, Step};
+use jangbu_base::security::scram::Users;
 pub(super) use session::Session;
 
 /// These frames are outside the budget for request memory. Kafka allows 512 KiB, for Kerberos tickets.
@@ -106,12 +108,15 @@ impl Connection {
 
     /// Exchanges SASL messages until the client is authenticated. No mechanism takes more than two.
     async fn exchange(&mut self, mechanism: Mechanism, is_bare: bool) -> Result<(), Error> {
-        let mut exchange = Exchange::new(mechanism);
+        let (mut exchange, mut checked) = (Exchange::new(mechanism), None::<Arc<Users>>);
         loop {
             let token = self.next_token(mechanism, is_bare).await?;
-            let users = Arc::clone(&self.broker.controller.image().users);
+            // SCRAM takes its credential at the first message.
+            let current = || Arc::clone(&self.broker.controller.image().users);
+            let users = Arc::clone(checked.get_or_insert_with(current));
             let step = exchange.step(&self.broker.security.sasl, &users, &token.bytes).await;
-            match step.and_then(|step| self.check_continuity(mechanism, step)) {
+            let step = step.and_then(|step| self.check_continuity(mechanism, step));
+            match step.and_then(|step| self.register(mechanism, &users, step)) {
                 Ok(Step { reply, login: None }) => self.reply(&token, reply, 0).await?,
                 Ok(Step { reply, login: Some(login) }) => {
                     let lifetime_ms = self.begin_session(mechanism, login);
@@ -133,6 +138,28 @@ impl Connection {
         }
         if step.login.as_ref().is_some_and(|login| login.principal != self.origin.principal) {
             return Err(sasl::Error::Malformed("re-authentication cannot change the principal"));
+        }
+        Ok(step)
+    }
+
+    /// Registers a completed password login. Refuses it if the credentials have changed since they were `checked`.
+    fn register(
+        &mut self,
+        mechanism: Mechanism,
+        checked: &Users,
+        step: Step,
+    ) -> Result<Step, sasl::Error> {
+        let mechanism = match mechanism {
+            Mechanism::Plain => None,
+            Mechanism::Scram(mechanism) => Some(mechanism),
+            Mechanism::OAuthBearer => return Ok(step),
+        };
+        if let Some(Login { principal, .. }) = &step.login {
+            let (user, ending) = (principal.name().to_owned(), self.ending.clone());
+            let login = PasswordLogin { user, mechanism, ending };
+            let image = self.broker.controller.image();
+            let registration = image.logins.register(login, checked, &image.users);
+            self._registration = Some(registration.ok_or(sasl::Error::Credentials)?);
         }
         Ok(step)
     }

@@ -43,7 +43,7 @@ pub async fn connect_locally(
     server.set_nodelay(true)?;
     let origin = Origin::new(SocketAddr::new(caller.host, peer.port()), listener, caller.principal);
     let close = broker.draining.child_token();
-    let mut connection = Connection::new(broker, services, Stream::Plain(server), origin);
+    let mut connection = Connection::new(broker, services, Stream::Plain(server), origin, &close);
     tasks.spawn(contained(async move {
         if let Err(error) = plug::around(pin!(connection.run(&close))).await {
             jangbu_log::debug!(%error, "local connection closed");

@@ -2,6 +2,8 @@
 //!
 //! As in Kafka, a request changes at most one credential per user. The valid changes are one metadata command. The salted
 //! password is reduced to its stored and server keys here, and is never stored or forwarded.
+//!
+//! jangbu's client sends a request without changes, but with a tagged field, to count or end the connections of a user.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +22,15 @@ use super::describe_acls::text;
 use crate::call::Call;
 use jangbu_base::security::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN, Mechanism, Users};
 use jangbu_broker::topics::Refusal;
-use jangbu_broker::{Broker, users};
+use jangbu_broker::{Broker, logins, users};
 use jangbu_controller::CredentialChange;
 
 const SALT_BYTES_MAX: usize = 128;
+/// In a request: the user whose connections to count. In the response: their number in 64 bits, and the 32-bit id of each broker
+/// that was not counted, all big-endian.
+const TAG_CONNECTIONS: i32 = 27_234;
+/// In a request: the user whose connections to end. The response has it too, empty.
+const TAG_DISCONNECT: i32 = 27_235;
 
 /// What becomes of each user in a request.
 type Changes<'a> = BTreeMap<&'a str, Result<CredentialChange, Refusal>>;
@@ -33,6 +40,18 @@ pub(crate) async fn handle(
     call: &Call,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
+    if request.deletions.is_empty() && request.upsertions.is_empty() {
+        for tag in [TAG_CONNECTIONS, TAG_DISCONNECT] {
+            if let Some(name) = request.unknown_tagged_fields.get(&tag) {
+                let name = String::from_utf8_lossy(name);
+                let response = AlterUserScramCredentialsResponse::default();
+                return match manage_connections(broker, call, tag, &name).await {
+                    Ok(value) => response.with_unknown_tagged_field(tag, value.into()),
+                    Err(refusal) => response.with_results(vec![result("", Some(&refusal))]),
+                };
+            }
+        }
+    }
     let results = match current_users(broker, &request).await.map(|users| plan(&users, &request)) {
         Ok(mut changes) => {
             // This overrides DUPLICATE_RESOURCE, so a client can ask before it deletes the first of two credentials.
@@ -58,6 +77,23 @@ pub(crate) async fn handle(
         }
     };
     AlterUserScramCredentialsResponse::default().with_results(results)
+}
+
+/// Returns the value of `tag` in the response.
+async fn manage_connections(
+    broker: &Broker,
+    call: &Call,
+    tag: i32,
+    name: &str,
+) -> Result<Vec<u8>, Refusal> {
+    users::check_name(name)?;
+    if tag == TAG_DISCONNECT {
+        logins::end(broker, call.access(), name).await?;
+        return Ok(Vec::new());
+    }
+    let count = logins::count(broker, name).await;
+    let uncounted = count.uncounted.into_iter().flat_map(i32::to_be_bytes);
+    Ok(count.open.to_be_bytes().into_iter().chain(uncounted).collect())
 }
 
 /// The users to validate a request against, including every change that any broker has acknowledged.

@@ -36,11 +36,16 @@ async fn a_password_set_over_http_works_for_both_scram_mechanisms() {
     };
     for password in ["old", "nëw"] {
         let user = root.json("PUT", &path, &json!({"password": password})).await.expect(200);
-        let expected = json!({"name": "a/b", "mechanisms": [SHA_256, SHA_512], "is_super": false});
-        assert_eq!(user, expected);
+        assert_eq!(user["mechanisms"], json!([SHA_256, SHA_512]));
+        assert_eq!((&user["name"], &user["is_super"]), (&json!("a/b"), &json!(false)));
+        assert_eq!(user["open_connections"].is_u64(), password != "old");
         assert!(logs_in(SHA_256, password).await && logs_in(SHA_512, password).await);
     }
     assert!(!logs_in(SHA_256, "old").await);
+    let mut open = Client::connect_to(address(&nodes[0], "SASL_PLAINTEXT")).await;
+    scram(&mut open, SHA_512, "a/b", "nëw").await.unwrap();
+    root.json("PUT", &path, &json!({"password": "nëw", "disconnect": true})).await.expect(200);
+    assert_eq!(open.receive_frame().await, None);
     for password in ["", "a\0", &"p".repeat(1025)] {
         root.json("PUT", &path, &json!({"password": password})).await.expect(400);
     }

@@ -20,7 +20,7 @@ use crate::v1::page::{Page, Paging, matches};
 use jangbu_base::security::acl::Operation;
 use jangbu_base::security::principal::Principal;
 use jangbu_base::security::scram::{self, Mechanism};
-use jangbu_broker::users;
+use jangbu_broker::{logins, users};
 use jangbu_controller::CredentialChange;
 
 const PASSWORD_BYTES_MAX: usize = 1024;
@@ -37,6 +37,12 @@ struct User {
     mechanisms: Vec<String>,
     /// Whether ACLs do not restrict it: it is the bootstrap user, or among the serving node's super users.
     is_super: bool,
+    /// Only after a password change: the Kafka connections that logged in with the user's password and stay open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    open_connections: Option<u64>,
+    /// The brokers whose connections `open_connections` lacks, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uncounted_brokers: Option<Vec<i32>>,
 }
 
 /// A new password.
@@ -46,6 +52,9 @@ struct Password {
     /// 1 to 1,024 bytes, without NUL.
     #[schema(min_length = 1, max_length = 1024)]
     password: String,
+    /// Whether to end the Kafka connections that logged in with the user's password, on every broker.
+    #[serde(default)]
+    disconnect: bool,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -62,6 +71,8 @@ impl User {
             name: name.to_owned(),
             mechanisms: mechanisms.iter().map(|mechanism| mechanism.name().to_owned()).collect(),
             is_super: is_bootstrap || authorizer.is_super_user(&Principal::user(name)),
+            open_connections: None,
+            uncounted_brokers: None,
         }
     }
 }
@@ -98,7 +109,7 @@ async fn list_users(
 
 /// Create a user or change its password.
 ///
-/// Sets the password for both SCRAM mechanisms, and ends the user's console sessions. Needs Alter on the cluster.
+/// Sets the password for both SCRAM mechanisms, and ends the user's console sessions and HTTP streams. Needs Alter on the cluster.
 #[utoipa::path(
     put,
     path = "/users/{name}",
@@ -111,7 +122,7 @@ async fn list_users(
 async fn set_user(
     context: Context,
     Path(name): Path<String>,
-    Json(Password { password }): Json<Password>,
+    Json(Password { password, disconnect }): Json<Password>,
 ) -> Result<Json<User>, ApiError> {
     let password = Zeroizing::new(password);
     authorize(&context, Operation::Alter)?;
@@ -128,15 +139,26 @@ async fn set_user(
         mechanism,
         credential: Some(credential),
     });
-    let is_bootstrap =
-        users::current(&context.broker).await?.get(&name).is_some_and(|it| it.is_super);
+    let was_super = users::current(&context.broker).await?.get(&name).map(|it| it.is_super);
+    if disconnect {
+        logins::check_can_end(&context.broker)?;
+    }
     users::alter(&context.broker, &context.access, &[&first, &second]).await?;
-    Ok(Json(User::new(&context, &name, &Mechanism::ALL, is_bootstrap)))
+    let mut user = User::new(&context, &name, &Mechanism::ALL, was_super == Some(true));
+    if disconnect {
+        logins::end(&context.broker, &context.access, &name).await?;
+        user.open_connections = Some(0);
+    } else if was_super.is_some() {
+        let count = logins::count(&context.broker, &name).await;
+        user.open_connections = Some(count.open);
+        user.uncounted_brokers = Some(count.uncounted).filter(|ids| !ids.is_empty());
+    }
+    Ok(Json(user))
 }
 
 /// Delete a user.
 ///
-/// Its ACLs stay. Needs Alter on the cluster.
+/// Its connections and sessions end, and its ACLs stay. Needs Alter on the cluster.
 #[utoipa::path(
     delete,
     path = "/users/{name}",
