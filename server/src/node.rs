@@ -4,6 +4,7 @@
 //! listeners → connections (answering what they have taken in) → partitions (checkpoints) → metadata → engine.
 
 mod cluster;
+mod directory;
 mod error;
 mod fence;
 mod listeners;
@@ -122,6 +123,16 @@ impl Node {
         }
     }
 
+    /// Checks `config` as a start does, and reads its certificates and secrets. Opens no port and writes no file.
+    ///
+    /// # Errors
+    /// Those with which [`Node::start`] would refuse these settings.
+    pub fn check(config: &Config) -> Result<(), Error> {
+        validate(config)?;
+        store::Configured::open(config)?;
+        security::load(config).map(drop)
+    }
+
     /// Sets `restart` if the start has failed for a reason that the next one resolves.
     #[boxed]
     async fn open_and_serve(
@@ -129,9 +140,7 @@ impl Node {
         stop: std::pin::Pin<&mut (dyn Future<Output = ()> + Send)>,
         restart: &mut bool,
     ) -> Result<Option<Self>, Error> {
-        config.validate()?;
-        restore::marker::check(&config.data).map_err(Error::Start)?;
-        config.validate_http().map_err(Error::Start)?;
+        validate(&config)?;
         let remote = store::Configured::open(&config)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config).await?;
@@ -399,6 +408,12 @@ impl Node {
         self.broker.peers.withdraw();
         opened::close(self.broker.engine.clone()).await;
     }
+}
+
+fn validate(config: &Config) -> Result<(), Error> {
+    config.validate()?;
+    restore::marker::check(&config.data).map_err(Error::Start)?;
+    config.validate_http().map_err(Error::Start)
 }
 
 /// Holds the Kafka ports during startup. Only those that need no TLS, SASL or ACLs serve health requests meanwhile.

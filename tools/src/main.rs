@@ -61,6 +61,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     }
     apply::install_registry_checks();
     match &cli.command {
+        Command::Serve(args) if args.check => serve::check(args, cli.json),
         Command::Serve(args) => serve::run(args, cli.json).await,
         Command::Run(args) => std::process::exit(jangbu_run::run(args, cli.json).await.into()),
         Command::Probe(args) => jangbu_deploy::probe::run(args, cli.json).await,

@@ -17,6 +17,8 @@ use anyhow::{Context, bail, ensure};
 use jangbu_engine::inspect::awaits_salvage;
 use jangbu_server::config::security::split_list;
 use jangbu_server::{BoundListener, Config, DRAIN_TIMEOUT, ExitOnPanic, HAND_OVER_TIMEOUT, Node};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use serde_json::json;
 
 use crate::apply::startup::Startup;
@@ -41,6 +43,8 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let config = configure(args)?;
     crate::redriver::install();
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
+    // In a data directory of another owner, only the modes of the files keep other accounts out.
+    umask(umask(Mode::RWXO) | Mode::RWXO);
     let has_console = config.has_console();
     let http_scheme = if config.http_tls { "https" } else { "http" };
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
@@ -105,6 +109,13 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     }
 }
 
+/// `jangbu serve --check`: fails if a start would refuse the settings.
+pub(crate) fn check(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
+    Node::check(&configure(args)?)?;
+    args.apply.as_deref().map(Startup::read).transpose()?;
+    output::say(json, "the settings pass the check", json!({ "event": "checked" }))
+}
+
 /// Every connection is a file descriptor, and the limit a shell sets is often 1024: takes all the system
 /// allows, as a JVM does. The node divides what it gets, and warns if that is too little.
 fn raise_file_limit() {
@@ -113,15 +124,21 @@ fn raise_file_limit() {
     }
 }
 
-/// Flag over environment over file over default.
+/// Flag over environment over file over default. Findings in the variables are reported together with the node's own.
 fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
     let environment = variables::Environment::read();
-    let mut text = String::new();
+    let (mut text, mut of_file) = (String::new(), Config::default());
     if let Some(file) = &args.config {
         text = jangbu_terminal::secret::read_text(file)?;
-        Config::from_toml(&text).with_context(|| format!("in {}", file.display()))?;
+        of_file = Config::from_toml(&text).with_context(|| format!("in {}", file.display()))?;
     }
-    environment.settings(&text, |config| with_flags(config, args))
+    let config = environment.settings(&text, |config| with_flags(config, args))?;
+    let mut findings = environment.findings(&config, &of_file);
+    if !findings.is_empty() {
+        findings.extend(Node::check(&config).err().map(|error| error.to_string()));
+        bail!("{}", findings.join("\n"));
+    }
+    Ok(config)
 }
 
 /// Applies the flags, and their variables.

@@ -20,7 +20,7 @@ use futures_util::future::BoxFuture;
 pub use host::is_simulated;
 pub use jangbu_engine::disk::Volume;
 use rustix::fs::OFlags;
-use rustix::process::{getpid, getpriority_process};
+use rustix::process::{geteuid, getpid, getpriority_process};
 use tokio::task::JoinHandle;
 
 /// Boxes a future that is to be spawned, so that tokio's task code is compiled for each result type instead of each future.
@@ -52,6 +52,11 @@ pub(crate) type Work<T> = Box<dyn FnOnce() -> T + Send>;
 #[cfg(not(feature = "simulation"))]
 pub const fn is_simulated() -> bool {
     false
+}
+
+/// The account that owns the files which this process creates.
+pub fn user_id() -> u32 {
+    geteuid().as_raw()
 }
 
 /// The number of cores that this process may use.

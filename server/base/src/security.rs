@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::oauth::{AbsentClaim, KeySetFailure, oidc};
 use crate::config::Config;
-use crate::config::security::{ClientAuth, HttpAuth, Protocol};
+use crate::config::security::{ClientAuth, Protocol};
 
 /// How the clients of one Kafka port authenticate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Listener {
 impl Listener {
     /// Whether every client has to prove who it is.
     pub fn authenticates(&self) -> bool {
-        self.protocol.is_sasl() || self.client_auth == ClientAuth::Required
+        self.protocol.authenticates(self.client_auth)
     }
 }
 
@@ -73,11 +73,7 @@ impl Security {
     /// A message that names the setting and the cause.
     pub fn load(config: Config, listeners: &[Listener]) -> Result<Self, String> {
         let has_open_listener = !listeners.iter().all(Listener::authenticates);
-        let http_requires_auth = match config.http_auth {
-            HttpAuth::Auto => !has_open_listener,
-            HttpAuth::Required => true,
-            HttpAuth::Optional => false,
-        };
+        let has_login = listeners.iter().any(Listener::authenticates);
         Ok(Self {
             tls: tls::ServerTls::load(&config)?,
             peers: peer::PeerAuth::load(&config)?,
@@ -86,7 +82,7 @@ impl Security {
             authorizer: acl::Authorizer::new(&config)?,
             audit: audit::Audit::default(),
             tls_buffers: Arc::new(Semaphore::new(0)),
-            http_requires_auth,
+            http_requires_auth: config.http_requires_auth(has_login),
             http_client_auth: config.http_client_auth()?,
             has_open_listener,
             config,

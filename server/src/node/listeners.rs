@@ -1,4 +1,4 @@
-//! Binds the Kafka listeners, and warns about ports that other hosts can use without authentication.
+//! Binds the Kafka listeners.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::node::error::Error;
 use jangbu_base::config::all_interfaces;
 use jangbu_base::config::security::{ListenerConfig, Protocol};
 use jangbu_base::platform::net::TcpListener;
-use jangbu_base::security::{Listener, Security};
+use jangbu_base::security::Listener;
 use jangbu_controller::Endpoint;
 
 /// A Kafka listener of a running node.
@@ -95,87 +95,10 @@ fn advertised(config: &ListenerConfig, bound: SocketAddr) -> Endpoint {
     Endpoint { name: config.name.clone(), host, port, protocol: config.protocol }
 }
 
-/// Warnings about the ports that listen beyond loopback and are open to anyone, or receive passwords in the clear.
-pub(super) fn exposure(
-    security: &Security,
-    kafka: &[Bound],
-    http: impl IntoIterator<Item = SocketAddr>,
-    peer: Option<SocketAddr>,
-) -> Vec<String> {
-    let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
-    let config = &security.config;
-    let consequence = if config.authorize {
-        "its clients are User:ANONYMOUS"
-    } else {
-        "anyone who can connect can read, write and delete data"
-    };
-    let sends_secrets = config.mechanisms().iter().any(|name| !name.starts_with("SCRAM"));
-    let mut warnings = Vec::new();
-    for Bound { listener, address, .. } in kafka.iter().filter(|one| is_exposed(&one.address)) {
-        let port = format!("listener {} on {address}", listener.name);
-        if !listener.authenticates() {
-            warnings.push(format!(
-                "{port} accepts clients without authentication: {consequence}; see `jangbu init --secure`"
-            ));
-        } else if !listener.protocol.is_tls() && sends_secrets {
-            warnings.push(format!("{port} receives passwords without encryption; use SASL_SSL"));
-        }
-    }
-    for http in http.into_iter().filter(is_exposed) {
-        if !security.http_authenticates() {
-            warnings.push(format!(
-                "the HTTP port on {http} accepts clients without authentication: {consequence}; \
-             see --http-auth"
-            ));
-        } else if !config.http_tls {
-            warnings.push(format!(
-                "the HTTP port on {http} receives passwords without encryption; use --http-tls"
-            ));
-        }
-    }
-    if let Some(peer) = peer.filter(|peer| is_exposed(peer) && !config.requires_peer_auth()) {
-        let remedy = match config.has_peer_credentials() {
-            true => "remove --peer-auth optional once every node has credentials",
-            false => "use --peer-secret-file or --peer-cert",
-        };
-        warnings.push(format!(
-            "the peer port on {peer} accepts nodes without authentication: anyone who can connect \
-             has full control of the cluster; {remedy}"
-        ));
-    }
-    warnings
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use jangbu_base::config::Config;
-
-    /// The warnings of a node with this config file, and its HTTP and peer ports on `ip`.
-    fn warnings(text: &str, ip: &str) -> Vec<String> {
-        let settings = Config::from_toml(text).unwrap();
-        let configs = settings.listeners().unwrap();
-        let listeners: Vec<_> = configs.iter().map(listener).collect();
-        let pretend = |config: &ListenerConfig| {
-            let ip = config.host.parse().unwrap_or(IpAddr::from([0; 4]));
-            Bound::new(config, SocketAddr::new(ip, config.port))
-        };
-        let bound: Vec<_> = configs.iter().map(pretend).collect();
-        let other = SocketAddr::new(ip.parse().unwrap(), 1);
-        exposure(&Security::load(settings, &listeners).unwrap(), &bound, [other], Some(other))
-    }
-
-    #[test]
-    fn each_port_that_is_open_beyond_loopback_is_reported() {
-        assert_eq!(warnings("", "::1"), [""; 0]);
-        let open = warnings("listen = ':9'", "0.0.0.0");
-        assert_eq!(open.len(), 3);
-        assert!(open.iter().all(|warning| warning.contains("without authentication")), "{open:?}");
-        let sasl = warnings("listen = 'SASL_PLAINTEXT://:9'", "0.0.0.0");
-        assert!(sasl[..2].iter().all(|warning| warning.contains("without encryption")), "{sasl:?}");
-        let scram = "listen = 'SASL_PLAINTEXT://:9'\nsasl_mechanisms = 'SCRAM-SHA-512'";
-        assert_eq!(warnings(scram, "127.0.0.1"), [""; 0]);
-    }
 
     #[test]
     fn a_host_name_is_advertised_as_given_and_port_zero_as_bound() {

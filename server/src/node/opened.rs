@@ -139,10 +139,6 @@ impl Opened {
         let kafka_ip = (!kafka[0].is_on_all_interfaces).then(|| kafka[0].address.ip());
         let (listener, listening) =
             parts::bind_peers(&config, &role, node, kafka_ip).await?.unzip();
-        let http = [http_addr].into_iter().chain(config.registry_listen);
-        for warning in listeners::exposure(status.security(), &kafka, http, listening) {
-            jangbu_log::warn!("{warning}");
-        }
         let own = Own {
             node,
             kafka: host_port(&primary(&views)),

@@ -78,7 +78,7 @@ pub(super) fn engine_options(config: &Config, sizes: &Sizes) -> Result<Options, 
             config.data.display()
         )));
     }
-    std::fs::create_dir_all(&config.data).map_err(unusable)?;
+    super::directory::create_private(&config.data).map_err(unusable)?;
     let total_bytes = disk::volume(&config.data).map_err(unusable)?.total;
     let options = disk::sizing(config, sizes).options(total_bytes);
     options.validate().map_err(Error::Start)?;

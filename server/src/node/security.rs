@@ -19,8 +19,11 @@ use jangbu_controller::Controller;
 pub(super) fn load(config: &Config) -> Result<(Arc<Security>, Vec<ListenerConfig>), Error> {
     let configs = config.listeners().map_err(Error::Start)?;
     config.validate_security(&configs).map_err(Error::Start)?;
-    for warning in config.ineffective(&configs) {
-        jangbu_log::warn!("{warning}");
+    let open = config.open_ports(&configs).join(", ");
+    if !open.is_empty() {
+        jangbu_log::warn!(
+            "open to other hosts without authentication: {open}; see `jangbu init --secure`"
+        );
     }
     let listeners: Vec<_> = configs.iter().map(listeners::listener).collect();
     let security = Security::load(config.clone(), &listeners).map_err(Error::Start)?;

@@ -145,9 +145,9 @@ async fn a_node_without_security_ignores_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_sasl_listeners_only_the_probes_are_open() {
+async fn with_any_sasl_listener_only_the_probes_are_open() {
     let dir = tempdir().unwrap();
-    let mut settings = security(&["SASL_PLAINTEXT"]);
+    let mut settings = security(&["SASL_PLAINTEXT", "PLAINTEXT"]);
     settings.bootstrap_user = Some("admin:admin:secret".into());
     let node = start_with(dir.path(), settings).await;
     let wrong = basic("admin", "wrong");

@@ -18,7 +18,7 @@ pub const DEFAULT_LOG_FILTER: &str =
     "info,openraft=error,openraft::core::heartbeat=off,openraft::raft=off,object_store=warn";
 
 const SERVE_EXAMPLES: &str = "\
-Precedence, highest first: flag, JANGBU_* variable, KAFKA_* variable, config file, default.
+Precedence, highest first: flag, JANGBU_* variable, KAFKA_* variable, config file, the image's value, default.
 Every key of the config file has a variable, such as JANGBU_NUM_PARTITIONS for num_partitions.
 
 Examples:
@@ -26,6 +26,7 @@ Examples:
   jangbu serve --data /var/lib/jangbu --listen :9092 --advertise node1.example:9092
   jangbu serve --listen 127.0.0.1:0 --http 127.0.0.1:0 --json     (free ports, printed as JSON)
   jangbu serve --config node.toml --log json
+  jangbu serve --config node.toml --check     (try the settings, for example before an upgrade)
   jangbu serve --apply cluster.toml
   KAFKA_NUM_PARTITIONS=6 KAFKA_LOG_RETENTION_HOURS=24 jangbu serve --kafka-variables
 
@@ -110,6 +111,9 @@ pub struct ServeArgs {
     /// TOML config file
     #[arg(long, env = "JANGBU_CONFIG", value_name = "FILE.toml")]
     pub config: Option<PathBuf>,
+    /// Check the settings, variables, certificates and secrets as a start does, and exit; opens no port and writes no file
+    #[arg(long)]
+    pub check: bool,
     /// Translate the KAFKA_* variables of the Apache, Confluent and Bitnami images; each takes effect or is named in the log
     #[arg(long, env = "JANGBU_KAFKA_VARIABLES", value_name = "BOOL", hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]

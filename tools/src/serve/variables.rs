@@ -1,19 +1,22 @@
 //! Merges the environment into a node's settings.
 //!
-//! Precedence: flag, `JANGBU_*` variable, `KAFKA_*` variable, config file, default.
+//! Precedence: flag, `JANGBU_*` variable, `KAFKA_*` variable, config file, the image's value, default.
 //!
 //! Invariants:
-//! - A `JANGBU_*` variable is known, or is named in a warning and stops nothing, so that an older release can run in its place.
-//! - No warning quotes a value.
+//! - A near miss of a security setting stops the start. Any other unknown `JANGBU_*` variable is only named in a warning, so
+//!   that an older release can run in its place.
+//! - No message quotes a value.
 //!
 //! Not here: the variables of flags, which clap reads.
 
+mod image;
 mod kafka;
 mod keys;
 mod known;
+mod near_miss;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory};
@@ -22,7 +25,7 @@ use toml::Table;
 
 use crate::cli::{Cli, ServeArgs};
 
-/// What the container image sets, now and in earlier releases. These are defaults, so `KAFKA_*` variables replace them.
+/// The image's values of `JANGBU_LISTEN`, which a recreated container keeps, and of `JANGBU_DATA`. `KAFKA_*` variables replace them.
 const IMAGE_LISTEN: [&str; 2] = [":9092", "0.0.0.0:9092"];
 const IMAGE_DATA: &str = "/var/lib/jangbu";
 
@@ -34,6 +37,8 @@ pub(super) struct Environment {
     variables: Variables,
     /// The flags of `jangbu serve`.
     serve: clap::Command,
+    /// A finding for each near miss of a security setting.
+    near_misses: Vec<String>,
 }
 
 impl Environment {
@@ -41,9 +46,16 @@ impl Environment {
     pub(super) fn read() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        let environment = Self { variables: variables.collect(), serve: serve_command() };
-        warn(&known::unknown(&environment.variables, &environment.serve));
-        environment
+        let (variables, serve): (Variables, _) = (variables.collect(), serve_command());
+        let unknown = known::unknown(&variables, &serve);
+        warn(&unknown.warnings);
+        Self { variables, serve, near_misses: unknown.near_misses }
+    }
+
+    /// What the start check finds in the variables. `file` has the settings of the config file alone.
+    pub(super) fn findings(&self, settings: &Config, file: &Config) -> Vec<String> {
+        let open_listener = image::open_listener(settings, file, &self.variables);
+        self.near_misses.iter().cloned().chain(open_listener).collect()
     }
 
     /// The settings of the config file's text, overridden by the variables, and then by `with_flags`.
@@ -53,6 +65,13 @@ impl Environment {
         with_flags: impl Fn(Config) -> anyhow::Result<Config>,
     ) -> anyhow::Result<Config> {
         let mut table: Table = file.parse()?;
+        image::add_defaults(&mut table, &self.variables)?;
+        let data = self.data_of_file(&table)?;
+        let with_flags = |config: Config| -> anyhow::Result<Config> {
+            let mut config = with_flags(config)?;
+            config.data = data.clone().unwrap_or(config.data);
+            Ok(config)
+        };
         let (given, warnings) = keys::read(&self.variables, &self.serve)?;
         warn(&warnings);
         keys::merge(&mut table, given.clone());
@@ -83,6 +102,18 @@ impl Environment {
         Ok(settings)
     }
 
+    /// The config file's data directory, if only the image's `JANGBU_DATA` would override it.
+    fn data_of_file(&self, file: &Table) -> anyhow::Result<Option<PathBuf>> {
+        let Some(dir) = image::other_data(file, &self.variables) else { return Ok(None) };
+        let matches = Cli::command().try_get_matches()?;
+        let source = matches.subcommand_matches("serve").and_then(|it| it.value_source("data"));
+        if source == Some(ValueSource::CommandLine) {
+            return Ok(None);
+        }
+        image::check_unused(Path::new(IMAGE_DATA), &dir)?;
+        Ok(Some(dir))
+    }
+
     /// Finds out which keys a flag or a `JANGBU_*` variable sets. `given` are those of variables without a flag.
     fn own(&self, settings: Config, given: &Table) -> anyhow::Result<kafka::Own> {
         let matches = Cli::command().try_get_matches()?;
@@ -106,6 +137,9 @@ impl Environment {
         // A node that has run without the opt-in keeps its data.
         let is_unused = !Path::new(IMAGE_DATA).join("store").exists();
         let has_image_data = is_unused && remove_default("data", &[IMAGE_DATA]);
+        let has_image_data = has_image_data && settings.data == Path::new(IMAGE_DATA);
+        let has_image_listen = has_image_listen
+            || (!fixed.contains_key("listen") && image::has_listener(&settings, &self.variables));
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         Ok(kafka::Own { settings, fixed, has_image_listen, has_image_data, host })
     }

@@ -292,7 +292,8 @@ fn a_recreated_topic_is_copied_again_if_it_is_the_only_one() {
 #[test]
 fn a_wrong_source_is_named_and_no_secret_is_stored() {
     let (dir, [secured, unused]) = (TempDir::new().unwrap(), free_addresses::<2>());
-    let old = Side::start(&["--listen", &format!("SASL_PLAINTEXT://{secured}")]);
+    let old =
+        Side::start(&["--listen", &format!("SASL_PLAINTEXT://{secured}"), "--http-auth=optional"]);
     old.put("user create ada --new-password-file -", "open-sesame");
     old.put("produce t", "a\n");
     let new = Side::start(&["--link-credentials-dir", dir.path().to_str().unwrap()]);

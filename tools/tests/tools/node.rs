@@ -1,6 +1,7 @@
 //! The binary against a node that it started itself, on free ports read from the banner.
 
 mod audit;
+mod check;
 mod hidden_characters;
 mod ignored_configs;
 mod panics;

@@ -48,6 +48,23 @@ impl Config {
     pub fn requires_peer_auth(&self) -> bool {
         self.has_peer_credentials() && self.peer_auth != Some(PeerAuthMode::Optional)
     }
+
+    /// Whether an HTTP request without credentials is refused. `has_login` says whether any Kafka listener authenticates.
+    pub fn http_requires_auth(&self, has_login: bool) -> bool {
+        match self.http_auth {
+            HttpAuth::Auto => has_login,
+            HttpAuth::Required => true,
+            HttpAuth::Optional => false,
+        }
+    }
+
+    /// Whether the flags of "Regaining admin access" open the HTTP port to this machine. They suspend other settings on purpose.
+    fn is_regaining_access(&self) -> bool {
+        self.http.ip().is_loopback()
+            && !self.http_tls
+            && self.http_auth == HttpAuth::Optional
+            && self.super_users == ["User:ANONYMOUS"]
+    }
 }
 
 /// The items of a list that is written with `separator`, trimmed and without empty ones.
@@ -133,6 +150,12 @@ impl Protocol {
     pub fn is_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
+
+    /// Whether every client of a listener with this mode has to prove who it is.
+    #[must_use]
+    pub fn authenticates(self, client_auth: ClientAuth) -> bool {
+        self.is_sasl() || client_auth == ClientAuth::Required
+    }
 }
 
 /// Whether TLS clients present a certificate, as Kafka's `ssl.client.auth`.
@@ -165,7 +188,7 @@ impl ClientAuth {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum HttpAuth {
-    /// Required if every Kafka listener authenticates its clients.
+    /// Required if any Kafka listener authenticates its clients.
     #[default]
     Auto,
     /// A request without credentials is refused.
@@ -192,7 +215,8 @@ impl HttpAuth {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum PeerAuthMode {
-    /// Plaintext is accepted too, and dialed as a fallback: the first step of a rolling change.
+    /// Plaintext is accepted too, and dialed as a fallback: the first step of a rolling change. Without peer
+    /// credentials, it allows an open peer port on a secured node.
     Optional,
     /// Only authenticated nodes are accepted and dialed.
     Required,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jangbu_server::Config;
+use jangbu_server::config::security::PeerAuthMode;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
@@ -247,6 +248,7 @@ impl Plan {
             settings.cluster.take_if(|_| self.nodes == 1);
         }
         settings.authorize = true;
+        settings.peer_auth = Some(PeerAuthMode::Optional);
         settings.super_users = vec!["User:ANONYMOUS".to_owned()];
         settings
     }

@@ -47,7 +47,7 @@ pub(super) fn other_restore(dir: &Path) -> Error {
 pub(super) fn write(request: &Request, plan: &str) -> Result<(), Error> {
     let dir = &request.node.data;
     let write = || {
-        fs::create_dir_all(dir)?;
+        crate::node::directory::create_private(dir)?;
         let mut file = File::create(dir.join(FILE))?;
         file.write_all(format!("{} {plan}\n", request.node_id()).as_bytes())?;
         file.sync_all()?;

@@ -142,7 +142,7 @@ class World:
     def secured_node(self, *more: str) -> Broker:
         node, pki = self.new_node(), self.pki
         flags = [*node.listen("SASL_SSL", "SASL_PLAINTEXT", "SSL"), *pki.jangbu_flags(), "--authorize"]
-        flags += ["--tls-ca", pki.path("ca.pem"), "--tls-client-auth", "required"]
+        flags += ["--tls-ca", pki.path("ca.pem"), "--tls-client-auth", "required,SASL_SSL:none"]
         flags += ["--tls-principal-rules", "RULE:^CN=([^,]*),O=Example$/$1/,DEFAULT"]
         flags += ["--oauth-jwks", pki.path("jwks.json"), "--oauth-issuer", ISSUER, "--oauth-audience", AUDIENCE]
         node.start_with([*flags, *more])

@@ -96,7 +96,8 @@ def rolling(world: World) -> None:
         return [*flags, "--peer-secret-file", str(secret)]
 
     def both(node: Broker) -> list[str]:
-        return [*node.listen("PLAINTEXT"), *secured(node), "--peer-auth", "optional", "--super-users", "User:ANONYMOUS"]
+        exceptions = ["--peer-auth", "optional", "--http-auth", "optional", "--super-users", "User:ANONYMOUS"]
+        return [*node.listen("PLAINTEXT"), *secured(node), *exceptions]
 
     def bootstrap(protocol: str) -> str:
         return ",".join(node.addresses[protocol] for node in nodes)

@@ -138,7 +138,7 @@ pub struct NodeSecurityArgs {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = BoolishValueParser::new())]
     pub http_tls: Option<bool>,
-    /// Whether HTTP requests need credentials: required, optional, or auto, which requires them if every Kafka listener
+    /// Whether HTTP requests need credentials: required, optional, or auto, which requires them if any Kafka listener
     /// does [default: auto]
     #[arg(long, env = "JANGBU_HTTP_AUTH", value_name = "MODE", value_parser = str::parse::<HttpAuth>)]
     pub http_auth: Option<HttpAuth>,
@@ -166,8 +166,8 @@ pub struct NodeSecurityArgs {
     /// Directory of the files that `jangbu link create --credentials` may name [default: DATA/link-credentials]
     #[arg(long, env = "JANGBU_LINK_CREDENTIALS_DIR", value_name = "DIR")]
     pub link_credentials_dir: Option<PathBuf>,
-    /// Whether other nodes must authenticate: required, or optional during a rolling change [default: required with
-    /// peer credentials]
+    /// Whether other nodes must authenticate: required, or optional during a rolling change and to allow an open peer
+    /// port on a secured node [default: required with peer credentials]
     #[arg(long, env = "JANGBU_PEER_AUTH", value_name = "MODE", value_parser = str::parse::<PeerAuthMode>)]
     pub peer_auth: Option<PeerAuthMode>,
 }

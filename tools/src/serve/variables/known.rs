@@ -8,7 +8,7 @@ use jangbu_server::config::kafka::fate::{self, Fate};
 use jangbu_server::config::links::matches;
 use jangbu_server::config::spelling;
 
-use super::{Variables, keys, shown};
+use super::{Variables, keys, near_miss, shown};
 use crate::cli::Cli;
 
 const PREFIX: &str = "JANGBU_";
@@ -19,9 +19,10 @@ const WITHOUT_FLAG: &str = "JANGBU_BINARY JANGBU_BOOTSTRAP_USER JANGBU_BROKERS J
     JANGBU_CLIENT_TLS_KEY_PASSWORD JANGBU_CLUSTERS JANGBU_NEW_PASSWORD JANGBU_PASSWORD \
     JANGBU_PEER_SECRET JANGBU_REGISTRY JANGBU_TOKEN JANGBU_USER";
 
-/// Patterns that are never suggested: the passwords of an exported cluster file, and the variables of the build and the tests.
+/// Patterns that are never suggested: the passwords of an exported cluster file, and the variables of the image, the build and the tests.
 const OTHERS: &str = "JANGBU_USER_*_PASSWORD JANGBU_AGEING_DAYS JANGBU_BENCH_* JANGBU_CLIENTS_DIR \
-    JANGBU_IMAGE JANGBU_NEXTEST JANGBU_RELEASED JANGBU_ROCKSDB JANGBU_*SEED JANGBU_*SEEDS \
+    JANGBU_IMAGE JANGBU_IMAGE_HTTP JANGBU_IMAGE_LISTEN JANGBU_NEXTEST JANGBU_RELEASED JANGBU_ROCKSDB \
+    JANGBU_*SEED JANGBU_*SEEDS \
     JANGBU_SIM_FROM JANGBU_TEST_* JANGBU_TIER_SPENT_SECONDS JANGBU_URL JANGBU_WRITE_OPENAPI";
 
 /// Whether Kubernetes has set this variable for a Service, or Docker for a linked container.
@@ -34,13 +35,20 @@ pub(super) fn is_injected(name: &str, value: &str) -> bool {
         || (name.ends_with("_NAME") && value.starts_with('/'))
 }
 
-/// A warning for each unknown `JANGBU_*` variable.
-pub(super) fn unknown(variables: &Variables, serve: &clap::Command) -> Vec<String> {
+/// A message for each variable that looks like ours and has no meaning.
+#[derive(Debug, Default)]
+pub(super) struct Unknown {
+    /// For the misspellings of security settings, which stop the start.
+    pub(super) near_misses: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn unknown(variables: &Variables, serve: &clap::Command) -> Unknown {
     let mut known: BTreeSet<_> = Config::keys().into_iter().map(keys::variable).collect();
     known.extend(WITHOUT_FLAG.split(' ').map(str::to_owned));
     add_flags(serve, &mut known);
     let is_unknown = |(name, value): &(&String, &String)| {
-        name.starts_with(PREFIX)
+        (name.starts_with(PREFIX) || near_miss::resembles_ours(name))
             && !known.contains(*name)
             && !is_injected(name, value)
             && !OTHERS.split(' ').any(|pattern| matches(pattern, name))
@@ -50,8 +58,18 @@ pub(super) fn unknown(variables: &Variables, serve: &clap::Command) -> Vec<Strin
         // Building every command takes time, which a usual start is spared.
         add_flags(&Cli::command(), &mut known);
     }
-    let names = names.into_iter().filter(|name| !known.contains(*name));
-    names.map(|name| warning(&shown(name), &known)).collect()
+    let mut unknown = Unknown::default();
+    for name in names.into_iter().filter(|name| !known.contains(*name)) {
+        let name = shown(name);
+        if let Some(meant) = near_miss::meant(&name, &known, serve) {
+            unknown.near_misses.push(format!(
+                "unknown variable {name} resembles the security setting {meant}; rename or unset it"
+            ));
+        } else if name.starts_with(PREFIX) {
+            unknown.warnings.push(warning(&name, &known));
+        }
+    }
+    unknown
 }
 
 fn add_flags(command: &clap::Command, known: &mut BTreeSet<String>) {
@@ -83,15 +101,45 @@ mod tests {
     use super::*;
 
     fn warnings(text: &str) -> Vec<String> {
-        unknown(&variables_of(text), &serve_command())
+        let Unknown { near_misses, warnings } = unknown(&variables_of(text), &serve_command());
+        assert_eq!(near_misses, [""; 0]);
+        warnings
+    }
+
+    #[test]
+    fn a_near_miss_of_a_security_setting_is_a_finding() {
+        for (name, meant) in [
+            ("JANGBU_AUTHORISE", "JANGBU_AUTHORIZE"),
+            ("jangbu_authorize", "JANGBU_AUTHORIZE"),
+            ("JANGBUAUTHORIZE", "JANGBU_AUTHORIZE"),
+            ("JANGU_AUTHORIZE", "JANGBU_AUTHORIZE"),
+            ("JANGBU_AUTHORIZER_CLASS_NAME", "JANGBU_AUTHORIZE"),
+            ("JANGBU_SUPERUSERS", "JANGBU_SUPER_USERS"),
+            ("JANGBU_LISTENERS", "JANGBU_LISTEN"),
+            ("JANGBU_PEER_SECRT", "JANGBU_PEER_SECRET"),
+            ("JANGBU_TLS_CERT_FILE", "JANGBU_TLS_CERT"),
+            ("JANGBU_HTTP_TLS_ENABLED", "JANGBU_HTTP_TLS"),
+            ("JANGBU_CONFIG_FILE", "JANGBU_CONFIG"),
+        ] {
+            let found = unknown(&variables_of(&format!("{name}=hunter2")), &serve_command());
+            let found = found.near_misses.concat();
+            assert!(found.contains(&format!("setting {meant};")), "{name}: {found}");
+            assert!(found.contains(name) && !found.contains("hunter2"), "{found}");
+        }
+    }
+
+    #[test]
+    fn the_variables_of_clients_and_later_releases_only_warn() {
+        let text = "JANGBU_TLS_CIPHERS=a JANGBU_NEW_FEATURE=a JANGBU_PORT=9092 JANGBU_HOST=a \
+            JANGBU_BOOTSTRAP_SERVERS=a JANGBU_PASSWORD_FILE=a JANGBU_CLIENT_TLS_CRT=a";
+        assert_eq!(warnings(text).len(), 7);
+        assert_eq!(warnings("DJANGO_CONFIG=a jangbu_rack=a AUTHORIZE=a"), [""; 0]);
     }
 
     #[test]
     fn an_unknown_variable_gets_the_nearest_match_and_no_value() {
         for (name, nearest) in [
-            ("JANGBU_LISTNE", "JANGBU_LISTEN?"),
             ("JANGBU_NUM_PARTITION", "JANGBU_NUM_PARTITIONS?"),
-            ("JANGBU_PEER_SECRT", "JANGBU_PEER_SECRET?"),
             ("JANGBU_rack", "JANGBU_RACK?"),
             ("JANGBU_LOG_DIRS", "JANGBU_DATA?"),
             ("JANGBU_LOG_RETENTION_MS", "KAFKA_LOG_RETENTION_MS with"),

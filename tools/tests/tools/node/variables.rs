@@ -30,7 +30,7 @@ fn a_variable_overrides_the_file_and_an_unknown_one_only_warns() {
         ("JANGBU_CONFIG", file.to_str().unwrap()),
         ("JANGBU_NUM_PARTITIONS", "4"),
         ("JANGBU_HEAL_AFTER_MS", "5000"),
-        ("JANGBU_PEER_SECRT", "hunter2"),
+        ("JANGBU_MEMROY", "hunter2"),
         ("KAFKA_NUM_PARTITIONS", "hunter2"),
     ]);
     let node = Serve::through(command).small().line("--heal-after 7s").start();
@@ -41,7 +41,7 @@ fn a_variable_overrides_the_file_and_an_unknown_one_only_warns() {
     ];
     assert_configs(&node, ["broker", "1"], &expected);
     let log = node.log();
-    assert!(log.contains("JANGBU_PEER_SECRT is ignored; did you mean JANGBU_PEER_SECRET?"));
+    assert!(log.contains("JANGBU_MEMROY is ignored; did you mean JANGBU_MEMORY?"));
     assert!(log.contains("JANGBU_\u{fffd} is ignored"));
     assert!(log.contains("ignored: KAFKA_NUM_PARTITIONS; ") && log.contains("--kafka-variables"));
     assert!(!log.contains("hunter2"));
@@ -65,7 +65,7 @@ fn kafkas_variables_replace_the_images_listener_but_no_other_setting_of_the_node
     let mut command = jangbu();
     command.envs([
         ("JANGBU_KAFKA_VARIABLES", "true"),
-        ("JANGBU_LISTEN", ":9092"),
+        ("JANGBU_IMAGE_LISTEN", "127.0.0.1:0"),
         ("JANGBU_NUM_PARTITIONS", "2"),
         ("KAFKA_LISTENERS", "INSIDE://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
         ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "INSIDE:PLAINTEXT"),

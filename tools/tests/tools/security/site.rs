@@ -80,7 +80,7 @@ impl Site {
         let line = "--data data --http-tls --http-auth required \
             --listen SASL_SSL://127.0.0.1:0 --listen SASL_PLAINTEXT://127.0.0.1:0 --listen SSL://127.0.0.1:0 \
             --listen PLAINTEXT://127.0.0.1:0 --tls-cert node.pem --tls-key node.key --tls-ca ca.pem \
-            --tls-client-auth required --oauth-jwks jwks.json --oauth-issuer issuer --oauth-audience kafka \
+            --tls-client-auth required,SASL_SSL:none --oauth-jwks jwks.json --oauth-issuer issuer --oauth-audience kafka \
             --authorize --super-users User:robot;User:CN=client";
         let serve = Serve::through(command(dir.path(), "")).small().line(line);
         Self { node: serve.env("JANGBU_BOOTSTRAP_USER", &format!("admin:{PASSWORD}")).start(), dir }

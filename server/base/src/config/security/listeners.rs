@@ -31,6 +31,12 @@ pub struct ListenerConfig {
     pub advertised: Option<(String, u16)>,
 }
 
+impl ListenerConfig {
+    pub(super) fn authenticates(&self) -> bool {
+        self.protocol.authenticates(self.client_auth)
+    }
+}
+
 /// `[NAME://][HOST]:PORT`.
 #[derive(Debug)]
 struct Address {
@@ -188,6 +194,11 @@ impl Config {
         by_name("--tls-client-auth", &self.tls_client_auth)
     }
 
+    /// Whether `tls_client_auth` requests or requires a certificate anywhere.
+    pub(super) fn asks_for_certificates(&self) -> bool {
+        self.client_auth_modes().is_ok_and(|all| all.values().any(|mode| *mode != ClientAuth::None))
+    }
+
     /// Whether clients of the HTTP port present certificates. Default: they may, if those of any listener do.
     ///
     /// # Errors
@@ -197,10 +208,9 @@ impl Config {
         let modes = self.client_auth_modes()?;
         match modes.get(&Some(HTTP.to_owned())) {
             Some(&mode) if mode == ClientAuth::None || self.http_tls => Ok(mode),
+            Some(_) if self.is_regaining_access() => Ok(ClientAuth::None),
             Some(mode) => Err(format!("--tls-client-auth {HTTP}:{mode} needs --http-tls")),
-            None if self.http_tls && modes.values().any(|mode| *mode != ClientAuth::None) => {
-                Ok(ClientAuth::Requested)
-            }
+            None if self.http_tls && self.asks_for_certificates() => Ok(ClientAuth::Requested),
             None => Ok(ClientAuth::None),
         }
     }

@@ -34,6 +34,7 @@ fn the_default_is_one_plaintext_listener_on_loopback() {
 #[test]
 fn listeners_take_kafkas_spelling_in_any_case() {
     let text = "listen = 'Internal://kafka:29092, sasl_plaintext://:9094,127.0.0.1:9092,'\n\
+        sasl_mechanisms = 'PLAIN'\n\
         advertise = ['INTERNAL://kafka:1', 'localhost:2']\n\
         listener_security_protocol_map = 'CONTROLLER:PLAINTEXT, internal:plaintext'";
     let found = listeners(text).unwrap();
@@ -48,7 +49,7 @@ fn listeners_take_kafkas_spelling_in_any_case() {
 
 #[test]
 fn a_bare_advertised_address_belongs_to_the_only_listener() {
-    let found = listeners("listen = 'SASL_PLAINTEXT://:1'\nadvertise = 'a:2'").unwrap();
+    let found = listeners("listen = 'SASL_PLAINTEXT://[::1]:1'\nadvertise = 'a:2'").unwrap();
     assert_eq!(found[0].advertised, Some(("a".into(), 2)));
 }
 
@@ -58,7 +59,8 @@ fn an_unnamed_client_auth_mode_applies_to_ssl_listeners_only() {
         "listen = 'SSL://:1,SASL_SSL://:2,:3'\ntls_cert = 'c'\ntls_ca = 'c'\nhttp_tls = true";
     let modes = |modes: &str| {
         let text = format!("{base}\ntls_client_auth = '{modes}'");
-        let mut all: Vec<_> = listeners(&text).unwrap().iter().map(|l| l.client_auth).collect();
+        let resolved = security(&text).listeners().unwrap();
+        let mut all: Vec<_> = resolved.iter().map(|l| l.client_auth).collect();
         all.push(security(&text).http_client_auth().unwrap());
         all.into_iter().map(ClientAuth::name).collect::<Vec<_>>().join(" ")
     };
@@ -96,8 +98,7 @@ fn wrong_settings_are_rejected_with_the_cause() {
         ("http_tls = true", "--http-tls needs --tls-cert"),
         ("tls_key = 'k'", "--tls-key needs --tls-cert"),
         ("tls_ca = 'c'", "--tls-ca needs --tls-cert"),
-        ("peer_auth = 'required'", "--peer-auth needs --peer-cert, --peer-secret-file or"),
-        ("peer_auth = 'optional'", "--peer-auth needs"),
+        ("peer_auth = 'required'", "--peer-auth required needs --peer-cert"),
         ("peer_key = 'k'", "--peer-key needs --peer-cert"),
         ("peer_ca = 'c'\npeer_secret_file = 's'", "--peer-ca needs --peer-cert"),
         ("peer_names = 'a'", "--peer-names needs --peer-cert"),
@@ -108,6 +109,8 @@ fn wrong_settings_are_rejected_with_the_cause() {
         ("oauth_jwks = 'k'\noauth_audience = 'a'", "needs --oauth-issuer"),
         ("oauth_jwks = 'k'\noauth_issuer = 'i'", "needs --oauth-audience"),
         ("oauth_issuer = 'i'", "needs --oauth-jwks"),
+        ("oauth_principal_claim = 'email'", "needs --oauth-jwks"),
+        ("oauth_ca = 'c'", "needs --oauth-jwks with an https URL"),
         ("oidc_issuer = 'i'", "needs --oidc-client-id"),
         ("oidc_issuer = 'i'\noidc_client_id = 'c'", "needs --authorize"),
         ("oauth_groups_claim = 'groups'", "needs --oauth-jwks or --oidc-issuer"),
@@ -120,17 +123,6 @@ fn wrong_settings_are_rejected_with_the_cause() {
         let error = listeners(text).unwrap_err();
         assert!(error.contains(cause), "{text}: {error}");
     }
-}
-
-#[test]
-fn settings_without_effect_are_reported() {
-    let warnings = |text: &str| security(text).ineffective(&listeners(text).unwrap()).concat();
-    assert_eq!(warnings(""), "");
-    assert!(warnings("tls_cert = 'c'").contains("--tls-cert has no effect"));
-    assert!(warnings("super_users = 'User:a'").contains("--authorize"));
-    let sasl = "listen = 'SASL_SSL://:1'\ntls_cert = 'c'\ntls_ca = 'c'\ntls_client_auth =";
-    assert!(warnings(&format!("{sasl} 'required'")).contains("NAME:MODE"));
-    assert_eq!(warnings(&format!("{sasl} 'SASL_SSL:required'")), "");
 }
 
 #[test]
@@ -172,8 +164,10 @@ fn the_packaged_file_has_every_key_and_its_examples_are_valid_together() {
     let options = packaged
         .lines()
         .map(|line| line.strip_prefix('#').filter(|rest| rest.contains(" = ")).unwrap_or(line));
-    let all: Vec<&str> = options.filter(|line| !line.starts_with("join = ")).collect();
-    assert_eq!(listeners(&all.join("\n")).unwrap().len(), 1);
+    let is_replaced = |line: &str| line.starts_with("join = ") || line.starts_with("listen = ");
+    let mut all: Vec<&str> = options.filter(|line| !is_replaced(line)).collect();
+    all.push("listen = '127.0.0.1:9092,SSL://:9094,SASL_PLAINTEXT://:9095'");
+    assert_eq!(listeners(&all.join("\n")).unwrap().len(), 3);
 }
 
 proptest! {

@@ -48,9 +48,9 @@ impl Source {
             _ => return Err("--oauth-jwks must be a file, or an http or https URL".into()),
         };
         if roots.is_empty() && !is_loopback(&uri) {
-            jangbu_log::warn!(
-                "--oauth-jwks is fetched without TLS: whoever can alter that traffic can forge tokens"
-            );
+            return Err("--oauth-jwks is fetched without TLS, so whoever can alter that traffic \
+                        can forge tokens; use an https URL or a file"
+                .into());
         }
         Ok(Self::Url(uri, Box::new(Http::for_provider(roots)?)))
     }

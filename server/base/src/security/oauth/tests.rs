@@ -120,6 +120,7 @@ async fn allowing_no_audience_does_not_allow_a_foreign_one() {
     for expected in [&[][..], &["kafka".to_owned()]] {
         let mut config = config(file.path().to_str().unwrap());
         (config.oauth_audience, config.oauth_allow_no_audience) = (expected.to_vec(), true);
+        config.authorize = true;
         config.validate_security(&[]).unwrap();
         let verifier = Verifier::load(&config).unwrap().unwrap();
         for (audience, is_accepted) in [

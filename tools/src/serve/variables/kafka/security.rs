@@ -5,7 +5,7 @@
 
 use anyhow::ensure;
 use jangbu_server::config::kafka::fate;
-use jangbu_server::config::security::{HttpAuth, MECHANISMS, Protocol, split_list};
+use jangbu_server::config::security::{MECHANISMS, Protocol, split_list};
 
 use super::listeners::Listeners;
 use super::{Given, SAME_VALUE, Translator};
@@ -75,14 +75,10 @@ impl Translator<'_> {
             && self.own.settings.tls_client_auth.is_empty()
             && modes.iter().all(|(mode, _)| mode.contains(':'));
         self.client_auth(&modes, is_default)?;
-        let needs_certificates =
-            is_default || modes.iter().any(|(mode, _)| mode.to_lowercase().ends_with("required"));
-        // Kafka has no HTTP port, and `auto` would leave it open because of a plaintext listener that only brokers can reach.
-        if (needs_certificates || protocols.iter().any(|protocol| protocol.is_sasl()))
-            && self.sources.contains_key("listen")
-            && self.own.settings.http_auth == HttpAuth::Auto
-        {
-            self.set_default("http_auth", HttpAuth::Required.to_string());
+        // Kafka's default, which the start check wants stated.
+        let is_unset = modes.is_empty() && self.own.settings.tls_client_auth.is_empty();
+        if is_unset && !is_default && protocols.contains(&Protocol::Ssl) {
+            self.set_default("tls_client_auth", "none".to_owned());
         }
         self.secret_files()
     }

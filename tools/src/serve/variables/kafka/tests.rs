@@ -126,7 +126,6 @@ fn security_configs_take_effect_under_each_images_names() {
          KAFKA_LISTENER_NAME_OUT__SIDE_SCRAM___SHA___256_SASL_JAAS_CONFIG=hunter2"
     ));
     assert!(security.authorize);
-    assert_eq!(security.http_auth.name(), "required");
     assert_eq!(security.super_users, ["User:a", "User:b"]);
     assert_eq!(security.tls_cert, Some("/etc/kafka/secrets/k.p12".into()));
     assert_eq!(security.tls_client_auth, ["OUT_SIDE:required", "requested"]);
