@@ -1,9 +1,27 @@
-# A three-node cluster for Kubernetes 1.28 or newer, without authentication. See docs/guides/kubernetes.md.
-# Set `image` in both places, and the storage size, then:
+# A cluster in three zones with TLS, SASL and ACLs, for Kubernetes 1.35 or newer.
+# docs/guides/kubernetes.md creates its three secrets. Set `image` in both places, and the storage size, then:
 #     kubectl apply -f packaging/kubernetes.yaml
 #
-# Clients in the Kubernetes cluster use jangbu.NAMESPACE:9092.
+# Do not apply it to a cluster without authentication, whose pods are numbered from 0; CHANGELOG.md has the upgrade step.
+#
+# The certificates name the pods, so clients list jangbu-1.jangbu-nodes.NAMESPACE.svc:9092 and the other two.
 # Generated from packaging/helm by scripts/manifests.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: jangbu
+  labels: {app.kubernetes.io/name: jangbu, app.kubernetes.io/instance: "jangbu"}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: jangbu}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 9092}, {port: 9600}]
+    - ports: [{port: 9093}]
+      from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: jangbu}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -37,6 +55,7 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, delete]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: ["jangbu-node-1"], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -56,7 +75,7 @@ spec:
   selector: {app.kubernetes.io/name: jangbu}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka, appProtocol: tcp}
-    - {name: http, port: 9600, targetPort: http, appProtocol: http}
+    - {name: http, port: 9600, targetPort: http, appProtocol: https}
 ---
 apiVersion: v1
 kind: Service
@@ -83,7 +102,7 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka, appProtocol: tcp}
     - {name: peer, port: 9093, targetPort: peer, appProtocol: tcp}
-    - {name: http, port: 9600, targetPort: http, appProtocol: http}
+    - {name: http, port: 9600, targetPort: http, appProtocol: https}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -147,10 +166,11 @@ metadata:
   name: jangbu
   labels: {app.kubernetes.io/name: jangbu, app.kubernetes.io/instance: "jangbu"}
   annotations:
-    jangbu.io/settings: '{"ignoredChecks":[],"restores":false}'
+    jangbu.io/settings: '{"ignoredChecks":[],"login":{"caKey":"ca.pem","caSecret":"jangbu-node-1","secret":"jangbu-node-1"},"passwords":{},"restores":false}'
 spec:
   serviceName: jangbu-nodes
   replicas: 3
+  ordinals: {start: 1}
   # The first pod cannot become ready until the others run.
   podManagementPolicy: Parallel
   # Kubernetes would restart a pod while another is down. The operator evicts them instead.
@@ -178,8 +198,17 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: jangbu
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        - topologyKey: topology.kubernetes.io/zone
+          # With fewer zones, one of them would hold a majority.
+          minDomains: 3
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
           # Ignores machines that cannot take a pod, such as the control plane.
@@ -194,10 +223,15 @@ spec:
             - bash
             - -ec
             - |
-              if ((POD_INDEX <= 2)); then
+              if ((POD_INDEX <= 3)); then
                 set -- "$@" "--node=$POD_INDEX" "--cluster=$FOUNDERS"
               else
                 set -- "$@" "--join=jangbu-join.$NAMESPACE.svc:9093" "--peer-advertise=$POD.$DOMAIN:9093"
+              fi
+              if [ -z "$ZONE" ]; then
+                echo "the pod has no zone, and so no rack: placement=zones needs Kubernetes 1.35 or newer; set placement=hosts" >&2
+                # A broker that has run without a rack continues.
+                [ -e "$JANGBU_DATA/store" ]
               fi
               # An empty host means IPv4 and IPv6. Earlier releases need an address.
               if [[ $(jangbu --version) == "jangbu 0."[0-4].* ]]; then
@@ -209,10 +243,18 @@ spec:
           args:
             - serve
             - --peer-listen=:9093
-            - --listen=PLAINTEXT://:9092
-            - --advertise=PLAINTEXT://$(POD).$(DOMAIN):9092
+            - --listen=SASL_SSL://:9092
+            - --advertise=SASL_SSL://$(POD).$(DOMAIN):9092
             - --http=:9600
             - --log=json
+            - --rack=$(ZONE)
+            - --tls-cert=/run/jangbu/$(POD).crt
+            - --tls-key=/run/jangbu-key/tls.key
+            - --tls-issuer-ca=/run/jangbu/ca.crt
+            - --http-tls
+            - --peer-secret-file=/run/jangbu/peer.secret
+            - --bootstrap-user-file=/run/jangbu/bootstrap-user
+            - --authorize
           env:
             - name: POD
               valueFrom:
@@ -226,24 +268,28 @@ spec:
             - name: DOMAIN
               value: jangbu-nodes.$(NAMESPACE).svc
             - name: FOUNDERS
-              value: 0@jangbu-0.$(DOMAIN):9093,1@jangbu-1.$(DOMAIN):9093,2@jangbu-2.$(DOMAIN):9093
+              value: 1@jangbu-1.$(DOMAIN):9093,2@jangbu-2.$(DOMAIN):9093,3@jangbu-3.$(DOMAIN):9093
+            # From release 1.35 on, Kubernetes copies this label from the pod's machine.
+            - name: ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: peer, containerPort: 9093}
             - {name: http, containerPort: 9600}
           # Liveness must not depend on peers: restarting a node does not restore a quorum.
           startupProbe:
-            httpGet: {path: /healthz, port: http, scheme: HTTP}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 2
             failureThreshold: 60
           livenessProbe:
-            httpGet: {path: /healthz, port: http, scheme: HTTP}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           # Passes once the replicas have caught up, which holds back evictions until then.
           readinessProbe:
-            httpGet: {path: /readyz/replicas, port: http, scheme: HTTP}
+            httpGet: {path: /readyz/replicas, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 3
           resources:
@@ -261,8 +307,32 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/jangbu}
             - {name: tmp, mountPath: /tmp}
+            - {name: security, mountPath: /run/jangbu, readOnly: true}
+            # A template cannot select a secret by pod, but it can select one file. That file gets no updates, so renewals keep the key.
+            - {name: keys, mountPath: /run/jangbu-key/tls.key, subPathExpr: $(POD).key, readOnly: true}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - name: security
+          projected:
+            # Mode 0440.
+            defaultMode: 288
+            sources:
+              - secret:
+                  name: jangbu-node-1
+                  items:
+                    - {key: peer.secret, path: peer.secret}
+                    - {key: bootstrap-user, path: bootstrap-user}
+              - secret: {name: jangbu-node-1, items: [{key: ca.pem, path: ca.crt}]}
+              - secret: {name: jangbu-node-1, items: [{key: tls.pem, path: jangbu-1.crt}]}
+              - secret: {name: jangbu-node-2, items: [{key: tls.pem, path: jangbu-2.crt}]}
+              - secret: {name: jangbu-node-3, items: [{key: tls.pem, path: jangbu-3.crt}]}
+        - name: keys
+          projected:
+            defaultMode: 288
+            sources:
+              - secret: {name: jangbu-node-1, items: [{key: tls.key, path: jangbu-1.key}]}
+              - secret: {name: jangbu-node-2, items: [{key: tls.key, path: jangbu-2.key}]}
+              - secret: {name: jangbu-node-3, items: [{key: tls.key, path: jangbu-3.key}]}
   volumeClaimTemplates:
     - metadata:
         name: data

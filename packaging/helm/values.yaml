@@ -26,10 +26,12 @@ storage:
   size: 20Gi
   className: ""
 
-# zones: spread over at least three zones, which become the racks. hosts: spread over machines. none: for a one-machine test.
+# hosts: each broker needs its own machine. zones: the same, in at least three zones, which become the racks.
+# none: brokers can share a machine, as in a test.
 placement: zones
 nodeSelector: {}
 tolerations: []
+# The rule of `placement` is added to it.
 affinity: {}
 priorityClassName: ""
 
@@ -157,7 +159,7 @@ operator:
     requests: {cpu: 10m, memory: 64Mi}
     limits: {memory: 512Mi}
 
-# Compatibility with the plain manifests. Neither can change after the installation.
+# Compatibility with the plain manifest. Neither can change after the installation.
 fullnameOverride: ""
 firstOrdinal: 1
 

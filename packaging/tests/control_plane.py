@@ -1,4 +1,4 @@
-"""Starts Kubernetes in the machine: three kubelets in three zones on one bridge, with RBAC and local volumes."""
+"""Starts Kubernetes in the machine: five kubelets in three zones on one bridge, with RBAC and local volumes."""
 
 import json
 import os
@@ -9,7 +9,8 @@ from machine import BASE, INPUT, SOURCE, build_image, run, succeeds, until
 HOST = "10.244.0.1"
 HOME = Path("/srv/k8s")
 CONFIG = HOME / "config"
-NODES = (1, 2, 3)
+# The largest release of the tests has five brokers, and each needs its own machine.
+NODES = (1, 2, 3, 4, 5)
 VOLUMES_PER_NODE = 12
 os.environ["KUBECONFIG"] = str(CONFIG)
 # The tags of the images that today's chart and the previous release's use.
@@ -118,7 +119,7 @@ cni.conf_dir = "{HOME}/cni"
         f"kubelet{node}",
         f"kubelet --config kubelet{node}.json --kubeconfig {CONFIG} --node-ip {HOST} --root-dir /var/lib/kubelet{node} "
         f"--container-runtime-endpoint unix://{socket} --hostname-override n{node} "
-        f"--node-labels topology.kubernetes.io/zone=z{node}",
+        f"--node-labels topology.kubernetes.io/zone=z{(node - 1) % 3 + 1}",
     )
 
 
@@ -157,7 +158,7 @@ def start():
         "allowVolumeExpansion": True,
     }
     apply("default", storage, *(local_volume(node, at) for node in NODES for at in range(VOLUMES_PER_NODE)))
-    until("the nodes are ready", lambda: succeeds("kubectl wait --for condition=Ready node/n{1,2,3}"))
+    until("the nodes are ready", lambda: succeeds("kubectl wait --for condition=Ready node/n{1,2,3,4,5}"))
 
 
 def create_namespace(name):

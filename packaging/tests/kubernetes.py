@@ -1,4 +1,4 @@
-"""The Helm chart and the manifests on real kubelets, under producers that check every acknowledgement.
+"""The Helm chart and the manifest on real kubelets, under producers that check every acknowledgement.
 
 The arguments select among the steps at the end. Those that need a release install one first.
 """
@@ -265,26 +265,27 @@ def argo_sync():
     run("kubectl delete namespace synced --wait=false")
 
 
-def over_release(name, target, settings):
-    """Applies today's manifests over those of the previous release."""
+def over_release(name, current, target, settings):
+    """Applies what the command `current` prints over a manifest of the previous release."""
     old = (INPUT / f"{name}.yaml").read_text().replace("cpu: 500m", "cpu: 10m")
     run(f"{target.kubectl} apply -f -; {target.kubectl} rollout status deploy/jangbu-operator", old)
     target.cli("kubernetes wait")
     ledger = Ledger("orders", settings())
     claims = f"{target.kubectl} get pvc -o jsonpath='{{.items[*].metadata.uid}}'"
     before = run(claims)
-    run(f"sed 's/cpu: 500m/cpu: 10m/' {SOURCE}/packaging/{name}.yaml | {target.kubectl} apply -f -")
+    run(f"{current} | sed 's/cpu: 500m/cpu: 10m/' | {target.kubectl} apply -f -")
     run(f"{target.kubectl} rollout status deploy/jangbu-operator")
     target.cli("kubernetes wait")
     check(
-        f"{name}.yaml upgrades every pod, and keeps the volumes",
+        f"every pod of {name}.yaml is upgraded, and keeps its volume",
         (target.images(), run(claims)) == ({f"jangbu:{NEW}"}, before),
     )
-    ledger.check(f"applied {name}.yaml")
+    ledger.check(f"upgraded {name}.yaml")
     return ledger
 
 
-def manifests():
+def open_manifest():
+    """The changelog's upgrade step for the manifest without authentication, which releases up to 0.5.0 have."""
     create_namespace("plain")
     plain, bootstrap = Release("plain"), "jangbu.plain.svc:9092"
 
@@ -292,11 +293,13 @@ def manifests():
         run(f"jangbu topic create orders --partitions {PARTITIONS} --brokers {bootstrap}")
         return {"bootstrap.servers": bootstrap}
 
-    over_release("kubernetes", plain, settings).stop()
+    values = "firstOrdinal=0,placement=hosts,networkPolicy=false,scaleGuard=false,security.enabled=false"
+    current = f"helm template jangbu {CHART} -n plain --no-hooks --set {values}"
+    over_release("kubernetes", current, plain, settings).stop()
     run("kubectl delete namespace plain --wait=false")
 
 
-def secure_manifests():
+def manifest():
     create_namespace("secure")
     secure, hosts = Release("secure"), [f"jangbu-{node}.jangbu-nodes.secure.svc" for node in (1, 2, 3)]
     run(f"jangbu init --secure /srv/secure --nodes {','.join(hosts)}")
@@ -311,7 +314,8 @@ def secure_manifests():
         password = Path("/srv/secure/admin.password").read_text().strip()
         return secure.client(",".join(f"{host}:9092" for host in hosts), password=password, ca="ca.pem")
 
-    ledger, before = over_release("kubernetes-secure", secure, settings), secure.uids()
+    ledger = over_release("kubernetes-secure", f"cat {SOURCE}/packaging/kubernetes.yaml", secure, settings)
+    before = secure.uids()
     run(f"jangbu cert renew /srv/secure --host renewed.example; {store}")
     renewed = f"curl -sf --cacert /srv/secure/ca.pem --connect-to ::{hosts[1]} https://renewed.example:9600/healthz"
     until("the certificate is renewed", lambda: succeeds(renewed))
@@ -320,7 +324,7 @@ def secure_manifests():
     run("kubectl delete namespace secure --wait=false")
 
 
-STEPS = [install, upgrade, rollout, lost_volume, scale, restore, released_chart, argo_sync, manifests, secure_manifests]
+STEPS = [install, upgrade, rollout, lost_volume, scale, restore, released_chart, argo_sync, open_manifest, manifest]
 DIAGNOSIS = """kubectl get pods,pvc -A -o wide; kubectl get events -A --sort-by .lastTimestamp | tail -n 25
     kubectl get pods -A --no-headers | while read -r namespace pod _; do
       echo "== $pod"; kubectl -n "$namespace" logs "$pod" --all-containers --tail 12 | cut -c 1-300

@@ -150,6 +150,19 @@ def a_console_without_a_login_is_published_only_by_choice() -> None:
         assert of_kind(render({**values, "ingress": {**INGRESS, "allowUnauthenticated": True}}), "Ingress")
 
 
+def no_two_brokers_share_a_machine_unless_placement_is_none() -> None:
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    own = {"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "database"}}}
+    brokers = {"matchLabels": {"app.kubernetes.io/name": "shop-jangbu"}}
+    apart = {"topologyKey": "kubernetes.io/hostname", "labelSelector": brokers}
+    for placement, added in ("zones", [apart]), ("hosts", [apart]), ("none", []):
+        for given in [], [own]:
+            affinity = {"podAntiAffinity": {required: given}} if given else {}
+            [pod] = pods(of_kind(render({"placement": placement, "replicas": 5, "affinity": affinity}), "StatefulSet"))
+            terms = pod["spec"].get("affinity", {}).get("podAntiAffinity", {}).get(required, [])
+            assert terms == given + added, (placement, terms)
+
+
 for test in (
     argo_cd_can_run_the_first_sync_and_sees_no_drift,
     every_pod_has_the_annotations_and_labels,
@@ -158,6 +171,7 @@ for test in (
     a_parent_chart_can_switch_and_alias_it,
     the_ingress_reaches_brokers_that_accept_its_hosts,
     a_console_without_a_login_is_published_only_by_choice,
+    no_two_brokers_share_a_machine_unless_placement_is_none,
 ):
     test()
     print("ok", test.__name__.replace("_", " "))

@@ -11,6 +11,22 @@
 {{- toJson $settings -}}
 {{- end -}}
 
+{{/*
+The brokers' affinity as JSON: that of the values, and one broker per machine. Any two brokers can be a majority of a
+partition's three replicas, and racks do not prevent that, because a pod can move and a drain can empty a rack.
+*/}}
+{{- define "jangbu.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if ne .Values.placement "none" -}}
+{{- $key := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $brokers := dict "matchLabels" (dict "app.kubernetes.io/name" (include "jangbu.name" .)) -}}
+{{- $rules := $affinity.podAntiAffinity | default dict -}}
+{{- $terms := append (get $rules $key | default list) (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $brokers) -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $rules $key $terms) -}}
+{{- end -}}
+{{- toJson $affinity -}}
+{{- end -}}
+
 {{/* The variables of a broker and of its restore. */}}
 {{- define "jangbu.env" -}}
 - name: POD

@@ -65,18 +65,14 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
+      {{- with include "jangbu.affinity" . | fromJson }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- if ne .Values.placement "none" }}
+      {{- if eq .Values.placement "zones" }}
       topologySpreadConstraints:
-        {{- if eq .Values.placement "zones" }}
         - topologyKey: topology.kubernetes.io/zone
           # With fewer zones, one of them would hold a majority.
           minDomains: 3
-        {{- else }}
-        - topologyKey: kubernetes.io/hostname
-        {{- end }}
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
           # Ignores machines that cannot take a pod, such as the control plane.
