@@ -4,6 +4,7 @@
 
 mod access;
 mod backup;
+mod bootstrap;
 mod brokers;
 mod certificates;
 mod conflicts;
@@ -183,7 +184,13 @@ impl ClusterHealth {
         tolerance.extend(partitions::fault_tolerance(view));
         vec![
             HealthCheck { name: QUORUM, findings: quorum::check(view) },
-            HealthCheck { name: BROKERS, findings: brokers::liveness(view) },
+            HealthCheck {
+                name: BROKERS,
+                findings: bootstrap::check(view)
+                    .into_iter()
+                    .chain(brokers::liveness(view))
+                    .collect(),
+            },
             partitions::check(view, OFFLINE, partitions::offline(view)),
             partitions::check(view, UNDER_REPLICATED, partitions::under_replicated(view)),
             partitions::check(view, MIN_INSYNC, partitions::below_min_insync(view)),
@@ -213,7 +220,10 @@ impl ClusterHealth {
     /// What would fail if `broker` stopped now; stopping it is safe if all checks are healthy. `None` if the cluster has no
     /// such broker.
     pub fn checks_for_stopping(&self, broker: BrokerId) -> Option<Vec<HealthCheck>> {
-        stop::checks(&self.view, broker.0)
+        let mut checks = stop::checks(&self.view, broker.0)?;
+        let mixed = bootstrap::check(&self.view);
+        checks.extend(mixed.map(|it| HealthCheck { name: BROKERS, findings: vec![it] }));
+        Some(checks)
     }
 }
 

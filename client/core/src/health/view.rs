@@ -1,5 +1,7 @@
 //! A snapshot, and the facts about its brokers and partitions that several checks share.
 
+use std::collections::BTreeMap;
+
 use super::wire::{Node, Partition, Snapshot, State, Topic, Vitals};
 
 /// WAL syncs that take this long count as slow, and as hung.
@@ -22,6 +24,8 @@ pub(super) struct View {
     /// Its nodes are sorted by id.
     pub(super) snapshot: Snapshot,
     pub(super) source: Source,
+    /// The bootstrap addresses by cluster id; empty unless they were compared.
+    pub(super) bootstrap: BTreeMap<String, Vec<String>>,
 }
 
 /// A partition with its topic.
@@ -39,7 +43,7 @@ pub(super) fn majority(voters: usize) -> usize {
 impl View {
     pub(super) fn new(mut snapshot: Snapshot, source: Source) -> Self {
         snapshot.nodes.sort_by_key(|node| node.id);
-        Self { snapshot, source }
+        Self { snapshot, source, bootstrap: BTreeMap::new() }
     }
 
     pub(super) fn is_kafka(&self) -> bool {

@@ -51,7 +51,8 @@ pub(super) async fn run(args: &HealthArgs, json: bool) -> anyhow::Result<()> {
 }
 
 async fn check(config: &Config, security: &Security, args: &HealthArgs) -> anyhow::Result<Verdict> {
-    let health = ClusterHealth::fetch_with(config, security).await?;
+    let mut health = ClusterHealth::fetch_with(config, security).await?;
+    health.compare_bootstrap_addresses(config, security).await;
     let checks = match args.can_stop {
         None => health.checks(),
         Some(id) => health.checks_for_stopping(BrokerId(id)).ok_or_else(|| {

@@ -114,18 +114,25 @@ fn one_broker_names_the_lost_majority_while_the_others_hang_and_after_its_own_re
 }
 
 #[test]
-fn a_standalone_broker_is_healthy_unless_its_disk_is_full() {
+fn a_standalone_broker_is_healthy_unless_its_disk_is_full_or_another_is_listed_with_it() {
     let mut alone = Cluster::start(1, &[]);
     create(&alone, "t", "1");
     let verdict: Value = passes(&alone.brokers(), "--wait 2m --json").parse().unwrap();
     assert_eq!((&verdict["healthy"], &verdict["partition_count"]), (&json!(true), &json!(6)));
     fails_with(&alone.brokers(), "--can-stop 1", &["fault_tolerance"]);
-    alone.kill(0);
-    assert_eq!(run(&alone.brokers(), "--wait 1ms").status.code(), Some(3));
 
     let full = Cluster::start(1, &["--disk-reserve", "1000000GiB"]);
     let verdict = fails_with(&full.brokers(), "", &["disks"]);
     assert_eq!(finding(&verdict, "disks")["status"], "critical");
+
+    let both = format!("{},{}", alone.brokers(), full.brokers());
+    let verdict = fails_with(&both, "", &["brokers"]);
+    let reason = finding(&verdict, "brokers")["reason"].as_str().unwrap();
+    assert!(reason.contains("different clusters") && reason.contains(&full.brokers()), "{reason}");
+    passes(&format!("{0},{0}", alone.brokers()), "--wait 2m");
+
+    alone.kill(0);
+    assert_eq!(run(&alone.brokers(), "--wait 1ms").status.code(), Some(3));
 }
 
 /// Repeats the command until `holds` for the space of every broker.
