@@ -47,6 +47,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     let has_peers = config.cluster.is_some() || config.join.is_some();
     let mut stop = signals::Stop::listen()?;
     let mut reload = signals::Reload::listen(args.config.as_deref())?;
+    variables::record_translation(&config);
     raise_file_limit();
     memory::return_when_idle();
     let mut signalled = async || stop.requested().await;
@@ -126,8 +127,9 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
 
 /// Applies the flags, and their variables.
 fn with_flags(mut config: Config, args: &ServeArgs) -> anyhow::Result<Config> {
-    if let Some(translates) = args.kafka_variables {
-        config.kafka_variables = translates;
+    config.kafka_variables = args.kafka_variables.or(config.kafka_variables);
+    if let Some(names) = &args.kafka_ignore {
+        config.kafka_ignore = split_list(names, ',');
     }
     if let Some(data) = &args.data {
         config.data.clone_from(data);

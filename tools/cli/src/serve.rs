@@ -110,11 +110,14 @@ pub struct ServeArgs {
     /// TOML config file
     #[arg(long, env = "JANGBU_CONFIG", value_name = "FILE.toml")]
     pub config: Option<PathBuf>,
-    /// Translate the KAFKA_* variables of the Apache, Confluent and Bitnami images; each takes effect or is named in the log
+    /// Translate the KAFKA_* variables of the Apache, Confluent and Bitnami images [default: true in the container image, for a new data directory]
     #[arg(long, env = "JANGBU_KAFKA_VARIABLES", value_name = "BOOL", hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]
     pub kafka_variables: Option<bool>,
+    /// Start without these KAFKA_* variables, and without Kafka's volumes and config files at these paths
+    #[arg(long, env = "JANGBU_KAFKA_IGNORE", value_name = "NAME,...")]
+    pub kafka_ignore: Option<String>,
     /// Apply this cluster file (see `jangbu apply`) before reporting ready; never deletes or shortens retention
     #[arg(long, env = "JANGBU_APPLY", value_name = "FILE")]
     pub apply: Option<PathBuf>,

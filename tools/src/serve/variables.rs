@@ -21,6 +21,7 @@ use jangbu_server::Config;
 use toml::Table;
 
 use crate::cli::{Cli, ServeArgs};
+pub(super) use kafka::record as record_translation;
 
 /// What the container image sets, now and in earlier releases. These are defaults, so `KAFKA_*` variables replace them.
 const IMAGE_LISTEN: [&str; 2] = [":9092", "0.0.0.0:9092"];
@@ -57,12 +58,11 @@ impl Environment {
         warn(&warnings);
         keys::merge(&mut table, given.clone());
         let settings = with_flags(keys::settings(&table)?)?;
-        if !settings.kafka_variables {
-            warn(kafka::ignored(&self.variables).as_slice());
-            return Ok(settings);
-        }
         let own = self.own(settings, &given)?;
-        let translated = kafka::translate(&self.variables, &own)?;
+        let Some(translated) = kafka::resolve(&self.variables, &own)? else {
+            warn(kafka::ignored(&self.variables).as_slice());
+            return Ok(own.settings);
+        };
         warn(&translated.warnings);
         if !translated.applied.is_empty() {
             tracing::info!("applied Kafka variables: {}", translated.applied.join(", "));
@@ -80,6 +80,8 @@ impl Environment {
             settings.data = before_flags.data;
         }
         settings.broker_configs = translated.broker_configs;
+        settings.kafka_variables = Some(true);
+        kafka::check(&settings, &translated.sources, &self.serve)?;
         Ok(settings)
     }
 
@@ -107,7 +109,9 @@ impl Environment {
         let is_unused = !Path::new(IMAGE_DATA).join("store").exists();
         let has_image_data = is_unused && remove_default("data", &[IMAGE_DATA]);
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        Ok(kafka::Own { settings, fixed, has_image_listen, has_image_data, host })
+        let (is_image, mounts) =
+            (self.variables.contains_key("JANGBU_IMAGE_LISTEN"), kafka::Mounts::read());
+        Ok(kafka::Own { settings, fixed, has_image_listen, has_image_data, host, is_image, mounts })
     }
 }
 

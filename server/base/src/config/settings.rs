@@ -279,8 +279,12 @@ pub struct Config {
     #[serde(deserialize_with = "units::duration_ms")]
     pub backup_keep_hourly_ms: u64,
 
-    /// Whether `jangbu serve` translates the `KAFKA_*` variables of the Apache, Confluent and Bitnami images. Default false.
-    pub kafka_variables: bool,
+    /// Whether `jangbu serve` translates the `KAFKA_*` variables of the Apache, Confluent and Bitnami images. Default: only in
+    /// the container image, with a new data directory or one that has translated before.
+    pub kafka_variables: Option<bool>,
+    /// The `KAFKA_*` variables, and the paths of Kafka's volumes and config files, that the node starts without.
+    #[serde(deserialize_with = "file::commas")]
+    pub kafka_ignore: Vec<String>,
     /// Static values of dynamic broker configs, by name.
     #[serde(skip)]
     pub broker_configs: BTreeMap<String, String>,
@@ -388,7 +392,8 @@ impl Default for Config {
             backup_interval_ms: 30_000,
             backup_retention_ms: 7 * DAY_MS,
             backup_keep_hourly_ms: 0,
-            kafka_variables: false,
+            kafka_variables: None,
+            kafka_ignore: Vec::new(),
             broker_configs: BTreeMap::new(),
             holds_readiness: false,
         }

@@ -73,17 +73,18 @@ fn kafkas_variables_replace_the_images_listener_but_no_other_setting_of_the_node
         ("KAFKA_CFG_NODE_ID", "7"),
         ("KAFKA_NUM_PARTITIONS", "6"),
         ("KAFKA_BROKER_RACK", "a"),
-        ("KAFKA_CFG_LOG_RETENTON_BYTES", "1"),
+        ("KAFKA_CFG_NUM_IO_THREDS", "1"),
         ("KAFKA_LOG_RETENTION_HOURS", "2"),
     ]);
     let node =
         Serve::through(command).bare().small().line("--json --http 127.0.0.1:0 --rack b").start();
     assert_eq!(node.banner["listeners"][0]["name"], "INSIDE");
     assert_eq!(node.banner["data"], dir.path().to_str().unwrap());
+    assert!(dir.path().join("jangbu-kafka-variables").exists());
     assert_configs(&node, ["broker", "7"], &[["num.partitions", "2"], ["broker.rack", "b"]]);
     assert!(node.log().contains("KAFKA_NUM_PARTITIONS is overridden by JANGBU_NUM_PARTITIONS"));
     assert!(node.log().contains("KAFKA_BROKER_RACK is overridden by --rack"));
-    assert!(node.log().contains("did you mean KAFKA_CFG_LOG_RETENTION_BYTES?"));
+    assert!(node.log().contains("did you mean KAFKA_CFG_NUM_IO_THREADS?"));
     node.ok(&["topic", "create", "t"]);
     assert_configs(&node, ["topic", "t"], &[["retention.ms", "7200000"]]);
     node.ok(&["config", "set", "broker", "every", "log.retention.ms=5000"]);

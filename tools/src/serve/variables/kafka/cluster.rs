@@ -1,11 +1,13 @@
 //! Translates KRaft's quorum into a node's id, its cluster and its peer port.
 //!
-//! Invariant: if Kafka's nodes would authenticate each other, the peer port is closed or has credentials.
+//! Invariants:
+//! - If Kafka's nodes would authenticate each other, the peer port is closed or has credentials.
+//! - Of several brokers that cannot find each other, at most one starts.
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 
 use anyhow::{anyhow, bail, ensure};
-use jangbu_server::config::security::{Protocol, split_list};
+use jangbu_server::config::security::{PeerAuthMode, Protocol, split_list};
 use jangbu_server::config::{parse_host_port, parse_nodes};
 
 use super::listeners::Listeners;
@@ -15,6 +17,17 @@ pub(super) const NO_CONTROLLERS: &str = "every jangbu node is a broker: remove t
     services, and list the brokers in controller.quorum.voters";
 /// The first port to try for a node that has no controller listener.
 const PEER_PORT: u16 = 9093;
+/// The configs that need several brokers if they exceed 1.
+const REPLICAS: [&str; 6] = [
+    "default.replication.factor",
+    "min.insync.replicas",
+    "offsets.topic.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.replication.factor",
+];
+const FORM_CLUSTER: &str = "set JANGBU_CLUSTER=1@HOST:9093,2@HOST:9093,... on every broker";
+const CREDENTIALS: &str = "set JANGBU_PEER_SECRET or JANGBU_PEER_CERT";
 
 /// A node's part in the cluster that the variables describe.
 enum Part {
@@ -35,17 +48,27 @@ impl Translator<'_> {
         let number = if self.own.fixed.contains_key("node") { own.node } else { number };
         let has_own_cluster = own.cluster.is_some() || own.join.is_some();
         let mut part = self.part(listeners, number, is_broker_only, has_own_cluster)?;
+        self.protect(listeners, &mut part, has_own_cluster)?;
+        let runs_alone = part.is_none() && !has_own_cluster;
         if let Some(given) = self.take("zookeeper.connect") {
-            let runs_alone = part.is_none() && !has_own_cluster;
-            let alone = "is not supported, so this node runs alone; for several brokers, set \
-                         JANGBU_CLUSTER on each";
-            self.note(
-                &given,
-                if runs_alone { alone } else { "is not needed: there is no ZooKeeper" },
-            );
+            // One broker's variables do not say whether there are others, but only one of them has this id.
+            if runs_alone && id.as_ref().is_none_or(|id| id.value != "1") {
+                let reason = format!(
+                    "is not supported, so each broker would run alone; {FORM_CLUSTER}, or remove it if \
+                     this is the only one"
+                );
+                self.refuse(&given.variable, reason);
+            }
+            let reason = match runs_alone {
+                true => format!(
+                    "is not supported, so this node runs alone; for several, {FORM_CLUSTER}"
+                ),
+                false => "is not needed: there is no ZooKeeper".to_owned(),
+            };
+            self.note(&given, reason);
         }
-        if let Some(protected) = self.protection(listeners) {
-            self.protect(&protected, &mut part, has_own_cluster)?;
+        if runs_alone && own.peer_listen.is_none() {
+            self.refuse_replicas();
         }
         let joins = own.join.is_some() || matches!(part, Some((Part::Joiner(_), _)));
         match id {
@@ -63,6 +86,18 @@ impl Translator<'_> {
             None => return Ok(()),
         }
         self.peer_port(listeners, part.map(|(part, _)| part))
+    }
+
+    fn refuse_replicas(&mut self) {
+        for name in REPLICAS {
+            let Some(given) = self.configs.get(name).cloned() else { continue };
+            if given.value.parse::<u32>().is_ok_and(|count| count > 1) {
+                let reason = format!(
+                    "needs several brokers, but this one would run alone; {FORM_CLUSTER}, or lower it to 1"
+                );
+                self.refuse(&given.variable, reason);
+            }
+        }
     }
 
     /// Whether the node is a broker that is no controller.
@@ -137,24 +172,45 @@ impl Translator<'_> {
         controller.or(between_brokers.map(|given| given.variable))
     }
 
+    /// Whether other machines could use the peer port to bypass the logins or ACLs of clients.
+    fn would_bypass_logins(&self, listeners: &Listeners) -> bool {
+        let host = listeners.controller.as_ref().map(|(listener, _)| listener.host.as_str());
+        let restricts = |(name, given): (&String, &Given)| {
+            name == "authorizer.class.name"
+                || (name.ends_with("ssl.client.auth")
+                    && given.value.eq_ignore_ascii_case("required"))
+        };
+        !matches!(host, Some("localhost" | "127.0.0.1" | "[::1]"))
+            && (self.own.settings.authorize
+                || self.configs.iter().any(restricts)
+                || listeners.clients.iter().any(|it| listeners.protocol(&it.name).is_sasl()))
+    }
+
+    /// Without credentials, the only voter of a secured cluster opens no peer port.
     fn protect(
         &mut self,
-        protected: &str,
+        listeners: &Listeners,
         part: &mut Option<(Part, Given)>,
         has_own_cluster: bool,
     ) -> anyhow::Result<()> {
-        const REMEDY: &str = "set JANGBU_PEER_SECRET or JANGBU_PEER_CERT";
+        let protected = self.protection(listeners);
         let own = &self.own.settings;
-        if own.has_peer_credentials() {
+        if own.has_peer_credentials() || own.peer_auth == Some(PeerAuthMode::Optional) {
             return Ok(());
         }
-        if let Some((_, given)) = part.take_if(|(part, _)| matches!(part, Part::Only(_))) {
-            self.note(&given, format!("opens no peer port; to let other nodes join, {REMEDY}"));
+        if (protected.is_some() || self.would_bypass_logins(listeners))
+            && let Some((_, given)) = part.take_if(|(part, _)| matches!(part, Part::Only(_)))
+        {
+            self.note(
+                &given,
+                format!("opens no peer port; to let other nodes join, {CREDENTIALS}"),
+            );
         }
+        let Some(protected) = protected else { return Ok(()) };
         ensure!(
             part.is_none() && !has_own_cluster && own.peer_listen.is_none(),
             "{protected} protects the traffic between nodes, but the peer port has no credentials; \
-             {REMEDY} on every node"
+             {CREDENTIALS} on every node, or accept an open port with JANGBU_PEER_AUTH=optional"
         );
         Ok(())
     }

@@ -81,9 +81,34 @@ impl Translator<'_> {
         listeners.controller_names.push("CONTROLLER".to_owned());
         self.protocols(&mut listeners)?;
         let advertised = self.take("advertised.listeners").or_else(|| self.advertised_host());
+        let declared = self.configs.get("listeners").or(advertised.as_ref()).cloned();
         self.listen(&mut listeners, advertised.as_ref())?;
+        if let (Some(given), Some(source)) = (declared, self.own.fixed.get("listen")) {
+            self.keep_secured(&listeners, &given, source)?;
+        }
         self.advertise(&mut listeners, advertised.as_ref())?;
         Ok(listeners)
+    }
+
+    /// Refuses to let `source` replace listeners that all have TLS or SASL with one that has neither.
+    fn keep_secured(
+        &mut self,
+        listeners: &Listeners,
+        given: &Given,
+        source: &str,
+    ) -> anyhow::Result<()> {
+        let is_open = |it: &Listener| listeners.protocol(&it.name) == Protocol::Plaintext;
+        let mut kafkas = parse(given)?;
+        kafkas.retain(|listener| !listeners.is_controllers(listener));
+        if !kafkas.is_empty()
+            && !kafkas.iter().any(is_open)
+            && listeners.clients.iter().any(is_open)
+        {
+            let reason =
+                format!("is overridden by {source}, which has no TLS or SASL; remove one of them");
+            self.refuse(&given.variable, reason);
+        }
+        Ok(())
     }
 
     fn protocols(&mut self, listeners: &mut Listeners) -> anyhow::Result<()> {
@@ -184,7 +209,8 @@ impl Translator<'_> {
             return Ok(());
         }
         // Kafka advertises the machine's name for all interfaces.
-        let is_kafkas = self.sources.contains_key("listen") || own.has_image_listen;
+        let is_kafkas = self.translated.sources.contains_key("listen")
+            || (own.has_image_listen && self.describes_broker);
         for client in listeners.clients.iter().filter(|it| is_kafkas && it.host.is_empty()) {
             if advertised.iter().all(|listener| listener.name != client.name) {
                 advertised.push(client.clone());

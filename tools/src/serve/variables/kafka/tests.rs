@@ -1,9 +1,11 @@
 //! The environments that Compose files give to Kafka's images.
 
+mod refusals;
+
 use jangbu_server::config::all_interfaces;
 
 use super::*;
-use crate::serve::variables::variables_of;
+use crate::serve::variables::{IMAGE_DATA, serve_command, variables_of};
 
 const TWO_LISTENERS: &str = "KAFKA_PROCESS_ROLES=broker,controller KAFKA_NODE_ID=2 \
     KAFKA_LISTENERS=IN://0.0.0.0:19092,QUORUM://:9093,OUT_SIDE://:9092 \
@@ -22,7 +24,12 @@ fn in_image(flags: &str) -> Own {
         settings.listen = vec![":9092".to_owned()];
     }
     let fixed = keys.map(|key| (key, format!("--{key}"))).collect();
-    Own { settings, fixed, has_image_listen, has_image_data: true, host: "box".to_owned() }
+    let has_image_data = !table.contains_key("data");
+    if has_image_data {
+        settings.data = IMAGE_DATA.into();
+    }
+    let (host, mounts) = ("box".to_owned(), Mounts::default());
+    Own { settings, fixed, has_image_listen, has_image_data, host, is_image: true, mounts }
 }
 
 /// Also asserts that every variable is accounted for.
@@ -42,7 +49,7 @@ fn settings(text: &str) -> Config {
     translated_with("", text).0
 }
 
-fn refusal(text: &str) -> String {
+fn refused(text: &str) -> String {
     translate(&variables_of(text), &in_image("")).unwrap_err().to_string()
 }
 
@@ -94,7 +101,8 @@ fn missing_listeners_default_as_in_each_image() {
         ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1", "PLAINTEXT://:1", "PLAINTEXT://a:1"),
         ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:1", "", "PLAINTEXT://a:1"),
         ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=1", "", "PLAINTEXT://a:1"),
-        ("KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181 KAFKA_BROKER_ID=-1", "", "PLAINTEXT://box:9092"),
+        ("KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181 KAFKA_BROKER_ID=1", "", "PLAINTEXT://box:9092"),
+        ("KAFKA_SECURITY_PROTOCOL=SSL KAFKA_SSL_TRUSTSTORE_LOCATION=a", "", ""),
     ] {
         assert_eq!(listeners(text), (listen.to_owned(), advertise.to_owned()), "{text}");
     }
@@ -126,12 +134,17 @@ fn security_configs_take_effect_under_each_images_names() {
          KAFKA_LISTENER_NAME_OUT__SIDE_SCRAM___SHA___256_SASL_JAAS_CONFIG=hunter2"
     ));
     assert!(security.authorize);
-    assert_eq!(security.http_auth.name(), "required");
     assert_eq!(security.super_users, ["User:a", "User:b"]);
     assert_eq!(security.tls_cert, Some("/etc/kafka/secrets/k.p12".into()));
     assert_eq!(security.tls_client_auth, ["OUT_SIDE:required", "requested"]);
     assert_eq!(security.sasl_mechanisms, ["PLAIN"]);
     assert_eq!(settings("KAFKA_CFG_LISTENERS=SSL://:1").tls_client_auth, ["required"]);
+    assert_eq!(settings("KAFKA_LISTENERS=SSL://:1").tls_client_auth, ["none"]);
+    let both = "KAFKA_LISTENERS=SSL://:1,SASL_SSL://:2 KAFKA_SSL_CLIENT_AUTH=required";
+    let (mut own, variables) = (in_image(""), variables_of(both));
+    own.settings.http = all_interfaces(9600);
+    let node = keys::settings(&translate(&variables, &own).unwrap().settings).unwrap();
+    assert_eq!((node.tls_client_auth, node.http_tls), (vec!["SSL:required".to_owned()], true));
 }
 
 #[test]
@@ -139,11 +152,24 @@ fn a_protected_quorum_never_becomes_an_open_peer_port() {
     for map in ["QUORUM:SSL,IN:PLAINTEXT", "IN:SASL_PLAINTEXT"] {
         let node = format!("{TWO_LISTENERS} KAFKA_LISTENER_SECURITY_PROTOCOL_MAP={map}");
         let several = format!("{node} {THREE_VOTERS}");
-        assert!(refusal(&several).contains("JANGBU_PEER_SECRET"), "{map}");
+        assert!(refused(&several).contains("JANGBU_PEER_SECRET"), "{map}");
         assert!(translated_with("peer_secret_file = 'a'", &several).0.peer_listen.is_some());
         let only = settings(&format!("{node} KAFKA_CONTROLLER_QUORUM_VOTERS=2@b:9093"));
         assert_eq!(only.peer_listen, None);
+        assert!(translated_with("peer_auth = 'optional'", &several).0.peer_listen.is_some());
     }
+    let logins = "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=IN:PLAINTEXT,OUT_SIDE:SASL_PLAINTEXT \
+        KAFKA_CONTROLLER_QUORUM_VOTERS=2@b:9093";
+    assert_eq!(settings(&format!("{TWO_LISTENERS} {logins}")).peer_listen, None);
+}
+
+#[test]
+fn a_finding_of_the_security_check_is_stated_in_variables() {
+    let (node, translated) =
+        translated_with("", "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_TRUSTSTORE_FILENAME=a");
+    let error = check(&node, &translated.sources, &serve_command()).unwrap_err().to_string();
+    assert!(error.contains("--tls-ca comes from KAFKA_SSL_TRUSTSTORE_FILENAME"), "{error}");
+    assert!(error.contains("--tls-cert is JANGBU_TLS_CERT"), "{error}");
 }
 
 #[test]
@@ -165,9 +191,10 @@ fn what_cannot_be_honoured_stops_the_start_and_names_its_variable() {
         "KAFKA_NUM_PARTITIONS=many",
         "KAFKA_LOG_RETENTION_HOURS=0",
         "KAFKA_LOG_CLEANUP_POLICY=shred",
+        "KAFKA_LOG_RETENTION_CHECK_INTERVAL_MS=9223372036854775807",
         &format!("KAFKA_LOG_DIRS={}", kafkas.path().display()),
     ] {
-        let error = refusal(text);
+        let error = refused(text);
         assert!(error.contains(text.split('=').next().unwrap()), "{text}: {error}");
     }
 }
