@@ -24,6 +24,7 @@ use jangbu_server::Config;
 use toml::Table;
 
 use crate::cli::{Cli, ServeArgs};
+pub(super) use kafka::record as record_translation;
 
 /// The image's values of `JANGBU_LISTEN`, which a recreated container keeps, and of `JANGBU_DATA`. `KAFKA_*` variables replace them.
 const IMAGE_LISTEN: [&str; 2] = [":9092", "0.0.0.0:9092"];
@@ -76,12 +77,11 @@ impl Environment {
         warn(&warnings);
         keys::merge(&mut table, given.clone());
         let settings = with_flags(keys::settings(&table)?)?;
-        if !settings.kafka_variables {
-            warn(kafka::ignored(&self.variables).as_slice());
-            return Ok(settings);
-        }
         let own = self.own(settings, &given)?;
-        let translated = kafka::translate(&self.variables, &own)?;
+        let Some(translated) = kafka::resolve(&self.variables, &own)? else {
+            warn(kafka::ignored(&self.variables).as_slice());
+            return Ok(own.settings);
+        };
         warn(&translated.warnings);
         if !translated.applied.is_empty() {
             tracing::info!("applied Kafka variables: {}", translated.applied.join(", "));
@@ -99,6 +99,8 @@ impl Environment {
             settings.data = before_flags.data;
         }
         settings.broker_configs = translated.broker_configs;
+        settings.kafka_variables = Some(true);
+        kafka::check(&settings, &translated.sources, &self.serve)?;
         Ok(settings)
     }
 
@@ -141,7 +143,9 @@ impl Environment {
         let has_image_listen = has_image_listen
             || (!fixed.contains_key("listen") && image::has_listener(&settings, &self.variables));
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        Ok(kafka::Own { settings, fixed, has_image_listen, has_image_data, host })
+        let (is_image, mounts) =
+            (self.variables.contains_key("JANGBU_IMAGE_LISTEN"), kafka::Mounts::read());
+        Ok(kafka::Own { settings, fixed, has_image_listen, has_image_data, host, is_image, mounts })
     }
 }
 
