@@ -53,6 +53,10 @@ fn sasl(config: &Config, findings: &mut Findings) {
             format!("--sasl-mechanisms: `{name}` is not one of {}", MECHANISMS.join(", ")),
         );
     }
+    findings.add_if(
+        config.authorize && config.disable_acls,
+        "--authorize contradicts --disable-acls; remove one of them, or set --authorize=false",
+    );
     findings
         .add_if(config.sasl_reauth_ms > REAUTH_MS_MAX, "--sasl-reauth must be at most 365 days");
     findings.add_if(

@@ -44,6 +44,11 @@ fn a_setting_without_effect_is_refused() {
 }
 
 #[test]
+fn acls_are_either_enforced_or_disabled() {
+    assert!(findings("authorize = true", "disable_acls = true")[0].contains("contradicts"));
+}
+
+#[test]
 fn a_port_that_is_weaker_than_the_settings_is_refused() {
     let (open_peers, secret) = ("peer_auth = 'optional'", "peer_secret_file = 's'");
     let proxy = "http_allowed_hosts = 'https://a.example'";
