@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use jangbu_base::config::Config;
 use jangbu_base::security::Security;
-use jangbu_base::security::rules::GroupsClaims;
+use jangbu_base::security::rules::own_claims;
 use jangbu_broker::Broker;
 use jangbu_controller::access::Change;
 use jangbu_controller::{Controller, Data};
@@ -83,7 +83,7 @@ impl Recorder {
         };
         let is_due = wanted != self.recorded || (is_exempt && security.config.authorize);
         let Some(change) = wanted.filter(|_| is_due) else { return Ok(()) };
-        if controller.change_access_rules(change, GroupsClaims::of(&security.config)).await? {
+        if controller.change_access_rules(change, own_claims(&security.config)).await? {
             self.recorded = wanted;
             if change == Change::Disable {
                 jangbu_log::info!(

@@ -23,7 +23,7 @@ pub struct Rules {
 impl Rules {
     /// The node's own claims apply until the cluster has stored some.
     pub fn new(config: &Config) -> Self {
-        Self { is_binding: AtomicBool::new(false), claims: RwLock::new(GroupsClaims::of(config)) }
+        Self { is_binding: AtomicBool::new(false), claims: RwLock::new(own_claims(config)) }
     }
 
     /// Follows the metadata of `broker`.
@@ -56,10 +56,8 @@ impl AccessRules {
     }
 }
 
-impl GroupsClaims {
-    /// Each setting defaults to the other, so that neither way to log in escapes a Deny.
-    pub fn of(config: &Config) -> Option<Self> {
-        let (oauth, oidc) = (config.oauth_groups_claim.as_ref(), config.oidc_groups_claim.as_ref());
-        Some(Self { token: oauth.or(oidc)?.clone(), sign_on: oidc.or(oauth)?.clone() })
-    }
+/// The claims of a node's settings. Each defaults to the other, so that neither way to log in escapes a Deny.
+pub fn own_claims(config: &Config) -> Option<GroupsClaims> {
+    let (oauth, oidc) = (config.oauth_groups_claim.as_ref(), config.oidc_groups_claim.as_ref());
+    Some(GroupsClaims { token: oauth.or(oidc)?.clone(), sign_on: oidc.or(oauth)?.clone() })
 }

@@ -221,8 +221,7 @@ impl Source for Cluster {
     }
 
     async fn groups_claims(&self) -> Result<Option<GroupsClaims>> {
-        let claims = self.describe_links().await?.groups_claims;
-        Ok(claims.map(|it| GroupsClaims { token: it.token, sign_on: it.sign_on }))
+        Ok(self.describe_links().await?.groups_claims)
     }
 
     async fn allows_if_no_acl(&self) -> Result<bool> {

@@ -90,17 +90,10 @@ impl Cluster {
                 controller.register_broker(&broker).await.map_err(|error| error.to_string())?;
             jangbu_log::info!(node = broker.id, peer = broker.peer, "node is joining the cluster");
         }
-        let mut peers = self.nodes();
-        peers.insert(broker.id, broker.peer);
+        let (node, mut peers) = (broker.id, self.nodes());
+        peers.insert(node, broker.peer);
         let Joined { former_addresses, .. } = not_leader;
-        Ok(Joined {
-            node: broker.id,
-            cluster_id,
-            peers,
-            generation,
-            former_addresses,
-            ..Joined::default()
-        })
+        Ok(Joined { node, cluster_id, peers, generation, former_addresses, ..Joined::default() })
     }
 
     /// Asks the controller on behalf of a former member, whose own link to it may be broken.

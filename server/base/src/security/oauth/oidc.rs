@@ -39,7 +39,7 @@ use super::{Claims, Rules};
 use crate::config::Config;
 use crate::security::http::{Http, causes, is_loopback, roots};
 use crate::security::principal::Principal;
-use crate::security::rules::Rules;
+use crate::security::rules;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the provider's metadata is reused.
@@ -127,7 +127,7 @@ impl Provider {
     /// `None` without `oidc_issuer`. The provider is not contacted, so a node starts while it is down.
     pub(in crate::security) fn load(
         config: &Config,
-        rules: &Arc<Rules>,
+        access: &Arc<rules::Rules>,
     ) -> Result<Option<Self>, String> {
         let Some(issuer) = config.oidc_issuer.clone() else { return Ok(None) };
         let uri = secure_uri(&issuer).map_err(|reason| format!("--oidc-issuer: {reason}"))?;
@@ -149,7 +149,7 @@ impl Provider {
             client_id: config.oidc_client_id.clone().unwrap_or_default(),
             secret,
             scopes,
-            mapping: Mapping::of_sign_on(config, rules),
+            mapping: Mapping::of_sign_on(config, access),
             skips_user_info: config.oidc_skip_userinfo,
             http: Http::for_provider(roots)?,
             metadata: Mutex::default(),
