@@ -28,6 +28,11 @@ pub(super) fn is_secured(security: &Security) -> bool {
     security.http_requires_auth || security.authorizer.is_enabled()
 }
 
+/// A node that enforces ACLs without `--authorize` admits none, because the nodes to which it relays would apply grants to `User:*`.
+pub(super) fn admits_anonymous(security: &Security) -> bool {
+    !security.http_requires_auth && (security.config.authorize || !security.authorizer.is_enabled())
+}
+
 /// # Errors
 /// 401; 503 if the credentials could not be checked.
 pub(super) async fn authenticate(
@@ -47,7 +52,7 @@ pub(super) async fn authenticate(
     if let Some(id) = cookie::read(broker, headers) {
         return sessions.resume(broker, id).await;
     }
-    let anonymous = || (!security.http_requires_auth).then(Principal::anonymous);
+    let anonymous = || admits_anonymous(security).then(Principal::anonymous);
     match connection.certificate().cloned().or_else(anonymous) {
         Some(principal) => Ok((principal, Grant::default())),
         None => Err(Kind::Unauthenticated.error("authentication is required")),

@@ -22,7 +22,7 @@ use super::context::{Context, catch_up, starting};
 use super::error::ApiError;
 use super::extract::Json;
 use crate::Shared;
-use crate::authenticate::{authenticate, is_secured, verify};
+use crate::authenticate::{admits_anonymous, authenticate, is_secured, verify};
 use crate::clients::Source;
 use crate::credentials::Credentials;
 use crate::status::Status;
@@ -112,14 +112,14 @@ async fn get_session(
 ) -> Result<(HeaderMap, Json<Session>), ApiError> {
     let (status, mut cookies) = (&shared.status, HeaderMap::new());
     let Some(broker) = status.broker().filter(|_| is_secured(status.security())) else {
-        let principal = (!status.security().http_requires_auth).then(Principal::anonymous);
+        let principal = admits_anonymous(status.security()).then(Principal::anonymous);
         return Ok((cookies, describe(status, principal)));
     };
     let sessions = &status.services().sessions;
     if let Some(id) = cookie::read(broker, &headers) {
         // An unknown session may still be pending on another node. Its cookie stays, unless it would hide another principal.
         let is_in_the_way =
-            !status.security().http_requires_auth || connection.certificate().is_some();
+            admits_anonymous(status.security()) || connection.certificate().is_some();
         match sessions.resume(broker, id).await {
             Ok((principal, _)) if !headers.contains_key(header::AUTHORIZATION) => {
                 return Ok((cookies, describe(status, Some(principal))));
