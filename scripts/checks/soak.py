@@ -60,6 +60,7 @@ def with_assertions() -> list[Step]:
         plan.suite("console in a browser", "scripts/test-console", rust.JANGBU, minutes=60),
         plan.script("TLS, SASL and ACLs", "security.sh"),
         *plan.rust_tests("the tools with mounts and other clients", ["--workspace", "--test=system"]),
+        *plan.rust_tests("the workspace that take long", ["--workspace"], filters=plan.LONG_TESTS),
         plan.clients(["java", "franz-go", "frames"]),
         plan.simulation("cluster simulation, seeds that have failed", "--fixed"),
         plan.script("bank transfers under faults", "cluster.sh", "bank"),
