@@ -159,7 +159,7 @@ fn assert_protects(node: &Node, topic: &str, way: &str) {
 fn no_copy_or_member_of_a_secured_cluster_serves_a_protected_record() {
     type Way = fn(&mut Original) -> Result<Node, String>;
     const LOGIN_ONLY: &str = "--listen SASL_PLAINTEXT://127.0.0.1:0";
-    let ways: [(&str, Way, bool); 12] = [
+    let ways: [(&str, Way, bool); 13] = [
         ("restore without flags", |it| started(serve("").data(&it.restore("bare").0)), false),
         (
             "restore with logins",
@@ -173,6 +173,11 @@ fn no_copy_or_member_of_a_secured_cluster_serves_a_protected_record() {
         (
             "wider standby",
             |it| it.standby(&format!("{SECURE} --allow-everyone-if-no-acl"), ""),
+            false,
+        ),
+        (
+            "trusting standby",
+            |it| it.standby("--authorize --super-users User:ANONYMOUS", ""),
             false,
         ),
         ("secured standby", |it| it.standby(SECURE, ""), true),
@@ -197,7 +202,9 @@ fn no_copy_or_member_of_a_secured_cluster_serves_a_protected_record() {
         match copy(&mut original) {
             Ok(node) if serves => assert_protects(&node, TOPIC, way),
             Err(reason) if !serves => assert!(
-                ["--authorize", "--allow-everyone-if-no-acl"].iter().any(|it| reason.contains(it)),
+                ["--authorize", "--allow-everyone-if-no-acl", "--super-users"]
+                    .iter()
+                    .any(|it| reason.contains(it)),
                 "{way}: {reason}"
             ),
             other => panic!("{way}: {:?}", other.map(|node| node.log())),
@@ -235,12 +242,12 @@ fn nodes_and_standbys_that_are_running_follow_once_enforcement_protects_somethin
         response.contains(TOPIC)
     };
     let second = restart_first(&["--authorize", "--super-users", "User:ANONYMOUS"]);
-    until("the standby enforces ACLs", || {
-        (reads(&standby, TOPIC, None) == [false; 2]).then_some(())
-    });
     assert!(lists_topics(&second), "anyone is still a super user on the first node");
     restart_first(&["--authorize"]);
     cluster.node(1).await_log("restart it with --authorize");
     assert!(!lists_topics(&second));
     assert_eq!(reads(cluster.node(2), TOPIC, None), [false; 2]);
+    until("the standby enforces ACLs", || {
+        (reads(&standby, TOPIC, None) == [false; 2]).then_some(())
+    });
 }

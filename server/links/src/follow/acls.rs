@@ -28,18 +28,25 @@ impl Runner {
     pub(super) async fn follow_acls(&self) -> Result<Vec<Finding>> {
         if self.is_ended() {
             return Ok(Vec::new());
-        } else if self.link.spec.skips_acls {
-            let enforces = self.checked_source().await?.enforces_acls().await?;
-            return if enforces { self.follow_enforcement(false).await } else { Ok(Vec::new()) };
         }
         let mut seen = self.following.acls.lock().await;
-        let found = self.checked_source().await?.acls().await;
-        let found = found.map_err(|reason| format!("cannot read the source's ACLs: {reason}"))?;
-        let (Some(found), Some(owned)) = (found, self.read(owned_acls)) else {
-            return Ok(Vec::new());
+        let (source, is_skipped) = (self.checked_source().await?, self.link.spec.skips_acls);
+        let found = match if is_skipped { Ok(None) } else { source.acls().await } {
+            Ok(Some(found)) => found,
+            Ok(None) if !is_skipped => return Ok(Vec::new()),
+            // The rules apply even if the ACLs are skipped or hidden from the link.
+            uncopied => {
+                let differences = match source.enforces_acls().await {
+                    Ok(true) => self.follow_enforcement(false).await,
+                    other => other.map(|_| Vec::new()),
+                };
+                uncopied.map_err(|reason| format!("cannot read the source's ACLs: {reason}"))?;
+                return differences;
+            }
         };
         let has_group_acls = found.iter().any(|acl| acl.principal.starts_with("Group:"));
         let differences = self.follow_enforcement(has_group_acls).await?;
+        let Some(owned) = self.read(owned_acls) else { return Ok(differences) };
         let topics = self.topics(&[]);
         let names = |is_mirror| {
             topics

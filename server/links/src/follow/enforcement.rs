@@ -30,12 +30,13 @@ pub(crate) async fn check(broker: &Broker, spec: &Spec, source: &dyn Source) -> 
         return Err(UNENFORCED.to_owned());
     }
     let claims = if spec.skips_acls { None } else { source.groups_claims().await? };
-    differences(broker, source, claims.as_ref()).await.into_iter().next().map_or(Ok(()), Err)
+    differences(broker, spec, source, claims.as_ref()).await.into_iter().next().map_or(Ok(()), Err)
 }
 
 /// The settings of this node that admit clients whom the source, which reads `claims`, would deny.
 async fn differences(
     broker: &Broker,
+    spec: &Spec,
     source: &dyn Source,
     claims: Option<&GroupsClaims>,
 ) -> Vec<String> {
@@ -44,6 +45,13 @@ async fn differences(
         found.push(
             "resources without an ACL are open to everyone here, but the source does not report that it opens them; \
              start this cluster's nodes without --allow-everyone-if-no-acl"
+                .to_owned(),
+        );
+    }
+    if security.trusts_anyone() && !spec.credentials.is_empty() {
+        found.push(
+            "the link logs in to its source, but here a client without a login is a super user; \
+             remove User:ANONYMOUS from --super-users"
                 .to_owned(),
         );
     }
@@ -69,7 +77,7 @@ impl Runner {
         let claims = if has_group_acls { source.groups_claims().await? } else { None };
         let changing = broker.controller.change_access_rules(Change::Inherit, claims.clone());
         changing.await.map_err(|error| format!("cannot copy the access rules: {error}"))?;
-        let mut found = differences(broker, &*source, claims.as_ref()).await;
+        let mut found = differences(broker, &self.link.spec, &*source, claims.as_ref()).await;
         found.extend((!broker.security.config.authorize).then(|| UNENFORCED.to_owned()));
         Ok(found.iter().map(|detail| finding(Kind::Acl, Severity::Obstacle, "", detail)).collect())
     }
