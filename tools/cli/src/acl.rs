@@ -223,6 +223,9 @@ fn principal(text: &str) -> Result<String, String> {
     match text {
         "" => Err("expected NAME, User:NAME or Group:NAME".to_owned()),
         _ if text.contains(':') => Ok(text.to_owned()),
+        _ if text.contains([',', ';']) && !text.contains('=') => {
+            Err(format!("repeat the flag for each user; if this is one name, write User:{text}"))
+        }
         _ => Ok(format!("User:{text}")),
     }
 }
@@ -240,7 +243,7 @@ mod tests {
         }
         assert_eq!(principal("CN=a,O=b").as_deref(), Ok("User:CN=a,O=b"));
         assert_eq!(principal("Group:a:b").as_deref(), Ok("Group:a:b"));
-        assert!(principal("").is_err());
+        assert!(["", "bob,eve", "bob; eve"].into_iter().all(|text| principal(text).is_err()));
     }
 
     proptest! {

@@ -75,6 +75,7 @@ pub fn slip_in_name(name: &str) -> Option<&'static str> {
         _ if name.len() > 1 && name.contains('*') && !name.contains('=') => {
             Some("matches only itself: * is a wildcard only as a whole name")
         }
+        _ if name.contains([',', ';']) && !name.contains('=') => Some("is one name, not a list"),
         _ if is_distinguished => {
             Some("matches no certificate: a distinguished name has no spaces around , and =")
         }
