@@ -77,10 +77,16 @@ impl Environment {
         warn(&warnings);
         keys::merge(&mut table, given.clone());
         let settings = with_flags(keys::settings(&table)?)?;
+        let untranslated = |settings| {
+            warn(kafka::ignored(&self.variables).as_slice());
+            Ok(settings)
+        };
+        if settings.kafka_variables != Some(true) && !image::is_in_use(&self.variables) {
+            return untranslated(settings);
+        }
         let own = self.own(settings, &given)?;
         let Some(translated) = kafka::resolve(&self.variables, &own)? else {
-            warn(kafka::ignored(&self.variables).as_slice());
-            return Ok(own.settings);
+            return untranslated(own.settings);
         };
         warn(&translated.warnings);
         if !translated.applied.is_empty() {
@@ -143,8 +149,7 @@ impl Environment {
         let has_image_listen = has_image_listen
             || (!fixed.contains_key("listen") && image::has_listener(&settings, &self.variables));
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let (is_image, mounts) =
-            (self.variables.contains_key("JANGBU_IMAGE_LISTEN"), kafka::Mounts::read());
+        let (is_image, mounts) = (image::is_in_use(&self.variables), kafka::Mounts::read());
         Ok(kafka::Own { settings, fixed, has_image_listen, has_image_data, host, is_image, mounts })
     }
 }

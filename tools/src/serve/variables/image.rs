@@ -15,6 +15,11 @@ use super::{IMAGE_DATA, Variables, keys};
 const LISTEN: &str = "JANGBU_IMAGE_LISTEN";
 const DEFAULTS: [(&str, &str); 2] = [("listen", LISTEN), ("http", "JANGBU_IMAGE_HTTP")];
 
+/// Whether the node runs in the image.
+pub(super) fn is_in_use(variables: &Variables) -> bool {
+    variables.contains_key(LISTEN)
+}
+
 /// Adds the image's addresses to a config file that lacks them.
 pub(super) fn add_defaults(file: &mut Table, variables: &Variables) -> anyhow::Result<()> {
     for (key, name) in DEFAULTS {

@@ -32,7 +32,8 @@ pub(super) fn resembles_ours(name: &str) -> bool {
 /// The variable of a security setting that `name`, which is not `known`, was meant to be.
 pub(super) fn meant(name: &str, known: &BTreeSet<String>, serve: &clap::Command) -> Option<String> {
     let security = security_variables(serve);
-    let meant = nearest(name, known).or_else(|| by_kafkas_name(name))?;
+    let meant =
+        nearest(name, known).or_else(|| by_kafkas_name(name)).or_else(|| by_subject(name))?;
     security.contains(&meant).then_some(meant)
 }
 
@@ -63,6 +64,15 @@ fn by_kafkas_name(name: &str) -> Option<String> {
         Fate::Setting(key) => Some(keys::variable(key)),
         _ => None,
     }
+}
+
+/// For other words for the setting whose absence opens the most.
+fn by_subject(name: &str) -> Option<String> {
+    let stem = stem(name);
+    let subject = stem.strip_prefix(PREFIX)?;
+    let subject = subject.strip_prefix("ENABLE").unwrap_or(subject);
+    (subject.starts_with("AUTHORI") || ["ACL", "ACLS", "AUTH", "AUTHZ"].contains(&subject))
+        .then(|| keys::variable("authorize"))
 }
 
 /// In upper case and without separators.

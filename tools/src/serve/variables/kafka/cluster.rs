@@ -50,9 +50,10 @@ impl Translator<'_> {
         let mut part = self.part(listeners, number, is_broker_only, has_own_cluster)?;
         self.protect(listeners, &mut part, has_own_cluster)?;
         let runs_alone = part.is_none() && !has_own_cluster;
+        let lacks_replicas = runs_alone && own.peer_listen.is_none() && self.refuse_replicas();
         if let Some(given) = self.take("zookeeper.connect") {
             // One broker's variables do not say whether there are others, but only one of them has this id.
-            if runs_alone && id.as_ref().is_none_or(|id| id.value != "1") {
+            if lacks_replicas || (runs_alone && id.as_ref().is_none_or(|id| id.value != "1")) {
                 let reason = format!(
                     "is not supported, so each broker would run alone; {FORM_CLUSTER}, or remove it if \
                      this is the only one"
@@ -66,9 +67,6 @@ impl Translator<'_> {
                 false => "is not needed: there is no ZooKeeper".to_owned(),
             };
             self.note(&given, reason);
-        }
-        if runs_alone && own.peer_listen.is_none() {
-            self.refuse_replicas();
         }
         let joins = own.join.is_some() || matches!(part, Some((Part::Joiner(_), _)));
         match id {
@@ -88,7 +86,9 @@ impl Translator<'_> {
         self.peer_port(listeners, part.map(|(part, _)| part))
     }
 
-    fn refuse_replicas(&mut self) {
+    /// Returns whether a variable asks for several brokers.
+    fn refuse_replicas(&mut self) -> bool {
+        let before = self.refusals.len();
         for name in REPLICAS {
             let Some(given) = self.configs.get(name).cloned() else { continue };
             if given.value.parse::<u32>().is_ok_and(|count| count > 1) {
@@ -98,6 +98,7 @@ impl Translator<'_> {
                 self.refuse(&given.variable, reason);
             }
         }
+        self.refusals.len() > before
     }
 
     /// Whether the node is a broker that is no controller.

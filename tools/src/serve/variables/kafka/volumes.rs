@@ -73,11 +73,17 @@ fn kafkas<'a>(own: &Own, log_dir: Option<&'a str>) -> Option<&'a str> {
 pub(super) fn unused(own: &Own, log_dir: Option<&str>) -> Option<Refusal> {
     let data = &own.settings.data;
     let dir = kafkas(own, log_dir).filter(|dir| !Path::new(dir).starts_with(IMAGE_DATA))?;
+    let remedy = match has_store(Path::new(dir)) {
+        true => format!("it holds a node's data, so set JANGBU_DATA={dir}"),
+        false => format!(
+            "copy any data of {} into that volume, and mount it at {IMAGE_DATA} instead",
+            data.display()
+        ),
+    };
     data.starts_with(IMAGE_DATA).then(|| Refusal {
         name: dir.to_owned(),
         reason: format!(
-            "is on a volume that the node does not use, and {0} may not outlive the container; \
-             copy any data of {0} into that volume, and mount it at {IMAGE_DATA} instead",
+            "is on a volume that the node does not use, and {} may not outlive the container; {remedy}",
             data.display()
         ),
     })

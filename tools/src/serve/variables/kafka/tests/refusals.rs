@@ -14,7 +14,7 @@ fn a_protection_that_would_be_lost_stops_the_start_unless_its_variable_is_except
     for (flags, lost, others) in [
         ("", "KAFKA_ZOOKEEPER_CONNECT=z:1", ""),
         ("", "KAFKA_ZOOKEEPER_CONNECT=z:1", "KAFKA_BROKER_ID=2"),
-        ("", "KAFKA_MIN_INSYNC_REPLICAS=2", "KAFKA_ZOOKEEPER_CONNECT=z:1 KAFKA_BROKER_ID=1"),
+        ("", "KAFKA_MIN_INSYNC_REPLICAS=2", "KAFKA_BROKER_ID=1"),
         ("", "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3", ""),
         ("", "KAFKA_LOG_CLEANER_ENABLE=false", ""),
         ("", "KAFKA_CREATE_TOPICS=a:1:1,b:1:1:compact", ""),
@@ -41,6 +41,9 @@ fn a_protection_that_would_be_lost_stops_the_start_unless_its_variable_is_except
         assert!(error.starts_with(name) && error.contains(&exception), "{text}: {error}");
         translated_with(&format!("{flags}\nkafka_ignore = '{name}'"), &text);
     }
+    let first =
+        refused("KAFKA_ZOOKEEPER_CONNECT=z:1 KAFKA_BROKER_ID=1 KAFKA_MIN_INSYNC_REPLICAS=2");
+    assert!(first.contains("KAFKA_ZOOKEEPER_CONNECT is not supported"), "{first}");
     let both = refused("KAFKA_LOG_CLEANER_ENABLE=false KAFKA_ZOOKEEPER_CONNECT=z:1");
     assert!(both.contains("add KAFKA_ZOOKEEPER_CONNECT,KAFKA_LOG_CLEANER_ENABLE to"), "{both}");
 }
