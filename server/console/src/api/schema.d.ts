@@ -19,7 +19,7 @@ export interface paths {
         put?: never;
         /**
          * Create an ACL.
-         * @description Creating one that exists changes nothing. Needs Alter on the cluster.
+         * @description Creating one that exists changes nothing. A new one that can match nobody is refused. Needs Alter on the cluster.
          */
         post: operations["create_acl"];
         /**
@@ -935,13 +935,13 @@ export interface paths {
         get?: never;
         /**
          * Create a user or change its password.
-         * @description Sets the password for both SCRAM mechanisms, and ends the user's console sessions. Needs Alter on the cluster.
+         * @description Sets the password for both SCRAM mechanisms, and ends the user's console sessions and HTTP streams. Needs Alter on the cluster.
          */
         put: operations["set_user"];
         post?: never;
         /**
          * Delete a user.
-         * @description Its ACLs stay. Needs Alter on the cluster.
+         * @description Its connections and sessions end, and its ACLs stay. Needs Alter on the cluster.
          */
         delete: operations["delete_user"];
         options?: never;
@@ -1870,6 +1870,13 @@ export interface components {
                 /** @description `SCRAM-SHA-256`, `SCRAM-SHA-512` or both. */
                 mechanisms: string[];
                 name: string;
+                /**
+                 * Format: int64
+                 * @description Only after a password change: the Kafka connections that logged in with the user's password and stay open.
+                 */
+                open_connections?: number | null;
+                /** @description The brokers whose connections `open_connections` lacks, if there are any. */
+                uncounted_brokers?: number[] | null;
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
@@ -1917,6 +1924,8 @@ export interface components {
         };
         /** @description A new password. */
         Password: {
+            /** @description Whether to end the Kafka connections that logged in with the user's password, on every broker. */
+            disconnect?: boolean;
             /** @description 1 to 1,024 bytes, without NUL. */
             password: string;
         };
@@ -2342,6 +2351,13 @@ export interface components {
             /** @description `SCRAM-SHA-256`, `SCRAM-SHA-512` or both. */
             mechanisms: string[];
             name: string;
+            /**
+             * Format: int64
+             * @description Only after a password change: the Kafka connections that logged in with the user's password and stay open.
+             */
+            open_connections?: number | null;
+            /** @description The brokers whose connections `open_connections` lacks, if there are any. */
+            uncounted_brokers?: number[] | null;
         };
     };
     responses: {

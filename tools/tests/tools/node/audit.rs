@@ -50,6 +50,7 @@ impl Site {
             Serve::new()
                 .flags(&common)
                 .flags(&["--join", &own, "--peer-listen", &address()])
+                .line("--authorize --super-users User:ANONYMOUS")
                 .start()
         };
         let peers = (0..peers).map(join).collect();

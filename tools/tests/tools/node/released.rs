@@ -309,7 +309,7 @@ fn a_repaired_store_serves_the_same_without_its_manifest_or_a_metadata_column_fa
         assert_prints_the_same(&node, &expected);
         node.ok_with(&["produce", "hourly"], "after the repair\n");
         drop(node);
-        let node = start(&data, &[]);
+        let node = start(&data, AUTHORIZE);
         assert_eq!(node.ok(&["consume", "hourly", "--offset", "3"]), "after the repair\n");
         drop(node);
         assert_verifies(&data);

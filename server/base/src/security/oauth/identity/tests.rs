@@ -16,7 +16,7 @@ fn principal(mapping: &Mapping, documents: &[Value]) -> Result<Principal, Error>
 /// The groups of a token without any, and of a second document.
 fn groups_in(claim: &str, document: Value) -> Result<String, Error> {
     let found = principal(&mapping("sub", Some(claim)), &[json!({"sub": "a"}), document])?;
-    Ok(found.groups().unwrap().names().collect::<Vec<_>>().join("|"))
+    Ok(found.groups().map_or("unknown".to_owned(), |it| it.names().collect::<Vec<_>>().join("|")))
 }
 
 #[test]
@@ -24,8 +24,9 @@ fn groups_are_found_in_every_usual_shape() {
     for (claim, document, expected) in [
         ("groups", json!({"groups": ["b", "a", "b", ""]}), "a|b"),
         ("groups", json!({"groups": "cn=a b,dc=c"}), "cn=a b,dc=c"),
-        ("groups", json!({"groups": null}), ""),
-        ("groups", json!({"hasgroups": false}), ""),
+        ("groups", json!({"groups": null}), "unknown"),
+        ("groups", json!({"groups": []}), ""),
+        ("groups", json!({"hasgroups": false}), "unknown"),
         ("realm_access.roles", json!({"realm_access": {"roles": ["a"]}}), "a"),
         ("https://a.example/groups", json!({"https://a.example/groups": ["a"]}), "a"),
         ("access.my.app.roles", json!({"access": {"my": {}, "my.app": {"roles": "a"}}}), "a"),
