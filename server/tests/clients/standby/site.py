@@ -23,6 +23,8 @@ REQUEST_SECONDS = 5
 COPIED_PARTS = ("acls", "schemas", "groups")
 # The lag in seconds is measured on the standby, so it lacks the time that the source's response took.
 RESPONSE_SECONDS = 1
+# A partition that had everything at its last fetch has no lag until the next one is this late.
+SILENCE_SECONDS = 1.5
 
 
 def answer(request, what):
@@ -160,7 +162,8 @@ class Site(Jangbu):
             return Status([{"kind": "error", "name": command, "detail": done.stderr.strip()}], {}, {})
         link = json.loads(done.stdout)
         ages = {part: link["checked"].get(part) for part in COPIED_PARTS}
-        ages["records"] = None if link["lag_records"] is None else link["lag_seconds"] + RESPONSE_SECONDS
+        lag = max(link["lag_seconds"], SILENCE_SECONDS)
+        ages["records"] = None if link["lag_records"] is None else lag + RESPONSE_SECONDS
         covered = {part: asked - age for part, age in ages.items() if age is not None and not link["not_protected"]}
         if link["lag_records"] and covered.get("records", math.inf) < self.linked_at:
             # A mirror that has never caught up counts its lag from the link's start, and may lack older records.
