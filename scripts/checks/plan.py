@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from checks import rust
 from checks.runner import Step
@@ -27,27 +28,8 @@ CORE_FOLDERS = ("engine", "server")
 # and a careless operator.
 QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
-# The Rust tests that run in the soak instead, because each takes the time of hundreds of others.
-LONG_TESTS = (
-    "a_broker_that_drains_gets_nothing_and_leads_nothing_until_it_is_cancelled",
-    "a_failover_undoes_drills_and_deletions_around_a_restart_without_the_source",
-    "a_step_of_cleaning_may_end_anywhere",
-    "a_table_equals_a_map_and_a_list",
-    "aborted_writes_never_displace_committed_ones_and_markers_disappear",
-    "any_damage_is_repaired_from_a_donor_with_any_cleaning_schedule",
-    "any_history_ends_bounded_and_erased",
-    "costs_level_off_over_400_days",
-    "every_entry_with_an_intact_copy_is_restored_on_all_replicas",
-    "every_workload_of_the_engine_runs_on_its_defaults_and_leaves_nothing",
-    "ids_keep_their_meaning_through_random_changes_failovers_and_reversals",
-    "the_controller_fills_a_new_broker_once_it_is_told_to",
-    "the_log_starts_at_the_first_batch_that_has_not_expired",
-    "the_oracle_finds_each_mutation",
-    "two_processes_give_the_same_trace_whatever_they_log",
-    "two_thousand_topics_and_ten_thousand_acls_apply_once",
-    "what_a_broker_refuses_ends_it_and_names_the_side",
-    "whoever_is_killed_while_partitions_move_they_end_in_one_of_both_places_with_every_record",
-)
+# The Rust tests that run in the soak instead, because each takes at least ten times the average.
+LONG_TESTS = Path(__file__).with_name("long-tests.txt").read_text("utf-8").split()
 WITHOUT_LONG_TESTS = tuple(word for name in LONG_TESTS for word in ("--skip", name))
 
 
@@ -148,7 +130,6 @@ def system() -> list[Step]:
         BUILD,
         # These mostly wait for the processes that they start.
         *rust_tests("the client and the tools", folders(is_core=False), threads_per_core=4),
-        replace(cargo("doctests", "cargo", "test", "--locked", "--workspace", "--doc"), has_tests=True),
         script("cluster faults", "cluster.sh", "--faults", "isolate,wiped"),
         script("power cuts", "powercut.sh", "--cuts", "8", "--memory", "32MiB"),
         script("power cuts under an embedded store", "powercut.sh", "--embedded", "--cuts", "14"),

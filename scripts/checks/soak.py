@@ -61,6 +61,7 @@ def with_assertions() -> list[Step]:
         plan.script("TLS, SASL and ACLs", "security.sh"),
         *plan.rust_tests("the tools with mounts and other clients", ["--workspace", "--test=system"]),
         *plan.rust_tests("the workspace that take long", ["--workspace"], filters=plan.LONG_TESTS),
+        replace(plan.cargo("doctests", "cargo", "test", "--locked", "--workspace", "--doc"), has_tests=True),
         plan.clients(["java", "franz-go", "frames"]),
         plan.simulation("cluster simulation, seeds that have failed", "--fixed"),
         plan.script("bank transfers under faults", "cluster.sh", "bank"),
