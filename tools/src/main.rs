@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     // A read from standard input may never return, so it is not waited for.
     runtime.shutdown_background();
     match done {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => explain::finished(),
         Err(error) => {
             let code = explain::report(&error, cli.json);
             match &cli.command {

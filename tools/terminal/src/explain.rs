@@ -6,7 +6,7 @@ use anyhow::ensure;
 use jangbu_client::schema::{self, code};
 use jangbu_client::{Error, ErrorCode, GroupDescription, SecurityFailure, TransactionError};
 
-use crate::output;
+use crate::{incomplete, output};
 
 /// A broker refused, or something failed.
 const FAILED: u8 = 1;
@@ -75,11 +75,16 @@ impl std::fmt::Display for BadRow {
     }
 }
 
+/// The exit code of a command that has run to its end.
+pub fn finished() -> ExitCode {
+    if incomplete::is_reported() { ExitCode::from(FAILED) } else { ExitCode::SUCCESS }
+}
+
 /// Prints the error and returns the exit code. A closed standard output is no error: whoever read
 /// it, `head` for instance, has had enough.
 pub fn report(error: &anyhow::Error, json: bool) -> ExitCode {
     if is_closed_output(error) {
-        return ExitCode::SUCCESS;
+        return finished();
     }
     let mut text = with_causes(error);
     // A registry's messages quote subjects and schemas that others chose.

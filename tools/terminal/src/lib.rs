@@ -4,6 +4,7 @@
 
 pub mod confirm;
 pub mod explain;
+pub mod incomplete;
 pub mod journal;
 pub mod meter;
 pub mod output;
