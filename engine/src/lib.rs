@@ -33,6 +33,7 @@ pub use encoding::table::{
 pub use encoding::{at_rest, batch, records};
 pub use error::{Error, Result};
 pub use ids::{Index, Offset, PartitionId, Term};
+pub use jangbu_wire::gaps::Gaps;
 pub use log::PartitionLog;
 pub use log::donate::Donation;
 pub use log::logs::Engine;

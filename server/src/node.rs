@@ -293,7 +293,10 @@ impl Node {
         let services = Arc::new(Services::new(Arc::clone(&coordinators), backups, links));
         local::open_port(&services, opened);
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
-        self.tasks.spawn(platform::task(topic_restore::run(Arc::clone(broker))));
+        self.tasks.spawn(platform::task(topic_restore::run(
+            Arc::clone(broker),
+            Arc::clone(&coordinators.groups),
+        )));
         let (doorbell, draining) = (broker.peers.doorbell().clone(), broker.draining.clone());
         self.tasks.spawn(platform::task(async move {
             draining.run_until_cancelled(doorbell.run()).await;

@@ -87,7 +87,8 @@ mod transaction;
 pub use admin::acls::model::{Acl, AclFilter, AclResource};
 #[cfg(feature = "admin")]
 pub use admin::backup::{
-    BackupChange, BackupProgress, BackupVerification, PointPositions, RestorePoint, RestoredTopic,
+    BackupChange, BackupProgress, BackupVerification, PointPositions, RestoreOptions, RestorePoint,
+    RestoredTopic,
 };
 #[cfg(feature = "admin")]
 pub use admin::batch::Execution;

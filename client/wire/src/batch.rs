@@ -312,6 +312,12 @@ impl Header {
             && self.last_offset_delta >= 0
     }
 
+    /// Whether the batch is a [`gap`].
+    #[must_use]
+    pub fn is_gap(&self) -> bool {
+        self.is_placeholder() && self.max_timestamp == GAP_TIMESTAMP
+    }
+
     /// Whether compaction has left the batch with fewer records than offsets. A placeholder does not count.
     #[must_use]
     #[inline]
@@ -467,7 +473,7 @@ pub fn placeholder(offsets: i32) -> [u8; HEADER_BYTES] {
 /// The timestamp by which a [`gap`] differs from a [`placeholder`].
 pub const GAP_TIMESTAMP: i64 = 1;
 
-/// Like a [`placeholder`], for offsets at which a mirror's source has no records. It stands for no loss.
+/// Like a [`placeholder`], for offsets that were skipped, or at which a mirror's source has no records. It stands for no loss.
 pub fn gap(offsets: i32) -> [u8; HEADER_BYTES] {
     Header { leader_epoch: 0, record_count: 0, ..Header::new(offsets, GAP_TIMESTAMP) }.seal(&[])
 }

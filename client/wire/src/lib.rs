@@ -9,6 +9,7 @@
 pub mod acl;
 #[cfg(feature = "records")]
 pub mod batch;
+pub mod gaps;
 pub mod key_search;
 #[cfg(feature = "certificates")]
 pub mod keystore;

@@ -5,6 +5,4 @@
 pub mod cleaning;
 pub mod retention;
 pub mod schedule;
-
-/// The offsets that a sole copy skips where it may have lost its end: more than a lost journal or SST file can have held.
-pub const SKIPPED_OFFSETS: i32 = 1_000_000_000;
+pub mod succession;

@@ -270,15 +270,17 @@ fn authorize(access: &Access, request: &BackupRequest) -> Result<Action, Refusal
 async fn begin_restore(
     broker: &Broker,
     access: &Access,
-    BackupRequest { topic, new_name, time_ms, pause_retention_ms, allows_gaps, .. }: &BackupRequest,
+    asked: &BackupRequest,
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<Started, Refusal> {
+    let BackupRequest { topic, new_name, .. } = asked;
     let request = topic_restore::Request {
         name: topic.clone(),
         new_name: Some(new_name.clone()),
-        to_ms: *time_ms,
-        pause_retention_ms: *pause_retention_ms,
-        allows_gaps: *allows_gaps,
+        to_ms: asked.time_ms,
+        pause_retention_ms: asked.pause_retention_ms,
+        allows_gaps: asked.allows_gaps,
+        skips_positions: asked.skips_positions,
     };
     let started = topic_restore::start(broker, access, request, progress).await?;
     let detail = format!("source={topic} time_ms={}", started.time_ms);
@@ -292,7 +294,8 @@ async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome,
     topic_restore::wait(broker, started.id, report).await?;
     let partitions = u32::try_from(started.partitions).unwrap_or(u32::MAX);
     let (times_ms, ids) = (vec![started.time_ms], vec![started.point_id]);
-    Ok(Outcome { times_ms, ids, partitions, gaps: started.gaps.join("\n"), ..Outcome::default() })
+    let (gaps, has_positions) = (started.gaps.join("\n"), started.has_positions);
+    Ok(Outcome { times_ms, ids, partitions, gaps, has_positions, ..Outcome::default() })
 }
 
 /// Verifies every restore point of one cluster. `progress` gets the checked and the total bytes.

@@ -12,6 +12,7 @@ mod backups;
 mod now;
 mod peer;
 mod policy;
+pub mod positions;
 mod rounds;
 pub mod seed;
 mod status;

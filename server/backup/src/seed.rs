@@ -20,9 +20,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::resources::disk::{Disk, Grant, Priority, RETRY};
 use jangbu_controller::{Topic, replica_id};
-use jangbu_coordinator::restore::epilogue;
+use jangbu_coordinator::restore::{LaterGroups, epilogue};
 use jangbu_engine::batch::HEADER_BYTES;
-use jangbu_engine::{Engine, PartitionId, PartitionLog, Term};
+use jangbu_engine::rules::succession;
+use jangbu_engine::{Engine, Offset, PartitionId, PartitionLog, Term};
 use jangbu_remote::Store;
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::index::{self, CopyTarget, Index};
@@ -149,14 +150,15 @@ pub struct Tier {
     pub salt: u64,
 }
 
-/// What the replicas of a restore share. `point`, `term`, `now_ms` and `tier` must be the same on all brokers.
+/// What the replicas of a restore share. Everything before `broker` must be the same on all brokers.
 pub struct Seeder {
     pub source: Index,
     pub point: Arc<Point>,
     /// Above every leader epoch in the point.
     pub term: Term,
-    /// When the restore began. Only internal topics use it.
-    pub now_ms: i64,
+    pub later_groups: Arc<LaterGroups>,
+    /// When the restore began. Without it the logs get no gap, as on the brokers of release 0.5.0.
+    pub started_ms: Option<i64>,
     /// Without it, tiered records become local.
     pub tier: Option<Tier>,
     /// See [`SeedPlan::keeps_producers`].
@@ -299,15 +301,19 @@ impl Job<'_> {
         let Replica { topic, number, chain, log, .. } = &self.replica;
         let log = log.clone();
         let placed = &topic.partitions[*number];
-        let plan = SeedPlan {
-            chain: Arc::clone(chain),
-            remote,
-            replica: replica_id(self.seeder.broker),
-            voters: placed.replicas(),
-            term: self.seeder.term,
-            keeps_producers: self.seeder.keeps_producers,
-            is_mirror: topic.is_mirror(),
-        };
+        let plan =
+            SeedPlan {
+                chain: Arc::clone(chain),
+                remote,
+                replica: replica_id(self.seeder.broker),
+                voters: placed.replicas(),
+                term: self.seeder.term,
+                keeps_producers: self.seeder.keeps_producers,
+                is_mirror: topic.is_mirror(),
+                continues_at: self.seeder.started_ms.filter(|_| topic.skips_lost_offsets()).map(
+                    |ms| succession::offset_after(Offset(chain.end.max(placed.gaps.end())), ms),
+                ),
+            };
         let class = retention::class(&retention::local(&topic.settings, &topic.extra));
         let (engine, group, keyed) =
             (self.seeder.engine.clone(), placed.group, topic.settings.keyed());
@@ -373,13 +379,17 @@ impl Job<'_> {
     }
 
     async fn finish(&self, seed: Seed) -> Result<(), Error> {
-        let (mut point, now_ms) = (Arc::clone(&self.seeder.point), self.seeder.now_ms);
+        let (mut point, later) =
+            (Arc::clone(&self.seeder.point), Arc::clone(&self.seeder.later_groups));
+        let now_ms = self.seeder.started_ms.unwrap_or(point.time_ms);
         if gaps::lacks_end(&point, self.replica.source) {
             // What is open at its end may be an earlier transaction of a committing producer, so it is aborted.
             Arc::make_mut(&mut point).committing.clear();
         }
-        let topic = Arc::clone(&self.replica.topic);
-        let finish = move || seed.finish(&point, |log| epilogue(&topic.name, log, now_ms, &point));
+        let (topic, number) = (Arc::clone(&self.replica.topic), self.replica.number);
+        let finish = move || {
+            seed.finish(&point, |log| epilogue((&topic, number), log, now_ms, (&point, &later)))
+        };
         self.replica.blocking(finish).await
     }
 

@@ -10,8 +10,6 @@ mod positions;
 mod source;
 mod worker;
 
-use std::sync::Arc;
-
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
@@ -20,6 +18,7 @@ pub(crate) use self::source::topics_at;
 pub use self::worker::run;
 use crate::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::proto::metadata as proto;
+use jangbu_base::protocol::version;
 use jangbu_base::security::acl::AclSet;
 use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
@@ -28,13 +27,14 @@ use jangbu_broker::topics::{self, Refusal};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::Data;
 use jangbu_controller::restores::{self, PENDING_MAX, Step, TopicRestore};
+use jangbu_coordinator::groups;
+use jangbu_engine::Term;
+use jangbu_engine::rules::succession;
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::points::{self, PointId};
 use jangbu_remote::proto::Gap;
 use jangbu_remote::{PATIENCE, Store, rebuild};
 
-/// Leader epochs that a restore skips, because the metadata may lack the latest ones.
-const TERM_GAP: u64 = 10_000;
 /// The gaps that the metadata holds for one restore.
 const GAPS_MAX: usize = 4096;
 
@@ -47,6 +47,8 @@ pub struct Request {
     pub pause_retention_ms: u64,
     /// Restores it without the records whose objects are lost.
     pub allows_gaps: bool,
+    /// Leaves the groups without their positions, as under a new name.
+    pub skips_positions: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -59,6 +61,8 @@ pub struct Started {
     pub partitions: usize,
     /// The offsets that it lacks.
     pub gaps: Vec<String>,
+    /// Whether the groups get their positions before the topic appears.
+    pub has_positions: bool,
 }
 
 impl Started {
@@ -70,6 +74,7 @@ impl Started {
             point_id: restore.manifest,
             partitions: topic.partitions.len(),
             gaps: restore.gaps.iter().map(|gap| gaps::describe(&topic.name, gap)).collect(),
+            has_positions: restore.has_positions,
         }
     }
 }
@@ -107,10 +112,14 @@ pub async fn start(
     }
     check_name(broker, name)?;
     let source::Incarnation { last: point, topic: source, .. } = source::only(found)?;
-    let (ends, acls) = read_point(store, &request, (point, &source)).await?;
+    let (ends, metadata) = read_point(store, &request, (point, &source)).await?;
     let gaps = find_gaps(store, &request, (point, &source), progress).await?;
     let id = Uuid::new_v4();
-    let term = first_term(&source);
+    let (started_ms, is_current) =
+        (now_ms(), broker.controller.image().metadata_version >= version::CURRENT);
+    let has_positions = is_current && *name == request.name && !request.skips_positions;
+    let unpositioned = if has_positions { shards(broker, &metadata).await? } else { Vec::new() };
+    let term = first_term(broker, &source, started_ms);
     let restore = TopicRestore {
         topic: Some(proto::CreateTopic {
             name: name.clone(),
@@ -121,10 +130,13 @@ pub async fn start(
         manifest: point.manifest,
         time_ms: point.time_ms,
         source_id: source.id,
-        retention_paused_until_ms: now_ms().saturating_add_unsigned(request.pause_retention_ms),
+        retention_paused_until_ms: started_ms.saturating_add_unsigned(request.pause_retention_ms),
         term,
         gaps,
         keeps_producers: *name == request.name,
+        started_ms: is_current.then_some(started_ms),
+        unpositioned,
+        has_positions,
         ..TopicRestore::default()
     };
     let mut started = Started::of(&restore);
@@ -135,7 +147,7 @@ pub async fn start(
             "a tiered topic is restored into the object store, which another cluster writes to; see `jangbu backup status`",
         ));
     }
-    protect(broker, access, &request, &restore.source_id, &acls).await?;
+    protect(broker, access, &request, &restore.source_id, &metadata.acls).await?;
     broker.controller.restore_topic(id, Step::Begin(restore)).await?;
     Ok(started)
 }
@@ -158,17 +170,29 @@ async fn protect(
 }
 
 /// The leader epoch with which a restored copy of `source` begins.
-fn first_term(source: &proto::Topic) -> u64 {
-    let last = source.partitions.iter().map(|partition| partition.leader_term).max();
-    last.unwrap_or(0).saturating_add(TERM_GAP)
+fn first_term(broker: &Broker, source: &proto::Topic, now_ms: i64) -> u64 {
+    let terms = source.partitions.iter().map(|partition| partition.leader_term);
+    let last = terms.fold(broker.controller.image().last_term.0, u64::max);
+    succession::term_after(Term(last), succession::UNREPORTED_TERMS, now_ms).0
 }
 
-/// Describes the ends that the point lacks of the topic, and of the log that decides its transactions. Also returns its ACLs.
+/// The partitions of the groups' topic, unless neither this cluster nor the `point` has had a group.
+async fn shards(broker: &Broker, point: &Data) -> Result<Vec<i32>, Refusal> {
+    if broker.topic(topics::OFFSETS_TOPIC).is_none() && point.topic(topics::OFFSETS_TOPIC).is_none()
+    {
+        return Ok(Vec::new());
+    }
+    let unavailable = |code| Refusal::new(code, "cannot create the groups' topic; retry");
+    let topic = groups::find_or_create(broker).await.map_err(unavailable)?;
+    Ok((0..).take(topic.partitions.len()).collect())
+}
+
+/// Describes the ends that the point lacks of the topic, and of the log that decides its transactions. Also returns its metadata.
 async fn read_point(
     store: &Store,
     request: &Request,
     (id, source): (PointId, &proto::Topic),
-) -> Result<(Vec<String>, Arc<AclSet>), Refusal> {
+) -> Result<(Vec<String>, Data), Refusal> {
     let point = points::load(store, id).await.map_err(store_failed)?;
     let metadata = Data::decode(&point.metadata).map_err(store_failed)?;
     let described = point.lacking.iter().filter_map(|one| {
@@ -176,11 +200,12 @@ async fn read_point(
         (source.id == topic.id.as_bytes() || topic.name == topics::TRANSACTIONS_TOPIC)
             .then(|| gaps::describe_end(&topic.name, one))
     });
-    match gaps::summary(described.clone()).filter(|_| !request.allows_gaps) {
+    let described: Vec<_> = described.collect();
+    match gaps::summary(described.iter().cloned()).filter(|_| !request.allows_gaps) {
         Some(ends) => Err(store_failed(
             gaps::advice_for_ends(store, id.manifest, &ends).await.map_err(store_failed)?,
         )),
-        None => Ok((described.collect(), Arc::clone(&metadata.acls))),
+        None => Ok((described, metadata)),
     }
 }
 

@@ -45,7 +45,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 pub use jangbu_engine::clock::now_ms;
-use jangbu_engine::{Engine, PartitionId, Term};
+use jangbu_engine::{Engine, Gaps, PartitionId, Term};
 use jangbu_panics::sync::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -248,6 +248,12 @@ impl Broker {
     pub(crate) fn last_term_of(&self, topic: &Topic) -> Term {
         let replicas = topic.partitions.iter().filter_map(|p| self.replicas.get(p.group));
         replicas.map(|replica| replica.leadership().term).max().unwrap_or_default()
+    }
+
+    /// The gaps of a partition. A replica here knows of one before the metadata does.
+    pub fn gaps(&self, placed: &TopicPartition) -> Gaps {
+        let led = self.replicas.get(placed.group).filter(|replica| replica.leads());
+        led.map_or_else(|| placed.gaps.clone(), |replica| replica.gaps(&placed.gaps))
     }
 
     /// Whether enough of a partition's voters answer for this broker to lead it. Where they do not, another one may lead

@@ -5,7 +5,7 @@
 use jangbu_boxed::boxed;
 use jangbu_engine::batch::Header;
 use jangbu_engine::records::{RecordAt, first_at};
-use jangbu_engine::{Entry, Offset};
+use jangbu_engine::{Entry, Gaps, Offset};
 
 use crate::isolation::Isolation;
 use jangbu_replication::partition::{Error, Partition};
@@ -53,11 +53,11 @@ pub async fn look_up(
         }
         EARLIEST_PENDING_UPLOAD => Ok(partition.tiered_end().map_or(NOTHING, |(end, _)| at(end))),
         MAX_TIMESTAMP => Ok(match partition.find_max_timestamp().await? {
-            Some(entry) => {
+            Some(entry) if !is_empty(&entry) => {
                 let first = first_at(&entry.payload, entry.max_timestamp, Offset(0));
                 visible(found(&entry, first))
             }
-            None => NOTHING,
+            _ => NOTHING,
         }),
         timestamp => match visible(first_record(partition, timestamp).await?) {
             Found { offset: ..0, .. } => {
@@ -79,13 +79,16 @@ async fn first_record(partition: &Partition, timestamp: i64) -> Result<Found, Er
             return Ok(NOTHING);
         };
         let first = first_at(&entry.payload, timestamp, start);
-        let is_empty = Header::parse_stored(&entry.payload).is_ok_and(|h| h.record_count == 0);
-        if first.is_some() || (entry.base_offset >= start && !is_empty) {
+        if first.is_some() || (entry.base_offset >= start && !is_empty(&entry)) {
             return Ok(found(&entry, first));
         }
         // The log begins within the batch, behind the record that it was found for, or cleaning has left none in it.
-        from = entry.next_offset();
+        from = Offset(partition.gaps(&Gaps::NONE).skip(entry.next_offset().0));
     }
+}
+
+fn is_empty(batch: &Entry) -> bool {
+    Header::parse_stored(&batch.payload).is_ok_and(|header| header.record_count == 0)
 }
 
 /// Where `record` of a batch is. A batch whose records cannot be read is answered with its first offset: a reader from

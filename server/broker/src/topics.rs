@@ -15,17 +15,14 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use crate::{Broker, Lookup};
+pub use jangbu_base::config::kafka::{
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_internal,
+};
 use jangbu_boxed::boxed;
 use jangbu_controller::{Candidate, NewTopic, TopicPartition, candidates, place};
 use jangbu_wire::topic::NAME_BYTES_MAX;
 pub use jangbu_wire::topic::is_valid_name;
 
-/// Where consumer groups and their offsets are stored, as in Kafka.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Where the schema registry is stored.
-pub const SCHEMAS_TOPIC: &str = "__jangbu_schemas";
-/// Where the transaction coordinator stores its state, as in Kafka.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// What Kafka keeps its metadata in.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// How long a request waits at most for new partitions to have leaders.
@@ -61,11 +58,6 @@ pub async fn catch_up(broker: &Broker) {
     if let Err(error) = broker.controller.linearize().await {
         jangbu_log::debug!(%error, "failed to sync with the controller; metadata may be stale");
     }
-}
-
-/// Topics of the broker's own, to which clients do not write.
-pub fn is_internal(topic: &str) -> bool {
-    matches!(topic, OFFSETS_TOPIC | SCHEMAS_TOPIC | TRANSACTIONS_TOPIC)
 }
 
 /// Refuses new `configs` with which the schema registry or the transaction coordinator could lose records, or that a

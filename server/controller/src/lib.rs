@@ -16,6 +16,7 @@ pub mod access;
 mod acls;
 mod backup;
 mod endpoint;
+mod gaps;
 mod healing;
 mod image;
 pub mod links;
@@ -69,6 +70,7 @@ pub use users::CredentialChange;
 use jangbu_base::protocol::proto::metadata::{self as proto, command::Command, outcome};
 use jangbu_base::resources::quotas::{Entity, Kind};
 use jangbu_base::security::acl::ACLS_MAX;
+use jangbu_engine::rules::succession::STARTED_PRODUCERS_SPREAD;
 use jangbu_replication::consensus::{self, Group, Network, ReplicaId};
 use jangbu_replication::peer::Peers;
 use machine::MetadataMachine;
@@ -84,9 +86,6 @@ pub fn replica_id(broker: i32) -> ReplicaId {
 
 /// Producer ids taken from the group at a time, as Kafka's controller does (KIP-730).
 const PRODUCER_ID_BLOCK: u32 = 1000;
-/// A process skips a random number of ids below this before its first block. It cannot know whether its metadata is from a disk
-/// snapshot, and two producers with one id would lose records as duplicates.
-const PRODUCER_ID_SKIP_MAX: u32 = 1 << 26;
 
 /// Why a change was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -421,7 +420,7 @@ impl Controller {
             }
             let is_first = self.producer_ids.lock().end == 0;
             let skipped =
-                if is_first { Uuid::new_v4().as_fields().0 % PRODUCER_ID_SKIP_MAX } else { 0 };
+                if is_first { Uuid::new_v4().as_fields().0 % STARTED_PRODUCERS_SPREAD } else { 0 };
             let count = skipped + PRODUCER_ID_BLOCK;
             let command = Command::AllocateProducerIds(proto::AllocateProducerIds { count });
             let first = self.submit(command).await?.first_producer_id;

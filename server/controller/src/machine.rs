@@ -123,6 +123,7 @@ fn changes_layout(command: &Command) -> bool {
             | Command::ReportLeaders(_)
             | Command::ReportInSync(_)
             | Command::ReportDamaged(_)
+            | Command::ReportGaps(_)
             | Command::AllocateProducerIds(_)
             | Command::AlterQuotas(_)
             | Command::RestoreTopic(_)
@@ -175,6 +176,10 @@ fn apply(data: &mut Data, command: Command) -> proto::Outcome {
         }
         Command::ReportDamaged(c) => {
             moves::report_damaged(data, &c);
+            Ok(())
+        }
+        Command::ReportGaps(c) => {
+            super::gaps::apply(data, &c);
             Ok(())
         }
         Command::RenewBroker(c) => renewals::renew_broker(data, c),

@@ -8,7 +8,7 @@
 //!
 //! Not here: moving (`moves.rs`), who leads (`image.rs`).
 
-use jangbu_engine::PartitionId;
+use jangbu_engine::{Gaps, PartitionId};
 
 use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_replication::consensus::ReplicaId;
@@ -38,6 +38,8 @@ pub struct TopicPartition {
     pub restore_to: usize,
     /// The brokers whose replica has replaced an earlier one and does not vote yet (`renewal.rs`).
     pub renewing: Vec<i32>,
+    /// The offsets without records that its leaders have reported (`gaps.rs`).
+    pub gaps: Gaps,
 }
 
 /// The replica of a broker with an epoch.
@@ -201,6 +203,7 @@ impl TopicPartition {
             then: self.then.clone(),
             restore_to: u32::try_from(self.restore_to).unwrap_or(u32::MAX),
             renewing: self.renewing.clone(),
+            gaps: self.gaps.bounds(),
             behind: Vec::new(),
             damaged: Vec::new(),
             stopped: Vec::new(),
@@ -226,6 +229,7 @@ impl TopicPartition {
             reassignment: partition.reassignment,
             restore_to: partition.restore_to as usize,
             renewing: partition.renewing,
+            gaps: Gaps::from_bounds(&partition.gaps),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - The plan depends only on the surveys, so every survivor computes the same one.
-//! - Terms and ids continue far above the highest that survived, because the lost nodes may have used more.
+//! - Offsets, terms and ids continue far above the highest that survived, because the lost nodes may have used more.
 //!
 //! Not here: reading and changing a data directory (`node/recover.rs`), adding replicas afterwards (`restoration.rs`).
 
@@ -15,6 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jangbu_engine::rules::succession::{
+    self, LOST_BROKERS, LOST_GROUPS, LOST_PRODUCERS, LOST_TERMS,
+};
 use jangbu_engine::{Index, Offset, Term};
 
 pub use placement::Loss;
@@ -27,15 +30,6 @@ use jangbu_base::config::voter_count;
 use jangbu_base::protocol::proto::recovery::{Metadata, Survey};
 use jangbu_replication::consensus::StateMachine;
 use placement::Logs;
-
-/// Terms, and thus leader epochs, that a recovery skips.
-const TERM_GAP: u64 = 1_000_000;
-/// Raft group ids that a recovery skips.
-const GROUP_GAP: u32 = 1_000_000;
-/// Producer ids that a recovery skips.
-pub(super) const PRODUCER_GAP: i64 = 1_000_000_000_000;
-/// Broker ids that a recovery skips.
-const BROKER_GAP: i32 = 1000;
 
 /// The outcome of a recovery.
 #[derive(Debug)]
@@ -75,10 +69,11 @@ pub fn plan(surveys: &[Survey]) -> Result<Plan, String> {
     check_members(&image.read(), surveys)?;
     let index = readable().filter_map(|(_, metadata)| metadata.last).map(|id| id.index).max();
     let survivors: Vec<i32> = surveys.iter().map(|survey| survey.node).collect();
+    let now_ms = surveys.iter().map(|survey| survey.time_ms).max().unwrap_or(0);
     let mut plan = Plan {
         lost: BTreeSet::new(),
         peers: surveys.iter().flat_map(|survey| survey.peers.clone()).collect(),
-        term: next_term(&image.read(), surveys)?,
+        term: next_term(&image.read(), surveys, now_ms)?,
         metadata: Bytes::new(),
         index: Index(index.unwrap_or(0).saturating_add(1)),
         voters: survivors.iter().copied().take(voter_count(survivors.len())).collect(),
@@ -96,7 +91,7 @@ pub fn plan(surveys: &[Survey]) -> Result<Plan, String> {
         data.restores.pending.clear();
         let logs = Logs::of(surveys);
         plan.orphans = logs.groups().filter(|group| data.placement(*group).is_none()).count();
-        plan.partitions = placement::place_all(data, &logs, plan.term);
+        plan.partitions = placement::place_all(data, &logs, plan.term, now_ms);
     });
     plan.metadata = machine.checkpoint();
     Ok(plan)
@@ -129,16 +124,14 @@ fn check_members(data: &Data, surveys: &[Survey]) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn next_term(data: &Data, surveys: &[Survey]) -> Result<Term, String> {
+pub(super) fn next_term(data: &Data, surveys: &[Survey], now_ms: i64) -> Result<Term, String> {
     let reported = data.placements().filter_map(|placed| data.leader(placed.group));
     let terms = reported.map(|(_, term)| term.0).chain(surveys.iter().map(|s| s.term_max));
-    check_term(terms.fold(data.last_term.0, u64::max).saturating_add(TERM_GAP))
-}
-
-/// A term is a leader epoch, which has 31 bits.
-pub(super) fn check_term(term: u64) -> Result<Term, String> {
-    match i32::try_from(term.saturating_add(TERM_GAP)) {
-        Ok(_) => Ok(Term(term)),
+    let last = Term(terms.fold(data.last_term.0, u64::max));
+    let term = succession::term_after(last, LOST_TERMS, now_ms);
+    // A term is a leader epoch, which has 31 bits.
+    match i32::try_from(term.0.saturating_add(LOST_TERMS.into())) {
+        Ok(_) => Ok(term),
         Err(_) => Err("the cluster has run out of leader epochs".to_owned()),
     }
 }
@@ -164,9 +157,9 @@ fn remove_lost_brokers(data: &mut Data, surveys: &[Survey], plan: &mut Plan) {
 
 fn skip_ids(data: &mut Data, plan: &Plan) {
     let brokers = plan.survivors.iter().chain(&plan.lost).copied();
-    data.last_broker = brokers.fold(data.last_broker, i32::max).saturating_add(BROKER_GAP);
-    data.next_group = data.next_group.saturating_add(GROUP_GAP);
-    data.next_producer_id = data.next_producer_id.saturating_add(PRODUCER_GAP);
+    data.last_broker = brokers.fold(data.last_broker, i32::max).saturating_add(LOST_BROKERS);
+    data.next_group = data.next_group.saturating_add(LOST_GROUPS);
+    data.next_producer_id = data.next_producer_id.saturating_add(LOST_PRODUCERS);
     // A topic that only the lost nodes knew may be created again under its name.
     data.last_term = plan.term;
 }

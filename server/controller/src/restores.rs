@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A pending restore holds its name and its groups, but is no topic: nothing runs or serves it.
-//! - It becomes a topic when every live broker of it, and a majority of each partition, has seeded.
+//! - It becomes a topic when every live broker of it, and a majority of each partition, has seeded, and the groups have their positions.
 //!   The other replicas start as voters with an empty log. They have promised nothing, and no seeded replica votes for them.
 //!
 //! Not here: seeding (`server/backup/src/topic_restore.rs`).
@@ -17,7 +17,9 @@ use uuid::Uuid;
 use super::{Command, Controller, Data, Error, Topic, TopicPartition, machine, outcome, proto};
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 pub use jangbu_base::protocol::proto::metadata::{
-    TopicRestore, restore_topic::Step, topic_restore::Progress,
+    TopicRestore,
+    restore_topic::{Positioned, Step},
+    topic_restore::Progress,
 };
 use jangbu_base::protocol::version;
 
@@ -111,6 +113,7 @@ impl Data {
             let missing = || on.brokers.iter().filter(|id| !self.has_seeded(restore, **id));
             missing().all(is_dead) && 2 * missing().count() < on.brokers.len()
         }) && brokers(restore).iter().all(|id| self.brokers.contains_key(id))
+            && restore.unpositioned.is_empty()
     }
 }
 
@@ -143,7 +146,12 @@ pub(super) fn apply(data: &mut Data, command: proto::RestoreTopic) -> Result<(),
             }
             finish(data, id);
         }
+        (Step::Positioned(done), Some(restore)) => {
+            restore.unpositioned.retain(|shard| !done.shards.contains(shard));
+            finish(data, id);
+        }
         (Step::Failure(_), Some(_)) => {
+            data.layout += 1;
             // The brokers then find logs that no topic places, and delete them.
             data.replica_changes.invalidate();
             let Restores { pending, failed } = &mut data.restores;
@@ -168,6 +176,8 @@ fn begin(data: &mut Data, mut restore: TopicRestore) -> Result<(), outcome::Erro
     restore.first_group = partitions.first().ok_or(outcome::Error::Stale)?.group.0;
     restore.term = restore.term.max(data.last_term.0);
     data.restores.pending.insert(new.name, restore);
+    // The coordinators keep the positions in it.
+    data.layout += 1;
     Ok(())
 }
 

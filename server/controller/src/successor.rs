@@ -3,36 +3,34 @@
 //! Invariant: terms and producer ids continue far above the point's, because clients know later ones. A client may also outlive one
 //! restore of a backup and meet the next. So each new cluster gets other producer ids, and a later one gets higher terms.
 
-use jangbu_engine::PartitionId;
+use jangbu_engine::rules::succession::{LOST_PRODUCERS, RESTORED_PRODUCERS_SPREAD};
+use jangbu_engine::{Gaps, PartitionId};
 use prost::Message;
 
 use super::image::{Broker, Data, TopicPartition};
 use super::placement::{Candidate, place};
 use super::proto;
-use super::recovery::{PRODUCER_GAP, check_term, next_term};
+use super::recovery::next_term;
 
-/// The range of a new cluster's first producer id.
-const PRODUCER_SPREAD: u128 = 1 << 46;
-/// A new cluster's first term rises by one in this time, which is more than a partition's elections add to it.
-const TERM_EVERY_MS: u64 = 5_000;
-/// It wraps after this many, or 58 days, since a term has only 31 bits.
-const TERM_SPREAD: u64 = 1_000_000;
-
-/// A topic with one partition, which is added if the source lacks it.
+/// A topic that is added if the source lacks it.
 #[derive(Debug)]
 pub struct Required {
     pub name: &'static str,
     pub configs: &'static [(&'static str, &'static str)],
+    pub partitions: usize,
     pub replication_factor: usize,
 }
 
 impl Required {
-    fn topic(&self, cluster_id: &str, group: u32) -> proto::Topic {
+    fn topic(&self, cluster_id: &str, first_group: u32) -> proto::Topic {
         let configs = self.configs.iter();
+        let groups = (first_group..=u32::MAX).take(self.partitions);
         proto::Topic {
             name: self.name.to_owned(),
-            id: random(cluster_id).to_be_bytes().to_vec(),
-            partitions: vec![proto::Partition { group, ..Default::default() }],
+            id: random(cluster_id).wrapping_add(first_group.into()).to_be_bytes().to_vec(),
+            partitions: groups
+                .map(|group| proto::Partition { group, ..Default::default() })
+                .collect(),
             configs: configs.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
             ..Default::default()
         }
@@ -45,15 +43,7 @@ fn random(cluster_id: &str) -> u128 {
 }
 
 fn producer_gap(cluster_id: &str) -> i64 {
-    PRODUCER_GAP + i64::try_from(random(cluster_id) % PRODUCER_SPREAD).unwrap_or(0)
-}
-
-/// A consumer detects that its records are gone only if their leader epoch is below the new leader's first.
-fn first_term(source: &Data, started_ms: i64) -> Result<u64, String> {
-    // Rounded, so that it is the same for all points of a backup.
-    let base = next_term(source, &[])?.0 / TERM_SPREAD * TERM_SPREAD + TERM_SPREAD;
-    let term = base + started_ms.unsigned_abs() / TERM_EVERY_MS % TERM_SPREAD;
-    check_term(term).map(|term| term.0)
+    LOST_PRODUCERS + i64::try_from(random(cluster_id) % RESTORED_PRODUCERS_SPREAD).unwrap_or(0)
 }
 
 /// Places the topics of `source` on `brokers`, and drops what belongs to the old ones. Leaders have terms after `last_term`.
@@ -67,9 +57,9 @@ pub fn plan(
     brokers: &[Broker],
     started_ms: i64,
     retention_paused_until_ms: i64,
-    required: &Required,
+    required: &[Required],
 ) -> Result<Data, String> {
-    let term = first_term(source, started_ms)?;
+    let term = next_term(source, &[], started_ms)?.0;
     let mut state = proto::State::decode(&source.encode()[..]).map_err(|e| e.to_string())?;
     let candidate = |broker: &Broker| Candidate {
         id: broker.id,
@@ -83,9 +73,10 @@ pub fn plan(
         place_topic(topic, factors.max().unwrap_or(1), &mut candidates, term);
         topic.retention_paused_until_ms = retention_paused_until_ms;
     }
-    if source.topic(required.name).is_none() {
+    for required in required.iter().filter(|required| source.topic(required.name).is_none()) {
         let group = state.next_group.max(1);
-        state.next_group = group.checked_add(1).ok_or("the partition ids are exhausted")?;
+        let next = u32::try_from(required.partitions).ok().and_then(|it| group.checked_add(it));
+        state.next_group = next.ok_or("the partition ids are exhausted")?;
         let mut topic = required.topic(cluster_id, group);
         place_topic(&mut topic, required.replication_factor, &mut candidates, term);
         state.topics.push(topic);
@@ -128,7 +119,8 @@ fn place_topic(topic: &mut proto::Topic, factor: usize, candidates: &mut [Candid
             candidate.replicas += usize::from(brokers.contains(&candidate.id));
             candidate.leaders += usize::from(candidate.id == leader);
         }
-        let new = TopicPartition::new(PartitionId(partition.group), brokers);
+        let mut new = TopicPartition::new(PartitionId(partition.group), brokers);
+        new.gaps = Gaps::from_bounds(&partition.gaps);
         // A group that has had a leader never begins again on an empty log.
         *partition = new.to_proto(Some((leader, term)));
     }
@@ -141,19 +133,25 @@ mod tests {
 
     #[test]
     fn two_restores_of_one_point_share_no_producer_ids() {
-        let required = Required { name: "_schemas", configs: &[], replication_factor: 1 };
         let (source, brokers) = (cluster(1, &[], &[]), [Broker { id: 1, ..Broker::default() }]);
-        let first_id = |id| plan(&source, id, &brokers, 0, 0, &required).unwrap().next_producer_id;
+        let first_id = |id| plan(&source, id, &brokers, 0, 0, &[]).unwrap().next_producer_id;
         let ids = ["JmSX-M_bSWuM3YIbdQqQHA", "CfKjscRDTX2FwBS7b6AcPg"].map(first_id);
-        assert!(ids[0].abs_diff(ids[1]) > 1 << 32 && ids[0].min(ids[1]) >= PRODUCER_GAP, "{ids:?}");
+        assert!(
+            ids[0].abs_diff(ids[1]) > 1 << 32 && ids[0].min(ids[1]) >= LOST_PRODUCERS,
+            "{ids:?}"
+        );
     }
 
     #[test]
     fn a_later_restore_has_higher_terms_even_if_its_point_is_older() {
         let (older, mut newer) = (cluster(1, &[], &[]), cluster(1, &[], &[]));
         newer.last_term.0 += 5_000;
-        let first = first_term(&newer, 1_800_000_000_000).unwrap();
+        let brokers = [Broker { id: 1, ..Broker::default() }];
+        let term = |source, ms| plan(source, "id", &brokers, ms, 0, &[]).unwrap().last_term.0;
+        let first = term(&newer, 1_800_000_000_000);
         assert!(first > newer.last_term.0 + 1_000_000);
-        assert_eq!(first_term(&older, 1_800_000_060_000), Ok(first + 12));
+        for days in [0, 58, 3650] {
+            assert!(term(&older, 1_800_000_060_000 + days * 86_400_000) >= first + 60);
+        }
     }
 }

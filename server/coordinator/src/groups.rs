@@ -36,6 +36,7 @@ mod pending;
 mod rebalance;
 mod records;
 pub mod replies;
+mod restored;
 mod settings;
 mod shard;
 pub(crate) mod share;
@@ -60,6 +61,7 @@ pub use lag::{LagReport, TopicLag};
 pub use machine::Machine;
 pub use member::{Member, Protocol};
 pub use offsets::Committed;
+pub use restored::Reader;
 pub(crate) use settings::check_interval;
 pub use shard::Shard;
 pub use share::{

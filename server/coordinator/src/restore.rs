@@ -1,39 +1,67 @@
 //! The records that a restore appends to the internal topics, because clients have moved on since its point.
 //!
-//! Invariant: they depend only on the log, the point and the given time, so every replica appends the same.
+//! Invariant: they depend only on the log, the points and the given time, so every replica appends the same.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
 use jangbu_base::protocol::proto::admin::Position;
 use jangbu_base::protocol::proto::remote::Point;
-use jangbu_controller::Data;
 use jangbu_controller::successor::Required;
+use jangbu_controller::{Data, Topic};
 use jangbu_engine::PartitionLog;
 use jangbu_engine::batch::{Header, Marker};
 use uuid::Uuid;
 
-use crate::runtime::{StateMachine, batch};
+use crate::groups::Reader;
+use crate::runtime::{InternalTopic, StateMachine, batch, partition_of};
 use crate::{groups, schemas, transactions};
 
 const READ_BYTES: usize = 1 << 20;
 /// An offset with its metadata takes up to about 4 KiB.
 const BATCH_RECORDS: usize = 128;
 
-/// The registry's topic: schema ids must be skipped even if the first one was assigned after the point.
-pub fn required_topic(source: &Data) -> Required {
-    let topic = schemas::Machine::TOPIC;
-    let replication_factor = topic.replication_factor(source.own_configs());
-    Required { name: topic.name, configs: topic.configs, replication_factor }
+/// The positions that only later points than the restored one have. Each starts at the log start, because what its group
+/// has made of the records is not restored either.
+#[derive(Debug, Default)]
+pub struct LaterGroups {
+    readers: BTreeSet<Reader>,
+    /// The partition count of the groups' topic.
+    shards: usize,
+    /// By topic and partition. A missing one is 0.
+    pub log_starts: BTreeMap<(Uuid, i32), i64>,
 }
 
-/// The batches for a partition of `topic` whose transactions have all ended; none for a user's topic. Blocks.
+impl LaterGroups {
+    pub fn add(&mut self, readers: Vec<Reader>, shards: usize) {
+        self.readers.extend(readers);
+        self.shards = self.shards.max(shards);
+    }
+}
+
+/// The registry's topic, because schema ids must be skipped even if the first one was assigned after the point. Also the groups'
+/// topic, if the first group is younger than the point.
+pub fn required_topics(source: &Data, later: &LaterGroups) -> Vec<Required> {
+    let required = |topic: InternalTopic, partitions| Required {
+        name: topic.name,
+        configs: topic.configs,
+        partitions,
+        replication_factor: topic.replication_factor(source.own_configs()),
+    };
+    let groups =
+        (!later.readers.is_empty()).then(|| required(groups::Machine::TOPIC, later.shards));
+    groups.into_iter().chain([required(schemas::Machine::TOPIC, 1)]).collect()
+}
+
+/// The batches for partition `number` of `topic`, whose transactions have all ended; none for a user's topic. Blocks.
 pub fn epilogue(
-    topic: &str,
+    (topic, number): (&Topic, usize),
     log: &PartitionLog,
     now_ms: i64,
-    point: &Point,
+    (point, later): (&Point, &LaterGroups),
 ) -> io::Result<Vec<Bytes>> {
+    let (shards, topic) = (topic.partitions.len(), topic.name.as_str());
     if topic == groups::Machine::TOPIC.name {
         let image = Data::decode(&point.metadata).map_err(io::Error::other)?;
         let committed_ms = |topic: &str, offset: &groups::Committed| {
@@ -60,6 +88,12 @@ pub fn epilogue(
                     });
                 }
             }
+            let own = later.readers.iter().filter(|it| partition_of(&it.group, shards) == number);
+            records.extend(own.filter_map(|reader| {
+                let topic = image.topic(&reader.topic)?;
+                let start = later.log_starts.get(&(topic.id, reader.partition));
+                table.first_position(reader, (topic, start.copied().unwrap_or(0)), now_ms)
+            }));
             records
         })
     } else if topic == transactions::Driver::TOPIC.name {
@@ -89,6 +123,19 @@ impl Positions {
 
     pub fn of(&self, topic: &str, id: Uuid, partitions: i32) -> Vec<Position> {
         self.0.positions(topic, id, partitions)
+    }
+
+    /// Who has a position in a partition that `image` has. A mirror's positions belong to its link.
+    pub fn readers(&self, image: &Data) -> Vec<Reader> {
+        let is_own = |topic: &&Topic| topic.skips_lost_offsets();
+        let mut readers = self.0.readers(
+            |name| image.topic(name).map(AsRef::as_ref).filter(is_own),
+            |id| image.topic_by_id(id).map(AsRef::as_ref).filter(is_own),
+        );
+        readers.retain(|it| {
+            image.topic(&it.topic).is_some_and(|of| of.partition(it.partition).is_some())
+        });
+        readers
     }
 }
 

@@ -37,8 +37,8 @@ use bytes::Bytes;
 use jangbu_boxed::boxed;
 use jangbu_engine::at_rest::Compressor;
 use jangbu_engine::{
-    CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Index, Offset, PartitionId,
-    PartitionLog, Term, batch::Header,
+    CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Gaps, Index, Offset,
+    PartitionId, PartitionLog, Term, batch::Header,
 };
 use jangbu_panics::Critical;
 use jangbu_panics::sync::Mutex;
@@ -584,6 +584,14 @@ impl<L: Log> Partition<L> {
         let log_start = self.progress.tier.remote_start().unwrap_or(local_start).min(local_start);
         let high_watermark = self.progress.high_watermark().max(local_start);
         Bounds { log_start, high_watermark }
+    }
+
+    /// The gaps below the high watermark: the `reported` ones, which may be older than this replica's state, and its own.
+    pub fn gaps(&self, reported: &Gaps) -> Gaps {
+        let (end, mut gaps) = (self.bounds().high_watermark, reported.clone());
+        gaps.extend(self.progress.gaps.lock().iter());
+        gaps.truncate(end.0);
+        gaps
     }
 
     /// Whether clients may read something at `offset` or behind it.

@@ -33,7 +33,7 @@ use jangbu_base::protocol::proto::metadata::BackupPolicy;
 use jangbu_base::protocol::version;
 use jangbu_base::resources::disk::{self, Disk};
 use jangbu_controller::{Broker, Data, METADATA, replica_id, successor};
-use jangbu_coordinator::restore::required_topic;
+use jangbu_coordinator::restore::required_topics;
 use jangbu_remote::{PATIENCE, Store, catalog, index, names};
 use jangbu_replication::consensus::force;
 
@@ -220,10 +220,10 @@ impl Restore {
             &brokers,
             plan.started_ms,
             paused_until_ms,
-            &required_topic(&source.metadata),
+            &required_topics(&source.metadata, &source.later_groups),
         );
         let mut metadata = metadata.map_err(failed)?;
-        // A node of this release serves no older one, and the previous release computes the same.
+        // A node of this release serves no older one.
         metadata.metadata_version = metadata.metadata_version.max(version::OLDEST);
         if let Some(root) = &target {
             // The nodes may reach it through different endpoints.
@@ -335,7 +335,8 @@ impl Restore {
             source: index::Index::new(self.source.catalog.store().clone()),
             point: Arc::clone(&self.source.point),
             term: self.metadata.last_term,
-            now_ms: self.started_ms,
+            later_groups: Arc::clone(&self.source.later_groups),
+            started_ms: Some(self.started_ms),
             tier: store.map(|store| Tier { store, birth: 0, salt: 0 }),
             keeps_producers: true,
             broker: self.request.node_id(),

@@ -121,13 +121,16 @@ pub struct TopicRestoreArgs {
     /// Exempt the restored topic from compaction and retention, except its own retention.bytes, for this long
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration_ms)]
     pub pause_retention: u64,
-    /// Also set the groups and queues to their positions in the point. They must have no members
+    /// With --as, also set the groups and queues to their positions in the point. They must have no members
     #[arg(long)]
     pub positions: bool,
+    /// Leave the groups and queues without positions. By default they get them back, except with --as
+    #[arg(long, conflicts_with_all = ["positions", "only_positions", "groups"])]
+    pub no_positions: bool,
     /// Only set the positions, in a topic that is restored already
     #[arg(long, conflicts_with_all = ["positions", "allow_gaps", "cancel"])]
     pub only_positions: bool,
-    /// Limit --positions or --only-positions to this group or queue; may be repeated
+    /// Set the positions of only this group or queue, which must have no members; may be repeated
     #[arg(long = "group", value_name = "GROUP")]
     pub groups: Vec<String>,
     /// Abandon an unfinished restore. Interrupting the command leaves it running

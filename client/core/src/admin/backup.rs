@@ -94,6 +94,16 @@ pub struct BackupVerification {
     pub damaged: Vec<String>,
 }
 
+/// What [`Client::restore_topic_with`] leaves out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// The records whose objects are lost. The topic's objects are then read twice.
+    pub allows_gaps: bool,
+    /// The groups' positions, which a topic gets back if it keeps its name.
+    pub skips_positions: bool,
+}
+
 /// The result of [`Client::restore_topic`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -104,6 +114,8 @@ pub struct RestoredTopic {
     pub partitions: u32,
     /// The ranges of offsets that it lacks, described.
     pub gaps: Vec<String>,
+    /// Whether the groups have their positions in it. Not under a new name, nor below metadata version 14.
+    pub has_positions: bool,
 }
 
 impl Client {
@@ -205,7 +217,8 @@ impl Client {
         pause_retention: Duration,
         progress: impl FnMut(BackupProgress),
     ) -> Result<RestoredTopic> {
-        self.restore(restoring(topic, new_name, time_ms, pause_retention), progress).await
+        let options = RestoreOptions::default();
+        self.restore_topic_with(topic, new_name, time_ms, pause_retention, options, progress).await
     }
 
     /// As [`Client::restore_topic`], without the records whose objects are lost. It reads the topic's objects twice.
@@ -220,19 +233,37 @@ impl Client {
         pause_retention: Duration,
         progress: impl FnMut(BackupProgress),
     ) -> Result<RestoredTopic> {
-        let request = restoring(topic, new_name, time_ms, pause_retention);
-        self.restore(BackupRequest { allows_gaps: true, ..request }, progress).await
+        let options = RestoreOptions { allows_gaps: true, skips_positions: false };
+        self.restore_topic_with(topic, new_name, time_ms, pause_retention, options, progress).await
     }
 
-    async fn restore(
+    /// As [`Client::restore_topic`], without what `options` leaves out.
+    ///
+    /// # Errors
+    /// As [`Client::restore_topic`].
+    pub async fn restore_topic_with(
         &self,
-        request: BackupRequest,
+        topic: &str,
+        new_name: &str,
+        time_ms: Option<i64>,
+        pause_retention: Duration,
+        options: RestoreOptions,
         progress: impl FnMut(BackupProgress),
     ) -> Result<RestoredTopic> {
+        let request = BackupRequest {
+            topic: topic.to_owned(),
+            new_name: new_name.to_owned(),
+            time_ms,
+            pause_retention_ms: millis(pause_retention),
+            allows_gaps: options.allows_gaps,
+            skips_positions: options.skips_positions,
+            ..request(Action::RestoreTopic)
+        };
         let what = format!("restore topic {}", request.topic);
         let outcome = self.run_job(request, &what, progress).await?;
         let gaps = outcome.gaps.lines().take(DAMAGED_MAX).map(str::to_owned).collect();
-        Ok(RestoredTopic { point: point(&outcome)?, partitions: outcome.partitions, gaps })
+        let (partitions, has_positions) = (outcome.partitions, outcome.has_positions);
+        Ok(RestoredTopic { point: point(&outcome)?, partitions, gaps, has_positions })
     }
 
     /// How far the groups and queues had come in `topic`, as of the point that [`Client::restore_topic`] uses for `time_ms`.
@@ -317,12 +348,6 @@ async fn follow(
 
 fn request(action: Action) -> BackupRequest {
     BackupRequest { action: action.into(), ..BackupRequest::default() }
-}
-
-fn restoring(topic: &str, new_name: &str, time_ms: Option<i64>, pause: Duration) -> BackupRequest {
-    let (topic, new_name, pause_retention_ms) =
-        (topic.to_owned(), new_name.to_owned(), millis(pause));
-    BackupRequest { topic, new_name, time_ms, pause_retention_ms, ..request(Action::RestoreTopic) }
 }
 
 fn millis(duration: Duration) -> u64 {

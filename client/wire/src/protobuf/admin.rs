@@ -25,6 +25,9 @@ pub struct BackupRequest {
     pub allows_gaps: bool,
     #[prost(message, optional, tag = "8")]
     pub change: ::core::option::Option<PolicyChange>,
+    /// Leaves the groups without their positions in a topic that is restored under its own name.
+    #[prost(bool, tag = "9")]
+    pub skips_positions: bool,
 }
 /// Nested message and enum types in `BackupRequest`.
 pub mod backup_request {
@@ -133,6 +136,9 @@ pub struct Outcome {
     pub incomplete: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "8")]
     pub positions: ::prost::alloc::vec::Vec<Position>,
+    /// The groups have their positions in the restored topic.
+    #[prost(bool, tag = "9")]
+    pub has_positions: bool,
 }
 /// The next offset that a group reads in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -305,7 +305,9 @@ impl<'a> Round<'a> {
         let (image, mut backlog) = (self.backups.broker.controller.image(), 0_u64);
         for (group, part) in &mut self.parts {
             let end = session.catalog.chain(part.key).map_or(0, |chain| chain.end);
-            backlog = backlog.saturating_add(u64::try_from(part.end - end).unwrap_or(0));
+            let placed = image.placement(jangbu_engine::PartitionId(*group));
+            let records = placed.map_or(part.end - end, |it| it.gaps.count(end..part.end));
+            backlog = backlog.saturating_add(u64::try_from(records).unwrap_or(0));
             if let Some(reason) = refused.remove(&part.key) {
                 part.failure = Some(Failure::Transient(reason));
             } else if let Some(leader) = part.leader.filter(|_| part.is_checked)
@@ -313,7 +315,6 @@ impl<'a> Round<'a> {
             {
                 self.results.entry(leader).or_default().accepted.push(*group);
             }
-            let placed = image.placement(jangbu_engine::PartitionId(*group));
             for (node, _) in placed.into_iter().flat_map(TopicPartition::members) {
                 self.results.entry(node).or_default().uploaded.insert(*group, end);
             }

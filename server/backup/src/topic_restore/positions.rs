@@ -1,6 +1,9 @@
-//! Reads from a restore point how far the groups and queues had come in one topic.
+//! How far the groups and queues had come in one topic of a restore point, and their positions in the restored topic.
+//!
+//! Invariant: no position lies after a record that its group has not read.
 
-use futures_util::TryStreamExt;
+use std::collections::{BTreeMap, BTreeSet};
+
 use jangbu_base::protocol::proto::admin::{BackupRequest, Outcome, Position};
 use jangbu_base::protocol::proto::metadata::Topic;
 use jangbu_base::security::acl::{Operation, Resource};
@@ -8,22 +11,23 @@ use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{OFFSETS_TOPIC, Refusal};
-use jangbu_controller::Data;
-use jangbu_coordinator::restore::Positions;
-use jangbu_remote::catalog::{Catalog, Key};
-use jangbu_remote::index::Index;
-use jangbu_remote::proto::{Chain, Committing};
-use jangbu_remote::scan::scan;
-use jangbu_remote::{Store, points, rebuild};
+use jangbu_controller::restores::TopicRestore;
+use jangbu_coordinator::runtime::partition_of;
+use jangbu_remote::catalog::Key;
+use jangbu_remote::points::{self, PointId};
+use jangbu_remote::{Error, Store};
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-use super::{first_term, source, store_failed};
+use super::{source, store_failed};
+use crate::positions::{Groups, last_with};
 use crate::seed::gaps;
 
-const READ_AHEAD_BYTES: usize = 8 << 20;
 /// Keeps the response below about 16 MiB.
 const POSITIONS_MAX: usize = 50_000;
+
+/// Offsets by partition, for each group and whether it is a share group.
+pub(super) type ByGroup = BTreeMap<(String, bool), BTreeMap<i32, i64>>;
 
 /// The positions of the groups that the caller may describe, in the point that the same request would restore.
 #[boxed]
@@ -37,38 +41,24 @@ pub(crate) async fn positions(
     if !new_name.is_empty() {
         check_restored(broker, new_name, &found.topic)?;
     }
-    let point = points::load(store, found.last).await.map_err(store_failed)?;
-    let metadata = Data::decode(&point.metadata).map_err(store_failed)?;
-    let offsets = metadata.topic(OFFSETS_TOPIC).map(|topic| topic.id);
-    let is_of_groups = |key: Key| Some(key.topic_id) == offsets;
-    let catalog = Catalog::load_at(store, point.manifest).await.map_err(store_failed)?;
-    let catalog = rebuild::catalog(catalog, &is_of_groups).await.map_err(store_failed)?;
+    let groups = Groups::load(store, found.last).await.map_err(store_failed)?;
     let (id, mut positions) = (Uuid::from_slice(&found.topic.id).unwrap_or_default(), Vec::new());
-    let partitions = i32::try_from(found.topic.partitions.len()).unwrap_or(i32::MAX);
-    for (key, chain) in catalog.chains().iter().filter(|(key, _)| is_of_groups(**key)) {
-        let committing = if gaps::lacks_end(&point, *key) { &[] } else { &point.committing[..] };
-        let all = replay(store, chain, committing).await?.of(name, id, partitions);
-        positions.extend(
-            all.into_iter().filter(|one| {
-                access.check(Operation::Describe, Resource::Group(&one.group)).is_ok()
-            }),
-        );
+    for shard in groups.shards() {
+        let all = read(&groups, shard, (&groups, id)).await.map_err(store_failed)?;
+        let is_visible =
+            |one: &Position| access.check(Operation::Describe, Resource::Group(&one.group)).is_ok();
+        positions.extend(all.into_iter().filter(is_visible));
         if positions.len() > POSITIONS_MAX {
             return Err(store_failed(format!(
                 "the topic has more than {POSITIONS_MAX} positions; use `jangbu restore`"
             )));
         }
     }
-    for Position { partition, offset, .. } in &mut positions {
-        // A point may lack the end of a partition, or hold an offset that retention has passed.
-        let chain = catalog.chain(Key { topic_id: id, partition: *partition });
-        *offset = chain.map_or(0, |chain| (*offset).min(chain.end).max(chain.start));
-    }
     positions.sort_by(|a, b| (&a.group, a.partition).cmp(&(&b.group, b.partition)));
-    let lacking = point
-        .lacking
-        .iter()
-        .filter(|one| one.partition.as_ref().and_then(Key::parse).is_some_and(is_of_groups));
+    let (point, shards) = (&groups.point, groups.shards());
+    let lacking = point.lacking.iter().filter(|one| {
+        one.partition.as_ref().and_then(Key::parse).is_some_and(|key| shards.contains(&key))
+    });
     let gaps = gaps::summary(lacking.map(|one| gaps::describe_end(OFFSETS_TOPIC, one)))
         .unwrap_or_default();
     Ok(Outcome {
@@ -80,21 +70,101 @@ pub(crate) async fn positions(
     })
 }
 
-/// The positions would skip records of any other topic. A restored one is known by its leader epochs.
+/// The positions in `restore` for the groups of `shards`, of `count`: from its point, or else from the last point that has its
+/// topic. The `subscribers` that neither knows start at the log start.
+#[boxed]
+pub(super) async fn for_restore(
+    store: &Store,
+    restore: &TopicRestore,
+    (shards, count): (&BTreeSet<i32>, usize),
+    subscribers: Vec<String>,
+) -> Result<ByGroup, Error> {
+    let id = Uuid::from_slice(&restore.source_id).unwrap_or_default();
+    let point = PointId { manifest: restore.manifest, time_ms: restore.time_ms };
+    let (restored, mut found) = (Groups::load(store, point).await?, ByGroup::new());
+    let wanted = Wanted { restored: &restored, id, shards, count };
+    wanted.add(&restored, &mut found).await?;
+    let mut later = points::list(store).await?;
+    later.retain(|other| other.manifest > point.manifest);
+    if let Some(at) = last_with(store, &later, id).await? {
+        let added = match Groups::load(store, later[at]).await {
+            Ok(groups) => wanted.add(&groups, &mut found).await,
+            Err(error) => Err(error),
+        };
+        // Damage is a reason to restore an older point.
+        added.or_else(|error| if error.is_damage() { Ok(()) } else { Err(error) })?;
+    }
+    let partitions = restore.topic.as_ref().map_or(0, |topic| topic.partitions.len());
+    for group in subscribers.into_iter().filter(|group| wanted.includes(group)) {
+        let offsets = found.entry((group, false)).or_default();
+        for partition in (0..).take(partitions) {
+            let chain = restored.catalog.chain(Key { topic_id: id, partition });
+            offsets.entry(partition).or_insert(chain.map_or(0, |chain| chain.start));
+        }
+    }
+    Ok(found)
+}
+
+/// The groups of `shards`, of `count`, in the topic `id` of the point `restored`.
+struct Wanted<'a> {
+    restored: &'a Groups,
+    id: Uuid,
+    shards: &'a BTreeSet<i32>,
+    count: usize,
+}
+
+impl Wanted<'_> {
+    fn includes(&self, group: &str) -> bool {
+        i32::try_from(partition_of(group, self.count)).is_ok_and(|it| self.shards.contains(&it))
+    }
+
+    /// Adds the positions of a point that `found` lacks.
+    async fn add(&self, groups: &Groups, found: &mut ByGroup) -> Result<(), Error> {
+        let mut shards = groups.shards();
+        if shards.len() == self.count {
+            shards.retain(|shard| self.shards.contains(&shard.partition));
+        }
+        for shard in shards {
+            for one in read(groups, shard, (self.restored, self.id)).await? {
+                if self.includes(&one.group) {
+                    let offsets = found.entry((one.group, one.is_queue)).or_default();
+                    offsets.entry(one.partition).or_insert(one.offset);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The positions that one shard of `groups` has in a topic, within its logs as they are in the point `restored`.
+async fn read(
+    groups: &Groups,
+    shard: Key,
+    (restored, id): (&Groups, Uuid),
+) -> Result<Vec<Position>, Error> {
+    let Some(topic) = restored.metadata.topic_by_id(id) else { return Ok(Vec::new()) };
+    let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let mut positions = groups.replay(shard).await?.of(&topic.name, id, partitions);
+    positions.retain(|one| one.partition < partitions);
+    for Position { partition, offset, .. } in &mut positions {
+        // A point may lack the end of a partition, or hold an offset that retention has passed.
+        let chain = restored.catalog.chain(Key { topic_id: id, partition: *partition });
+        *offset = chain.map_or(0, |chain| (*offset).min(chain.end).max(chain.start));
+    }
+    Ok(positions)
+}
+
+/// The positions would skip records of any other topic. A restored one is known by its pause of retention, or by its gaps.
 fn check_restored(broker: &Broker, name: &str, source: &Topic) -> Result<(), Refusal> {
-    let image = broker.controller.image();
     let unknown = || {
         Refusal::new(
             ResponseError::UnknownTopicOrPartition,
             format!("topic '{name}' does not exist; restore it with --positions"),
         )
     };
-    let (topic, least) = (image.topic(name).ok_or_else(unknown)?, first_term(source));
+    let topic = broker.topic(name).ok_or_else(unknown)?;
     let is_restored = topic.retention_paused_until_ms != 0
-        || topic
-            .partitions
-            .iter()
-            .any(|it| image.leader(it.group).is_some_and(|(_, term)| term.0 >= least));
+        || topic.partitions.iter().all(|placed| !broker.gaps(placed).is_empty());
     if is_restored && source.id != topic.id.as_bytes() {
         return Ok(());
     }
@@ -102,26 +172,4 @@ fn check_restored(broker: &Broker, name: &str, source: &Topic) -> Result<(), Ref
         "topic '{name}' was not restored from this point, so its records are others; use `jangbu group reset`"
     );
     Err(Refusal::new(ResponseError::InvalidRequest, text))
-}
-
-async fn replay(
-    store: &Store,
-    chain: &Chain,
-    committing: &[Committing],
-) -> Result<Positions, Refusal> {
-    let offsets = chain.start..chain.end;
-    let leaves = Index::new(store.clone())
-        .leaves(&chain.extents, offsets.clone())
-        .await
-        .map_err(store_failed)?;
-    let (mut chunks, mut positions) =
-        (scan(store, leaves, offsets, READ_AHEAD_BYTES), Positions::default());
-    while let Some(chunk) = chunks.try_next().await.map_err(store_failed)? {
-        for batch in chunk.batches {
-            positions.apply(&batch.stored).map_err(store_failed)?;
-            tokio::task::coop::consume_budget().await;
-        }
-    }
-    committing.iter().for_each(|producer| positions.commit(producer.producer_id));
-    Ok(positions)
 }

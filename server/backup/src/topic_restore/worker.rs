@@ -1,4 +1,4 @@
-//! Seeds this broker's replicas of every pending topic restore, and reports to the metadata.
+//! Seeds this broker's replicas of every pending topic restore, stores the positions of its groups, and reports to the metadata.
 //!
 //! An outage of the store or of the controller is waited out. Damage and a full disk end the restore.
 
@@ -12,16 +12,20 @@ use futures_util::future::try_join_all;
 use jangbu_base::platform;
 use jangbu_boxed::boxed;
 use jangbu_engine::Term;
+use kafka_protocol::ResponseError;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use super::positions::for_restore;
 use crate::seed::{self, Replica, Seeder, Tier, gaps};
 use jangbu_base::resources::disk::Priority;
 use jangbu_broker::Broker;
-use jangbu_controller::restores::{self, Progress, Step, TopicRestore};
+use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_controller::restores::{self, Positioned, Progress, Step, TopicRestore};
 use jangbu_controller::{Data, Topic};
+use jangbu_coordinator::groups::Coordinator;
 use jangbu_remote::Store;
 use jangbu_remote::catalog::{self, Catalog};
 use jangbu_remote::index::Index;
@@ -35,10 +39,12 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The restores that seed at the same time, and how far each reads ahead.
 const SEEDING_MAX: usize = 2;
 const MEMORY_BYTES: u32 = 64 << 20;
+/// To store the positions of a group that is committing, within an [`INTERVAL`].
+const ATTEMPTS_MAX: u32 = 200;
 
 /// Runs until the broker drains.
 #[boxed]
-pub async fn run(broker: Arc<Broker>) {
+pub async fn run(broker: Arc<Broker>, groups: Arc<Coordinator>) {
     let (mut changes, turns) = (broker.controller.changes(), Arc::new(Semaphore::new(SEEDING_MAX)));
     let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<Uuid, AbortHandle>::new());
     loop {
@@ -48,7 +54,8 @@ pub async fn run(broker: Arc<Broker>) {
         running.retain(|id, _| pending.contains(id));
         while tasks.try_join_next().is_some() {}
         for id in pending {
-            let worker = Worker { broker: Arc::clone(&broker), id, turns: Arc::clone(&turns) };
+            let (broker, groups) = (Arc::clone(&broker), Arc::clone(&groups));
+            let worker = Worker { broker, groups, id, turns: Arc::clone(&turns) };
             running.entry(id).or_insert_with(|| tasks.spawn(platform::task(worker.run())));
         }
         if !matches!(broker.draining.run_until_cancelled(changes.changed()).await, Some(Ok(()))) {
@@ -94,6 +101,7 @@ impl From<jangbu_engine::Error> for Stop {
 
 struct Worker {
     broker: Arc<Broker>,
+    groups: Arc<Coordinator>,
     id: Uuid,
     turns: Arc<Semaphore>,
 }
@@ -139,6 +147,7 @@ impl Worker {
         if let Some(lost) = self.read(lost_broker)? {
             return Err(Stop::Fail(format!("broker {lost} was removed or has lost its disk")));
         }
+        Box::pin(self.position()).await?;
         if self.read(|image, restore| is_due(image, restore, own))? {
             fail::fail_point!(
                 "topic-restore-of-held",
@@ -157,12 +166,52 @@ impl Worker {
         }
     }
 
+    fn store(&self) -> Result<Store, Stop> {
+        let store = self.broker.store.as_ref().map(|store| store.patient(STORE_PATIENCE));
+        store.ok_or_else(|| Stop::Fail("no object store is configured".to_owned()))
+    }
+
+    /// Stores the positions of the groups that this broker coordinates, so that a running consumer finds them with the topic.
+    async fn position(&self) -> Result<(), Stop> {
+        let mut shards = self.groups.led_shards();
+        self.read(|_, restore| shards.retain(|shard| restore.unpositioned.contains(shard)))?;
+        if shards.is_empty() {
+            return Ok(());
+        }
+        let (restore, topic) =
+            self.read(|image, r| (r.clone(), Arc::new(image.restored_topic(r))))?;
+        let count = self.broker.topic(OFFSETS_TOPIC).map_or(0, |it| it.partitions.len());
+        let (store, subscribers) = (self.store()?, self.groups.subscribers(&topic.name));
+        let found = match for_restore(&store, &restore, (&shards, count), subscribers).await {
+            Err(error) if error.is_damage() => {
+                return Err(Stop::Fail(format!(
+                    "cannot read the groups' positions: {error}; use --no-positions, and reset the groups"
+                )));
+            }
+            found => found?,
+        };
+        for ((group, is_share), offsets) in &found {
+            let mut attempts = 0;
+            while let Err(code) =
+                self.groups.restore_positions((group, *is_share), &topic, offsets).await
+            {
+                attempts += 1;
+                // A commit of the group's other topics is in flight.
+                if code != ResponseError::CoordinatorLoadInProgress || attempts == ATTEMPTS_MAX {
+                    return Err(Stop::Retry(format!(
+                        "cannot store the positions of {group}: {code}"
+                    )));
+                }
+                sleep(INTERVAL / ATTEMPTS_MAX).await;
+            }
+        }
+        self.submit(Step::Positioned(Positioned { shards: shards.into_iter().collect() })).await
+    }
+
     async fn seed(&self) -> Result<(), Stop> {
         let (broker, _turn) = (&self.broker, self.turns.acquire().await);
         broker.controller.linearize().await.map_err(jangbu_controller::Error::from)?;
-        let store = broker.store.as_ref();
-        let store = store.ok_or_else(|| Stop::Fail("no object store is configured".to_owned()))?;
-        let store = &store.patient(STORE_PATIENCE);
+        let store = &self.store()?;
         let (restore, topic) =
             self.read(|image, r| (r.clone(), Arc::new(image.restored_topic(r))))?;
         let source = Uuid::from_slice(&restore.source_id).unwrap_or_default();
@@ -217,7 +266,8 @@ impl Worker {
             point: Arc::new(points::load(store, point).await?),
             source: Index::new(store.clone()),
             term: Term(restore.term.saturating_add(1)),
-            now_ms: restore.time_ms,
+            later_groups: Arc::default(),
+            started_ms: restore.started_ms,
             tier: Some(Tier { store: store.clone(), birth, salt: self.id.as_u64_pair().0 }),
             keeps_producers: restore.keeps_producers,
             broker: self.broker.id(),

@@ -17,6 +17,7 @@ mod effective;
 pub mod fate;
 mod group;
 mod ignored;
+mod internal;
 mod settings;
 pub mod share;
 pub mod streams;
@@ -47,6 +48,7 @@ pub use group::{
     group_contradictions,
 };
 pub use ignored::{ignored_reason, ignored_warning};
+pub use internal::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 pub use jangbu_engine::records::codec::Compression;
 pub use settings::{Durability, TimestampType, TopicSettings};
 pub use settings::{Enforcement, ExtraSettings, SubjectStrategy};

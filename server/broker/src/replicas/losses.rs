@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use jangbu_engine::rules::SKIPPED_OFFSETS;
+use jangbu_engine::rules::succession;
 use jangbu_engine::{Engine, Offset, PartitionId, PartitionLog};
 
 use super::Replicas;
 use super::delta::Wanted;
-use crate::{now_ms, topics};
+use crate::now_ms;
 use jangbu_base::platform::spawn_blocking;
-use jangbu_replication::consensus::force;
+use jangbu_replication::consensus::{ReplicaId, force};
 
 /// The start of a loss's node value, before the id of its log.
 const PREFIX: &str = "lost_end.";
@@ -77,7 +77,7 @@ impl Replicas {
     }
 
     /// Records that the only replica of a log continues at `offset`.
-    pub(super) async fn note_loss(&self, id: PartitionId, offset: Offset) -> io::Result<()> {
+    async fn note_loss(&self, id: PartitionId, offset: Offset) -> io::Result<()> {
         let partition =
             self.controller.image().partition(id).map(|(topic, at)| format!("{}-{at}", topic.name));
         jangbu_log::error!(
@@ -92,8 +92,37 @@ impl Replicas {
         Ok(())
     }
 
-    /// Keeps a sole replica from assigning the offsets of lost records again, which consumers may have passed. The log must
-    /// have begun.
+    /// Records the loss, and returns the blocking work that lets `replica` continue alone from what its log still has. No offset
+    /// of a lost record is assigned again, because consumers may have passed it.
+    pub(super) async fn restart_after_loss(
+        &self,
+        log: &PartitionLog,
+        replica: ReplicaId,
+    ) -> io::Result<impl FnOnce() -> io::Result<()> + Send + use<>> {
+        let (id, log) = (log.id(), log.clone());
+        self.note_loss(id, log.state().end_offset).await?;
+        let image = self.controller.image();
+        let reported = image.leader(id).map_or(image.last_term, |(_, term)| term);
+        let skips = image.partition(id).is_some_and(|(topic, _)| topic.skips_lost_offsets());
+        let reached = Offset(image.placement(id).map_or(0, |placed| placed.gaps.end()));
+        Ok(move || {
+            let now_ms = now_ms();
+            let term = force::restart(&log, replica, (reported, now_ms))?;
+            let next = succession::offset_after(log.state().end_offset.max(reached), now_ms);
+            if skips { force::skip_to(&log, next, term) } else { Ok(()) }
+        })
+    }
+
+    /// Lets the only replica of a partition, which is not running, continue from what its log still has.
+    pub(super) async fn restart_alone(
+        &self,
+        log: &PartitionLog,
+        replica: ReplicaId,
+    ) -> io::Result<()> {
+        spawn_blocking(self.restart_after_loss(log, replica).await?).await?
+    }
+
+    /// Restarts a sole replica whose end a repair could not find. The log must have begun.
     pub(super) async fn skip_lost_offsets(
         &self,
         log: &PartitionLog,
@@ -107,18 +136,13 @@ impl Replicas {
         {
             return Ok(());
         }
-        // A restart may have recorded it, and a log without a gap may still end there at later starts.
+        let skips = (self.controller.image().partition(id))
+            .is_some_and(|(topic, _)| topic.skips_lost_offsets());
+        if skips {
+            return self.restart_alone(log, wanted.replica).await;
+        }
+        // A log without a gap may still end there at later starts.
         let is_known = self.losses.lock().known.get(&id).is_some_and(|loss| loss.offset == end);
-        if !is_known {
-            self.note_loss(id, end).await?;
-        }
-        let image = self.controller.image();
-        // A mirror fetches the same records again, and coordinators keep no offsets of their own topics.
-        let has_own_offsets = (image.partition(id))
-            .is_some_and(|(topic, _)| !topic.is_mirror() && !topics::is_internal(&topic.name));
-        if has_own_offsets {
-            force::skip_offsets(log, SKIPPED_OFFSETS)?;
-        }
-        Ok(())
+        if is_known { Ok(()) } else { self.note_loss(id, end).await }
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use jangbu_engine::{Offset, PartitionId, PartitionLog, Term};
+use jangbu_engine::{Offset, PartitionId, PartitionLog};
 
 use super::Replicas;
 use super::delta::{self, Wanted};
@@ -15,7 +15,7 @@ use super::seeding::SEEDING;
 use crate::tasks::repair::log_of;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_controller::{TopicPartition, replica_id};
-use jangbu_replication::consensus::{self, ReplicaId, force, repaired};
+use jangbu_replication::consensus::{self, ReplicaId, repaired};
 use jangbu_replication::partition::Partition;
 
 /// At most one entry per local log in each field.
@@ -148,24 +148,7 @@ impl Replicas {
         log: PartitionLog,
         replica: ReplicaId,
     ) -> Result<(), String> {
-        let (id, end, term) = (log.id(), log.state().end_offset, self.last_term(log.id()));
-        self.note_loss(id, end).await.map_err(|error| error.to_string())?;
-        self.restart(id, move || force::restart(&log, replica, term)).await
-    }
-
-    fn last_term(&self, id: PartitionId) -> Term {
-        let image = self.controller.image();
-        image.leader(id).map_or(image.last_term, |(_, term)| term)
-    }
-
-    /// Lets the only replica of a partition continue from what its log still has.
-    pub(super) async fn restart_alone(
-        &self,
-        log: &PartitionLog,
-        replica: ReplicaId,
-    ) -> io::Result<()> {
-        self.note_loss(log.id(), log.state().end_offset).await?;
-        let (term, log) = (self.last_term(log.id()), log.clone());
-        spawn_blocking(move || force::restart(&log, replica, term)).await?
+        let work = self.restart_after_loss(&log, replica).await.map_err(|e| e.to_string())?;
+        self.restart(log.id(), work).await
     }
 }

@@ -12,7 +12,7 @@ use jangbu_boxed::boxed;
 use jangbu_controller::Topic;
 use jangbu_engine::clock::monotonic_ms;
 use jangbu_engine::rules::schedule::Schedule;
-use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
+use jangbu_engine::{Engine, Gaps, Index, Offset, PartitionId, ReclaimRules};
 use jangbu_panics::sync::Mutex;
 use tokio::task::JoinSet;
 
@@ -139,7 +139,8 @@ async fn expire_partition(
 ) {
     let allowed = |start| if pressed { start } else { partition.holds.limit_retention(start) };
     let moved: Result<Option<Offset>, _> = async {
-        let mut start = partition.expired(limits, slack_ms).await?;
+        let gaps = partition.gaps(&topic.partitions[index].gaps);
+        let mut start = partition.expired_records(limits, slack_ms, &gaps).await?;
         let kept = start.unwrap_or_else(|| partition.bounds().log_start);
         if let Some(aged) = aged.filter(|aged| *aged > kept)
             && is_misdated(partition, &topic.settings, kept).await?
@@ -148,8 +149,10 @@ async fn expire_partition(
         }
         let Some(start) = start else { return Ok(None) };
         let held = mirror::held_from(topic, index, partition, now_ms()).await?;
-        let start = held.map_or(start, |held| held.min(start));
-        partition.set_log_start(allowed(start)).await.map(Some)
+        let start = allowed(held.map_or(start, |held| held.min(start)));
+        // A position in a gap stays valid until a record after the gap has expired.
+        let before = gaps.iter().find(|gap| gap.start < start.0 && start.0 <= gap.end);
+        partition.set_log_start(before.map_or(start, |gap| Offset(gap.start))).await.map(Some)
     }
     .await;
     match moved {

@@ -6,7 +6,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use jangbu_engine::{PartitionId, RetentionClass, Term};
+use jangbu_engine::rules::succession;
+use jangbu_engine::{Offset, PartitionId, RetentionClass, Term};
 
 use super::super::image::{Data, Topic, TopicPartition};
 use super::meets_every_majority;
@@ -16,8 +17,6 @@ use jangbu_replication::retention;
 
 /// Entries that a copy may lack and still vote at once.
 const LAG_MAX: u64 = 1000;
-/// Replica epochs that a recovery skips.
-const EPOCH_GAP: u32 = 1000;
 
 /// What a recovery may lose of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +25,7 @@ pub enum Loss {
     Nothing,
     /// The lost replicas may have acknowledged records from the end offset on.
     Tail,
-    /// No replica survives. The partition restarts empty, at offset 0.
+    /// No replica survives. The partition restarts empty.
     All,
 }
 
@@ -46,6 +45,8 @@ pub struct PartitionPlan {
     pub unreadable: Vec<i32>,
     pub end_offset: i64,
     pub loss: Loss,
+    /// The offset of the first new record, if a gap precedes it.
+    pub continues_at: Option<Offset>,
 }
 
 /// The logs of the survivors, and the survivors whose store was salvaged.
@@ -69,12 +70,22 @@ impl<'a> Logs<'a> {
 }
 
 /// Places every partition on the brokers of `data`, which are the survivors.
-pub(super) fn place_all(data: &mut Data, logs: &Logs<'_>, term: Term) -> Vec<PartitionPlan> {
+pub(super) fn place_all(
+    data: &mut Data,
+    logs: &Logs<'_>,
+    term: Term,
+    now_ms: i64,
+) -> Vec<PartitionPlan> {
     let (mut plans, salvaged) = (Vec::new(), &logs.1);
     for topic in data.topics() {
         for (number, placed) in topic.partitions.iter().enumerate() {
             let logs = logs.0.get(&placed.group).map_or(&[][..], Vec::as_slice);
-            plans.push(place(data, (topic, number), placed, logs, salvaged));
+            let mut plan = place(data, (topic, number), placed, logs, salvaged);
+            if plan.loss != Loss::Nothing && topic.skips_lost_offsets() {
+                let end = Offset(plan.end_offset.max(placed.gaps.end()));
+                plan.continues_at = Some(succession::offset_after(end, now_ms));
+            }
+            plans.push(plan);
         }
     }
     for plan in &plans {
@@ -146,10 +157,16 @@ fn place(
         number,
         class: retention::class(&retention::local(&topic.settings, &topic.extra)),
         before: before.clone(),
-        after: moved(before, (voters, goal), factor, epoch.saturating_add(EPOCH_GAP)),
+        after: moved(
+            before,
+            (voters, goal),
+            factor,
+            epoch.saturating_add(succession::LOST_REPLICAS),
+        ),
         source,
         end_offset: usable.first().map_or(0, |(.., end_offset)| *end_offset),
         loss: loss(before, !holders.is_empty(), survives),
+        continues_at: None,
         holders,
         unreadable,
     }

@@ -10,6 +10,8 @@ use super::*;
 use jangbu_base::config::kafka::{ExtraSettings, TopicSettings};
 use jangbu_base::protocol::proto::recovery::{Log, LogId};
 
+const NOW_MS: i64 = 1_800_000_000_000;
+
 fn on(group: u32, brokers: &[i32]) -> TopicPartition {
     TopicPartition::new(PartitionId(group), brokers.to_vec())
 }
@@ -44,7 +46,14 @@ fn log(group: u32, term: u64, index: u32) -> Log {
 
 fn survey(node: i32, partitions: &[TopicPartition], logs: &[Log]) -> Survey {
     let metadata = Some(metadata(9, partitions));
-    Survey { node, metadata, logs: logs.to_vec(), term_max: 7, ..Survey::default() }
+    Survey {
+        node,
+        metadata,
+        logs: logs.to_vec(),
+        term_max: 7,
+        time_ms: NOW_MS,
+        ..Survey::default()
+    }
 }
 
 fn image_of(plan: &Plan) -> Arc<SharedImage> {
@@ -102,7 +111,8 @@ fn an_observer_supplies_the_newest_metadata_and_no_id_is_reused() {
     let image = image_of(&plan);
     let data = image.read();
     assert_eq!((data.last_broker, data.next_group), (1005, 1_000_100));
-    assert_eq!((data.next_producer_id, data.last_term), (1_000_000_002_000, Term(1_000_007)));
+    assert_eq!((data.next_producer_id, data.last_term), (1_000_000_002_000, plan.term));
+    assert!(plan.term > Term(1_000_007));
     assert_eq!(data.removed, [1, 2, 3].into());
 }
 
@@ -167,4 +177,19 @@ fn users_acls_and_listeners_survive_a_recovery() {
     let recovered = proto::State::decode(plan(&[survey]).unwrap().metadata).unwrap();
     assert_eq!((recovered.acls, recovered.users), (state.acls, state.users));
     assert_eq!(recovered.brokers, state.brokers[..1]);
+}
+
+#[test]
+fn a_partition_that_may_have_lost_its_end_continues_above_every_earlier_recovery() {
+    let placed = [on(1, &[1]), on(2, &[1, 2, 3]), on(3, &[2, 3])];
+    let recover = |time_ms| {
+        let own = Survey { time_ms, ..survey(1, &placed, &[log(1, 2, 5), log(2, 2, 9)]) };
+        let plan = plan(&[own]).unwrap();
+        (plan.term, Vec::from_iter(plan.partitions.iter().map(|one| one.continues_at)))
+    };
+    let (first, second) = (recover(NOW_MS), recover(NOW_MS + 10_000));
+    let [None, Some(tail), Some(all)] = first.1[..] else { panic!("{first:?}") };
+    assert!(tail.min(all) > Offset(1 << 32));
+    assert!(second.0 > first.0);
+    assert!(second.1[1..].iter().all(|next| *next > Some(Offset(tail.max(all).0 + 1_000_000))));
 }

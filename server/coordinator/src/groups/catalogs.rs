@@ -15,6 +15,7 @@ use jangbu_base::config::kafka::streams::StreamsSettings;
 use jangbu_base::config::kafka::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use jangbu_base::resources::journal::Cursor;
 use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_controller::restores::id_of;
 use jangbu_controller::{Image, Topic};
 
 /// The typed form of a group's configs.
@@ -60,6 +61,8 @@ impl Catalogs {
         if newest.catalog.layout < image.layout {
             let mut catalog = read(image, &mut newest);
             catalog.is_restricted = self.is_restricted || image.binds_holder();
+            let pending = image.restores.pending.iter();
+            catalog.restoring = pending.map(|(name, it)| (name.clone(), id_of(it))).collect();
             catalog.write_limit = WriteLimit::of(image, OFFSETS_TOPIC);
             let rules = |group: &String| (group.clone(), Rules::from(image.share_settings(group)));
             catalog.share_overrides = image.group_configs().keys().map(rules).collect();

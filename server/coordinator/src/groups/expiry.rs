@@ -120,7 +120,7 @@ pub(super) fn may_go(
     has_expired: impl FnOnce() -> bool,
 ) -> bool {
     match topics.id(topic) {
-        None => true,
+        None => !topics.restoring.contains_key(topic),
         Some(id) => !is_committing && (!offset.is_of(id) || has_expired()),
     }
 }

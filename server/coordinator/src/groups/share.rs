@@ -19,7 +19,7 @@ mod stored;
 
 pub(super) use group::Group;
 pub use membership::ShareBeat;
-pub(super) use records::{KEYS, Key, Piece};
+pub(super) use records::{KEYS, Key, Piece, StateValue};
 pub use requests::{ShareDescription, ShareMember};
 pub(super) use states::Resetter;
 pub use states::Unstarted;

@@ -33,9 +33,12 @@ use jangbu_broker::offsets::{
 use jangbu_broker::{Broker, Lookup, now_ms};
 use jangbu_controller::Topic;
 use jangbu_replication::partition::Partition;
+use jangbu_wire::gaps::LIST_OFFSETS_TAG;
 
 /// Leader epochs came with this version (KIP-320).
 const VERSION_EPOCHS: i16 = 4;
+/// From this version on, the latest offset comes with the gaps, in a tagged field that other clients ignore.
+const VERSION_TAGS: i16 = 6;
 
 /// Decodes, looks up and answers.
 ///
@@ -123,7 +126,7 @@ async fn answer_partition(
     topic: Result<&Topic, ResponseError>,
     asked: ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse {
-    let response = nothing_at(asked.partition_index);
+    let mut response = nothing_at(asked.partition_index);
     let partition = match find(broker, topic, asked.partition_index) {
         Ok(partition) => partition,
         Err(code) => return response.with_error_code(code.code()),
@@ -140,6 +143,13 @@ async fn answer_partition(
         }
         (Ok(()), _) => Err(ResponseError::UnsupportedVersion),
     };
+    let placed = topic.ok().and_then(|topic| topic.partition(asked.partition_index));
+    if let Some(placed) = placed.filter(|_| asked.timestamp == LATEST && version >= VERSION_TAGS) {
+        let gaps = partition.gaps(&placed.gaps);
+        if !gaps.is_empty() {
+            response.unknown_tagged_fields.insert(LIST_OFFSETS_TAG, gaps.encode().into());
+        }
+    }
     match found {
         Ok(found) => response
             .with_offset(found.offset)

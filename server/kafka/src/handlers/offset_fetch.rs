@@ -216,7 +216,25 @@ async fn fetch(
         known.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         leave_out(&mut found, wants_all, is_earlier);
     }
+    skip_gaps(broker, &mut found);
     Ok(found)
+}
+
+/// Moves the offsets in a gap to its end, so that clients which subtract offsets do not take the gap for lag.
+fn skip_gaps(broker: &Broker, found: &mut Found) {
+    for (name, partitions) in found {
+        let Some(topic) = broker.topic(name.as_str()) else { continue };
+        for (index, value) in partitions {
+            let (Ok(Some(committed)), Some(placed)) = (value, topic.partition(*index)) else {
+                continue;
+            };
+            let offset = broker.gaps(placed).skip(committed.offset);
+            if offset != committed.offset {
+                // Its epoch ends before the gap, which a consumer would take for a truncation.
+                (committed.offset, committed.leader_epoch) = (offset, -1);
+            }
+        }
+    }
 }
 
 /// Removes the offsets of topics that the caller may not describe. Topics that the request names keep their position.

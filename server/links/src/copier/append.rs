@@ -9,7 +9,8 @@ use jangbu_base::resources::disk::{Grant, RETRY};
 use jangbu_broker::now_ms;
 use jangbu_controller::Topic;
 use jangbu_engine::Offset;
-use jangbu_engine::batch::{self, Header};
+use jangbu_engine::batch::Header;
+use jangbu_engine::rules::succession::gap_batches;
 use jangbu_produce::at_rest::stored_form;
 use jangbu_replication::partition::{MirrorTail, epoch_of};
 use tokio::time::{Instant, sleep};
@@ -218,10 +219,9 @@ async fn fill(tail: &mut MirrorTail, end: Offset) -> Result<(), Stop> {
             tail.next()
         )));
     }
-    while tail.next() < end {
-        let offsets = i32::try_from(end.0 - tail.next().0).unwrap_or(i32::MAX);
-        let header = Header { base_offset: tail.next(), ..Header::new(offsets, 0) };
-        tail.append(Bytes::copy_from_slice(&batch::gap(offsets)), &header).await?;
+    for batch in gap_batches(tail.next(), end) {
+        let gap = Header::parse_stored(&batch).expect("a gap is a valid batch");
+        tail.append(batch, &Header { base_offset: tail.next(), ..gap }).await?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use jangbu_broker::now_ms;
 use jangbu_broker::topics::{self, factor};
 use jangbu_controller::links::{AddMirror, Item, Mirror, Step};
 use jangbu_controller::{Error, Topic};
+use jangbu_engine::rules::succession::MIRROR_TERMS;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -22,8 +23,6 @@ use crate::layout::{Layout, SourceTopic};
 use crate::runner::Runner;
 use crate::source::{Config, Result};
 
-/// A mirror's terms start this far above its source's leader epochs, and are raised once half of that is left.
-const EPOCH_GAP: u64 = 1 << 20;
 /// A topic must be missing for this long, because a broker's metadata may lag.
 const MISSING_PATIENCE: Duration = Duration::from_secs(2);
 /// New topics whose configs are requested together.
@@ -47,8 +46,8 @@ pub(super) fn is_refilling(mirror: &Mirror) -> bool {
 
 /// The term floor for a mirror of `topic`.
 pub(crate) fn term_for(topic: &SourceTopic) -> Result<u64> {
-    let term = topic.epoch_max() + EPOCH_GAP;
-    let fits = i32::try_from(term + EPOCH_GAP).is_ok();
+    let term = topic.epoch_max() + MIRROR_TERMS;
+    let fits = i32::try_from(term + MIRROR_TERMS).is_ok();
     fits.then_some(term).ok_or_else(|| "its leader epochs are too high".to_owned())
 }
 
@@ -210,7 +209,7 @@ impl Runner {
     }
 
     async fn follow_topic(&self, topic: &Topic, source: &SourceTopic) -> Result<()> {
-        if source.epoch_max() + EPOCH_GAP / 2 > topic.term_floor().0 {
+        if source.epoch_max() + MIRROR_TERMS / 2 > topic.term_floor().0 {
             let term = term_for(source)?;
             self.change_mirror(topic, |mirror| (mirror.term < term).then(|| mirror.term = term))
                 .await?;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use jangbu_engine::batch::{Header, Marker};
-use jangbu_engine::{Aborted, EntryKind, Offset, Term};
+use jangbu_engine::{Aborted, EntryKind, Gaps, Offset, Term};
 use jangbu_panics::sync::Mutex;
 use prost::Message;
 
@@ -48,6 +48,8 @@ pub(super) struct Progress {
     pub(super) waiters: Waiters,
     pub(super) tier: Tier,
     pub(super) mirror: MirrorState,
+    /// Like producer state, it may be newer than the applied entry.
+    pub(super) gaps: Mutex<Gaps>,
 }
 
 impl Progress {
@@ -257,6 +259,16 @@ impl<L: Log> PartitionMachine<L> {
         self.move_start(start.min(next_offset));
     }
 
+    fn apply_gap(&mut self, entry: &Committed) {
+        let (start, end) = (entry.base_offset.0, entry.next_offset.0);
+        let mut gaps = self.progress.gaps.lock();
+        gaps.add(start..end);
+        // The leader reports it. A full batch is followed by another.
+        if gaps.end() == end && end - start < i32::MAX.into() {
+            self.terms.note(self.log.id());
+        }
+    }
+
     fn apply_batch(&mut self, header: &Header, entry: &Committed) {
         let mut tables = self.progress.tables.lock();
         debug_assert_eq!(self.first_open, tables.open.first(), "`first_open` is a current copy");
@@ -296,6 +308,7 @@ impl<L: Log> PartitionMachine<L> {
         tables.forget_in_flight();
         self.progress.transactional_end.fetch_min(next_offset.0, Ordering::AcqRel);
         self.restored_end = self.restored_end.min(next_offset);
+        self.progress.gaps.lock().truncate(next_offset.0);
     }
 }
 
@@ -336,6 +349,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             "no offset below the high watermark is applied again"
         );
         match Header::parse_prefix(&entry.payload) {
+            Ok(header) if header.is_gap() => self.apply_gap(entry),
             Ok(header) if header.producer_id < 0 => {}
             Ok(header) if header.is_control() => self.apply_marker(MarkerTime::of(&header), entry),
             Ok(header) => self.apply_batch(&header, entry),
@@ -381,6 +395,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             newest_end: self.restored_end.max(position).0,
             tier: self.progress.tier.checkpoint(),
             mirror: self.progress.mirror.checkpoint(),
+            gaps: self.progress.gaps.lock().bounds(),
         };
         drop(tables);
         checkpoint.encode_to_vec().into()
@@ -407,6 +422,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         }
         self.progress.tier.merge(stored.tier.unwrap_or_default());
         self.progress.mirror.restore(stored.mirror.unwrap_or_default());
+        *self.progress.gaps.lock() = Gaps::from_bounds(&stored.gaps);
         self.owe_start(Offset(stored.log_start), next_offset);
         self.first_open = open.first();
         (self.newest_term, self.restored_end) =

@@ -1,7 +1,7 @@
 //! Builds a replica from the batches of a backup, with their offsets and leader epochs.
 //!
 //! ```text
-//! compacted batches | snapshot | batches | markers, coordinator records, ForgetProducers
+//! compacted batches | snapshot | batches | markers, coordinator records or a gap, ForgetProducers
 //!      (staged)                            (in the seed's term)
 //! ```
 //! Invariant: no checkpoint lies inside the last part, so a seed resumes before it or is complete.
@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_engine::batch::{Header, Marker};
+use jangbu_engine::rules::succession;
 use jangbu_engine::{Aborted, EntryKind, Offset, PartitionLog, Term, at_rest};
 use jangbu_remote::proto::{Chain, Extent, Point};
 use jangbu_remote::section::{Batch, placeholders};
@@ -41,6 +42,8 @@ pub struct SeedPlan {
     pub keeps_producers: bool,
     /// The offsets after the chain are those of a link's source, which also ends the open transactions.
     pub is_mirror: bool,
+    /// The offset of the first new record, after a gap.
+    pub continues_at: Option<Offset>,
 }
 
 /// A replica that is being built.
@@ -154,6 +157,7 @@ impl Seed {
         let ends = !self.plan.is_mirror;
         let markers = self.markers(point.time_ms, |open| ends.then(|| commits(open.producer_id)));
         let how = proto::ForgetProducers { keeps_batches: self.plan.keeps_producers };
+        let continues_at = self.plan.continues_at.unwrap_or_default();
         let writer = self.writer(end)?;
         if log.state().end_offset.0 != end {
             return Err(missing(log.state().end_offset.0));
@@ -164,6 +168,10 @@ impl Seed {
         };
         markers.into_iter().try_for_each(append)?;
         epilogue(&log)?.into_iter().try_for_each(append)?;
+        let gap = succession::gap_batches(log.state().end_offset, continues_at).map(|batch| {
+            Ok(entry(term, &Header::parse_stored(&batch).map_err(io::Error::other)?, batch))
+        });
+        writer.append(gap.collect::<io::Result<_>>()?)?;
         let command = Some(proto::command::Command::ForgetProducers(how));
         let payload = proto::Command { command }.encode_to_vec().into();
         writer.append(vec![Seeded { term, kind: EntryKind::Command, payload, offsets: 0 }])?;
@@ -274,6 +282,7 @@ mod tests {
             term: Term(2),
             keeps_producers: true,
             is_mirror: false,
+            continues_at: None,
         };
         let mut seed = Seed::open(log.clone(), plan).unwrap();
         seed.push(placeholders(34..36, 1).map(|it| Batch::parse(it).unwrap()).collect()).unwrap();

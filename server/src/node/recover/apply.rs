@@ -81,6 +81,7 @@ impl Change<'_> {
         force::raise_term(&log, replica, term)?;
         if plan.source == self.node {
             force::set_voters(&log, &plan.after.replicas(), term)?;
+            force::skip_to(&log, plan.continues_at.unwrap_or_default(), term)?;
         }
         Ok(())
     }

@@ -46,7 +46,7 @@ pub struct PartitionReport {
     pub surviving: Vec<i32>,
     /// The survivors whose replica is unreadable, and is discarded.
     pub unreadable: Vec<i32>,
-    /// The offset of the next record.
+    /// The offset after the last surviving record. Unless nothing is lost, a gap follows it.
     pub end_offset: i64,
     /// What may be lost.
     pub loss: Loss,

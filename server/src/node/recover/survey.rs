@@ -35,6 +35,7 @@ pub(super) fn take(store: &Store) -> Result<Survey, Error> {
         logs: Vec::new(),
         term_max: 0,
         salvaged: store.forgotten()?.is_some(),
+        time_ms: jangbu_broker::now_ms(),
     };
     for (id, replica) in store.replicas()? {
         let mut log = Log { group: id.0, replica, ..Log::default() };
@@ -98,7 +99,11 @@ pub(super) fn check_current(surveys: &[Survey], own: &Survey) -> Result<(), Erro
              --survey, including its own"
         ))),
         // A survivor that was started by mistake may have seen the recovered ones, which changes none of its logs.
-        Some(given) if *given == (Survey { superseded: given.superseded, ..own.clone() }) => Ok(()),
+        Some(given @ &Survey { superseded, time_ms, .. })
+            if *given == (Survey { superseded, time_ms, ..own.clone() }) =>
+        {
+            Ok(())
+        }
         Some(_) => Err(Error(format!(
             "node {node} has changed since its survey was exported; stop all survivors, export \
              their surveys again and repeat the recovery on each"

@@ -1,4 +1,4 @@
-//! What the first run of a restore chooses, for the other nodes and for resuming: `MANIFEST.STARTED.SOURCE.CLUSTER`.
+//! What the first run of a restore chooses, for the other nodes and for resuming: `MANIFEST[+LATER]….STARTED.SOURCE.CLUSTER`.
 //!
 //! Invariant: the new cluster id ends with a checksum of everything that shapes the cluster, so nodes that were given
 //! different arguments never share one.
@@ -16,6 +16,8 @@ const RANDOM_BYTES: usize = 12;
 
 pub(super) struct Plan {
     pub(super) manifest: u64,
+    /// The manifests of the later points whose groups get positions.
+    pub(super) later: Vec<u64>,
     pub(super) started_ms: i64,
     pub(super) source: String,
     pub(super) cluster_id: String,
@@ -25,6 +27,7 @@ impl Plan {
     pub(super) fn new(request: &Request, source: &Source, gaps: &[String]) -> Self {
         let plan = Self {
             manifest: source.point.manifest,
+            later: source.later_points.iter().map(|point| point.manifest).collect(),
             started_ms: jangbu_broker::now_ms(),
             source: source.metadata.cluster_id.clone(),
             cluster_id: String::new(),
@@ -43,8 +46,10 @@ impl Plan {
 
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(4, '.');
+        let mut manifests = parts.next()?.split('+').map(|manifest| manifest.parse().ok());
         Some(Self {
-            manifest: parts.next()?.parse().ok()?,
+            manifest: manifests.next()??,
+            later: manifests.collect::<Option<_>>()?,
             started_ms: parts.next()?.parse().ok()?,
             source: parts.next()?.to_owned(),
             cluster_id: parts.next()?.to_owned(),
@@ -56,7 +61,7 @@ impl Plan {
         let nodes = node.role().map(|role| role.nodes()).unwrap_or_default();
         let chosen = (env!("CARGO_PKG_VERSION"), self.manifest, self.started_ms, &self.source);
         let given = (nodes, racks, to_ms, pause_retention_ms, &node.object_store);
-        let text = format!("{random:?}{chosen:?}{given:?}{}", gaps.concat());
+        let text = format!("{random:?}{chosen:?}{:?}{given:?}{}", self.later, gaps.concat());
         let checksum = crc32c::crc32c(text.as_bytes());
         URL_SAFE_NO_PAD.encode([random, &checksum.to_be_bytes()].concat())
     }
@@ -74,6 +79,8 @@ pub(super) fn mismatch(request: &Request, resumes: bool) -> Error {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}.{}", self.manifest, self.started_ms, self.source, self.cluster_id)
+        write!(f, "{}", self.manifest)?;
+        self.later.iter().try_for_each(|manifest| write!(f, "+{manifest}"))?;
+        write!(f, ".{}.{}.{}", self.started_ms, self.source, self.cluster_id)
     }
 }

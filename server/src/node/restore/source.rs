@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use super::plan::Plan;
 use super::{Error, Request, failed};
+use jangbu_backup::positions::{find_later_groups, read_later_groups};
 use jangbu_backup::seed::Replica;
 use jangbu_backup::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::version;
 use jangbu_boxed::boxed;
 use jangbu_controller::{Data, Topic};
+use jangbu_coordinator::restore::LaterGroups;
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::points::{self, PointId};
 use jangbu_remote::proto::Point;
@@ -23,6 +25,9 @@ pub(super) struct Source {
     pub(super) catalog: Catalog,
     pub(super) metadata: Data,
     pub(super) gaps: Gaps,
+    pub(super) later_groups: Arc<LaterGroups>,
+    /// Where those are from.
+    pub(super) later_points: Vec<PointId>,
 }
 
 impl Source {
@@ -57,7 +62,32 @@ impl Source {
             Some(progress) => Gaps::read(&store, chains, progress).await?,
             None => Gaps::look_for(&store, chains).await?,
         };
-        Ok(Self { gaps, ..source })
+        let (groups, later_points) = source.later_groups(&store, all, plan).await?;
+        Ok(Self { gaps, later_groups: Arc::new(groups), later_points, ..source })
+    }
+
+    /// The groups of the later points among `all`. A plan names those points, because the original may still be writing more.
+    async fn later_groups(
+        &self,
+        store: &Store,
+        mut all: Vec<PointId>,
+        plan: Option<&Plan>,
+    ) -> Result<(LaterGroups, Vec<PointId>), Error> {
+        let (mut groups, points) = match plan {
+            Some(plan) => {
+                let find = |manifest: &u64| choose_point(store, &all, Some(*manifest), None, true);
+                let points = plan.later.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+                (read_later_groups(store, &self.metadata, &points).await?, points)
+            }
+            None => {
+                all.retain(|point| point.manifest > self.point.manifest);
+                find_later_groups(store, &self.metadata, &all).await?
+            }
+        };
+        let chains = self.catalog.chains().iter();
+        groups.log_starts =
+            chains.map(|(key, chain)| ((key.topic_id, key.partition), chain.start)).collect();
+        Ok((groups, points))
     }
 
     async fn read(
@@ -83,6 +113,8 @@ impl Source {
             catalog,
             metadata,
             gaps: Gaps::default(),
+            later_groups: Arc::default(),
+            later_points: Vec::new(),
         })
     }
 

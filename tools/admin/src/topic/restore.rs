@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jangbu_cli::backup::TopicRestoreArgs;
 use jangbu_client::{
-    AclFilter, AclPermission, AclResource, BackupProgress, Client, Error, ErrorCode,
+    AclFilter, AclPermission, AclResource, BackupProgress, Client, Error, ErrorCode, RestoreOptions,
 };
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::meter::Meter;
@@ -21,13 +21,14 @@ use super::{connect, say};
 const MB: u64 = 1_000_000;
 
 pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<()> {
-    let sets_positions = args.positions || args.only_positions;
+    let (source, name) = (&args.name, args.new_name.as_ref().unwrap_or(&args.name));
+    let sets_positions =
+        args.positions || args.only_positions || (source == name && !args.no_positions);
     anyhow::ensure!(
         sets_positions || args.groups.is_empty(),
-        "--group needs --positions or --only-positions"
+        "with --as, --group needs --positions or --only-positions"
     );
     let client = connect(&args.brokers).await?;
-    let (source, name) = (&args.name, args.new_name.as_ref().unwrap_or(&args.name));
     if args.cancel {
         client.cancel_topic_restore(name).await.map_err(|error| explain(error, name))?;
         return say(
@@ -46,10 +47,10 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
     let pause = Duration::from_millis(args.pause_retention);
     let mut meter = Meter::new("restoring", Unit::Items("MB restored"));
     let show = move |at: BackupProgress| meter.show(at.done / MB, at.total / MB);
-    let restored = match args.allow_gaps {
-        true => client.restore_topic_with_gaps(source, name, to, pause, show).await,
-        false => client.restore_topic(source, name, to, pause, show).await,
-    };
+    let mut options = RestoreOptions::default();
+    options.allows_gaps = args.allow_gaps;
+    options.skips_positions = args.no_positions || !args.groups.is_empty();
+    let restored = client.restore_topic_with(source, name, to, pause, options, show).await;
     let restored = restored.map_err(|error| explain(error, name))?;
     let (time, partitions) = (Timestamp(restored.point.time_ms), restored.partitions);
     let mut result = json!({
@@ -71,11 +72,19 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
     }
     let set = match Positions::read(&client, args, Some(time.0)).await {
         Ok(mut positions) => {
-            let set = if sets_positions { positions.restore(&client, args).await } else { Ok(()) };
-            (result["positions"], text) = (positions.json(), text + &positions.text(args));
+            let set = match (restored.has_positions, sets_positions) {
+                (true, _) => {
+                    positions.mark_restored();
+                    Ok(())
+                }
+                (false, true) => positions.restore(&client, args).await,
+                (false, false) => Ok(()),
+            };
+            (result["positions"], text) =
+                (positions.json(), text + &positions.text(args, sets_positions));
             set
         }
-        Err(error) if sets_positions => {
+        Err(error) if sets_positions && !restored.has_positions => {
             Err(anyhow::Error::from(error).context("the topic is restored, but not its positions"))
         }
         Err(error) => {
@@ -116,7 +125,7 @@ async fn set_positions(
     let set = positions.restore(client, args).await;
     say(
         json,
-        positions.text(args).trim_start(),
+        positions.text(args, true).trim_start(),
         json!({ "topic": name, "positions": positions.json() }),
     )?;
     set

@@ -1,4 +1,4 @@
-//! Tells the metadata group what this node leads.
+//! Tells the metadata group what this node leads, and the gaps of those partitions.
 //!
 //! What is to be told is what the metadata does not say yet, so that nothing is lost when a report fails, and
 //! nothing is told twice.
@@ -6,10 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_engine::{PartitionId, Term};
+use jangbu_engine::{Gaps, PartitionId, Term};
 use tokio::time::Instant;
 
 use crate::Broker;
+use jangbu_base::protocol::version;
 use jangbu_base::resources::journal::Cursor;
 use jangbu_replication::partition::Partition;
 
@@ -48,6 +49,12 @@ pub(super) async fn run(broker: &Arc<Broker>) {
 
 /// Whether all that this node leads of `partitions` is known.
 async fn report(broker: &Broker, partitions: Vec<Arc<Partition>>) -> bool {
+    for led in unknown_gaps(broker, &partitions).chunks(BATCH) {
+        let told = tokio::time::timeout(TIMEOUT, broker.controller.report_gaps(led)).await;
+        if !matches!(told, Ok(Ok(()))) {
+            return false;
+        }
+    }
     for led in unknown(broker, partitions).chunks(BATCH) {
         let count = led.len();
         let told =
@@ -78,4 +85,20 @@ fn unknown(broker: &Broker, partitions: Vec<Arc<Partition>>) -> Vec<(PartitionId
         image.placement(*id).is_some() && image.leader(*id).is_none_or(|(_, known)| known < *term)
     };
     led.into_iter().filter(is_unknown).collect()
+}
+
+/// The gaps of what this node leads, where the metadata has others.
+fn unknown_gaps(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<(PartitionId, Term, Gaps)> {
+    let changed = |partition: &Arc<Partition>| {
+        let (id, leadership) = (partition.id(), partition.leadership());
+        let known = {
+            let image = broker.controller.image();
+            let is_newest = image.leader(id).is_none_or(|(_, known)| known <= leadership.term);
+            let may_report = leadership.local && image.metadata_version >= version::CURRENT;
+            image.placement(id).filter(|_| may_report && is_newest)?.gaps.clone()
+        };
+        let gaps = partition.gaps(&known);
+        (gaps != known).then_some((id, leadership.term, gaps))
+    };
+    partitions.iter().filter_map(changed).collect()
 }

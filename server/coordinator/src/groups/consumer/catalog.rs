@@ -48,6 +48,8 @@ pub struct Catalog {
     pub(crate) write_limit: WriteLimit,
     topics: SharedMap<String, Arc<TopicFacts>>,
     names: SharedMap<Uuid, String>,
+    /// The names and ids of the topics that are being restored. They do not exist yet, but their positions stay.
+    pub(crate) restoring: BTreeMap<String, Uuid>,
     pub(crate) overrides: BTreeMap<String, Overrides>,
     /// For the share groups that have configs of their own.
     pub(crate) share_overrides: BTreeMap<String, Rules>,

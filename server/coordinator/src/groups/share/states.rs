@@ -245,7 +245,9 @@ impl Group {
         let subscribed: BTreeSet<String> =
             self.subscribed().into_iter().map(str::to_owned).collect();
         self.remove(|key| match key {
-            Key::State(topic, _) => topics.name(*topic).is_none(),
+            Key::State(topic, _) => {
+                topics.name(*topic).is_none() && !topics.restoring.values().any(|id| id == topic)
+            }
             Key::Origin(name) => topics.id(name).is_none() && !subscribed.contains(name),
             _ => false,
         });

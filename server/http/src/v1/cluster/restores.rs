@@ -73,6 +73,9 @@ pub(super) struct NewRestore {
     /// Leaves out the records whose objects are lost. The request then reads the topic's objects first.
     #[serde(default)]
     allow_gaps: bool,
+    /// Leaves the groups without their positions in a topic that keeps its name.
+    #[serde(default)]
+    no_positions: bool,
     /// How long retention and compaction are paused; by default a day.
     pause_retention_ms: Option<u64>,
 }
@@ -208,6 +211,7 @@ pub(super) async fn restore_topic(
         new_name: name.clone(),
         time_ms: new.time_ms,
         allows_gaps: new.allow_gaps,
+        skips_positions: new.no_positions,
         pause_retention_ms: new.pause_retention_ms.unwrap_or(PAUSE_RETENTION_MS),
         ..BackupRequest::default()
     };

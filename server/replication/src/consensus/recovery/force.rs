@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
+use jangbu_engine::rules::succession;
 use jangbu_engine::{
     EntryKind, Index, LogId as EngineLogId, LogState, NewEntry, Offset, PartitionLog, Term,
 };
@@ -22,9 +23,6 @@ use crate::consensus::shared::codec::{self, Checkpoint};
 use crate::consensus::shared::entries::to_engine;
 use crate::consensus::shared::log::to_io;
 use crate::consensus::shared::types::{Entry, LogId, Membership, StoredMembership, Vote, log_id};
-
-/// Terms that a lost replica may have led in without reporting them to the controller.
-const UNREPORTED_TERMS: u64 = 1000;
 
 /// The term of a stored vote.
 ///
@@ -116,27 +114,37 @@ pub fn set_voters(log: &PartitionLog, voters: &[ReplicaId], term: Term) -> io::R
     log.append(vec![to_engine(entry)], Box::new(|_| {})).map_err(to_io)
 }
 
-/// Makes the renewed only replica of a partition its voter, in a term far above the last that was `reported` or stored.
+/// Makes the renewed only replica of a partition its voter, in a term above the last that was `reported` or stored.
 ///
 /// # Errors
 /// As [`set_voters`].
-pub fn restart(log: &PartitionLog, replica: ReplicaId, reported: Term) -> io::Result<()> {
+pub fn restart(
+    log: &PartitionLog,
+    replica: ReplicaId,
+    (reported, now_ms): (Term, i64),
+) -> io::Result<Term> {
     let voted = log.vote().and_then(|vote| vote_term(&vote).ok());
     let stored = voted.max(log.state().last.map(|last| last.term)).unwrap_or_default();
-    let term = Term(reported.max(stored).0.saturating_add(UNREPORTED_TERMS));
+    let term = succession::term_after(reported.max(stored), succession::UNREPORTED_TERMS, now_ms);
     raise_term(log, replica, term)?;
-    set_voters(log, &[replica], term)
+    set_voters(log, &[replica], term).map(|()| term)
 }
 
-/// Moves the end of a sole replica's log ahead by `offsets`, which then hold no records.
+/// Moves the end of a log ahead to `next`, after [`set_voters`] with the same `term`. A consumer that had read further finds
+/// that its epoch has ended.
 ///
 /// # Errors
 /// If the engine has failed.
-pub fn skip_offsets(log: &PartitionLog, offsets: i32) -> io::Result<()> {
-    let Some(EngineLogId { term, index }) = log.state().last else { return Ok(()) };
-    let payload = Bytes::copy_from_slice(&jangbu_engine::batch::gap(offsets));
-    let entry = NewEntry { index: Index(index.0 + 1), term, kind: EntryKind::Batch, payload };
-    log.append(vec![entry], Box::new(|_| {})).map_err(to_io)
+pub fn skip_to(log: &PartitionLog, next: Offset, term: Term) -> io::Result<()> {
+    let LogState { last, end_offset, .. } = log.state();
+    let indexes = (last.map_or(0, |last| last.index.0 + 1)..).map(Index);
+    let entry = |(index, payload)| NewEntry { index, term, kind: EntryKind::Batch, payload };
+    let entries: Vec<_> =
+        indexes.zip(succession::gap_batches(end_offset, next)).map(entry).collect();
+    if entries.is_empty() {
+        return Ok(());
+    }
+    log.append(entries, Box::new(|_| {})).map_err(to_io)
 }
 
 /// Starts an empty log from a snapshot of `machine`. Every survivor installs the same one.

@@ -7,7 +7,8 @@ use jangbu_base::protocol::proto::partition as proto;
 use jangbu_base::protocol::proto::remote::Extent;
 use jangbu_base::protocol::proto::remote::extent::Kind;
 use jangbu_boxed::boxed;
-use jangbu_engine::{EntryKind, Offset, Term};
+use jangbu_engine::rules::succession::gap_bytes;
+use jangbu_engine::{EntryKind, Gaps, Offset, Term};
 use prost::Message;
 
 use super::cache::Unavailable;
@@ -21,12 +22,29 @@ const EPOCHS_MAX: usize = 128;
 
 impl Partition {
     /// Where the log would begin by these limits, if that is after where it begins. Expired batches are left until the first
-    /// of them is overdue by `slack_ms`. May read the disk and the store.
+    /// of them is overdue by `slack_ms`. The batches of `gaps` do not count toward its size. May read the disk and the store.
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Remote`].
     #[boxed]
-    pub async fn expired(&self, limits: Limits, slack_ms: i64) -> Result<Option<Offset>, Error> {
+    pub async fn expired_records(
+        &self,
+        mut limits: Limits,
+        slack_ms: i64,
+        gaps: &Gaps,
+    ) -> Result<Option<Offset>, Error> {
+        let mut start = self.expired(limits, slack_ms).await?;
+        for gap in gaps.iter().rev() {
+            let is_kept = start.is_some_and(|start| start.0 < gap.end);
+            let Some(kept) = limits.kept_bytes.as_mut().filter(|_| is_kept) else { break };
+            *kept = kept.saturating_add(gap_bytes(gap.end.abs_diff(gap.start)));
+            start = self.expired(limits, slack_ms).await?;
+        }
+        Ok(start)
+    }
+
+    #[boxed]
+    async fn expired(&self, limits: Limits, slack_ms: i64) -> Result<Option<Offset>, Error> {
         if !self.has_remote_records() {
             let start = self.locally_expired(limits, slack_ms).await?;
             if !self.has_remote_records() {

@@ -51,6 +51,11 @@ impl Positions {
         })
     }
 
+    /// Notes that the cluster has set all of them.
+    pub(super) fn mark_restored(&mut self) {
+        self.groups.iter_mut().for_each(|group| group.outcome = Some(Ok(())));
+    }
+
     /// Sets every chosen position that can be set, and fails if any cannot.
     pub(super) async fn restore(
         &mut self,
@@ -100,7 +105,7 @@ impl Positions {
     }
 
     /// Each line follows a line break.
-    pub(super) fn text(&self, args: &TopicRestoreArgs) -> String {
+    pub(super) fn text(&self, args: &TopicRestoreArgs, are_set: bool) -> String {
         let mut text = String::new();
         for Group { name, is_queue, offsets, outcome } in &self.groups {
             let mut shown: Vec<_> = offsets
@@ -132,7 +137,7 @@ impl Positions {
                 output::visible(gaps)
             );
         }
-        if args.positions || args.only_positions {
+        if are_set {
             text.extend(
                 self.groups.is_empty().then_some("\nthe point has no positions in this topic"),
             );
