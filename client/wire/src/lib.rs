@@ -13,6 +13,7 @@ pub mod key_search;
 #[cfg(feature = "certificates")]
 pub mod keystore;
 pub mod layout;
+pub mod loss;
 #[cfg(feature = "messages")]
 #[doc(hidden)]
 pub mod messages;
