@@ -1,6 +1,6 @@
 //! Says which records a change would delete or strand, and how many.
 //!
-//! The commands, the HTTP API and the embedded store share it. [`causes`] compares two policies and says what to count,
+//! The commands, the HTTP API and the embedded store share it. [`Change::causes`] compares two policies and says what to count,
 //! the caller counts that in each partition, and [`assess`] gives the verdict. [`Load`] does so for records yet to be written.
 //!
 //! Invariants:
@@ -14,7 +14,7 @@ mod tests;
 
 use std::fmt;
 
-pub use keys::Keys;
+pub use keys::{Budget, Keys};
 pub use policy::{CONFIGS, Policy, shortens};
 
 /// A record that would expire this soon after a change counts as deleted by it: nobody could undo the change in time.
@@ -57,25 +57,71 @@ impl Cause {
     }
 }
 
-/// How a topic that goes from `before` to `after` at `now_ms` can lose records. `grows` if it gets more partitions.
-pub fn causes(before: &Policy, after: &Policy, grows: bool, now_ms: i64) -> Vec<Cause> {
-    let lower =
-        |old: Option<u64>, new: Option<u64>| new.filter(|new| old.is_none_or(|old| *new < old));
-    let age = lower(before.retention_ms, after.retention_ms).map(|ms| Cause::Age {
-        before_ms: now_ms.saturating_add(GRACE_MS).saturating_sub_unsigned(ms),
-    });
-    let size = lower(before.retention_bytes, after.retention_bytes)
-        .map(|kept_bytes| Cause::Size { kept_bytes });
-    let starts = after.compacts && !before.compacts;
-    let is_sooner = after.compacts && after.compaction_lag_ms < before.compaction_lag_ms;
-    let forgets = after.compacts && !starts && after.tombstone_ms < before.tombstone_ms;
-    let others = [
-        (starts || is_sooner).then_some(Cause::Compaction),
-        (forgets && !is_sooner).then_some(Cause::Tombstones),
-        (before.is_tiered && !after.is_tiered).then_some(Cause::Tiering),
-        (grows && (after.compacts || after.is_indexed)).then_some(Cause::Growth),
-    ];
-    [age, size].into_iter().chain(others).flatten().collect()
+/// A change of one topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Change {
+    /// Its policy now.
+    pub before: Policy,
+    /// Its policy afterwards.
+    pub after: Policy,
+    /// Whether it gets more partitions.
+    pub grows: bool,
+    /// Whether the change may end a pause of retention, as after a restore. Then a longer retention time can delete too.
+    pub resumes: bool,
+}
+
+impl Change {
+    /// How it can lose records if it is made at `now_ms`.
+    pub fn causes(&self, now_ms: i64) -> Vec<Cause> {
+        let Self { before, after, grows, resumes } = *self;
+        let lower =
+            |old: Option<u64>, new: Option<u64>| new.filter(|new| old.is_none_or(|old| *new < old));
+        let shorter = lower(before.retention_ms, after.retention_ms)
+            .map(|ms| now_ms.saturating_add(GRACE_MS).saturating_sub_unsigned(ms));
+        let resumed =
+            after.retention_ms.filter(|_| resumes).map(|ms| now_ms.saturating_sub_unsigned(ms));
+        let starts = after.compacts && !before.compacts;
+        let is_sooner = after.compacts && after.compaction_lag_ms < before.compaction_lag_ms;
+        let forgets = after.compacts && !starts && after.tombstone_ms < before.tombstone_ms;
+        let is_keyed = before.compacts || after.compacts || after.is_indexed;
+        let all = [
+            shorter.or(resumed).map(|before_ms| Cause::Age { before_ms }),
+            lower(before.retention_bytes, after.retention_bytes)
+                .map(|kept_bytes| Cause::Size { kept_bytes }),
+            (starts || is_sooner).then_some(Cause::Compaction),
+            (forgets && !is_sooner).then_some(Cause::Tombstones),
+            (before.is_tiered && !after.is_tiered).then_some(Cause::Tiering),
+            (grows && is_keyed).then_some(Cause::Growth),
+        ];
+        all.into_iter().flatten().collect()
+    }
+}
+
+/// Which of the costly facts in [`Contents`] some causes need.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Needs {
+    /// The time for which to count `expired`.
+    pub before_ms: Option<i64>,
+    /// Whether to measure `bytes`.
+    pub bytes: bool,
+    /// Whether to read the [`Keys`].
+    pub keys: bool,
+}
+
+impl Needs {
+    /// What `causes` need together.
+    pub fn of(causes: &[Cause]) -> Self {
+        let mut needs = Self::default();
+        for cause in causes {
+            match *cause {
+                Cause::Age { before_ms } => needs.before_ms = Some(before_ms),
+                Cause::Size { .. } => needs.bytes = true,
+                Cause::Compaction | Cause::Tombstones => needs.keys = true,
+                Cause::Tiering | Cause::Growth => {}
+            }
+        }
+        needs
+    }
 }
 
 /// What one partition holds. A fact is `None` if no cause needs it, or if it could not be read.
@@ -149,6 +195,16 @@ pub fn assess(causes: &[Cause], partitions: &[Contents]) -> Vec<Loss> {
 }
 
 impl Contents {
+    /// With the counts of its keys, if they could be read.
+    #[must_use]
+    pub fn with_keys(self, keys: Option<&Keys>) -> Self {
+        Self {
+            removable: keys.map(Keys::removable),
+            tombstones: keys.map(Keys::tombstones),
+            ..self
+        }
+    }
+
     fn lost_to(&self, cause: Cause) -> (u64, Precision) {
         let Some(records) = self.records else { return (0, Precision::Unknown) };
         let counted = match cause {

@@ -224,12 +224,13 @@ impl Catalog {
         log.map(Some)
     }
 
-    /// Opens or creates a log, and gives it the `options` if there are any.
+    /// Opens or creates a log, and gives it the `options` if there are any. `check` can refuse them for a log that has others.
     pub(super) fn log(
         &self,
         name: &str,
         options: Option<LogOptions>,
         budget: &Budget,
+        check: impl FnOnce(Arc<OpenLog>) -> Result<()>,
     ) -> Result<Arc<OpenLog>> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
             let problem = "a log name must have 1 to 255 bytes and no control characters";
@@ -244,7 +245,8 @@ impl Catalog {
         let mut next = self.changing.lock();
         if let Some(log) = self.open(name)? {
             if let Some(options) = options.filter(|_| !is_current(&log)) {
-                // Never refused: a shorter retention frees space.
+                check(Arc::clone(&log))?;
+                // Not refused on a full disk: a shorter retention frees space.
                 budget.check();
                 log.save(options).map_err(|it| self.error(it))?;
             }

@@ -18,6 +18,14 @@ pub enum Error {
     /// An option, a log name or a record is invalid. Nothing was changed.
     #[error("{0}")]
     Invalid(String),
+    /// A log's new options would delete records that it holds. Nothing was changed.
+    #[error("{reason}; to delete them, set LogOptions::accept_loss")]
+    WouldDelete {
+        /// About how many, as [`Log::would_delete`](super::Log::would_delete) counts them.
+        records: u64,
+        /// Which records, and why.
+        reason: String,
+    },
     /// The directory is open in this or another process.
     #[error("{} is already open, in this or another process", .0.display())]
     Locked(PathBuf),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jangbu_wire::loss;
+
 use super::error::{Error, Result};
 use crate::clock::millis;
 use crate::maintenance::disk::Sizing;
@@ -109,6 +111,8 @@ pub struct LogOptions {
     pub(super) is_compressed: bool,
     pub(super) compaction_lag_ms: i64,
     tombstone_retention_ms: i64,
+    /// False in the options that a log has.
+    pub(super) accepts_loss: bool,
 }
 
 impl Default for LogOptions {
@@ -119,6 +123,7 @@ impl Default for LogOptions {
             is_compressed: true,
             compaction_lag_ms: 0,
             tombstone_retention_ms: millis(TOMBSTONE_RETENTION),
+            accepts_loss: false,
         }
     }
 }
@@ -162,6 +167,24 @@ impl LogOptions {
         Self { is_compressed, ..self }
     }
 
+    /// Whether these options may replace a log's earlier ones although they delete records that it holds. Otherwise
+    /// [`Store::log_with`](super::Store::log_with) fails with [`Error::WouldDelete`]. This option is not stored. Default false.
+    pub fn accept_loss(self, accepts_loss: bool) -> Self {
+        Self { accepts_loss, ..self }
+    }
+
+    /// Which records a log with these options keeps.
+    pub(super) fn kept(&self) -> loss::Policy {
+        loss::Policy {
+            retention_ms: u64::try_from(self.retention.ms).ok(),
+            retention_bytes: u64::try_from(self.retention.bytes).ok(),
+            compacts: self.is_compacted,
+            tombstone_ms: self.tombstone_retention_ms.unsigned_abs(),
+            compaction_lag_ms: self.compaction_lag_ms.unsigned_abs(),
+            ..loss::Policy::default()
+        }
+    }
+
     pub(super) fn keeping_all(self) -> Self {
         Self { retention: Retention::UNLIMITED, is_compacted: false, ..self }
     }
@@ -203,6 +226,7 @@ impl LogOptions {
             is_compressed: *is_compressed != 0,
             compaction_lag_ms,
             tombstone_retention_ms,
+            accepts_loss: false,
         };
         Some((options, str::from_utf8(name).ok()?.to_owned()))
     }

@@ -141,14 +141,19 @@ impl Store {
     /// As [`Store::log`], but the log has these options from now on, in place of all earlier ones.
     ///
     /// # Errors
-    /// As [`Store::log`].
+    /// As [`Store::log`]; [`Error::WouldDelete`] if they would delete records that the log holds, unless they have
+    /// [`LogOptions::accept_loss`].
     pub fn log_with(&self, name: &str, options: LogOptions) -> Result<Log> {
         self.open_log(name, Some(options))
     }
 
     fn open_log(&self, name: &str, options: Option<LogOptions>) -> Result<Log> {
         let Shared { catalog, budget, .. } = &*self.0.shared;
-        Ok(Log { open: catalog.log(name, options, budget)?, running: Arc::clone(&self.0) })
+        let handle = |open| Log { open, running: Arc::clone(&self.0) };
+        let guarded = options.filter(|it| !it.accepts_loss);
+        let check = |open| guarded.map_or(Ok(()), |options| handle(open).check_keeps(options));
+        let stored = options.map(|it| it.accept_loss(false));
+        catalog.log(name, stored, budget, check).map(handle)
     }
 
     /// The names of all logs, sorted.

@@ -5,7 +5,7 @@ pub mod ignored;
 use anyhow::bail;
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::Brokers;
-use jangbu_cli::config::{ConfigCommand, DescribeArgs, Kind, Of};
+use jangbu_cli::config::{ConfigCommand, Consent, DescribeArgs, Kind, Of};
 use jangbu_cli::values::without_units;
 use jangbu_client::{Broker, Client, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use jangbu_connection::connect;
@@ -14,6 +14,7 @@ use jangbu_terminal::output;
 use serde_json::json;
 
 use crate::acl::slips::resembles_default;
+use crate::guard;
 
 /// Runs one of the config commands.
 pub fn run(command: &ConfigCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
@@ -33,11 +34,11 @@ async fn execute(command: &ConfigCommand, json: bool) -> anyhow::Result<()> {
                 );
                 output::labelled("warning", &warning, json);
             }
-            change(&args.brokers, &args.of, changes.collect(), json).await
+            change(&args.brokers, &args.of, changes.collect(), &args.consent, json).await
         }
         ConfigCommand::Delete(args) => {
             let changes = args.configs.iter().map(ConfigChange::delete).collect();
-            change(&args.brokers, &args.of, changes, json).await
+            change(&args.brokers, &args.of, changes, &args.consent, json).await
         }
     }
 }
@@ -117,10 +118,20 @@ async fn change(
     brokers: &Brokers,
     of: &Of,
     changes: Vec<ConfigChange>,
+    consent: &Consent,
     json: bool,
 ) -> anyhow::Result<()> {
     let client = connect(brokers).await?;
     let resource = resource(&client, of).await?;
+    let check = async {
+        if consent.dry_run || guard::configs::is_guarded(&changes) {
+            client.validate_configs(&resource, &changes).await?;
+        }
+        anyhow::Ok(guard::configs::of_edits(&client, &resource, &changes).await)
+    };
+    if !guard::permits(consent, check, json).await? {
+        return Ok(());
+    }
     client.alter_configs(&resource, &changes).await?;
     let set = changes.iter().filter_map(|change| match change {
         ConfigChange::Set { name, value } => Some((name.clone(), value.clone())),

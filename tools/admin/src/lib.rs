@@ -6,6 +6,7 @@ pub mod acl;
 pub mod cluster;
 pub mod config;
 pub mod group;
+pub mod guard;
 pub mod init;
 pub mod link;
 pub mod quota;

@@ -12,6 +12,7 @@ use jangbu_client::{
     TopicPartition, TopicStorage,
 };
 use jangbu_connection::connect;
+use jangbu_terminal::incomplete;
 use jangbu_terminal::output::{self, plural, say};
 use serde_json::{Value, json};
 
@@ -114,7 +115,10 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
     let end = client.offsets(&places, Position::Latest).await?;
     let mut configs = match client.configs(&ConfigResource::Topic(name.to_owned())).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-            tracing::warn!(target: "jangbu::topic", "configs are not shown: no ACL allows DescribeConfigs on the topic");
+            incomplete::report(
+                "configs are not shown: no ACL allows DescribeConfigs on the topic",
+                json,
+            );
             Vec::new()
         }
         configs => configs?,

@@ -54,7 +54,10 @@ pub struct ApplyOptions {
     /// Delete what the file does not list, of these kinds; a topic is deleted with its records
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND,...")]
     pub prune: Vec<Kind>,
-    /// Allow config changes after which existing records or offsets are deleted sooner
+    /// Do not ask before changes that delete records or offsets sooner, or that strand the keys of a topic
+    #[arg(long)]
+    pub yes: bool,
+    /// As --yes, but only for config changes
     #[arg(long)]
     pub allow_shorter_retention: bool,
     /// Ignore these parts of the file; `configs` are those of brokers and groups

@@ -22,14 +22,19 @@ Examples:
     Describe(DescribeArgs),
     /// Set configs atomically: either all of them change or none does.
     #[command(after_help = "\
+A change that would delete existing records, such as a shorter retention, shows how many and needs confirmation.
+
 Examples:
   jangbu config set topic flights retention.ms=7d retention.bytes=10GiB compression.type=zstd
+  jangbu config set topic flights retention.ms=1h --dry-run
   jangbu config set broker every leader.replication.throttled.rate=10MB
   jangbu config set group billing consumer.session.timeout.ms=60s
   jangbu config set group workers share.delivery.count.limit=3")]
     Set(SetArgs),
     /// Remove config overrides, reverting to the broker's value or the default.
     #[command(after_help = "\
+If that value would delete existing records, the command shows how many and needs confirmation.
+
 Examples:
   jangbu config delete topic flights retention.ms compression.type")]
     Delete(DeleteArgs),
@@ -43,6 +48,17 @@ pub struct Of {
     pub kind: Kind,
     /// Topic name, group name, broker id, or `every` for the cluster-wide default of brokers without an override
     pub name: String,
+}
+
+/// The flags of a change that can delete or strand records.
+#[derive(Debug, Args)]
+pub struct Consent {
+    /// Do not ask, even if existing records would be deleted or stranded
+    #[arg(long)]
+    pub yes: bool,
+    /// Check the change and print which records would be lost, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// What can have settings.
@@ -75,6 +91,8 @@ pub struct SetArgs {
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
     #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
     pub brokers: Brokers,
 }
 
@@ -85,6 +103,8 @@ pub struct DeleteArgs {
     /// Names of the configs to remove
     #[arg(required = true, value_name = "KEY")]
     pub configs: Vec<String>,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub brokers: Brokers,
 }

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use jangbu_terminal::timestamp::Timestamp;
 
 use super::backup::TopicRestoreArgs;
+use super::config::Consent;
 use super::group::Partitions;
 use super::{Brokers, key_value};
 
@@ -50,7 +51,13 @@ Examples:
 To add partitions, use `jangbu topic grow`; to change configs, `jangbu config set`.")]
     Alter(AlterArgs),
     /// Increase a topic's partition count. Existing keys may then map to different partitions.
-    #[command(after_help = "Examples:\n  jangbu topic grow flights --partitions 8")]
+    #[command(after_help = "\
+A compacted or key-indexed topic with records needs confirmation: its records stay in their old partitions, where later
+values and tombstones no longer replace them.
+
+Examples:
+  jangbu topic grow flights --partitions 8
+  jangbu topic grow state --partitions 8 --dry-run")]
     Grow(GrowArgs),
     /// Permanently delete the oldest records of a topic.
     #[command(after_help = "\
@@ -61,7 +68,7 @@ Examples:
     Trim(TrimArgs),
     /// Delete topics and all their records.
     #[command(after_help = "\
-An internal topic, such as __consumer_offsets, gets a warning, and at a terminal needs confirmation.
+An internal topic, such as __consumer_offsets, needs confirmation, at a terminal or with --yes.
 
 Examples:
   jangbu topic delete flights
@@ -146,6 +153,8 @@ pub struct GrowArgs {
     /// New total number of partitions
     #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(1..))]
     pub partitions: i32,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub brokers: Brokers,
 }

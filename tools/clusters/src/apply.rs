@@ -25,7 +25,7 @@ mod target;
 mod topics;
 mod users;
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
@@ -35,7 +35,7 @@ use jangbu_cli::apply::{ApplyArgs, ApplyOptions};
 use jangbu_client::Error;
 use jangbu_connection::{connect_with, registry};
 use jangbu_terminal::explain::client_error;
-use jangbu_terminal::{output, stop};
+use jangbu_terminal::{confirm, output, stop};
 use serde_json::{Value, json};
 
 use self::document::Mistake;
@@ -67,6 +67,10 @@ async fn execute(args: &ApplyArgs, json: bool) -> anyhow::Result<()> {
     let target = connect(args, &mut file).await?;
     let review = Review { options: args.options.clone(), ..Review::default() };
     let mut plan = Plan::new(&file, &target, review).await?;
+    if !json && !args.dry_run && is_confirmed_now(args, &plan.review)? {
+        let options = ApplyOptions { yes: true, ..args.options.clone() };
+        plan = Plan::new(&file, &target, Review { options, ..Review::default() }).await?;
+    }
     if !plan.review.mistakes.is_empty() {
         return Err(refuse(&plan.review.mistakes));
     }
@@ -83,7 +87,7 @@ async fn execute(args: &ApplyArgs, json: bool) -> anyhow::Result<()> {
         let is_done = plan.execute(stop::asked()).await.map_err(incomplete)?;
         ensure!(is_done, "interrupted; {INCOMPLETE}");
         tokio::select! {
-            settled = settle(&file, &target, &args.options) => settled?,
+            settled = settle(&file, &target, &plan.review.options) => settled?,
             () = stop::asked() => {}
         }
     }
@@ -92,7 +96,21 @@ async fn execute(args: &ApplyArgs, json: bool) -> anyhow::Result<()> {
             plan.review.warn(line, text);
         }
     }
+    for text in source::lines(&args.file, &plan.review.unchecked) {
+        jangbu_terminal::incomplete::report(&text, json);
+    }
     Ok(report(args, &plan.review, json)?)
+}
+
+/// Asks at a terminal if the file lacks only confirmation.
+fn is_confirmed_now(args: &ApplyArgs, review: &Review) -> anyhow::Result<bool> {
+    let Review { mistakes, unconfirmed, .. } = review;
+    if mistakes.is_empty() || mistakes.len() != *unconfirmed || !io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    output::note(&source::lines(&args.file, mistakes).join("\n"));
+    confirm::irreversible("apply the file", "nothing was applied; confirm with --yes", false)?;
+    Ok(true)
 }
 
 /// Only a failure that can pass is worth another run.

@@ -111,13 +111,7 @@ async fn use_cluster(
 /// `jangbu apply` for a file that may describe a real cluster, whose links would connect to other real clusters.
 fn apply_command(args: &RunArgs, binary: &Path, file: &Path, json: bool) -> Command {
     let mut apply = Command::new(binary);
-    apply.args([
-        "apply",
-        "--quiet",
-        "--cap-replication",
-        "--allow-shorter-retention",
-        "--skip=links",
-    ]);
+    apply.args(["apply", "--quiet", "--cap-replication", "--yes", "--skip=links"]);
     apply.args(args.skip.iter().map(|kind| format!("--skip={kind}")));
     apply.args(json.then_some("--json")).arg("--").arg(file).stdout(Stdio::null());
     apply

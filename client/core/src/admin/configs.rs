@@ -40,7 +40,7 @@ pub enum ConfigSource {
     Static,
     /// Nobody has set it.
     Default,
-    /// It has another source, which newer brokers know.
+    /// It has another source: for a topic, the config of a single broker; or one that newer brokers know.
     Other,
 }
 
@@ -137,19 +137,24 @@ impl ConfigChange {
     }
 }
 
-pub(super) fn entry(of: &ConfigResource, told: DescribeConfigsResourceResult) -> ConfigEntry {
-    let source = match (told.config_source, of) {
+fn source(of: &ConfigResource, code: i8) -> ConfigSource {
+    match (code, of) {
+        // What a topic inherits from one broker is not its own.
+        (2, ConfigResource::Topic(_)) => ConfigSource::Other,
         // Topic, broker, group.
         (1 | 2 | 8, _) | (3, ConfigResource::EveryBroker) => ConfigSource::Own,
         (3, _) => ConfigSource::EveryBroker,
         (4, _) => ConfigSource::Static,
         (5, _) => ConfigSource::Default,
         _ => ConfigSource::Other,
-    };
+    }
+}
+
+pub(super) fn entry(of: &ConfigResource, told: DescribeConfigsResourceResult) -> ConfigEntry {
     ConfigEntry {
         name: told.name.to_string(),
         value: told.value.map(|value| value.to_string()),
-        source,
+        source: source(of, told.config_source),
         is_read_only: told.read_only,
     }
 }
@@ -160,12 +165,44 @@ impl Client {
     /// # Errors
     /// [`Error::UnknownTopic`], the broker's reason if it refuses, and those of the connection.
     pub async fn configs(&self, of: &ConfigResource) -> Result<Vec<ConfigEntry>> {
+        let described = self.describe_configs(of, false).await?;
+        Ok(described.into_iter().map(|told| entry(of, told)).collect())
+    }
+
+    /// As [`Client::configs`], each with the values that it could take, from the highest precedence to the lowest.
+    ///
+    /// # Errors
+    /// As [`Client::configs`].
+    pub async fn configs_with_synonyms(
+        &self,
+        of: &ConfigResource,
+    ) -> Result<Vec<(ConfigEntry, Vec<ConfigEntry>)>> {
+        let pair = |told: DescribeConfigsResourceResult| {
+            let synonyms = told.synonyms.iter().map(|synonym| ConfigEntry {
+                name: synonym.name.to_string(),
+                value: synonym.value.as_ref().map(ToString::to_string),
+                source: source(of, synonym.source),
+                is_read_only: told.read_only,
+            });
+            let synonyms: Vec<_> = synonyms.collect();
+            (entry(of, told), synonyms)
+        };
+        Ok(self.describe_configs(of, true).await?.into_iter().map(pair).collect())
+    }
+
+    async fn describe_configs(
+        &self,
+        of: &ConfigResource,
+        with_synonyms: bool,
+    ) -> Result<Vec<DescribeConfigsResourceResult>> {
         let (kind, name) = of.on_wire();
         let resource = DescribeConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
             .with_configuration_keys(None);
-        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_include_synonyms(with_synonyms);
         let ask = async || {
             let answer = self.holder(of).await?.call(&request).await?;
             let unknown = ErrorCode::UnknownTopicOrPartition;
@@ -182,7 +219,7 @@ impl Client {
         let mut configs = Vec::new();
         for result in answer.results {
             of.check(result.error_code, result.error_message.as_deref())?;
-            configs.extend(result.configs.into_iter().map(|told| entry(of, told)));
+            configs.extend(result.configs);
         }
         Ok(configs)
     }
@@ -193,12 +230,35 @@ impl Client {
     /// [`Error::UnknownTopic`], [`Error::Broker`] with the broker's reason, for instance when it does not know a name or
     /// refuses a value, and those of the connection.
     pub async fn alter_configs(&self, of: &ConfigResource, changes: &[ConfigChange]) -> Result<()> {
+        self.send_config_changes(of, changes, false).await
+    }
+
+    /// Asks whether [`Client::alter_configs`] would succeed, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Client::alter_configs`].
+    pub async fn validate_configs(
+        &self,
+        of: &ConfigResource,
+        changes: &[ConfigChange],
+    ) -> Result<()> {
+        self.send_config_changes(of, changes, true).await
+    }
+
+    async fn send_config_changes(
+        &self,
+        of: &ConfigResource,
+        changes: &[ConfigChange],
+        validate_only: bool,
+    ) -> Result<()> {
         let (kind, name) = of.on_wire();
         let resource = AlterConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
             .with_configs(changes.iter().map(ConfigChange::on_wire).collect());
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_validate_only(validate_only);
         let about = || of.about();
         self.retry(about, async || {
             let connection = match of {

@@ -1,9 +1,33 @@
 //! Counts what compaction would remove from one partition, given its committed records in order.
 //!
-//! Invariant: memory is bounded, since only a hash of each key is kept, and callers read at most [`Keys::RECORDS_MAX`] records.
+//! Invariant: memory is bounded, since only a hash of each key is kept, and a [`Budget`] limits the records.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
+
+/// What one check may still read. All records of a partition that exceeds it count as at risk.
+#[derive(Debug, Clone, Copy)]
+pub struct Budget {
+    records: u64,
+    bytes: usize,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self { records: 200_000, bytes: 64 << 20 }
+    }
+}
+
+impl Budget {
+    /// Whether to read a partition with this many records, which are then used up.
+    pub fn admit(&mut self, records: u64) -> bool {
+        let fits = (1..=self.records).contains(&records) && self.bytes > 0;
+        if fits {
+            self.records -= records;
+        }
+        fits
+    }
+}
 
 /// The latest state of each key.
 #[derive(Debug, Default)]
@@ -15,17 +39,15 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The records that one check reads. Beyond that, all records of a partition count as at risk.
-    pub const RECORDS_MAX: u64 = 200_000;
-    /// The bytes that one check reads.
-    pub const BYTES_MAX: u64 = 64 << 20;
-
-    /// Counts the next record.
-    pub fn add(&mut self, key: Option<&[u8]>, is_tombstone: bool) {
+    /// Counts the next record, and returns whether the budget allows another.
+    pub fn read(&mut self, key: Option<&[u8]>, value: Option<&[u8]>, budget: &mut Budget) -> bool {
         self.records += 1;
         if let Some(key) = key {
-            self.latest.insert(self.hasher.hash_one(key), is_tombstone);
+            self.latest.insert(self.hasher.hash_one(key), value.is_none());
         }
+        let bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+        budget.bytes = budget.bytes.saturating_sub(bytes);
+        budget.bytes > 0
     }
 
     /// All records but the latest value of each key.

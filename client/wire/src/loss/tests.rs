@@ -1,6 +1,8 @@
 //! Which changes are losses, and how they are counted.
 
-use super::{Cause, Contents, GRACE_MS, Keys, Load, Policy, Precision, assess, causes, shortens};
+use super::{
+    Budget, Cause, Change, Contents, GRACE_MS, Keys, Load, Policy, Precision, assess, shortens,
+};
 
 const NOW: i64 = 1_000_000;
 
@@ -10,6 +12,10 @@ fn policy(configs: &str) -> Policy {
     Policy::from_configs(|name| pairs().find(|it| it.0 == name).map(|it| it.1))
 }
 
+fn change(before: &str, after: &str) -> Change {
+    Change { before: policy(before), after: policy(after), grows: false, resumes: false }
+}
+
 fn holding(records: u64) -> Contents {
     Contents { records: Some(records), ..Contents::default() }
 }
@@ -17,7 +23,7 @@ fn holding(records: u64) -> Contents {
 #[test]
 fn only_a_change_that_keeps_less_has_a_cause() {
     let age = |ms: i64| Some(Cause::Age { before_ms: NOW + GRACE_MS - ms });
-    for (before, change, expected) in [
+    for (before, edit, expected) in [
         ("retention.ms=-1", "retention.ms=30", age(30)),
         ("retention.ms=31", "retention.ms=30", age(30)),
         ("retention.ms=30", "retention.ms=31", None),
@@ -33,9 +39,15 @@ fn only_a_change_that_keeps_less_has_a_cause() {
         ("cleanup.policy=delete", "delete.retention.ms=0", None),
         ("remote.storage.enable=true", "remote.storage.enable=false", Some(Cause::Tiering)),
     ] {
-        let found = causes(&policy(before), &policy(&format!("{before} {change}")), false, NOW);
-        assert_eq!(found, Vec::from_iter(expected), "{before}, then {change}");
+        let found = change(before, &format!("{before} {edit}")).causes(NOW);
+        assert_eq!(found, Vec::from_iter(expected), "{before}, then {edit}");
     }
+}
+
+#[test]
+fn a_longer_retention_time_deletes_if_it_ends_a_pause() {
+    let resuming = Change { resumes: true, ..change("retention.ms=30", "retention.ms=31") };
+    assert_eq!(resuming.causes(NOW), [Cause::Age { before_ms: NOW - 31 }]);
 }
 
 #[test]
@@ -46,7 +58,7 @@ fn growth_strands_only_the_records_of_a_keyed_topic() {
         ("cleanup.policy=compact", 0, 0),
         ("cleanup.policy=delete", 5, 0),
     ] {
-        let causes = causes(&policy(configs), &policy(configs), true, NOW);
+        let causes = Change { grows: true, ..change(configs, configs) }.causes(NOW);
         assert_eq!(assess(&causes, &[holding(records)]).len(), expected, "{configs}");
     }
 }
@@ -70,7 +82,7 @@ fn a_size_limit_takes_its_share_of_a_larger_partition() {
 
 #[test]
 fn compaction_keeps_only_the_latest_value_of_each_key() {
-    let mut keys = Keys::default();
+    let (mut keys, mut budget) = (Keys::default(), Budget::default());
     for (key, is_tombstone) in [
         (Some("a"), false),
         (Some("a"), false),
@@ -78,7 +90,8 @@ fn compaction_keeps_only_the_latest_value_of_each_key() {
         (Some("b"), true),
         (None, false),
     ] {
-        keys.add(key.map(str::as_bytes), is_tombstone);
+        let value = (!is_tombstone).then_some("v".as_bytes());
+        assert!(keys.read(key.map(str::as_bytes), value, &mut budget));
     }
     assert_eq!((keys.removable(), keys.tombstones()), (4, 1));
 }

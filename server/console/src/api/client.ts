@@ -8,6 +8,8 @@ export class ApiError extends Error {
     readonly status: number,
     readonly code: string,
     message: string,
+    /** Describes the records that a refused change would lose. */
+    readonly losses: string[] = [],
   ) {
     super(message);
   }
@@ -45,9 +47,11 @@ export function parseError(status: number, text: string): ApiError {
   } catch {
     body = null;
   }
-  const { error, error_code, message } = (body ?? {}) as Record<string, unknown>;
+  const { error, error_code, message, losses } = (body ?? {}) as Record<string, unknown>;
   if (typeof error === 'object' && error && 'code' in error && 'message' in error) {
-    return new ApiError(status, String(error.code), String(error.message));
+    const lost = Array.isArray(losses) ? (losses as { description: string }[]) : [];
+    const descriptions = lost.map((loss) => loss.description);
+    return new ApiError(status, String(error.code), String(error.message), descriptions);
   }
   if (typeof error_code === 'number' && typeof message === 'string') {
     return new ApiError(status, String(error_code), message);

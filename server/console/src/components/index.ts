@@ -5,6 +5,7 @@ export { ConfirmByName, Dialog, FormDialog } from './Dialog';
 export { Checkbox, Field, PartitionPicker, SearchBox, Segmented } from './Field';
 export { GuardedButton } from './GuardedButton';
 export { Icon, type IconName } from './Icon';
+export { LossDialog } from './LossDialog';
 export { Card, Details, PageHeader, Tabs, useTitle } from './Page';
 export { Permitted } from './Permitted';
 export {

@@ -15,9 +15,9 @@ use utoipa_axum::routes;
 
 use super::cluster::liveness::{down_brokers, registered};
 use super::context::{Context, catch_up, require};
-use super::error::ApiError;
+use super::error::{ApiError, RecordLoss};
 use super::extract::{Json, Path};
-use super::topics::{existing, require_quorum};
+use super::topics::{existing, guard, require_quorum};
 use crate::Shared;
 use crate::relay::Operation;
 use jangbu_base::config::kafka::{
@@ -31,8 +31,8 @@ use jangbu_broker::topics::mirror;
 use jangbu_coordinator::configs::{Wish, change, named_group};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Outlasts the wait for a controller and the change itself, which may take 10 seconds each.
-const ALTER_TIMEOUT: Duration = Duration::from_secs(25);
+/// Outlasts the wait for a controller, the count of losses and the change itself, which may take 10 seconds each.
+const ALTER_TIMEOUT: Duration = Duration::from_secs(35);
 const ALL: Ask<'static> = Ask { keys: None, synonyms: false, documentation: true };
 /// The operation codes of IncrementalAlterConfigs.
 const SET: i8 = 0;
@@ -50,6 +50,9 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Configs {
     configs: Vec<ConfigEntry>,
+    /// Only after a dry run: the records that the change would delete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    losses: Option<Vec<RecordLoss>>,
 }
 
 /// One config and where its value comes from.
@@ -90,6 +93,12 @@ enum ConfigSource {
 struct ConfigChanges {
     /// New values by name; null removes the override.
     configs: BTreeMap<String, Option<String>>,
+    /// Make the change even if it deletes existing records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    accept_loss: bool,
+    /// Only validate the change and report its losses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
 }
 
 /// Lists a topic's configs.
@@ -108,7 +117,7 @@ async fn get_topic_configs(
 
 /// Sets or removes overrides of a topic.
 ///
-/// Needs AlterConfigs on the topic.
+/// Needs AlterConfigs on the topic. A change that would delete existing records needs `accept_loss`.
 #[utoipa::path(patch, path = "/topics/{topic}/configs", operation_id = "alter_topic_configs", tag = "configs",
     params(("topic" = String, Path)), request_body = ConfigChanges,
     responses((status = 200, description = "The configs after the change", body = Configs)))]
@@ -117,9 +126,9 @@ async fn alter_topic_configs(
     Path(name): Path<String>,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    apply(&context, &changes.wish(RESOURCE_TOPIC, &name)).await?;
+    let losses = changes.apply(&context, RESOURCE_TOPIC, &name).await?;
     let configs = topic_configs(&context, &name).await?;
-    Ok(Json(configs.shown(&context, Resource::Topic(&name))))
+    Ok(Json(configs.shown(&context, Resource::Topic(&name), losses)))
 }
 
 /// Lists a group's configs. The group need not exist.
@@ -148,8 +157,8 @@ async fn alter_group_configs(
     Path(id): Path<String>,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    apply(&context, &changes.wish(RESOURCE_GROUP, &id)).await?;
-    Ok(Json(group_configs(&context, &id).shown(&context, Resource::Group(&id))))
+    let losses = changes.apply(&context, RESOURCE_GROUP, &id).await?;
+    Ok(Json(group_configs(&context, &id).shown(&context, Resource::Group(&id), losses)))
 }
 
 /// Lists a broker's configs.
@@ -183,14 +192,15 @@ async fn alter_broker_configs(
     require(&context.access, AlterConfigs, Resource::Cluster)?;
     registered(&context.broker, id)?;
     let name = id.to_string();
-    let wish = changes.wish(RESOURCE_BROKER, &name);
-    if wish.is_only(DRAINING) && down_brokers(&context.broker).contains(&id) {
-        apply(&context, &wish).await?;
+    if changes.wish(RESOURCE_BROKER, &name).is_only(DRAINING)
+        && down_brokers(&context.broker).contains(&id)
+    {
+        let losses = changes.apply(&context, RESOURCE_BROKER, &name).await?;
         let image = context.broker.controller.image();
         let (own, every) = (image.set_on(Some(id)), image.set_on(None));
         let mut configs = broker_configs(BrokerConfigs { own, every, ..BrokerConfigs::default() });
         configs.configs.retain(|entry| entry.source == ConfigSource::Broker);
-        return Ok(Json(configs.shown(&context, Resource::Cluster)));
+        return Ok(Json(configs.shown(&context, Resource::Cluster, losses)));
     }
     let (configs, _) =
         context.call(id, AlterBroker { changes }, Bytes::new(), ALTER_TIMEOUT).await?;
@@ -209,7 +219,7 @@ async fn get_cluster_configs(context: Context) -> Result<Json<Configs>, ApiError
 
 /// Sets or removes the defaults of all brokers.
 ///
-/// Needs AlterConfigs on the cluster.
+/// Needs AlterConfigs on the cluster. A change that would delete existing records needs `accept_loss`.
 #[utoipa::path(patch, path = "/cluster/configs", operation_id = "alter_cluster_configs", tag = "configs",
     request_body = ConfigChanges,
     responses((status = 200, description = "The configs after the change", body = Configs)))]
@@ -217,8 +227,8 @@ async fn alter_cluster_configs(
     context: Context,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    apply(&context, &changes.wish(RESOURCE_BROKER, "")).await?;
-    Ok(Json(cluster_configs(own_configs(&context)).shown(&context, Resource::Cluster)))
+    let losses = changes.apply(&context, RESOURCE_BROKER, "").await?;
+    Ok(Json(cluster_configs(own_configs(&context)).shown(&context, Resource::Cluster, losses)))
 }
 
 /// Asks a broker for its configs.
@@ -247,9 +257,9 @@ impl Operation for AlterBroker {
 
     async fn run(self, context: Context, _: Bytes) -> Result<(Configs, Bytes), ApiError> {
         let name = context.broker.id().to_string();
-        apply(&context, &self.changes.wish(RESOURCE_BROKER, &name)).await?;
+        let losses = self.changes.apply(&context, RESOURCE_BROKER, &name).await?;
         let configs = broker_configs(own_configs(&context));
-        Ok((configs.shown(&context, Resource::Cluster), Bytes::new()))
+        Ok((configs.shown(&context, Resource::Cluster, losses), Bytes::new()))
     }
 }
 
@@ -262,13 +272,31 @@ impl ConfigChanges {
         });
         Wish { resource_type, name, change: Change::Edit(edits.collect()) }
     }
-}
 
-async fn apply(context: &Context, wish: &Wish<'_>) -> Result<(), ApiError> {
-    // Checked before `change` does, so that a denied caller does not wait for the controller.
-    authorize(&context.access, AlterConfigs, wish.resource_type, wish.name)?;
-    require_quorum(&context.broker).await?;
-    Ok(change(&context.broker, &context.access, wish, false).await?)
+    /// Makes the changes, or returns the losses of a dry run.
+    async fn apply(
+        &self,
+        context: &Context,
+        resource_type: i8,
+        name: &str,
+    ) -> Result<Option<Vec<RecordLoss>>, ApiError> {
+        let (broker, access, wish) =
+            (&context.broker, &context.access, self.wish(resource_type, name));
+        // Checked before `change` does, so that a denied caller does not wait for the controller.
+        authorize(access, AlterConfigs, resource_type, name)?;
+        require_quorum(broker).await?;
+        change(broker, access, &wish, true).await?;
+        let changes = match resource_type {
+            RESOURCE_TOPIC => guard::of_topic(context, name, &self.configs, false),
+            RESOURCE_BROKER => guard::of_defaults(context, &self.configs, !name.is_empty()),
+            _ => Vec::new(),
+        };
+        let losses = guard::check(context, changes, self.accept_loss, self.dry_run).await?;
+        if losses.is_none() {
+            change(broker, access, &wish, false).await?;
+        }
+        Ok(losses)
+    }
 }
 
 fn own_configs(context: &Context) -> BrokerConfigs {
@@ -331,12 +359,18 @@ impl Configs {
             kind: type_name(row.kind).to_owned(),
             documentation: row.documentation.map(str::to_owned),
         };
-        Self { configs: rows.into_iter().map(entry).collect() }
+        Self { configs: rows.into_iter().map(entry).collect(), losses: None }
     }
 
-    /// The response to a change: empty if an ACL denies DescribeConfigs, which AlterConfigs otherwise implies.
-    fn shown(self, context: &Context, resource: Resource<'_>) -> Self {
-        if context.access.allows(DescribeConfigs, resource) { self } else { Self::default() }
+    /// The response to a change: without configs if an ACL denies DescribeConfigs, which AlterConfigs otherwise implies.
+    fn shown(
+        self,
+        context: &Context,
+        resource: Resource<'_>,
+        losses: Option<Vec<RecordLoss>>,
+    ) -> Self {
+        let is_allowed = context.access.allows(DescribeConfigs, resource);
+        Self { configs: if is_allowed { self.configs } else { Vec::new() }, losses }
     }
 }
 

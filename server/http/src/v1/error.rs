@@ -19,6 +19,27 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct ErrorBody {
     pub error: ErrorDetail,
+    /// With the code `confirmation_required`: the records that the change would lose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<RecordLoss>,
+}
+
+/// Records of one topic that a change would delete or strand.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordLoss {
+    /// Null for topics that the caller may not describe.
+    #[schema(required)]
+    pub(crate) topic: Option<String>,
+    /// `retention_time`, `retention_size`, `compaction`, `tombstones`, `tiering` or `growth`.
+    pub(crate) cause: String,
+    /// How many would be lost.
+    pub(crate) records: u64,
+    /// How many the topic has.
+    pub(crate) total: u64,
+    /// `exact`, `estimate`, `at_most`, or `unknown` if a partition could not be counted.
+    pub(crate) precision: String,
+    /// The same for people; its wording may change.
+    pub(crate) description: String,
 }
 
 /// What went wrong.
@@ -41,6 +62,7 @@ pub(crate) enum Kind {
     NotFound,
     MethodNotAllowed,
     Conflict,
+    Unconfirmed,
     TooLarge,
     UnsupportedMediaType,
     InvalidRecord,
@@ -62,6 +84,7 @@ impl Kind {
             Self::NotFound => (StatusCode::NOT_FOUND, "not_found"),
             Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Self::Conflict => (StatusCode::CONFLICT, "conflict"),
+            Self::Unconfirmed => (StatusCode::CONFLICT, "confirmation_required"),
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
             Self::UnsupportedMediaType => {
                 (StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type")
@@ -118,7 +141,14 @@ impl Kind {
         {
             message.replace_range(end.., "...");
         }
-        ApiError { kind: self, message, kafka_code: None, is_in_doubt: false, retry_after_s: 1 }
+        ApiError {
+            kind: self,
+            message,
+            kafka_code: None,
+            is_in_doubt: false,
+            retry_after_s: 1,
+            losses: Vec::new(),
+        }
     }
 }
 
@@ -130,6 +160,8 @@ pub struct ApiError {
     kafka_code: Option<i16>,
     is_in_doubt: bool,
     retry_after_s: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<RecordLoss>,
 }
 
 impl ApiError {
@@ -151,6 +183,14 @@ impl ApiError {
     /// 409.
     pub fn conflict(message: impl Into<String>) -> Self {
         Kind::Conflict.error(message)
+    }
+
+    /// 409 for a change with these losses, which the request has not accepted.
+    pub(crate) fn unconfirmed(losses: Vec<RecordLoss>) -> Self {
+        let each: Vec<_> = losses.iter().map(|loss| loss.description.as_str()).collect();
+        let message =
+            format!("set accept_loss to make a change that loses records; {}", each.join("; "));
+        Self { losses, ..Kind::Unconfirmed.error(message) }
     }
 
     /// 413.
@@ -237,7 +277,8 @@ impl ApiError {
 
     pub fn body(&self) -> ErrorBody {
         let code = self.kind.status_and_code().1.to_owned();
-        ErrorBody { error: ErrorDetail { code, message: self.message.clone() } }
+        let error = ErrorDetail { code, message: self.message.clone() };
+        ErrorBody { error, losses: self.losses.clone() }
     }
 }
 

@@ -10,6 +10,7 @@ mod cursor;
 mod events;
 mod filter;
 mod history;
+pub(super) mod keys;
 pub(crate) mod leader;
 mod merge;
 mod params;

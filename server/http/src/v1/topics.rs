@@ -2,6 +2,8 @@
 //!
 //! Not here: validation and audit events, which the Kafka port shares (`server/broker/src/topics/`); configs (`configs.rs`).
 
+pub(crate) mod contents;
+pub(super) mod guard;
 pub(crate) mod offsets;
 mod summary;
 
@@ -12,14 +14,14 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use kafka_protocol::ResponseError;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::summary::{PartitionSummary, TopicSummary};
 use super::context::{Context, catch_up, require};
-use super::error::ApiError;
+use super::error::{ApiError, RecordLoss};
 use super::extract::{Json, Path, Query};
 use super::page::{Page, Paging, matches};
 use crate::Shared;
@@ -103,6 +105,22 @@ struct NewTopic {
 struct PartitionCount {
     #[schema(minimum = 2, maximum = 10000)]
     count: i32,
+    /// Grow a compacted or key-indexed topic although that strands its records.
+    #[serde(default)]
+    accept_loss: bool,
+    /// Only validate the change and report its losses.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// A topic after it has grown, or as it is after a dry run.
+#[derive(Debug, Serialize, ToSchema)]
+struct GrownTopic {
+    #[serde(flatten)]
+    topic: TopicSummary,
+    /// Only after a dry run: the records that would be stranded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    losses: Option<Vec<RecordLoss>>,
 }
 
 /// Lists the topics that the caller may describe.
@@ -216,24 +234,31 @@ async fn list_partitions(
 
 /// Adds partitions to a topic, which changes the partition of existing keys.
 ///
-/// Needs Alter on the topic.
+/// Needs Alter on the topic. A compacted or key-indexed topic with records needs `accept_loss`.
 #[utoipa::path(post, path = "/topics/{topic}/partitions", operation_id = "add_partitions", tag = "topics",
     params(("topic" = String, Path)), request_body = PartitionCount,
-    responses((status = 200, description = "The topic", body = TopicSummary)))]
+    responses((status = 200, description = "The topic", body = GrownTopic)))]
 async fn add_partitions(
     context: Context,
     Path(name): Path<String>,
     Json(wanted): Json<PartitionCount>,
-) -> Result<Json<TopicSummary>, ApiError> {
+) -> Result<Json<GrownTopic>, ApiError> {
     let (broker, access) = (&context.broker, &context.access);
     require(access, Operation::Alter, Resource::Topic(&name))?;
     require_quorum(broker).await?;
     let growth = Growth { name: &name, count: wanted.count, assignments: None };
     let mut quota = context.mutation_quota();
-    let added = growth::add_partitions(broker, access, &growth, false, &mut quota).await;
-    added.map_err(|refusal| refused(refusal, &quota))?;
+    let validated = growth::add_partitions(broker, access, &growth, true, &mut quota).await;
+    validated.map_err(|refusal| refused(refusal, &quota))?;
+    let changes = guard::of_topic(&context, &name, &BTreeMap::new(), true);
+    let losses = guard::check(&context, changes, wanted.accept_loss, wanted.dry_run).await?;
+    if losses.is_none() {
+        let added = growth::add_partitions(broker, access, &growth, false, &mut quota).await;
+        added.map_err(|refusal| refused(refusal, &quota))?;
+    }
     let topic = broker.topic(&name).ok_or_else(|| missing(&name))?;
-    summarize(&context, topic).await
+    let Json(topic) = summarize(&context, topic).await?;
+    Ok(Json(GrownTopic { topic, losses }))
 }
 
 fn refused(refusal: Refusal, quota: &MutationQuota<'_>) -> ApiError {

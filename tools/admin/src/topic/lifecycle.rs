@@ -88,7 +88,9 @@ pub(super) async fn delete(args: &DeleteArgs, json: bool) -> anyhow::Result<()> 
             let warning = format!("{name} is an internal topic; deleting it {loss}");
             output::labelled("warning", &warning, json);
             if !args.yes {
-                confirm::at_terminal(&format!("delete {name}"))?;
+                let refusal =
+                    "nothing was deleted; confirm the deletion of an internal topic with --yes";
+                confirm::irreversible(&format!("delete {name}"), refusal, json)?;
             }
         }
     }

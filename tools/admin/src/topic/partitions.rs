@@ -3,14 +3,25 @@
 use std::collections::BTreeMap;
 
 use jangbu_cli::{GrowArgs, TrimArgs};
-use jangbu_client::{Position, TopicPartition};
+use jangbu_client::{Execution, Position, TopicPartition};
 use jangbu_terminal::output;
 use serde_json::json;
 
 use super::{connect, warning};
+use crate::guard;
 
 pub(super) async fn grow(args: &GrowArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
+    let check = async {
+        let total = [(args.name.clone(), args.partitions)];
+        for result in client.grow_topics(&total, Execution::ValidateOnly).await? {
+            result?;
+        }
+        anyhow::Ok(guard::configs::of_growth(&client, &args.name).await)
+    };
+    if !guard::permits(&args.consent, check, json).await? {
+        return Ok(());
+    }
     client.add_partitions(&args.name, args.partitions).await?;
     let text = format!("{} has {}", args.name, output::plural(args.partitions, "partition"));
     let grown = client.topic(&args.name).await?;

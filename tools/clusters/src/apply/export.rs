@@ -23,7 +23,6 @@ use jangbu_client::{
 };
 use jangbu_connection::connect;
 use jangbu_connection::registry;
-use jangbu_external::registry::NotServed;
 use jangbu_external::schemas::{self, check_name};
 use jangbu_terminal::output::{self, counted, say};
 use serde_json::{Map, Value, json};
@@ -123,13 +122,10 @@ impl Export {
                 rules
             }
             Kind::Quotas => Some(self.quotas(client).await?),
-            Kind::Schemas => match registry::client(&args.registry, &args.brokers).await {
-                Err(error) if error.is::<NotServed>() => {
-                    self.omit("the cluster", "schemas, since no --registry is given".to_owned());
-                    None
-                }
-                found => Some(self.schemas(&found?).await?),
-            },
+            Kind::Schemas => {
+                let registry = registry::client(&args.registry, &args.brokers).await?;
+                Some(self.schemas(&registry).await?)
+            }
         };
         self.sections.extend(
             entries.map(|all| (kind.to_string(), all.into_iter().map(without_nulls).collect())),

@@ -208,12 +208,12 @@ impl Plan {
         let (old, is_paused) =
             (has.and_then(|it| it.spec.as_ref()), link.is_paused.unwrap_or(was_paused));
         let is_shorter = old.is_some_and(|old| link.spec.retention_min_ms < old.retention_min_ms);
-        if is_shorter && !review.options.allow_shorter_retention {
+        if is_shorter {
+            let is_allowed = review.options.allow_shorter_retention;
             let what = format!("link {name} would get a shorter min_retention");
-            review.conflict(
-                link.line,
-                format!("{what}; use `jangbu apply --allow-shorter-retention`"),
-            );
+            if !review.confirms(link.line, what, is_allowed) {
+                return Ok(());
+            }
         }
         if old != Some(&link.spec) {
             let define = Request { spec: Some(link.spec.clone()), ..request(Ask::Replace, name) };

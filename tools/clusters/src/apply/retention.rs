@@ -1,22 +1,18 @@
-//! Finds the config changes after which existing data is deleted sooner.
+//! Holds back the changes in a file that delete data sooner or strand records, until they are confirmed.
 //!
-//! Effective values count, so a new broker default or a removed override is such a change too. A value that cannot be
-//! known in advance counts as shorter.
+//! Effective values count, so a new broker default or a removed override is such a change too. A file is also applied
+//! unattended, so a lower limit needs confirmation even if no record is beyond it yet.
+//!
+//! Not here: what counts as a loss (`jangbu_wire::loss`), the counts (`jangbu_admin::guard`).
 
-use jangbu_base::config::kafka::elements;
+use jangbu_wire::loss::{CONFIGS, Cause, Change, Policy, shortens};
 
 use super::configs::{Current, new_default, synonym};
+use super::file::Topic;
 use super::review::{Field, Review};
 
-/// The topic configs that decide which records remain.
-pub(super) const GUARDED: [&str; 5] = [
-    "retention.ms",
-    "retention.bytes",
-    "cleanup.policy",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-];
-/// The broker config that does so for committed offsets.
+const TIERING: &str = "remote.storage.enable";
+/// The broker config that decides how long committed offsets remain.
 pub(super) const OFFSETS: &str = "offsets.retention.minutes";
 
 /// The broker configs, and the planned changes to them.
@@ -34,56 +30,86 @@ impl Defaults {
             None => self.current.value(synonym(name)?),
         }
     }
-}
 
-fn shortens(name: &str, from: Option<&str>, to: Option<&str>) -> bool {
-    let (Some(from), Some(to)) = (from, to) else { return true };
-    if name == "cleanup.policy" {
-        let is_new = |policy| elements(from).all(|old| old != policy);
-        return elements(to)
-            .any(|policy| ["compact", "delete"].contains(&policy) && is_new(policy));
+    /// How a topic with `partitions` and the configs that it `has` would change. `prunes` if overrides are removed that
+    /// its entry in the file does not list.
+    pub(super) fn change_of(
+        &self,
+        (partitions, has): (usize, &Current),
+        listed: Option<&Topic>,
+        prunes: bool,
+    ) -> Change {
+        let before = Policy::from_configs(|name| has.value(name));
+        let after = Policy::from_configs(|name| {
+            let inherits = match has.is_own(name) {
+                true => prunes && listed.is_some(),
+                false => new_default(&self.changes, name).is_some(),
+            };
+            match listed.and_then(|topic| topic.configs.get(name)) {
+                Some(wanted) => Some(wanted.value.as_str()),
+                None if inherits => self.inherited(name),
+                None => has.value(name),
+            }
+        });
+        let wanted = listed.and_then(|topic| usize::try_from(topic.partitions?.value).ok());
+        let grows = wanted.is_some_and(|wanted| wanted > partitions);
+        let resumes = before.retention_ms != after.retention_ms
+            && has.0.keys().any(|name| name.starts_with("jangbu."))
+            && listed.is_some();
+        Change { before, after, grows, resumes }
     }
-    // A negative number is no limit. The broker refuses what is not a number.
-    let limit = |value: &str| value.parse::<i64>().ok().filter(|it| *it >= 0).unwrap_or(i64::MAX);
-    limit(to) < limit(from)
 }
 
-/// Whether the effective value of a config of `owner` may change in this way. If not, that is reported at `line`.
-pub(super) fn permits(review: &mut Review, line: usize, owner: &str, change: &Field) -> bool {
+/// What `topic` would lose for the causes that are `wanted`, as a clause.
+fn counts(review: &Review, topic: &str, wanted: impl Fn(Cause) -> bool) -> Option<String> {
+    let losses = review.losses.get(topic)?.iter().filter(|loss| wanted(loss.cause));
+    losses.map(ToString::to_string).reduce(|all, next| format!("{all} and {next}"))
+}
+
+/// Whether a change of `config` can be the reason for `cause`.
+fn explains(config: &str, cause: Cause) -> bool {
+    match cause {
+        Cause::Age { .. } => ["retention.ms", "cleanup.policy"].contains(&config),
+        Cause::Size { .. } => ["retention.bytes", "cleanup.policy"].contains(&config),
+        Cause::Compaction => ["min.compaction.lag.ms", "cleanup.policy"].contains(&config),
+        Cause::Tombstones => config == "delete.retention.ms",
+        Cause::Tiering => config == TIERING,
+        Cause::Growth => false,
+    }
+}
+
+/// Whether the effective value of a config of `topic`, or else of the brokers, may change in this way. If not, that is
+/// reported at `line`.
+pub(super) fn permits(
+    review: &mut Review,
+    line: usize,
+    topic: Option<&str>,
+    change: &Field,
+) -> bool {
     let (name, from, to) = (change.name.as_str(), change.from.as_deref(), change.to.as_deref());
-    if !((GUARDED.contains(&name) || name == OFFSETS) && shortens(name, from, to)) {
-        return true;
-    }
+    let is_limit = (CONFIGS.contains(&name) && name != TIERING) || name == OFFSETS;
+    let effect = match topic.and_then(|topic| counts(review, topic, |cause| explains(name, cause)))
+    {
+        Some(counts) => counts,
+        None if is_limit && shortens(name, from, to) => "can delete data sooner".to_owned(),
+        None => return true,
+    };
     let [from, to] = [from, to].map(|value| value.unwrap_or("the broker's static value"));
-    let what = format!("changing {name} of {owner} from {from} to {to} can delete data");
-    if review.options.allow_shorter_retention {
-        review.warn(line, what);
-        return true;
-    }
-    review.conflict(line, format!("{what}; use `jangbu apply --allow-shorter-retention`"));
-    false
+    let owner = topic.map_or("the brokers".to_owned(), |topic| format!("topic {topic}"));
+    let is_allowed = review.options.allow_shorter_retention;
+    review.confirms(
+        line,
+        format!("changing {name} of {owner} from {from} to {to} {effect}"),
+        is_allowed,
+    )
 }
 
-#[cfg(test)]
-mod tests {
-    use super::shortens;
-
-    #[test]
-    fn a_lower_limit_another_way_to_delete_or_an_unknown_value_shortens() {
-        for (name, from, to, expected) in [
-            ("retention.ms", "10", "9", true),
-            ("retention.ms", "9", "10", false),
-            ("retention.ms", "-1", "999999999999", true),
-            ("retention.ms", "5", "-1", false),
-            ("retention.ms", "5", "-0", true),
-            ("retention.bytes", "-5", "0", true),
-            ("cleanup.policy", "delete", "compact", true),
-            ("cleanup.policy", "compact", "compact, delete", true),
-            ("cleanup.policy", "compact,delete", "delete", false),
-            ("cleanup.policy", "", "delete", true),
-        ] {
-            assert_eq!(shortens(name, Some(from), Some(to)), expected, "{name}: {from} to {to}");
-        }
-        assert!(shortens("retention.ms", Some("1"), None));
-    }
+/// Whether `topic` may get more partitions. If not, that is reported at `line`.
+pub(super) fn permits_growth(review: &mut Review, line: usize, topic: &str) -> bool {
+    let what = format!("adding partitions to {topic}");
+    let Some(counts) = counts(review, topic, |cause| cause == Cause::Growth) else {
+        review.warn(line, format!("{what} maps its keys to other partitions"));
+        return true;
+    };
+    review.confirms(line, format!("{what} {counts}"), false)
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use jangbu_cli::apply::{ApplyOptions, Kind};
 use jangbu_client::Error;
 use jangbu_terminal::output::visible;
+use jangbu_wire::loss::Loss;
 use serde::Serialize;
 
 use super::document::{Mistake, mistake};
@@ -43,6 +44,12 @@ pub(super) struct Review {
     pub changes: Vec<Change>,
     pub mistakes: Vec<Mistake>,
     pub warnings: Vec<Mistake>,
+    /// What each topic would lose if the whole file were applied.
+    pub losses: BTreeMap<String, Vec<Loss>>,
+    /// How many of the mistakes only lack confirmation.
+    pub unconfirmed: usize,
+    /// Settings that could not be compared, and are left as they are.
+    pub unchecked: Vec<Mistake>,
     /// What the cluster has beyond the file, and keeps.
     pub kept: BTreeMap<Kind, usize>,
     /// Whether a topic was refused for want of brokers.
@@ -110,6 +117,17 @@ impl Review {
             true => self.warn(line, format!("not applied: {message}")),
             false => self.refuse(line, message),
         }
+    }
+
+    /// Whether to make a change that loses data, as `what` says. `is_allowed` if a flag other than `--yes` confirms it.
+    pub(super) fn confirms(&mut self, line: usize, what: String, is_allowed: bool) -> bool {
+        if is_allowed || self.options.yes {
+            self.warn(line, what);
+            return true;
+        }
+        self.unconfirmed += 1;
+        self.conflict(line, format!("{what}; confirm it with `jangbu apply --yes`"));
+        false
     }
 
     /// Whether to delete one thing that the file does not list. If not, it is counted.

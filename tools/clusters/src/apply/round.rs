@@ -119,7 +119,7 @@ impl File {
                 Round::Refused(Mistakes(mistakes.clone()))
             });
         }
-        source::lines(&self.path, warnings)
+        source::lines(&self.path, &[&warnings[..], &plan.review.unchecked[..]].concat())
             .iter()
             .for_each(|it| tracing::warn!(target: LOG, "{it}"));
         if changes.is_empty() {

@@ -7,15 +7,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jangbu_admin::config::ignored::is_jangbu;
+use jangbu_admin::guard;
 use jangbu_base::config::kafka::fate::{self, Fate};
 use jangbu_base::config::kafka::{DRAINING, Scope, ignored_warning, is_dynamic};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, ConfigResource, Error, ErrorCode, Execution, NewTopic};
+use jangbu_wire::loss::CONFIGS;
 
 use super::configs::{Current, Edit, edit, new_default, synonym};
 use super::file::{ClusterFile, Configs, Topic, is_internal};
 use super::replication;
-use super::retention::{self, Defaults, GUARDED, OFFSETS};
+use super::retention::{self, Defaults, OFFSETS};
 use super::review::{Action, Field, Review};
 use super::target::{Target, for_all, in_steps};
 
@@ -67,6 +69,7 @@ impl Plan {
         let described = topics.into_iter().zip(Current::of_each(client, &resources).await?);
         let existing: Existing = described.map(|it| (it.0.name.clone(), it)).collect();
 
+        count_losses(client, &existing, &listed, &defaults, review).await;
         defaults
             .changes
             .retain(|change| heirs_permit(change, line(file, change), &existing, &listed, review));
@@ -136,10 +139,9 @@ impl Plan {
             );
             return None;
         }
-        review.warn(
-            wanted.line,
-            format!("adding partitions to {name} maps its keys to other partitions"),
-        );
+        if !retention::permits_growth(review, wanted.line, name) {
+            return None;
+        }
         self.grow.push((name.clone(), wanted.value));
         Some(Field::new("partitions", Some(count), Some(wanted.value)))
     }
@@ -151,7 +153,6 @@ impl Plan {
         defaults: &Defaults,
         review: &mut Review,
     ) -> Vec<Field> {
-        let owner = format!("topic {}", topic.name.value);
         let mut fields = has.diff(&topic.configs, &defaults.changes, review);
         fields.retain_mut(|Field { name, from, to }| {
             let line = topic.configs.get(name).map_or(topic.name.line, |it| it.line);
@@ -159,7 +160,7 @@ impl Plan {
             if retention::permits(
                 review,
                 line,
-                &owner,
+                Some(&topic.name.value),
                 &Field::new(name, from.as_deref(), effective),
             ) {
                 return true;
@@ -169,7 +170,7 @@ impl Plan {
             !has.is_own(name) && new_default(&defaults.changes, name).is_some()
         });
         let (mut first, mut last) = (fields.clone(), Vec::new());
-        for name in GUARDED.into_iter().filter(|_| !fields.is_empty()) {
+        for name in CONFIGS.into_iter().filter(|_| !fields.is_empty()) {
             let change = fields.iter().find(|field| field.name == name);
             let inherits = change.map_or(!has.is_own(name), |field| field.to.is_none());
             if inherits && let Some(default) = new_default(&defaults.changes, name) {
@@ -346,9 +347,28 @@ async fn defaults(
             review.refuse(line, format!("unknown broker config {name}"));
             return false;
         }
-        !(has_offsets && name == OFFSETS) || retention::permits(review, line, "the brokers", change)
+        !(has_offsets && name == OFFSETS) || retention::permits(review, line, None, change)
     });
     Ok(Defaults { current, changes })
+}
+
+/// Records in `review` what the existing topics would lose.
+async fn count_losses(
+    client: &Client,
+    existing: &Existing,
+    listed: &Listed<'_>,
+    defaults: &Defaults,
+    review: &mut Review,
+) {
+    let (prunes, mut changes) = (review.options.prune.contains(&Kind::Configs), Vec::new());
+    for (name, (topic, has)) in existing {
+        let wanted = listed.get(name.as_str()).copied();
+        changes.push((
+            name.clone(),
+            defaults.change_of((topic.partitions.len(), has), wanted, prunes),
+        ));
+    }
+    review.losses = guard::losses(client, &changes).await;
 }
 
 /// The line of a broker config.
@@ -364,13 +384,18 @@ fn heirs_permit(
     listed: &Listed<'_>,
     review: &mut Review,
 ) -> bool {
-    let Some(config) = GUARDED.into_iter().find(|it| synonym(it) == Some(&default.name)) else {
+    let Some(config) = CONFIGS.into_iter().find(|it| synonym(it) == Some(&default.name)) else {
         return true;
     };
-    existing.iter().all(|(name, (_, has))| {
-        let change = Field::new(config, has.value(config), default.to.as_deref());
-        has.is_own(config)
-            || listed.get(name.as_str()).is_some_and(|topic| topic.configs.contains_key(config))
-            || retention::permits(review, line, &format!("topic {name}"), &change)
-    })
+    let mut is_permitted = true;
+    for (name, (_, has)) in existing {
+        let overrides = has.is_own(config)
+            || listed.get(name.as_str()).is_some_and(|topic| topic.configs.contains_key(config));
+        // After the first refusal, only the topics that would lose records are named.
+        if !overrides && (is_permitted || review.losses.contains_key(name)) {
+            let change = Field::new(config, has.value(config), default.to.as_deref());
+            is_permitted &= retention::permits(review, line, Some(name), &change);
+        }
+    }
+    is_permitted
 }

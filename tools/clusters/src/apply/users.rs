@@ -99,7 +99,7 @@ impl<'a> Plan<'a> {
                 let message = format!(
                     "the password of {name} cannot be compared without a SCRAM listener; --reset-passwords sets it"
                 );
-                review.warn(user.line, message);
+                review.unchecked.push(super::document::mistake(user.line, message));
             }
             (_, false) => {}
         }

@@ -10,10 +10,10 @@ import {
   Checkbox,
   Empty,
   Field,
-  FormDialog,
   GuardedButton,
   Loaded,
   LocalTable,
+  LossDialog,
   SearchBox,
   Visible,
   type Column,
@@ -65,12 +65,13 @@ function EditConfig({ url, level, entry, onClose }: EditProps) {
   const [restore, setRestore] = useState(false);
   const shown = restore ? (entry.default_value ?? '') : value;
   return (
-    <FormDialog
+    <LossDialog
       title={`Edit ${name}`}
       submit="Save"
       success={`Saved ${name}`}
       onClose={onClose}
-      action={() => api.patch(url, { configs: { [name]: restore ? null : value.trim() } })}
+      body={{ configs: { [name]: restore ? null : value.trim() } }}
+      send={(body) => api.patch(url, body)}
     >
       {entry.documentation && <p className="muted">{sentence(entry.documentation)}</p>}
       <Field label="Value" hint={readable(name, shown.trim()) ?? `Type: ${entry.type}`}>
@@ -90,7 +91,7 @@ function EditConfig({ url, level, entry, onClose }: EditProps) {
       {entry.source === level && (
         <Checkbox label="Restore the default" value={restore} onChange={setRestore} />
       )}
-    </FormDialog>
+    </LossDialog>
   );
 }
 

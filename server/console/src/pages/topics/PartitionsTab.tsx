@@ -9,8 +9,8 @@ import {
   Badge,
   Card,
   Field,
-  FormDialog,
   GuardedButton,
+  LossDialog,
   PagedTable,
   type Column,
 } from '../../components';
@@ -79,11 +79,12 @@ function columnsOf(topic: string): Column<PartitionSummary>[] {
 function AddPartitions(props: { url: string; current: number; onClose: () => void }) {
   const [count, setCount] = useState(String(props.current + 1));
   return (
-    <FormDialog
+    <LossDialog
       title="Add partitions"
       submit="Add"
       success="Added partitions"
-      action={() => api.post(props.url, { count: Number(count) })}
+      body={{ count: Number(count) }}
+      send={(body) => api.post(props.url, body)}
       onClose={props.onClose}
     >
       <Field label="Total partitions" hint={`The topic has ${props.current} now.`}>
@@ -99,7 +100,7 @@ function AddPartitions(props: { url: string; current: number; onClose: () => voi
         Partitions cannot be removed, and new records of a key may go to a different partition than
         its earlier ones.
       </Alert>
-    </FormDialog>
+    </LossDialog>
   );
 }
 

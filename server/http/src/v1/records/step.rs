@@ -300,7 +300,10 @@ fn offset_of(header: &Header, record: &Record<'_>) -> i64 {
 type Unpacked<'a> = (Header, Cow<'a, [u8]>);
 
 /// `None` for a marker and for a batch of an aborted transaction.
-fn unpack<'a>(batch: &'a [u8], aborted: &[Aborted]) -> Result<Option<Unpacked<'a>>, String> {
+pub(super) fn unpack<'a>(
+    batch: &'a [u8],
+    aborted: &[Aborted],
+) -> Result<Option<Unpacked<'a>>, String> {
     let header = Header::parse_stored(batch).map_err(|error| error.to_string())?;
     let is_hidden = header.is_control() || (header.is_transactional() && is_in(aborted, &header));
     if is_hidden || header.record_count == 0 {

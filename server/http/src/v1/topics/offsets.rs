@@ -103,7 +103,7 @@ fn may_describe(context: &Context, topic: &str) -> bool {
     context.access.allows(acl::Operation::Describe, Resource::Topic(topic))
 }
 
-async fn ask_leaders<T: Send, O: Operation<Output = Vec<Option<T>>>>(
+pub(super) async fn ask_leaders<T: Send, O: Operation<Output = Vec<Option<T>>>>(
     context: &Context,
     groups: &[Option<PartitionId>],
     operation: impl Fn(Vec<u32>) -> O + Send,
@@ -144,7 +144,7 @@ async fn ask_leaders<T: Send, O: Operation<Output = Vec<Option<T>>>>(
 }
 
 /// For each group its replica, if this node leads it and the caller may describe its topic.
-fn led_here(context: &Context, groups: &[u32]) -> Vec<Option<Arc<Partition>>> {
+pub(super) fn led_here(context: &Context, groups: &[u32]) -> Vec<Option<Arc<Partition>>> {
     let broker = &context.broker;
     let is_allowed = |group| {
         context.access.is_unrestricted()
@@ -210,7 +210,7 @@ impl Operation for FindTimes {
     }
 }
 
-async fn find_time(
+pub(super) async fn find_time(
     replica: Option<Arc<Partition>>,
     timestamp_ms: i64,
 ) -> Result<Option<i64>, ApiError> {
