@@ -356,6 +356,28 @@ fn retention_runs_by_itself_and_frees_the_disk() {
 }
 
 #[test]
+fn options_that_would_delete_records_must_accept_the_loss() {
+    let dir = tempfile::tempdir().unwrap();
+    let hours = |count: u64| Duration::from_secs(count * 3600);
+    let old = NewRecord::keyed("a", "1").at(SystemTime::now() - hours(2));
+    let records = [old, NewRecord::keyed("b", "1"), NewRecord::keyed("b", "2")];
+    small_store(dir.path()).log("events").unwrap().append_batch(records).unwrap();
+    let (store, all) = (small_store(dir.path()), LogOptions::new());
+    let log = store.log("events").unwrap();
+    for (options, count) in
+        [(all.retention_time(hours(1)), 1), (all.compacted(true), 1), (all.retention_bytes(1), 3)]
+    {
+        assert_eq!(log.would_delete(options), count);
+        let error = store.log_with("events", options).unwrap_err();
+        assert!(matches!(error, Error::WouldDelete { records, .. } if records == count), "{error}");
+        assert_eq!(log.options(), all);
+    }
+    store.log_with("events", all.retention_time(hours(3)).retention_bytes(1 << 20)).unwrap();
+    store.log_with("events", all.compacted(true).accept_loss(true)).unwrap();
+    assert_eq!(log.options(), all.compacted(true));
+}
+
+#[test]
 fn records_that_shrink_are_compressed_unless_their_log_forbids_it() {
     let stored = [true, false].map(|is_compressed| {
         let dir = tempfile::tempdir().unwrap();
@@ -515,7 +537,8 @@ fn keys_are_found_and_compacted_after_a_repair_has_dropped_their_index() {
     jangbu_engine::inspect::repair(dir.path()).unwrap();
     let store = Store::open_with(&dir, StoreOptions::new().accept_loss(true)).unwrap();
     assert_eq!(store.log("plain").unwrap().get("key").unwrap().unwrap().value(), b"new");
-    let log = store.log_with("compacted", LogOptions::new().compacted(true)).unwrap();
+    let options = LogOptions::new().compacted(true).accept_loss(true);
+    let log = store.log_with("compacted", options).unwrap();
     eventually("it is compacted", || values(&log, 0) == [(1, "new".to_owned())]);
 }
 

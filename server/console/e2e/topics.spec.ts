@@ -42,6 +42,21 @@ test('a topic is created, extended, configured and deleted', async ({ page, clus
   await expect(cluster.api('GET', '/topics/lifecycle')).rejects.toThrow('404');
 });
 
+test('a change that deletes records shows their number and asks', async ({ page, cluster }) => {
+  await cluster.createTopic('ledger', { configs: { 'retention.ms': '-1' } });
+  await cluster.produce('ledger', [{ partition: 0 }, { partition: 0 }]);
+  await page.goto('/ui/topics/ledger/configs');
+  const retention = page.getByRole('row', { name: /^retention\.ms/ });
+  await retention.getByRole('button').click();
+  await field(page, 'Value').fill('30');
+  await button(page, 'Save').click();
+  await expect(page.getByRole('dialog')).toContainText('would delete 2 of 2 records');
+  await expect(button(page, 'Save')).toBeDisabled();
+  await page.getByLabel('Make the change anyway').check();
+  await button(page, 'Save').click();
+  await expect(retention).toContainText('30');
+});
+
 test('search and order of the topic list survive a reload', async ({ page, cluster }) => {
   await cluster.createTopic('sorted-a', { partitions: 1 });
   await cluster.createTopic('sorted-b', { partitions: 3 });

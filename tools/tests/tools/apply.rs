@@ -311,7 +311,7 @@ fn any_broker_takes_a_file_and_exports_one_that_jangbu_takes() {
         assert_eq!(broker.ok_with(&["apply", "-"], &text), "no changes\n");
     }
     let (site, exported) =
-        (Site::started(""), broker.ok(&["cluster", "export", "--skip", "users"]));
+        (Site::started(""), broker.ok(&["cluster", "export", "--skip", "users,schemas"]));
     assert!(site.apply(&exported, "").contains(&format!("+ topic {name}: partitions=2")));
     assert_eq!(site.apply(&exported, ""), "no changes\n");
 }

@@ -11,9 +11,12 @@ use futures_util::future::LocalBoxFuture;
 use jangbu_client::{Client, ConsumerConfig, Isolation, Position, Topic, TopicPartition};
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_wire::loss::{Budget, Cause, Change, Contents, Keys, Loss, Needs, assess};
+use tokio::time::Instant;
 
 /// For one request with its retries, and for all reads of records together.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// How long to wait for a partition without a leader, such as a new one.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
 
 type Offsets = BTreeMap<TopicPartition, i64>;
@@ -60,7 +63,7 @@ async fn count(client: &Client, changes: &[(String, Change)]) -> BTreeMap<String
     if subjects.is_empty() {
         return found;
     }
-    let topics = known(client.list_topics()).await;
+    let topics = known(client.list_topics_at_controller()).await;
     let by_name: BTreeMap<_, _> = topics.iter().map(|it| (it.name.as_str(), it)).collect();
     for subject in &mut subjects {
         let (name, topic) = (subject.name, by_name.get(subject.name));
@@ -68,7 +71,7 @@ async fn count(client: &Client, changes: &[(String, Change)]) -> BTreeMap<String
         subject.places = partitions.map(|it| TopicPartition::new(name, it.number)).collect();
     }
     let facts = Facts::read(client, &subjects, &topics).await;
-    let (mut budget, deadline) = (Budget::default(), tokio::time::Instant::now() + TIMEOUT);
+    let (mut budget, deadline) = (Budget::default(), Instant::now() + TIMEOUT);
     let mut progress = Progress::new(subjects.len() as u64, Unit::Items("topics checked"));
     for (done, subject) in (1..).zip(&subjects) {
         let mut partitions = Vec::new();
@@ -114,7 +117,14 @@ fn records_between(_place: &TopicPartition, offsets: Range<i64>) -> u64 {
 impl Facts {
     async fn read(client: &Client, subjects: &[Subject<'_>], topics: &[Arc<Topic>]) -> Self {
         let (all, mut facts) = (places(subjects, |_| true), Self::default());
-        facts.starts = known(client.offsets(&all, Position::Earliest)).await;
+        let deadline = Instant::now() + LEADER_WAIT;
+        loop {
+            facts.starts = known(client.offsets(&all, Position::Earliest)).await;
+            if facts.starts.len() == all.len() || Instant::now() >= deadline {
+                break;
+            }
+            tokio::time::sleep(POLL).await;
+        }
         if facts.starts.is_empty() {
             return facts;
         }

@@ -90,7 +90,7 @@ fn configs_take_units() {
 }
 
 #[test]
-fn an_internal_topic_is_listed_on_request_and_its_deletion_asks_only_at_a_terminal() {
+fn an_internal_topic_is_listed_on_request_and_its_deletion_needs_confirmation() {
     const OFFSETS: &str = "__consumer_offsets";
     let node = Serve::new().small().start();
     node.ok(&["topic", "create", "t"]);
@@ -103,7 +103,8 @@ fn an_internal_topic_is_listed_on_request_and_its_deletion_asks_only_at_a_termin
     assert_eq!(declined.status.code(), Some(1), "{declined:?}");
     assert!(String::from_utf8_lossy(&declined.stdout).contains("not confirmed"), "{declined:?}");
 
-    let scripted = node.run(&["topic", "delete", "t", OFFSETS]);
+    assert_ended(&node.run(&["topic", "delete", "t", OFFSETS]), 2, "--yes");
+    let scripted = node.run(&["topic", "delete", "t", OFFSETS, "--yes"]);
     assert_eq!(scripted.stdout, format!("deleted t\ndeleted {OFFSETS}\n").as_bytes());
     assert!(scripted.status.success() && error(&scripted).contains("every group"), "{scripted:?}");
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use jangbu_engine::PartitionId;
 use jangbu_wire::loss::{Budget, Contents, Needs};
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 use super::offsets::{ask_leaders, find_time, led_here};
 use crate::relay::Operation;
@@ -22,6 +23,9 @@ use jangbu_base::security::acl::{self, Resource};
 use jangbu_replication::partition::Partition;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for a partition without a leader, such as a new one.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// The fields of [`Contents`], in their order.
 type Encoded = [Option<u64>; 6];
@@ -32,8 +36,13 @@ pub(super) async fn read(
     groups: &[Option<PartitionId>],
     Needs { before_ms, bytes, keys }: Needs,
 ) -> Vec<Contents> {
-    let operation = |groups| ReadContents { groups, before_ms, bytes, keys };
-    let found = ask_leaders(context, groups, operation, TIMEOUT).await;
+    let operation = move |groups: Vec<u32>| ReadContents { groups, before_ms, bytes, keys };
+    let deadline = Instant::now() + LEADER_WAIT;
+    let mut found = ask_leaders(context, groups, operation, TIMEOUT).await;
+    while found.values.contains(&None) && Instant::now() < deadline {
+        sleep(PAUSE).await;
+        found = ask_leaders(context, groups, operation, TIMEOUT).await;
+    }
     let decode = |encoded: Option<Encoded>| {
         let [records, expired, bytes, removable, tombstones, remote] = encoded.unwrap_or_default();
         Contents { records, expired, bytes, removable, tombstones, remote }
