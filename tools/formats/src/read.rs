@@ -6,6 +6,7 @@
 
 mod archive;
 pub mod batches;
+mod command;
 mod csv_rows;
 mod decode;
 mod detect;
@@ -24,5 +25,6 @@ mod source;
 #[cfg(feature = "spreadsheets")]
 mod workbook;
 
+pub use command::Command;
 pub use flags::{Flags, InputEncoding, InputFormat};
 pub(crate) use records::from_base64;

@@ -7,8 +7,8 @@ use flate2::CrcReader;
 use flate2::read::DeflateDecoder;
 use zip::{CompressionMethod, ZipArchive};
 
-use super::files::{is_data, warn_of_skipped};
-use super::input::{Counter, Options};
+use super::files::{check_skipped, is_data, sort_key};
+use super::input::Counter;
 use super::source::{Counted, Source, Unpacking};
 
 pub(super) struct Archive {
@@ -29,7 +29,7 @@ impl Archive {
     }
 
     /// The members with data, in the order of their paths.
-    pub(super) fn members(&mut self, options: &Options) -> Result<Vec<Member>, String> {
+    pub(super) fn members(&mut self) -> Result<Vec<Member>, String> {
         if self.zip.has_duplicate_names() {
             return Err("the zip archive has several members with the same name".to_owned());
         }
@@ -39,9 +39,13 @@ impl Archive {
             let name = entry.name().map_err(|error| error.to_string())?.replace('\\', "/");
             let path: Vec<String> =
                 name.split('/').filter(|part| !["", "."].contains(part)).map(Into::into).collect();
-            if let Some(part) = path.iter().find(|part| !is_data(part)) {
-                warn_of_skipped(part, &format!("{}/{name}", options.name), options);
+            if let Some(at) = path.iter().position(|part| !is_data(part)) {
+                let is_directory = at + 1 < path.len() || !entry.is_file();
+                check_skipped(&path[at], is_directory).map_err(|why| format!("{name}: {why}"))?;
                 continue;
+            }
+            if entry.is_symlink() {
+                return Err(format!("{name} is a symbolic link; extract the archive first"));
             }
             if !entry.is_file() {
                 continue;
@@ -59,7 +63,9 @@ impl Archive {
             let (bytes, crc) = (entry.compressed_size(), entry.crc32());
             members.push(Member { path, start, bytes, crc, is_deflated });
         }
-        members.sort_by(|a, b| a.path.cmp(&b.path));
+        members.sort_by_cached_key(|member| {
+            member.path.iter().map(|name| sort_key(name.as_bytes())).collect::<Vec<_>>()
+        });
         Ok(members)
     }
 }

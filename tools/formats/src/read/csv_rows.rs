@@ -2,13 +2,14 @@
 //!
 //! Invariants:
 //! - A file whose delimiter or header is in doubt is refused before its first row is returned.
-//! - No value is dropped without an error, and no row index or line above the header without a warning.
+//! - No value or line is dropped without an error, except for row numbers that the schema has no field for.
 //!
 //! Not here: splitting text into cells (`tokenizer.rs`), finding the delimiter (`dialect.rs`) and the header
-//! (`layout.rs`), what pandas and R do differently (`frame.rs`), reading spreadsheets (`workbook.rs`).
+//! (`layout.rs`, `header.rs`), what pandas and R do differently (`frame.rs`), reading spreadsheets (`workbook.rs`).
 
 mod dialect;
 mod frame;
+mod header;
 mod layout;
 #[cfg(test)]
 pub(super) mod tests;
@@ -20,6 +21,7 @@ use std::io::{BufRead, Chain, Cursor, Read};
 use anyhow::bail;
 use bytes::Bytes;
 use jangbu_client::Record;
+use jangbu_terminal::explain::BadUsage;
 
 use super::encode::Encoder;
 use super::input::{Bad, Options, Reader, Row, Text, encoding_hint, looks_binary};
@@ -99,8 +101,8 @@ impl<R: BufRead> CsvRows<R> {
         let from = Cursor::new(start.sample).chain(from);
         let mut from = Tokenizer::new(from, start.dialect, start.line, options.row_bytes_max);
         let mut cells = Cells::default();
-        let mut columns = Vec::new();
-        while from.row(&mut cells, options).map_err(bad)? {
+        let mut columns = given_names(&options.args.columns)?;
+        while columns.is_empty() && from.row(&mut cells, options).map_err(bad)? {
             if cells.line >= start.header_line && !cells.is_blank() {
                 columns = names(&cells).map_err(|reason| bad((cells.line, reason)))?;
                 break;
@@ -132,7 +134,7 @@ impl<R: BufRead> CsvRows<R> {
         if self.source == Source::Sheet {
             cells.pad(width);
         } else if cells.len() != width {
-            return Err(wrong_width(cells.len(), width));
+            return Err(wrong_width(cells.len(), width, &self.options));
         }
         let (cells, line) = (&*cells, cells.line);
         let text = cells.text().map_err(|at| not_utf8(&self.columns, cells, at))?;
@@ -145,7 +147,8 @@ impl<R: BufRead> CsvRows<R> {
                     self.object.extend_from_slice(prefix);
                     push_json(&mut self.object, value(index).as_deref());
                 }
-                None if cell.trim().is_empty() || self.frame.omits(index) => {}
+                None if cell.trim().is_empty() => {}
+                None if self.frame.omits(index) => check_row_number(cell, &self.columns[index])?,
                 None => return Err(nameless(index)),
             }
         }
@@ -199,6 +202,10 @@ impl<R: BufRead> Reader for CsvRows<R> {
     fn is_at_hand(&self) -> bool {
         self.source != Source::Pipe
     }
+
+    fn has_records(&self) -> bool {
+        self.are_records
+    }
 }
 
 /// The names in a header, each of which must be unique or empty.
@@ -211,11 +218,32 @@ fn names(header: &Cells) -> Result<Vec<String>, String> {
     let names = text.iter().map(str::trim);
     if let Some(name) = names.clone().find(|name| !name.is_empty() && !seen.insert(*name)) {
         return Err(format!(
-            "the header has a duplicate column {name:?}; rename one, or use --skip-lines N if the \
-             header is further down"
+            "the header has a duplicate column {name:?}; rename one, use --skip-lines N if the \
+             header is further down, or --columns if there is none"
         ));
     }
     Ok(names.map(str::to_owned).collect())
+}
+
+/// The names of `--columns`.
+fn given_names(names: &[String]) -> Result<Vec<String>, BadUsage> {
+    let mut seen = HashSet::with_capacity(names.len());
+    let names = names.iter().map(|name| name.trim());
+    if names.clone().any(|name| name.is_empty() || !seen.insert(name)) {
+        return Err(BadUsage("the names of --columns must be unique and not empty"));
+    }
+    Ok(names.map(str::to_owned).collect())
+}
+
+/// Refuses to leave out a cell of a row index that is more than a row number.
+fn check_row_number(cell: &str, column: &str) -> Result<(), String> {
+    if cell.trim().bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(());
+    }
+    Err(format!(
+        "the row index has values, and the schema has no field {column:?} for them; add that field, \
+         name the column in the header, or write the file without its index"
+    ))
 }
 
 fn find_key(columns: &[String], options: &Options) -> anyhow::Result<Key> {
@@ -268,7 +296,8 @@ fn push_json(to: &mut Vec<u8>, text: Option<&str>) {
     serde_json::to_writer(to, &text).expect("writing a string to a vector cannot fail");
 }
 
-fn wrong_width(found: usize, wanted: usize) -> String {
+fn wrong_width(found: usize, wanted: usize, options: &Options) -> String {
+    let names = if options.args.columns.is_empty() { "the header" } else { "--columns" };
     let hint = match found > wanted {
         true => {
             "; quote values that contain the delimiter, set another with --delimiter, or name \
@@ -276,7 +305,7 @@ fn wrong_width(found: usize, wanted: usize) -> String {
         }
         false => "",
     };
-    format!("row has {found} columns but the header has {wanted}{hint}")
+    format!("row has {found} columns but {names} has {wanted}{hint}")
 }
 
 fn nameless(index: usize) -> String {

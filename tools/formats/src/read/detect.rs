@@ -88,7 +88,7 @@ fn plain_format(options: &Options) -> InputFormat {
     let is_xml = options.encoder.as_ref().is_some_and(|encoder| encoder.is_xml());
     if args.key_separator.is_some() {
         InputFormat::Lines
-    } else if args.delimiter.is_some() {
+    } else if args.delimiter.is_some() || !args.columns.is_empty() || args.has_header {
         InputFormat::Csv
     } else if options.has_value_schema() && !is_xml && !args.tombstones {
         InputFormat::Json
@@ -178,22 +178,26 @@ pub(super) fn check_flags(format: InputFormat, args: &Flags) -> anyhow::Result<(
     Ok(())
 }
 
-/// Warns of what has no effect on this format. That is no error, because a directory may mix formats.
-pub(super) fn warn_of_unused(format: InputFormat, options: &Options) {
+/// Warns of flags without effect on this format, because a directory may mix formats. Refuses to drop partition columns unasked.
+pub(super) fn check_unused(format: InputFormat, options: &Options) -> anyhow::Result<()> {
     use InputFormat::{Csv, Lines, Workbook, Xml};
 
     let args = &options.args;
     let flags = [
         ("--delimiter", args.delimiter.is_some() && format != Csv),
+        ("--columns", !args.columns.is_empty() && !matches!(format, Csv | Workbook)),
         ("--sheet", args.sheet.is_some() && format != Workbook),
         ("--skip-lines", args.skip_lines.is_some() && !matches!(format, Lines | Csv | Workbook)),
     ];
     for (flag, _) in flags.iter().filter(|(_, is_unused)| *is_unused) {
         options.warn(&format!("{flag} does not apply to its format and is ignored"));
     }
-    if !options.columns.is_empty() && matches!(format, Lines | Xml) {
-        options.warn("the partition columns in its path cannot be added to lines or XML");
+    if !options.columns.is_empty() && matches!(format, Lines | Xml) && args.format.is_none() {
+        let reason = "the partition columns in its path cannot be added to lines or XML; to load it \
+                      without them, add --format lines or --format xml";
+        return Err(options.bad(0, reason));
     }
+    Ok(())
 }
 
 #[cfg(test)]

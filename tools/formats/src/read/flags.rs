@@ -20,6 +20,10 @@ pub struct Flags {
     pub delimiter: Option<char>,
     /// Whether quotes are ordinary characters.
     pub no_quotes: bool,
+    /// The names of the columns of a table without a header; empty if it has one.
+    pub columns: Vec<String>,
+    /// Whether the first row is the header even if it looks like data.
+    pub has_header: bool,
     /// The sheet of a workbook, by name or position.
     pub sheet: Option<String>,
     /// Lines to skip at the start of each file.
@@ -116,6 +120,8 @@ impl Flags {
                 "--key-separator" => flags.key_separator = Some(value()),
                 "--delimiter" => flags.delimiter = Some(value().parse().unwrap()),
                 "--no-quotes" => flags.no_quotes = true,
+                "--columns" => flags.columns = value().split(',').map(Into::into).collect(),
+                "--has-header" => flags.has_header = true,
                 "--keep-partitions" => flags.keep_partitions = true,
                 "--sheet" => flags.sheet = Some(value()),
                 "--skip-lines" => flags.skip_lines = Some(value().parse().unwrap()),

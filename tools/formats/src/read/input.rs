@@ -45,6 +45,11 @@ pub(super) trait Reader {
     fn is_at_hand(&self) -> bool {
         true
     }
+
+    /// Whether the rows are whole records, which may have timestamps. It is known after the first row.
+    fn has_records(&self) -> bool {
+        false
+    }
 }
 
 /// The line and the reason of a bad row.

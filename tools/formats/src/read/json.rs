@@ -7,6 +7,7 @@ mod documents;
 mod envelope;
 mod scan;
 
+use std::cell::OnceCell;
 use std::fmt;
 
 use bytes::Bytes;
@@ -23,6 +24,8 @@ use super::{InputEncoding, records};
 struct JsonRows {
     documents: Documents<Text>,
     is_live: bool,
+    /// Whether the first object is an exported record.
+    has_records: OnceCell<bool>,
     options: Options,
 }
 
@@ -36,12 +39,26 @@ pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Read
         Rules { splits_arrays, bytes_max: options.row_bytes_max, too_long: options.too_long() };
     let is_live = text.is_live();
     let documents = Documents::new(text, rules);
-    Ok(Box::new(JsonRows { documents, is_live, options: options.clone() }))
+    Ok(Box::new(JsonRows {
+        documents,
+        is_live,
+        has_records: OnceCell::new(),
+        options: options.clone(),
+    }))
 }
 
 impl Reader for JsonRows {
     fn next(&mut self) -> Result<Option<Row>, Bad> {
-        self.documents.next(|text, line| row(text, line, &self.options))
+        self.documents.next(|text, line| {
+            self.has_records.get_or_init(|| {
+                self.options.key().is_none() && is_exported(text.trim_ascii_start())
+            });
+            row(text, line, &self.options)
+        })
+    }
+
+    fn has_records(&self) -> bool {
+        self.has_records.get() == Some(&true)
     }
 
     fn is_at_hand(&self) -> bool {

@@ -8,7 +8,7 @@
 //! An archive has a reader for each member. Only one reader is open at a time.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Seek};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anyhow::Context;
@@ -16,7 +16,7 @@ use flate2::read::MultiGzDecoder;
 
 use super::archive::Archive;
 use super::detect::{self, Content};
-use super::files::Input;
+use super::files::{self, Input};
 use super::input::{Counter, Options, Reader, Text};
 use super::source::{Counted, Source};
 use super::{csv_rows, decode, json, lines};
@@ -32,7 +32,10 @@ pub(super) const PANICKED: &str = "the data is corrupt or not supported: its dec
 pub(super) type Visit<'a> = dyn FnMut(Box<dyn Reader>, &Options) -> anyhow::Result<()> + 'a;
 
 /// Opens every input that can be read twice, so that a wrong header or flag is found before anything is written.
-pub fn check(inputs: &[Input], options: &Options) -> anyhow::Result<()> {
+///
+/// Returns whether one of them begins with a whole record, and so may have timestamps.
+pub fn check(inputs: &[Input], options: &Options) -> anyhow::Result<bool> {
+    let mut has_records = false;
     let mut options = options.clone();
     options.counter = Counter::default();
     for input in inputs {
@@ -40,26 +43,43 @@ pub fn check(inputs: &[Input], options: &Options) -> anyhow::Result<()> {
         // Opening a workbook converts all of it. If it is the only input, that precedes the first record anyway.
         let is_only_workbook = input.is_alone && format == Some(InputFormat::Workbook);
         if input.bytes.is_some() && !is_only_workbook {
-            visit(input, &options, &mut |_, _| Ok(()))?;
+            visit(input, &options, &mut |mut reader, _| {
+                // The load reports a bad row, after the files before it.
+                has_records = has_records
+                    || matches!(reader.next(), Ok(Some(row)) if row.record.timestamp_ms.is_some())
+                    || reader.has_records();
+                Ok(())
+            })?;
         } else if let Some(format) = format {
             detect::check_built(format)?;
             detect::check_flags(format, &options.args)?;
         }
     }
-    Ok(())
+    Ok(has_records)
 }
 
 /// Passes the readers of an input to `each`, in order.
 pub(super) fn visit(input: &Input, options: &Options, each: &mut Visit<'_>) -> anyhow::Result<()> {
     let options = options.for_file(input.name.clone(), input.columns.clone());
-    let source = match &input.path {
-        None => Source::stream(Counted::new(io::stdin(), &options.counter), true),
-        Some(path) => File::open(path).and_then(|file| Source::file(file, &options.counter)),
+    let counter = &options.counter;
+    let source = match (&input.command, &input.path) {
+        (Some(command), _) => Source::stream(Counted::new(command.start()?, counter), true),
+        (None, Some(path)) => File::open(path).and_then(|file| Source::file(file, counter)),
+        (None, None) if input.bytes.is_some() => files::stdin().and_then(|mut file| {
+            file.rewind()?;
+            Source::file(file, counter)
+        }),
+        (None, None) => Source::stream(Counted::new(io::stdin(), counter), true),
     };
-    let source = source.with_context(|| format!("cannot open {}", input.name))?;
     let layer = Layer { options, is_alone: input.is_alone, depth: 0 };
-    catch_unwind(AssertUnwindSafe(|| layer.clone().open(source, each)))
-        .unwrap_or_else(|_| Err(layer.options.bad(0, PANICKED)))
+    let read = source.with_context(|| format!("cannot open {}", input.name)).and_then(|source| {
+        catch_unwind(AssertUnwindSafe(|| layer.clone().open(source, each)))
+            .unwrap_or_else(|_| Err(layer.options.bad(0, PANICKED)))
+    });
+    match &input.command {
+        Some(command) => command.finish(read),
+        None => read,
+    }
 }
 
 /// An input, or something that was unpacked from it.
@@ -114,7 +134,7 @@ impl Layer {
             let source = Source::file(file, &self.options.counter)?;
             return self.open_binary(InputFormat::Workbook, source, each);
         }
-        let members = archive.members(&self.options).map_err(|reason| self.bad(reason))?;
+        let members = archive.members().map_err(|reason| self.bad(reason))?;
         if members.is_empty() {
             return Err(self.bad("the zip archive has no input files"));
         }
@@ -169,7 +189,7 @@ impl Layer {
     fn read(self, format: InputFormat, source: Source, each: &mut Visit<'_>) -> anyhow::Result<()> {
         let mut options = self.options;
         detect::check_flags(format, &options.args)?;
-        detect::warn_of_unused(format, &options);
+        detect::check_unused(format, &options)?;
         options.delimiter_hint = detect::delimiter_hint(&options.name);
         let reader = match format {
             InputFormat::Lines => lines::open(decode::text(source, format, &options), &options),

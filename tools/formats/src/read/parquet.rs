@@ -122,6 +122,10 @@ impl Reader for ParquetRows {
         (self.text, self.index) = (text, self.index + 1);
         row.map(Some).map_err(|fault| (self.number, self.reason(fault)))
     }
+
+    fn has_records(&self) -> bool {
+        self.are_records
+    }
 }
 
 impl ParquetRows {

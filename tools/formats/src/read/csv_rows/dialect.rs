@@ -8,9 +8,9 @@ use std::io::{self, BufRead};
 
 use jangbu_wire::text::line_ends;
 
-use super::Source;
 use super::layout::{self, Index, Layout, Preamble, Rules};
 use super::tokenizer::{Cells, Dialect, Tokenizer};
+use super::{Source, header};
 use crate::read::input::{Bad, Options};
 
 /// In order of preference.
@@ -19,6 +19,9 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The sample has this size, or more if it would otherwise hold too few lines.
 const SAMPLE_BYTES: usize = 64 << 10;
 const SAMPLE_ROWS_MAX: usize = 200;
+
+/// The part of a cell that a message quotes.
+const QUOTED_CHARS_MAX: usize = 40;
 
 /// The start of a table.
 #[derive(Debug)]
@@ -43,7 +46,7 @@ pub(super) fn detect(
     let skipped = args.skip_lines.unwrap_or(0);
     let line = skipped.saturating_add(1);
     let has_more = skip_lines(from, skipped, is_sheet)?;
-    if !has_more {
+    if !has_more && args.columns.is_empty() {
         return Err((0, format!("there is no header below the {skipped} lines of --skip-lines")));
     }
     let (mut sample, is_whole) = read_sample(from, line, source, options)?;
@@ -61,12 +64,15 @@ pub(super) fn detect(
         Some(end) if !is_whole => &sample[..=end],
         _ => &sample[..],
     };
+    let rows_with =
+        |delimiter| sample_rows(whole_lines, dialect(delimiter), line, options.row_bytes_max);
+    if !args.columns.is_empty() {
+        let dialect = dialect(fit_columns(rows_with, given, options)?);
+        return Ok(Start { sample, line, dialect, header_line: line, index: Index::None });
+    }
+    let is_fixed = args.skip_lines.is_some() || args.has_header;
     let try_with = |delimiter| {
-        let rows = sample_rows(whole_lines, dialect(delimiter), line, options.row_bytes_max);
-        layout::find(
-            &rows,
-            Rules { delimiter, is_ragged: is_sheet, is_fixed: args.skip_lines.is_some() },
-        )
+        layout::find(&rows_with(delimiter), Rules { delimiter, is_ragged: is_sheet, is_fixed })
     };
     let (delimiter, layout) = match given {
         Some(delimiter) => (delimiter, try_with(delimiter)),
@@ -76,6 +82,9 @@ pub(super) fn detect(
     let mut header_line = line;
     if let Some(layout) = layout {
         check_preamble(&layout, options)?;
+        if !args.has_header {
+            check_header(&rows_with(delimiter), layout.index)?;
+        }
         dialect.is_padded = layout.is_padded && !is_sheet && delimiter != b' ';
         header_line = layout.header_line;
     }
@@ -116,15 +125,62 @@ fn choose(
                 && best.header_line == next.header_line
                 && (best.is_plain || best.fitting > 0) =>
         {
-            let (one, other) = (char::from(one), char::from(other));
-            let reason = format!(
-                "both {one:?} and {other:?} divide this file into columns; choose with \
-                 --delimiter {one:?} or --delimiter {other:?}"
-            );
-            Err((best.header_line, reason))
+            Err((best.header_line, ambiguous(one, other)))
         }
         [(delimiter, best), ..] => Ok((delimiter, Some(best))),
     }
+}
+
+/// Picks the delimiter under which most rows have the width of `--columns`, unless it is `given`.
+fn fit_columns(
+    rows_with: impl Fn(u8) -> Vec<Cells>,
+    given: Option<u8>,
+    options: &Options,
+) -> Result<u8, Bad> {
+    let (names, hint) = (&options.args.columns, options.delimiter_hint);
+    let fitting =
+        |delimiter: u8| rows_with(delimiter).iter().filter(|row| row.len() == names.len()).count();
+    let delimiter = match given {
+        Some(delimiter) => delimiter,
+        None if names.len() == 1 => hint.unwrap_or(b','),
+        None => {
+            let mut ranked = DELIMITERS.map(|delimiter| (fitting(delimiter), delimiter));
+            ranked.sort_by_key(|(count, delimiter)| (Reverse(*count), Some(*delimiter) != hint));
+            let [(best, one), (next, other), ..] = ranked;
+            if best > 0 && best == next && Some(one) != hint {
+                return Err((0, ambiguous(one, other)));
+            }
+            one
+        }
+    };
+    let is_header = |row: &&Cells| {
+        row.iter().map(<[u8]>::trim_ascii).eq(names.iter().map(|name| name.trim().as_bytes()))
+    };
+    if let Some(row) = rows_with(delimiter).first().filter(is_header) {
+        let reason = "this row is a header with the names of --columns; omit the flag";
+        return Err((row.line, reason.to_owned()));
+    }
+    Ok(delimiter)
+}
+
+fn ambiguous(one: u8, other: u8) -> String {
+    let (one, other) = (char::from(one), char::from(other));
+    format!(
+        "both {one:?} and {other:?} divide this file into columns; choose with \
+         --delimiter {one:?} or --delimiter {other:?}"
+    )
+}
+
+/// Refuses a first row that looks like data, which would be lost as a header.
+fn check_header(rows: &[Cells], index: Index) -> Result<(), Bad> {
+    let Some((first, below)) = rows.split_first() else { return Ok(()) };
+    let Some(value) = header::value_in(first, below, index) else { return Ok(()) };
+    let value: String = String::from_utf8_lossy(value).chars().take(QUOTED_CHARS_MAX).collect();
+    let reason = format!(
+        "the first row looks like data ({value:?}), not like a header; name the columns with \
+         --columns NAME,NAME,..., or add --has-header if it is the header"
+    );
+    Err((first.line, reason))
 }
 
 fn check_preamble(layout: &Layout, options: &Options) -> Result<(), Bad> {
@@ -137,22 +193,15 @@ fn check_preamble(layout: &Layout, options: &Options) -> Result<(), Bad> {
                       join them into one row of unique names";
         return Err((header, reason.to_owned()));
     }
+    if layout.preamble != Preamble::None {
+        let reason = format!(
+            "the header seems to be on line {header}; use --skip-lines {last} to skip {lines} \
+             above it, --has-header if line {first} is the header, or --columns if there is none"
+        );
+        return Err((first, reason));
+    }
     if layout.index == Index::Omitted {
         options.warn("the header has no name for the first column, which is read as row names");
-    }
-    match layout.preamble {
-        Preamble::None => {}
-        Preamble::Title => {
-            options.warn(&format!("skipped {lines}, above the header on line {header}"));
-        }
-        Preamble::Doubtful => {
-            let reason = format!(
-                "the header seems to be on line {header}; use --skip-lines {last} to skip {lines} \
-                 above it, or --skip-lines {} if line {first} is the header",
-                first - 1
-            );
-            return Err((first, reason));
-        }
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ impl Frame {
         let omitted: Vec<_> = labels.into_iter().filter(is_unused).collect();
         for at in &omitted {
             options.warn(&format!(
-                "the row index in column {} is left out, because the schema has no field {:?}",
+                "the row index in column {} is left out if it only numbers the rows, because the schema has no field {:?}",
                 at + 1,
                 columns[*at]
             ));

@@ -1,7 +1,7 @@
 //! Finds the header among the first rows of a table. Does no I/O.
 //!
 //! The first row is the header, unless rows below it do not fit it and a later, fuller row of names fits what follows.
-//! The rows above that one are skipped only if they cannot reasonably be data; otherwise the user is asked.
+//! The user is then asked whether to skip the rows above that one.
 //! A header may lack names for the row index of a data frame, which pandas and R write by default.
 
 use std::collections::HashSet;
@@ -21,7 +21,7 @@ const MARKUP: [&[u8]; 4] = [b"#", b"//", b"--", b"```"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Preamble {
     None,
-    /// Lines that can be skipped.
+    /// Lines that read like a title.
     Title,
     /// Lines that may be data, or may be the real header.
     Doubtful,
@@ -239,7 +239,7 @@ fn are_names(row: &Cells) -> bool {
 }
 
 /// Whether a cell is a number, date or time, in any locale.
-fn is_number(cell: &[u8]) -> bool {
+pub(super) fn is_number(cell: &[u8]) -> bool {
     cell.iter().any(u8::is_ascii_digit)
         && cell.iter().all(|byte| byte.is_ascii_digit() || b"+-.,:/ ".contains(byte))
 }

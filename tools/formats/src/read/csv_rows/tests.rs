@@ -27,6 +27,13 @@ fn read(text: &str, flags: &[&str]) -> Result<Vec<String>, String> {
     records(super::open(Text::of(text), &Options::for_test(flags)))
 }
 
+/// Reads a table that is refused for its title, with the `--skip-lines` that the error advises.
+fn read_as_advised(text: &str) -> Vec<String> {
+    let error = read(text, &[]).unwrap_err();
+    let count = error.split("--skip-lines ").nth(1).and_then(|rest| rest.split(' ').next());
+    read(text, &["--skip-lines", count.unwrap()]).unwrap()
+}
+
 #[track_caller]
 fn assert_refused(text: &str, start: &str) {
     let error = read(text, &[]).unwrap_err();
@@ -45,14 +52,68 @@ fn a_table_gives_the_same_records_however_it_was_saved() {
         "\"sep=;\"\nid;city\n1;Seoul\n2;Köln, Alt\n",
         "id, city\n1, Seoul\n2, \"Köln, Alt\" \n",
         "\n,,,\n,id ,city ,\n,1,Seoul,\n,,,\n,2,\"Köln, Alt\",\n",
+    ] {
+        assert_eq!(read(text, &[]), Ok(CITIES.map(str::to_owned).to_vec()), "{text:?}");
+    }
+}
+
+#[test]
+fn a_title_is_skipped_only_on_request() {
+    for text in [
         "Cities,\n,\nid,city\n1,Seoul\n2,\"Köln, Alt\"\n",
         "Cities;\nid;city\n1;Seoul\n2;Köln, Alt\n",
         "Our cities\nid,city\n1,Seoul\n2,\"Köln, Alt\"\n",
         "Cities, by id\n\nid;city\n1;Seoul\n2;Köln, Alt\n",
         "# Exported\n# by us\n\nid\tcity\n1\tSeoul\n2\tKöln, Alt\n",
     ] {
-        assert_eq!(read(text, &[]), Ok(CITIES.map(str::to_owned).to_vec()), "{text:?}");
+        assert_eq!(read_as_advised(text), CITIES, "{text:?}");
     }
+}
+
+#[test]
+fn a_first_row_of_data_is_refused_until_the_columns_are_named() {
+    for text in [
+        "1,2027-01-01\n2,2027-01-01\n",
+        "box;1,5\nbag;2\n",
+        "box\t-3\n",
+        "ord-1,ada\nord-22,bob\n",
+        "ada,true\nbob,false\n",
+        "ada,ada@a.example\nbob,\n",
+        "ada,2027-01-01T10:00:00Z\nbob,\n",
+        "ada,Seoul\nbob,Seoul\ncy,Seoul\n",
+        "5,5\n6,7\n",
+        ",5\nx,7\n",
+    ] {
+        assert_refused(text, "file:1: the first row looks like data");
+        let rows = read(text, &["--columns", "a,b"]).unwrap();
+        assert_eq!(rows.len(), text.lines().count(), "{text:?}");
+    }
+    assert_refused("ada,2020,2021\nbob,1999,2003\n", "file:1: the first row looks like data");
+    assert_eq!(read("1;Seoul\n2;Köln, Alt\n", &["--columns", "id,city"]).unwrap(), CITIES);
+    for (text, names, cause) in [
+        ("1,2,3\n", "a,b", "but --columns has 2"),
+        ("a,b\n1,2\n", "a,b", "omit the flag"),
+        ("1,2;3\n", "a,b", "--delimiter"),
+        ("1,2\n", "a,a", "unique"),
+    ] {
+        assert!(read(text, &["--columns", names]).unwrap_err().contains(cause), "{text:?}");
+    }
+}
+
+#[test]
+fn a_header_may_have_numbers() {
+    for text in [
+        "country,2020,2021\nKR,5.1,7\n",
+        "country,1/22/20,1/23/20\nKR,1,2\n",
+        "q1,q2,p99\n1,2,3\n",
+        "name,type\nname,string\n",
+    ] {
+        assert_eq!(read(text, &[]).map(|rows| rows.len()), Ok(1), "{text:?}");
+    }
+    assert_eq!(
+        read("2020,2021\n5,7\n", &["--has-header"]).unwrap(),
+        [r#"{"2020":"5","2021":"7"}"#]
+    );
 }
 
 #[test]
@@ -103,7 +164,6 @@ fn the_row_index_of_pandas_and_r_gets_a_name() {
     let indexed = r#"{"index":"x","city":"Seoul","fare":"12"}"#;
     for (text, first) in [
         (",city,fare\nx,Seoul,12\ny,Busan,9\n", indexed),
-        ("Our fares\n\n,city,fare\nx,Seoul,12\ny,Busan,9\n", indexed),
         ("'';'city';'fare'\n'x';'Seoul';12\n'y';'Busan';9,5\n", indexed),
         ("'city' 'fare'\n'x' 'Seoul' 12\n'y' 'Busan' 9\n", indexed),
         ("'city','fare'\n'x','Seoul',12\n'y','Busan',9\n", indexed),
@@ -119,6 +179,7 @@ fn the_row_index_of_pandas_and_r_gets_a_name() {
         let rows = read(&text.replace('\'', "\""), &[]).unwrap_or_else(|it| panic!("{text}{it}"));
         assert_eq!((rows.len(), &*rows[0]), (2, first), "{text:?}");
     }
+    assert_eq!(read_as_advised("Our fares\n\n,city,fare\nx,Seoul,12\ny,Busan,9\n")[0], indexed);
     assert_eq!(read(",a\nx,1\n", &["--key", "index"]).unwrap(), [r#"x={"index":"x","a":"1"}"#]);
 }
 
@@ -128,7 +189,7 @@ fn what_only_resembles_a_row_index_is_not_taken_for_one() {
     assert_refused("a\tb\n1\t2\t\n3\t4\t\n", "2: row has 3 columns");
     assert_refused(",fare,n\n,min,max\nx,1,2\n", "file:1: the header has several rows");
     for title in [",Cities\n", ",Cities\n\n"] {
-        let rows = read(&format!("{title}id,city\n1,Seoul\n"), &[]).unwrap();
+        let rows = read_as_advised(&format!("{title}id,city\n1,Seoul\n"));
         assert_eq!(rows, [CITIES[0]]);
     }
 }
@@ -148,14 +209,12 @@ fn no_flag_is_advised_that_would_change_values() {
 }
 
 #[test]
-fn a_skipped_title_and_a_row_of_totals_get_a_warning() {
+fn a_row_of_totals_gets_a_warning() {
     let options = Options::for_test(&[]);
-    let rows = records(super::open(Text::of("Sales\n\nitem,n\nbox,2\nTotal,2\n"), &options));
+    let rows = records(super::open(Text::of("item,n\nbox,2\nTotal,2\n"), &options));
     assert_eq!(rows.unwrap().len(), 2);
-    let wanted = [
-        "warning: file: line 5 looks like a row of totals, but is loaded like any other row",
-        "warning: file: skipped lines 1 to 2, above the header on line 3",
-    ];
+    let wanted =
+        ["warning: file: line 3 looks like a row of totals, but is loaded like any other row"];
     assert_eq!(options.warnings(), wanted);
 }
 
@@ -221,7 +280,7 @@ fn partition_columns_follow_the_columns_of_the_file_and_can_be_the_key() {
 #[test]
 fn fifty_thousand_columns_are_read() {
     let line = (0..50_000).map(|number| number.to_string()).collect::<Vec<_>>().join(",");
-    let rows = read(&format!("{line}\n{line}\n"), &[]).unwrap();
+    let rows = read(&format!("{line}\n{line}\n"), &["--has-header"]).unwrap();
     assert!(rows.len() == 1 && rows[0].ends_with(r#","49999":"49999"}"#));
 }
 

@@ -84,7 +84,7 @@ impl Options {
         BadRow::new(&self.name, line, reason).into()
     }
 
-    /// Prints a warning about the file, once per run.
+    /// Prints advice about the file, once per run. What is skipped or guessed is refused with [`Options::bad`] instead.
     pub(in crate::read) fn warn(&self, text: &str) {
         let warning = output::visible(&format!("warning: {}: {text}", self.name));
         let count = {

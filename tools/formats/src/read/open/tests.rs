@@ -9,8 +9,8 @@ use tempfile::TempDir;
 use zip::write::SimpleFileOptions;
 
 use super::{Options, check, visit};
-use crate::read::files;
 use crate::read::input::BadRow;
+use crate::read::{Command, files};
 
 const CSV: &[u8] = b"id,city\n1,Seoul\n2,Busan\n";
 const ROWS: [&str; 2] = [r#"{"id":"1","city":"Seoul"}"#, r#"{"id":"2","city":"Busan"}"#];
@@ -41,7 +41,7 @@ fn values(name: &str, bytes: &[u8], options: &Options) -> anyhow::Result<Vec<Str
     let dir = TempDir::new().unwrap();
     let path = dir.path().join(name);
     std::fs::write(&path, bytes).unwrap();
-    let inputs = files::inputs(path.to_str().unwrap(), options)?;
+    let inputs = files::inputs(path.to_str().unwrap())?;
     check(&inputs, options)?;
     let mut values = Vec::new();
     visit(&inputs[0], options, &mut |mut reader, options| {
@@ -72,6 +72,7 @@ fn a_packed_file_gives_the_rows_of_the_plain_one() {
         ("a.tsv.gz", gzip(&utf16)),
         ("a.zip", zip(&[("__MACOSX/._a.csv", b"\0"), ("x/a.csv.gz", &gzip(CSV))])),
         ("two.zip", zip(&[("b.jsonl", ROWS[1].as_bytes()), ("a.csv", &CSV[..16])])),
+        ("parts.zip", zip(&[("10.jsonl", ROWS[1].as_bytes()), ("9.jsonl", ROWS[0].as_bytes())])),
         ("hive.zip", zip(&[("city=Seoul/a.csv", b"id\n1\n"), ("x/city=Busan/a.csv", b"id\n2\n")])),
     ] {
         assert_eq!(values(name, &bytes, &Options::for_test(&[])).unwrap(), ROWS, "{name}");
@@ -140,6 +141,8 @@ fn what_cannot_be_read_is_refused_with_its_cause() {
         ("a.zip", zip(&[("a.csv", CSV)])[..40].to_vec(), "zip archive is truncated"),
         ("a.zip", zip(&[]), "no input files"),
         ("a.zip", zip(&[("a.csv", CSV), ("README.md", b"x")]), "README.md: cannot infer"),
+        ("a.zip", zip(&[("a.csv", CSV), ("_b.csv", CSV)]), "_b.csv: a name that begins"),
+        ("a.zip", zip(&[("day=1/a.log", b"x")]), "partition columns"),
         ("a.csv.gz", deep, "packed more than 4 times"),
         ("a.tgz", gzip(&tar), "a tar archive"),
         ("a.csv.xz", b"\xfd7zXZ\0\0".to_vec(), "xz data"),
@@ -165,6 +168,27 @@ fn a_damaged_archive_never_gives_other_rows() {
             }
         }
     });
+}
+
+#[test]
+fn the_output_of_a_command_is_whole_only_if_it_exits_with_0() {
+    let read = |script: &str| {
+        let command = Command::new(&["sh".into(), "-c".into(), script.into()]).unwrap();
+        let (input, mut rows) = (files::Input::of_command(&command), 0);
+        let read = visit(&input, &Options::for_test(&[]), &mut |mut reader, options| {
+            while reader.next().map_err(|(line, why)| options.bad(line, why))?.is_some() {
+                rows += 1;
+            }
+            Ok(())
+        });
+        (rows, read.err().map(|error| error.to_string()).unwrap_or_default())
+    };
+    assert_eq!(read("printf 'a\\nb'"), (2, String::new()));
+    for (script, whole) in [("printf 'a\\nb'; exit 3", 1), ("exit 3", 0), ("echo a; kill -9 $$", 1)]
+    {
+        let (rows, error) = read(script);
+        assert!(rows == whole && error.starts_with("`sh` failed"), "{script}: {rows}, {error}");
+    }
 }
 
 const EXPORTED: &str = r#"{"topic":"t","partition":1,"value":"v","headers":[]}"#;

@@ -107,7 +107,11 @@ fn titles_margins_and_empty_cells_are_read_as_in_csv() {
     ]
     .concat();
     let wanted = [r#"1={"id":"1","note":"a, \"b\"\nc"}"#, r#"2={"id":"2","note":""}"#];
-    assert_eq!(read_sheet(&rows, &["--key", "id"]).unwrap(), wanted);
+    assert!(read_sheet(&rows, &["--key", "id"]).unwrap_err().contains("use --skip-lines 3"));
+    let bare = row(1, &["7", "x"]) + &row(2, &["8"]);
+    assert!(read_sheet(&bare, &[]).unwrap_err().contains("looks like data"));
+    let named = read_sheet(&bare, &["--columns", "a,b"]).unwrap();
+    assert_eq!(named, [r#"{"a":"7","b":"x"}"#, r#"{"a":"8","b":""}"#]);
     assert_eq!(read_sheet(&rows, &["--key", "id", "--skip-lines", "2"]).unwrap(), wanted);
     let stray = rows + &row(10, &["", "3", "", "x"]);
     let error = read_sheet(&stray, &["--skip-lines", "3"]).unwrap_err();
