@@ -22,7 +22,7 @@ use jangbu_admin::{acl, cluster, config, group, init, link, quota, topic, txn, u
 use jangbu_bench as bench;
 use jangbu_cli::{self as cli, pages};
 use jangbu_clusters::schema;
-use jangbu_records::{compare, consume, get, produce, redrive};
+use jangbu_records::{compare, consume, get, key, produce, redrive};
 use jangbu_terminal::{explain, output};
 
 use cli::group::GroupCommand;
@@ -94,6 +94,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Produce(args) => produce::run(args, cli.json).await,
         Command::Consume(args) => consume::run(args, cli.json).await,
         Command::Get(args) => get::run(args, cli.json).await,
+        Command::Key(command) => key::run(command, cli.json).await,
         Command::Bench(command) => bench::run(command, cli.json).await,
         Command::Completions { shell } => pages::completions(*shell),
         Command::Man { dir } => pages::manual(dir, cli.json),

@@ -18,6 +18,7 @@ mod habits;
 pub mod health;
 mod init;
 mod inspect;
+pub mod key;
 pub mod kubernetes;
 pub mod link;
 mod overwrite;
@@ -64,7 +65,7 @@ pub use topic::{AlterArgs, CreateArgs, DeleteArgs, GrowArgs, ListArgs, TopicComm
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  a broker rejected the request, the login or a certificate, or another error occurred
+  1  a broker rejected the request, the login or a certificate, the result is incomplete, or another error occurred
   2  invalid command line
   3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
@@ -166,12 +167,15 @@ pub enum Command {
     Compare(compare::CompareArgs),
     /// Monitor brokers, topics and groups in real time.
     Top(top::TopArgs),
-    /// Produce records from a file or standard input.
+    /// Produce records from a file, standard input or a command.
     Produce(ProduceArgs),
     /// Consume records to standard output or a file.
     Consume(ConsumeArgs),
     /// Look up the value of a key.
     Get(GetArgs),
+    /// Delete a key from every partition that has it.
+    #[command(subcommand)]
+    Key(key::KeyCommand),
     /// Benchmark a broker, compare two brokers, or benchmark the storage engine.
     #[command(subcommand)]
     Bench(BenchCommand),

@@ -1,5 +1,6 @@
 //! The arguments of `jangbu produce`.
 
+use std::ffi::OsString;
 use std::str::FromStr;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -13,7 +14,7 @@ use crate::RegistryArgs;
 const PRODUCE_EXAMPLES: &str = "\
 Formats:
   lines    each line is a value; with --key-separator, the text before the separator is the key
-  csv      the first row names the columns; each row becomes a JSON object of strings
+  csv      the first row or --columns names the columns; each row becomes a JSON object of strings
   json     each line is a JSON object, sent unchanged
   parquet  each row becomes a JSON object; binary columns that are not annotated as strings are always base64-encoded
   workbook a sheet of an .xlsx, .xls or .ods file, read like csv
@@ -31,10 +32,18 @@ Rows that have `value` and `headers`, and otherwise only fields that `jangbu con
 timestamp, key), are imported as the original records, like the output of `kcat -J`.
 With --key they are treated as ordinary rows.
 
-A directory or zip archive is read recursively in name order, and each file's extension selects its format. Subdirectories
-named like year=2026 add a column to their rows.
+A directory or zip archive is read recursively in name order (part-9 before part-10), and each file's extension selects its
+format. Subdirectories named like year=2026 add a column to their rows.
 
 --keep-partitions creates a missing topic with the partitions of the export, and checks that an existing one has enough.
+
+Records whose timestamps are past the topic's retention are refused until you confirm, at a terminal or with --yes. Files
+are checked before anything is written; a pipe or a command is stopped before the first such record.
+
+--tombstones without --partition fails if another partition has the key. `jangbu key delete` deletes it wherever it is.
+
+After `--`, the output of COMMAND is loaded, and the load fails unless COMMAND exits with 0. A pipe cannot report such a
+failure, so --transactional refuses it.
 
 Records with the same key go to the same partition, in order and exactly once, even if brokers restart.
 
@@ -49,6 +58,8 @@ Examples:
   jangbu produce events events.jsonl --key user --rate 1000
   jangbu produce trips trips.parquet --key id
   jangbu produce trips trips.parquet --transactional --transaction-timeout 10m
+  jangbu produce ledger --transactional --format csv -- psql --csv -c 'SELECT * FROM ledger'
+  jangbu produce trips trips/ --columns id,day,fare
   jangbu produce flights flights.csv --schema flights-value --key tailnum --null NA
   echo '{\"id\":7,\"total\":\"12.50\"}' | jangbu produce orders --schema orders-value --schema-version 2
   jangbu produce orders orders.parquet --schema orders-value --message shop.Order --key id --key-schema orders-key
@@ -61,7 +72,7 @@ Examples:
   printf 'en:hello\\nde:hallo\\n' | jangbu produce greetings -K : -p 0
   printf 'de:\\n' | jangbu produce greetings - --key-separator : --tombstones";
 
-/// Produce records from a file or standard input.
+/// Produce records from a file, standard input or a command.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = PRODUCE_EXAMPLES)]
 pub struct ProduceArgs {
@@ -70,6 +81,9 @@ pub struct ProduceArgs {
     /// File or directory to read, or `-` for standard input
     #[arg(default_value = "-", value_name = "FILE|DIR|-")]
     pub file: String,
+    /// Command whose output to read instead; it must exit with 0
+    #[arg(last = true, value_name = "COMMAND", conflicts_with = "file")]
+    pub command: Vec<OsString>,
     /// Input format [default: by file extension (.csv, .tsv, .json, .jsonl, .ndjson, .parquet, .xlsx, .xls, .ods; .xml with
     /// --schema), otherwise lines]
     #[arg(long, value_enum)]
@@ -89,6 +103,12 @@ pub struct ProduceArgs {
     /// Column delimiter, `\t` for a tab (csv) [default: comma, semicolon, tab or bar, whichever the file uses]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     pub delimiter: Option<char>,
+    /// Names of the columns of a table that has no header row (csv and workbook)
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub columns: Vec<String>,
+    /// Take the first row as the header even if it looks like data (csv and workbook)
+    #[arg(long, conflicts_with = "columns")]
+    pub has_header: bool,
     /// Treat quotes as ordinary characters (csv)
     #[arg(long)]
     pub no_quotes: bool,
@@ -105,6 +125,9 @@ pub struct ProduceArgs {
     /// Print the first 10 records and check the others, without writing any
     #[arg(long)]
     pub dry_run: bool,
+    /// Load records even if the topic's retention deletes them at once
+    #[arg(long, short = 'y')]
+    pub yes: bool,
     /// Header to add to every record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub headers: Vec<Header>,
@@ -114,13 +137,13 @@ pub struct ProduceArgs {
     /// Send all records to this partition [default: partition by key, as does -1]
     #[arg(long, short = 'p', allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-1..))]
     pub partition: Option<i32>,
-    /// Send each record to its original partition, if the input specifies one [default: partition by key]
+    /// Send each record to its original partition, which the input must specify [default: partition by key]
     #[arg(long, conflicts_with = "partition")]
     pub keep_partitions: bool,
     /// Maximum records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
-    /// Write all of the input in one transaction, or none of it
+    /// Write all of the input in one transaction, or none of it; the input must not be a pipe
     #[arg(long)]
     pub transactional: bool,
     /// Transactional id; an open transaction with this id is aborted [default: derived from the topic, host and files]
@@ -152,6 +175,8 @@ impl ProduceArgs {
             tombstones: self.tombstones,
             delimiter: self.delimiter,
             no_quotes: self.no_quotes,
+            columns: self.columns.clone(),
+            has_header: self.has_header,
             sheet: self.sheet.clone(),
             skip_lines: self.skip_lines,
             encoding: self.encoding,

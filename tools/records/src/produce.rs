@@ -1,4 +1,4 @@
-//! `jangbu produce`: loads files or standard input into a topic, and reports what the broker acknowledged.
+//! `jangbu produce`: loads files, standard input or the output of a command into a topic, and reports what the broker acknowledged.
 //!
 //! ```text
 //! jangbu_formats::read (a thread) ──batches──> writer.rs, or dry_run.rs
@@ -6,12 +6,16 @@
 //!
 //! Invariants:
 //! - Every regular file is opened, and its header checked, before the first record is written.
-//! - The run succeeds only if all input was read and every record was acknowledged, and the retention does not delete all at once.
+//! - A row that would expire at once or reach the wrong partition is never sent unasked. Files that may have one are read twice.
+//! - The run succeeds only if all input was read and every record was acknowledged.
+//! - A transaction never reads a pipe, whose writer may have failed unseen.
 
 mod destination;
 mod dry_run;
+mod expiry;
 mod limits;
 mod pace;
+mod placement;
 mod source;
 mod summary;
 pub(crate) mod transaction;
@@ -20,7 +24,7 @@ mod writer;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::ProduceArgs;
 use jangbu_client::{BatchDelivery, Client, Error, ProducerConfig, Record};
@@ -30,14 +34,15 @@ use jangbu_formats::read::encode::{Encoder, Target};
 use jangbu_formats::read::files::{self, Input};
 use jangbu_formats::read::input::{Counter, Options, Row};
 use jangbu_formats::read::limits::SizeLimit;
-use jangbu_formats::read::{Flags, open};
-use jangbu_terminal::explain::BadRow;
+use jangbu_formats::read::{Command, Flags, open};
+use jangbu_terminal::explain::{BadRow, BadUsage};
 use jangbu_terminal::output::counted;
 use jangbu_terminal::progress::{Progress, Unit};
 
 use destination::Destination;
 use limits::TopicConfigs;
 use pace::Pace;
+use placement::Placement;
 use source::Source;
 use summary::Summary;
 use transaction::Transaction;
@@ -48,11 +53,22 @@ use crate::resolver;
 /// Answers that are kept until they are looked at; the producer's buffer bounds the records behind.
 const DELIVERIES_MAX: usize = 1 << 12;
 
-/// Ctrl-C also ends the process that feeds a pipe. A transaction waits this long for the signal before it trusts the end of input.
+/// Ctrl-C also ends the command that is read, which may exit with 0. A transaction waits this long for the signal before it trusts the end of input.
 const SIGNAL_WAIT: Duration = Duration::from_millis(100);
 
-/// How long the summary waits for the configs that decide on the retention warning.
-const CONFIGS_WAIT: Duration = Duration::from_secs(5);
+const PIPE_REFUSAL: BadUsage = BadUsage(
+    "--transactional cannot read a pipe, because the failure of its writer looks like the end of the input; pass a \
+     file, or let jangbu run the writer: `jangbu produce TOPIC --transactional -- COMMAND ...`",
+);
+
+/// The cluster and the topic of a load whose inputs have passed the first check.
+struct Connected {
+    client: Client,
+    config: ProducerConfig,
+    topic: TopicConfigs,
+    /// Whether a file may have timestamps.
+    has_records: bool,
+}
 
 /// Where a record goes, and where it is from.
 struct Place {
@@ -64,6 +80,8 @@ struct Place {
 struct Run<'a> {
     args: &'a ProduceArgs,
     destination: Destination<'a>,
+    /// `None` if a first pass has checked all rows.
+    unchecked: Option<Placement<'a>>,
     producer: Writer,
     deliveries: VecDeque<BatchDelivery>,
     progress: Option<Progress>,
@@ -74,24 +92,40 @@ struct Run<'a> {
 
 /// Writes all rows. A bad row ends the run, after everything before it is written, or with the transaction aborted.
 pub fn run(args: &ProduceArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
-    Box::pin(execute(args, json))
+    Box::pin(async move {
+        let command = Command::new(&args.command);
+        let done = execute(args, command.as_ref(), json).await;
+        if let Some(command) = command {
+            command.stop();
+        }
+        done
+    })
 }
 
-async fn execute(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
+async fn execute(args: &ProduceArgs, command: Option<&Command>, json: bool) -> anyhow::Result<()> {
+    let inputs = match command {
+        Some(command) => vec![Input::of_command(command)],
+        None => files::inputs(&args.file)?,
+    };
+    if args.transactional && inputs.iter().any(|input| input.is_pipe) {
+        bail!(PIPE_REFUSAL);
+    }
     let flags = args.reader_flags();
     let encoder = load_encoder(args, &flags).await?;
     let mut options = Options::new(&args.file, flags, encoder);
-    let inputs = files::inputs(&args.file, &options)?;
     if args.dry_run {
         return dry_run::run(args, inputs, options, json).await;
     }
-    let (client, config) = check_and_connect(args, &inputs, &mut options).await?;
-    let source = match args.keep_partitions {
-        true => Source::survey(&inputs, &options).await?,
-        false => Source::default(),
-    };
-    let destination = Destination::open(&client, args, source, json).await?;
+    let Connected { client, config, topic, has_records } =
+        check_and_connect(args, &inputs, &mut options).await?;
+    let mut destination = Destination::open(&client, args, topic, json).await;
+    let mut placement = Placement::new(Some(&client), args).await?;
     let total = inputs.iter().map(|input| input.bytes).sum::<Option<u64>>();
+    let load = destination.expiry().and_then(|expiry| expiry.counter());
+    let is_surveyed = total.is_some() && (placement.has_rules() || has_records && load.is_some());
+    if is_surveyed {
+        destination.prepare(Source::survey(&inputs, &options, &mut placement, load).await?).await?;
+    }
     let writer = if args.transactional {
         let transaction = Transaction::begin(&client, args, &inputs, config, json).await?;
         Writer::Transactional(Box::new(transaction))
@@ -102,6 +136,7 @@ async fn execute(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
     let mut run = Run {
         args,
         destination,
+        unchecked: (!is_surveyed).then_some(placement),
         producer: writer,
         deliveries: VecDeque::new(),
         progress: total.map(|total| Progress::new(total, Unit::Bytes)),
@@ -128,15 +163,8 @@ async fn execute(args: &ProduceArgs, json: bool) -> anyhow::Result<()> {
         elapsed: started.elapsed(),
         transaction: ended.as_ref().map(|(id, outcome)| (id.as_str(), *outcome)),
     };
-    let (times, mut kept) = (run.destination.times, Ok(()));
-    if times.oldest_ms.is_some() && summary.stats.records > 0 && !run.destination.keeps_all {
-        // The first record may have created the topic, so its configs are fetched again.
-        let fetching = TopicConfigs::fetch(&client, &args.topic);
-        let configs = tokio::time::timeout(CONFIGS_WAIT, fetching).await.unwrap_or_default();
-        kept = configs.check_retention(&args.topic, times);
-    }
     // An earlier error takes precedence over a closed standard output.
-    done.and(kept).and(summary.print(json))
+    done.and(summary.print(json))
 }
 
 /// A count such as "1 record" or "1,200 records".
@@ -166,30 +194,30 @@ async fn check_and_connect(
     args: &ProduceArgs,
     inputs: &[Input],
     options: &mut Options,
-) -> anyhow::Result<(Client, ProducerConfig)> {
+) -> anyhow::Result<Connected> {
     let checked_bytes_max = options.row_bytes_max;
-    let (client, refusal) = match open::check(inputs, options) {
-        Ok(()) => (connect(&args.brokers).await?, None),
+    let (client, checked) = match open::check(inputs, options) {
+        Ok(has_records) => (connect(&args.brokers).await?, Ok(has_records)),
         // A row that was too large may be within the topic's own limit.
         Err(error) if error.to_string().contains(&options.too_long()) => {
             let Ok(client) = connect(&args.brokers).await else { return Err(error) };
-            (client, Some(error))
+            (client, Err(error))
         }
         Err(error) => return Err(error),
     };
-    let largest = TopicConfigs::fetch(&client, &args.topic).await.message_bytes_max();
+    let topic = TopicConfigs::fetch(&client, &args.topic).await;
+    let largest = topic.message_bytes_max();
     options.set_limit(SizeLimit::new(largest, &options.args));
-    match refusal {
-        Some(_) if options.row_bytes_max > checked_bytes_max => open::check(inputs, options)?,
-        Some(error) => return Err(error),
-        None => {}
-    }
+    let has_records = match checked {
+        Err(_) if options.row_bytes_max > checked_bytes_max => open::check(inputs, options)?,
+        checked => checked?,
+    };
     let mut config = ProducerConfig { compression: args.compression, ..ProducerConfig::default() };
     if let Some(largest) = largest {
         config.record_bytes_max = config.record_bytes_max.max(largest);
         config.batch_bytes_max = config.batch_bytes_max.min(largest);
     }
-    Ok((client, config))
+    Ok(Connected { client, config, topic, has_records })
 }
 
 impl Run<'_> {
@@ -201,10 +229,10 @@ impl Run<'_> {
         };
         let interruption = transaction.interruption();
         // Only input of known size shows progress.
-        let is_pipe = self.progress.is_none();
+        let is_stream = self.progress.is_none();
         let loading = async {
             self.send_all(batches, read).await?;
-            if is_pipe {
+            if is_stream {
                 tokio::time::sleep(SIGNAL_WAIT).await;
             }
             self.flush().await
@@ -218,7 +246,10 @@ impl Run<'_> {
 
     async fn send_all(&mut self, mut batches: Batches, read: &Counter) -> anyhow::Result<()> {
         while let Some(batch) = batches.recv().await {
-            self.send(batch?, read).await?;
+            let mut batch = batch?;
+            let admitted = self.admit(&mut batch).await?;
+            self.send(batch, read).await?;
+            admitted?;
         }
         Ok(())
     }
@@ -231,8 +262,17 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Fails if none of the batch may be sent. The inner error ends the load after what is left of the batch.
+    async fn admit(&mut self, batch: &mut Batch) -> anyhow::Result<anyhow::Result<()>> {
+        let Some(placement) = &mut self.unchecked else {
+            return self.destination.admit(batch).await.map(Ok);
+        };
+        placement.check(batch).await?;
+        self.destination.admit(batch).await?;
+        Ok(self.destination.expiry().map_or(Ok(()), |expiry| expiry.cut(batch)))
+    }
+
     async fn send(&mut self, batch: Batch, read: &Counter) -> anyhow::Result<()> {
-        self.destination.admit(&batch).await?;
         self.keep_rate(batch.rows.len()).await;
         let split = |Row { record, partition, line }| (record, Place { partition, line });
         let (records, places): (Vec<_>, Vec<_>) = batch.rows.into_iter().map(split).unzip();

@@ -15,7 +15,8 @@ use jangbu_formats::read::batches::Batch;
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::output::{self, counted};
 
-use super::limits::{RETENTION, Times, TopicConfigs};
+use super::expiry::Expiry;
+use super::limits::{self, RETENTION, TopicConfigs};
 use super::source::{self, Source};
 
 const UNLIMITED: &str = "-1";
@@ -41,62 +42,86 @@ pub(super) struct Destination<'a> {
     /// Its partitions; 0 if unknown.
     count: i32,
     source: Source,
-    has_warned: bool,
-    /// Of the rows so far.
-    pub(super) times: Times,
-    /// The configs of a new topic, once a row has had a timestamp.
-    configs: Option<TopicConfigs>,
+    /// The earliest timestamp of the rows so far.
+    oldest_ms: Option<i64>,
+    /// Its configs; for a new topic, those that it gets by default.
+    configs: TopicConfigs,
     /// Whether this run has turned the retention off.
-    pub(super) keeps_all: bool,
+    keeps_all: bool,
     /// Whether the user may not do that.
     is_retention_fixed: bool,
 }
 
 impl<'a> Destination<'a> {
-    /// Looks the topic up, and makes sure that it has the partitions that `source` needs.
+    /// Looks up the topic, which has these `configs` if it exists. Changes nothing.
     pub(super) async fn open(
         client: &'a Client,
         args: &'a ProduceArgs,
-        source: Source,
+        configs: TopicConfigs,
         as_json: bool,
-    ) -> anyhow::Result<Self> {
+    ) -> Self {
         let mut this = Self {
             client,
             args,
             as_json,
             state: State::Unknown,
             count: 0,
-            source,
-            has_warned: false,
-            times: source.times,
-            configs: None,
+            source: Source::default(),
+            oldest_ms: None,
+            configs,
             keeps_all: false,
             is_retention_fixed: false,
         };
         this.look_up().await;
-        this.provide(source.needed).await?;
-        if this.state == State::Found && source.listed > 0 && source.listed != this.count {
-            this.say(
+        if this.state == State::Missing {
+            this.configs = TopicConfigs::of_new_topic(&this.broker_configs().await);
+        }
+        this
+    }
+
+    /// The guard against old records; `None` if the user has waived it, or none can be lost.
+    pub(super) fn expiry(&self) -> Option<Expiry<'_>> {
+        // A topic that is still missing despite such records cannot be created, which the producer reports.
+        let is_absent = self.state == State::Missing && self.would_expire();
+        let expiry = Expiry { topic: &self.args.topic, configs: &self.configs };
+        (!self.args.yes && !self.keeps_all && !is_absent).then_some(expiry)
+    }
+
+    /// Makes sure that the topic has the partitions that `source` needs, and keeps its records unless the user agrees.
+    pub(super) async fn prepare(&mut self, source: Source) -> anyhow::Result<()> {
+        (self.source, self.oldest_ms) = (source, source.oldest_ms);
+        self.provide(source.needed).await?;
+        self.keep_old_records().await?;
+        if let Some((expiry, loss)) = self.expiry().zip(source.loss) {
+            expiry.confirm(&loss, self.as_json)?;
+        }
+        if self.state == State::Found && source.listed > 0 && source.listed != self.count {
+            self.say(
                 "warning",
                 &format!(
                     "topic {} has {}, but the exported topic had {}; new records may go to other partitions \
                      than the loaded ones with the same key",
-                    args.topic,
-                    partitions(this.count),
+                    self.args.topic,
+                    partitions(self.count),
                     source.listed
                 ),
             );
         }
-        Ok(this)
+        Ok(())
     }
 
     /// Makes sure that the topic can take and keep a batch.
     pub(super) async fn admit(&mut self, batch: &Batch) -> anyhow::Result<()> {
-        self.times.add(&batch.rows);
+        self.oldest_ms = limits::oldest_ms(self.oldest_ms, &batch.rows);
         if self.args.keep_partitions {
-            self.admit_partitions(batch).await?;
+            self.provide(source::needed(&batch.rows)).await?;
         }
-        if self.state == State::Missing && self.would_expire().await {
+        self.keep_old_records().await
+    }
+
+    /// Turns the retention of a new topic off, if it would delete one of the rows so far.
+    async fn keep_old_records(&mut self) -> anyhow::Result<()> {
+        if self.state == State::Missing && self.would_expire() {
             let broker = self.broker_configs().await;
             // Otherwise the producer reports the missing topic.
             if !forbids_creation(&broker) && self.create(None).await? {
@@ -106,12 +131,12 @@ impl<'a> Destination<'a> {
             }
         }
         let is_own = matches!(self.state, State::Defaulted | State::Created);
-        if is_own && !self.is_retention_fixed && self.would_expire().await {
+        if is_own && !self.is_retention_fixed && self.would_expire() {
             let (topic, name) = (&self.args.topic, RETENTION.to_owned());
             let change = [ConfigChange::Set { name, value: UNLIMITED.to_owned() }];
             match self.client.alter_configs(&ConfigResource::Topic(topic.clone()), &change).await {
                 Ok(()) => self.keeps_all = true,
-                // As for a topic that existed, the summary warns of the records that expire.
+                // As for a topic that existed, the records that expire need confirmation.
                 Err(error) if error.security_failure().is_some() => self.is_retention_fixed = true,
                 Err(error) => {
                     return Err(error).context(format!(
@@ -124,28 +149,8 @@ impl<'a> Destination<'a> {
     }
 
     /// Whether the retention of a new topic would delete one of the rows so far.
-    async fn would_expire(&mut self) -> bool {
-        let Some(oldest_ms) = self.times.oldest_ms.filter(|_| !self.keeps_all) else {
-            return false;
-        };
-        if self.configs.is_none() {
-            self.configs = Some(TopicConfigs::of_new_topic(&self.broker_configs().await));
-        }
-        self.configs.as_ref().is_some_and(|configs| configs.expires(oldest_ms))
-    }
-
-    /// The partitions of a batch are news only if it comes from a pipe.
-    async fn admit_partitions(&mut self, batch: &Batch) -> anyhow::Result<()> {
-        if !self.has_warned && batch.rows.iter().any(|row| row.partition.is_none()) {
-            self.has_warned = true;
-            let text = format!(
-                "{} has rows without a partition, which --keep-partitions cannot place; an export needs \
-                 --format if it is piped CSV, and --schema if it was decoded",
-                batch.name
-            );
-            self.say("warning", &output::visible(&text));
-        }
-        self.provide(source::needed(&batch.rows)).await
+    fn would_expire(&self) -> bool {
+        !self.keeps_all && self.oldest_ms.is_some_and(|ms| self.configs.expires(ms))
     }
 
     /// Notes that the producer has found the topic, which the broker has created if it was missing.
@@ -236,7 +241,7 @@ impl<'a> Destination<'a> {
     async fn create(&mut self, partitions: Option<i32>) -> anyhow::Result<bool> {
         let mut new = NewTopic { name: self.args.topic.clone(), partitions, ..NewTopic::default() };
         // Changing it afterwards would need AlterConfigs.
-        if self.would_expire().await {
+        if self.would_expire() {
             new.configs.push((RETENTION.to_owned(), UNLIMITED.to_owned()));
         }
         match self.client.create_topic(&new).await {

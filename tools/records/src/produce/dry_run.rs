@@ -1,6 +1,6 @@
 //! `jangbu produce --dry-run`: prints the first records and checks the others, without writing any.
 //!
-//! It needs no broker. If one answers, the topic's size limit and retention are checked too.
+//! It needs no broker. If one answers, the topic's size limit, its retention and the keys of tombstones are checked too.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use jangbu_cli::ProduceArgs;
+use jangbu_client::Client;
 use jangbu_connection::connect;
 use jangbu_formats::read::files::Input;
 use jangbu_formats::read::input::{Options, Row};
@@ -17,7 +18,9 @@ use jangbu_terminal::output;
 use jangbu_terminal::progress::{Progress, Unit};
 use serde_json::{Value, json};
 
-use super::limits::{Times, TopicConfigs};
+use super::expiry::Expiry;
+use super::limits::TopicConfigs;
+use super::placement::Placement;
 
 /// The records that are printed. A pipe, which may never end, is read no further.
 const SHOWN: u64 = 10;
@@ -31,17 +34,18 @@ pub(super) async fn run(
     as_json: bool,
 ) -> anyhow::Result<()> {
     let read = options.counter.clone();
-    let fetching = async {
-        let client = connect(&args.brokers).await.ok()?;
-        Some(TopicConfigs::fetch(&client, &args.topic).await)
-    };
-    let configs = tokio::time::timeout(BROKER_WAIT, fetching).await.ok().flatten();
+    let reached = tokio::time::timeout(BROKER_WAIT, find_topic(args)).await.ok().flatten();
+    let (client, configs) = reached.unzip();
     let configs = configs.unwrap_or_default();
+    let mut placement = Placement::new(client.as_ref(), args).await?;
+    let expiry = Expiry { topic: &args.topic, configs: &configs };
+    // A topic that the load creates keeps its records.
+    let mut load = expiry.counter().filter(|_| client.is_some());
     options.set_limit(SizeLimit::new(configs.message_bytes_max(), &options.args));
     open::check(&inputs, &options)?;
     let total = inputs.iter().map(|input| input.bytes).sum::<Option<u64>>();
     let mut batches = batches::read(inputs, options)?;
-    let (mut count, mut times, mut progress) = (0, Times::default(), None);
+    let (mut count, mut progress) = (0, None);
     let complete = loop {
         let Some(batch) = batches.recv().await.transpose()? else { break true };
         for row in &batch.rows {
@@ -49,8 +53,11 @@ pub(super) async fn run(
                 output::line(&describe(&batch.name, row, as_json))?;
             }
             count += 1;
+            if let Some(load) = &mut load {
+                load.add(row.record.timestamp_ms);
+            }
         }
-        times.add(&batch.rows);
+        placement.check(&batch).await?;
         if count >= SHOWN {
             let Some(total) = total else { break false };
             let progress = progress.get_or_insert_with(|| Progress::new(total, Unit::Bytes));
@@ -62,15 +69,14 @@ pub(super) async fn run(
     if let Some(progress) = progress {
         progress.finish();
     }
-    // A topic that the load creates keeps its records.
-    if configs.retention_ms().is_some()
-        && let Some(text) = configs.retention_warning(&args.topic, times)
-    {
-        output::note(&format!("warning: {text}"));
+    let loss = load.and_then(|load| load.loss());
+    if let Some(loss) = &loss {
+        output::labelled("note", &expiry.describe(loss), as_json);
     }
     if as_json {
         let summary = json!({
             "topic": args.topic, "dry_run": true, "records": 0, "checked": count, "complete": complete,
+            "expired": client.is_some().then(|| loss.map_or(0, |loss| loss.records)),
         });
         return Ok(output::json_line(&summary)?);
     }
@@ -82,6 +88,14 @@ pub(super) async fn run(
     let count = super::records(count);
     output::note(&format!("dry run: checked {which}{count}; nothing was written"));
     Ok(())
+}
+
+/// A client and the topic's configs, if a broker has the topic.
+async fn find_topic(args: &ProduceArgs) -> Option<(Client, TopicConfigs)> {
+    let client = connect(&args.brokers).await.ok()?;
+    client.topic(&args.topic).await.ok()?;
+    let configs = TopicConfigs::fetch(&client, &args.topic).await;
+    Some((client, configs))
 }
 
 fn describe(file: &str, Row { record, partition, line }: &Row, as_json: bool) -> String {

@@ -3,16 +3,13 @@
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::ensure;
 use jangbu_client::{Client, ConfigEntry, ConfigResource};
 use jangbu_formats::read::input::Row;
-use jangbu_terminal::output;
+use jangbu_wire::loss::{Load, Policy};
 
 pub(super) const RETENTION: &str = "retention.ms";
 /// Kafka's default of `retention.ms`.
-const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
-/// Older records get a warning if the retention is unknown.
-const OLD_MS: i64 = 3_600_000;
+const DEFAULT_RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
 /// The configs of a topic. Empty if the topic does not exist yet, or ACLs hide them.
 #[derive(Debug, Default)]
@@ -51,66 +48,23 @@ impl TopicConfigs {
 
     /// Whether a record with this timestamp is past the retention, or past the default one if that is unknown.
     pub(super) fn expires(&self, timestamp_ms: i64) -> bool {
-        let config = |name: &str| self.0.get(name).map(String::as_str);
-        config("cleanup.policy").is_none_or(|policy| policy.contains("delete"))
-            && config("message.timestamp.type") != Some("LogAppendTime")
-            && timestamp_ms >= 0
-            && (0..age_ms(timestamp_ms))
-                .contains(&self.retention_ms().unwrap_or(DEFAULT_RETENTION_MS))
+        self.load(DEFAULT_RETENTION_MS).is_some_and(|mut load| load.add(Some(timestamp_ms)))
     }
 
-    /// What to say of a load whose oldest timestamp is past the retention.
-    pub(super) fn retention_warning(&self, topic: &str, times: Times) -> Option<String> {
-        let known = self.retention_ms();
-        let (which, verb) = if known.is_some() { ("its", "will") } else { ("the default", "may") };
-        self.expires(times.oldest_ms?).then(|| {
-            format!(
-                "records for {topic} have timestamps older than {which} retention.ms ({}), so the broker {verb} \
-                 delete them soon; to keep them, run `jangbu config set topic {topic} retention.ms=-1` now, and load \
-                 again any that are already gone",
-                known.unwrap_or(DEFAULT_RETENTION_MS)
-            )
-        })
-    }
-
-    /// Warns if the retention deletes some records of a load, and fails if it is known to delete all.
-    pub(super) fn check_retention(&self, topic: &str, times: Times) -> anyhow::Result<()> {
-        if let Some(text) = self.retention_warning(topic, times) {
-            ensure!(self.retention_ms().is_none() || !self.expires(times.newest_ms), "all {text}");
-            output::note(&format!("warning: {text}"));
-        } else if self.retention_ms().is_none()
-            && times.oldest_ms.is_some_and(|ms| age_ms(ms) > OLD_MS)
-        {
-            output::note(&format!(
-                "warning: records for {topic} have timestamps over an hour old, and its retention.ms cannot be read; \
-                 the broker deletes those that are past it"
-            ));
-        }
-        Ok(())
+    /// Counts the records that are past the retention now, or past `assumed_ms` if it is unknown.
+    pub(super) fn load(&self, assumed_ms: u64) -> Option<Load> {
+        let assumed = assumed_ms.to_string();
+        let policy = Policy::from_configs(|name| {
+            self.0.get(name).or((name == RETENTION).then_some(&assumed)).map(String::as_str)
+        });
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Load::new(&policy, i64::try_from(now.as_millis()).unwrap_or(0))
     }
 }
 
-fn age_ms(timestamp_ms: i64) -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or(0).saturating_sub(timestamp_ms)
-}
-
-/// The range of the timestamps of some rows.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Times {
-    /// `None` if no row has one.
-    pub(super) oldest_ms: Option<i64>,
-    /// A row without one counts as the newest.
-    newest_ms: i64,
-}
-
-impl Times {
-    pub(super) fn add(&mut self, rows: &[Row]) {
-        for given in rows.iter().map(|row| row.record.timestamp_ms.filter(|ms| *ms >= 0)) {
-            self.oldest_ms = self.oldest_ms.into_iter().chain(given).min();
-            self.newest_ms = self.newest_ms.max(given.unwrap_or(i64::MAX));
-        }
-    }
+/// The earliest of `known` and the timestamps of the rows.
+pub(super) fn oldest_ms(known: Option<i64>, rows: &[Row]) -> Option<i64> {
+    rows.iter().filter_map(|row| row.record.timestamp_ms).filter(|ms| *ms >= 0).chain(known).min()
 }
 
 #[cfg(test)]
@@ -118,20 +72,20 @@ mod tests {
     use super::TopicConfigs;
 
     #[test]
-    fn only_a_topic_that_deletes_by_timestamp_gets_the_retention_warning() {
-        let warns = |configs: &[(&str, &str)], oldest_ms| {
+    fn only_a_topic_that_deletes_by_timestamp_lets_records_expire() {
+        let expires = |configs: &[(&str, &str)], oldest_ms| {
             let configs = configs.iter().map(|&(name, value)| (name.into(), value.into()));
             TopicConfigs(configs.collect()).expires(oldest_ms)
         };
-        assert!(warns(&[], 5) && warns(&[("cleanup.policy", "compact,delete")], 5));
-        assert!(!warns(&[], i64::MAX) && !warns(&[], -1));
+        assert!(expires(&[], 5) && expires(&[("cleanup.policy", "compact,delete")], 5));
+        assert!(!expires(&[], i64::MAX) && !expires(&[], -1));
         for config in [
             ("retention.ms", "-1"),
             ("retention.ms", "9000000000000000"),
             ("cleanup.policy", "compact"),
             ("message.timestamp.type", "LogAppendTime"),
         ] {
-            assert!(!warns(&[config], 5), "{config:?}");
+            assert!(!expires(&[config], 5), "{config:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The partitions of the topic that an input was exported from, as far as they can be known before the load.
+//! A first pass over the regular files, which finds before the load what they need of the topic and what it would lose.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,9 +8,12 @@ use std::path::{Path, PathBuf};
 use jangbu_formats::read::batches;
 use jangbu_formats::read::files::Input;
 use jangbu_formats::read::input::{Counter, Options, Row};
+use jangbu_terminal::progress::{Progress, Unit};
+use jangbu_wire::loss::{Load, Loss};
 use serde::Deserialize;
 
-use super::limits::Times;
+use super::limits;
+use super::placement::Placement;
 
 /// The part of a checkpoint file that is read.
 const CHECKPOINT_BYTES_MAX: u64 = 16 << 20;
@@ -22,26 +25,50 @@ pub(super) struct Source {
     pub(super) needed: i32,
     /// What the checkpoints of `consume --to` list, which includes empty partitions.
     pub(super) listed: i32,
-    pub(super) times: Times,
+    /// The earliest timestamp of a row.
+    pub(super) oldest_ms: Option<i64>,
+    /// What the topic's retention would delete.
+    pub(super) loss: Option<Loss>,
 }
 
 impl Source {
-    /// Reads the regular files once, up to the first bad row. The load reports that row, after writing those before it.
-    pub(super) async fn survey(inputs: &[Input], options: &Options) -> anyhow::Result<Self> {
-        let files: Vec<_> = inputs.iter().filter(|it| it.bytes.is_some()).cloned().collect();
-        let mut checkpoints: Vec<_> =
-            files.iter().filter_map(|it| it.path.as_deref()).map(checkpoint).collect();
-        checkpoints.dedup();
-        let listed = checkpoints.iter().filter_map(|it| listed(it)).max().unwrap_or(0);
-        let mut options = options.clone();
-        options.counter = Counter::default();
-        let (mut batches, mut count) = (batches::read(files, options)?, 0);
-        let mut times = Times::default();
+    /// Reads the files once, up to the first bad row. The load reports that row, after writing those before it.
+    pub(super) async fn survey(
+        files: &[Input],
+        options: &Options,
+        placement: &mut Placement<'_>,
+        mut load: Option<Load>,
+    ) -> anyhow::Result<Self> {
+        let (mut this, mut options) = (Self::default(), options.clone());
+        let (read, keeps_partitions) = (Counter::default(), options.args.keep_partitions);
+        options.counter = read.clone();
+        let total = files.iter().filter_map(|it| it.bytes).sum();
+        let mut progress = Progress::new(total, Unit::Stored);
+        let mut batches = batches::read(files.to_vec(), options)?;
         while let Some(Ok(batch)) = batches.recv().await {
-            count = count.max(needed(&batch.rows));
-            times.add(&batch.rows);
+            placement.check(&batch).await.inspect_err(|_| progress.finish())?;
+            if keeps_partitions {
+                this.needed = this.needed.max(needed(&batch.rows));
+            }
+            this.oldest_ms = limits::oldest_ms(this.oldest_ms, &batch.rows);
+            if let Some(load) = &mut load {
+                for row in &batch.rows {
+                    load.add(row.record.timestamp_ms);
+                }
+            }
+            if progress.is_due() {
+                progress.show(read.get(), 0);
+            }
         }
-        Ok(Self { needed: count, listed, times })
+        progress.finish();
+        if keeps_partitions {
+            let mut checkpoints: Vec<_> =
+                files.iter().filter_map(|it| it.path.as_deref()).map(checkpoint).collect();
+            checkpoints.dedup();
+            this.listed = checkpoints.iter().filter_map(|it| listed(it)).max().unwrap_or(0);
+        }
+        this.loss = load.and_then(|load| load.loss());
+        Ok(this)
     }
 }
 

@@ -178,7 +178,7 @@ fn timed_out(timeout: Duration) -> anyhow::Error {
     .into()
 }
 
-/// The same for the same files, host and topic, so that repeating a killed load aborts its transaction at once. Pipes get a
+/// The same for the same files, host and topic, so that repeating a killed load aborts its transaction at once. Streams get a
 /// unique one, because concurrent loads would fence each other.
 fn default_id(topic: &str, inputs: &[Input]) -> String {
     let path = |input: &Input| input.bytes.and(input.path.as_ref()?.canonicalize().ok());
