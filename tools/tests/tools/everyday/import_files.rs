@@ -102,7 +102,7 @@ fn a_dry_run_shows_the_first_records_checks_the_others_and_creates_no_topic() {
 }
 
 #[test]
-fn timestamps_past_the_retention_are_kept_by_a_new_topic_and_reported_for_another() {
+fn timestamps_past_the_retention_are_kept_by_a_new_topic_and_refused_by_another() {
     let broker = Broker::get();
     let fresh = "{\"partition\":0,\"value\":\"new\",\"headers\":[]}\n";
     let old = &fresh.replace('{', "{\"timestamp\":1000,");
@@ -123,8 +123,36 @@ fn timestamps_past_the_retention_are_kept_by_a_new_topic_and_reported_for_anothe
     let load = |topic: &str, rows: &str| broker.feed(&["produce", topic, "--format", "json"], rows);
     assert!(!error(&load(&format!("{}-0", broker.name), old)).contains("retention.ms"));
     let existing = broker.topic(1);
-    assert_ended(&load(existing, old), 1, "all records for");
-    assert_ended(&load(existing, late), 0, "warning: records for");
+    assert_ended(&load(existing, old), 2, "--yes");
+    let dir = TempDir::new().unwrap();
+    let path = file(&dir, "late.jsonl", late);
+    assert_ended(&broker.run(&["produce", existing, &path]), 2, "would delete 1 of 601 records");
+    let mut redirected = broker.command(&["produce", existing, "--format", "json"]);
+    redirected.stdin(std::fs::File::open(&path).unwrap());
+    assert_ended(&redirected.output().unwrap(), 2, "would delete 1 of 601 records");
+    let checked = lines(&broker.ok(&["produce", existing, &path, "--dry-run", "--json"]));
+    assert_eq!((&checked[10]["expired"], &*records(&broker)), (&json!(1), ""));
+
+    assert_ended(&load(existing, late), 2, "the first at standard input:601");
+    assert_eq!(records(&broker).lines().count(), 600);
+    assert_ended(&broker.run(&["produce", existing, &path, "--yes"]), 0, "601 records written");
+}
+
+#[test]
+fn a_transaction_takes_a_command_or_a_redirected_file_but_no_pipe() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    let load = ["produce", broker.topic(1), "--transactional"];
+    let run = |script: &str| broker.run(&[&load[..], &["--", "sh", "-c", script]].concat());
+    for name in ["-", "/dev/stdin"] {
+        assert_ended(&broker.feed(&[&load[..], &[name]].concat(), "a\n"), 2, "-- COMMAND");
+    }
+    assert_ended(&run("echo b; exit 3"), 1, "`sh` failed");
+    assert_ended(&run("echo c"), 0, "1 record committed");
+    let mut redirected = broker.command(&load);
+    redirected.stdin(std::fs::File::open(file(&dir, "rows", "d\n")).unwrap());
+    assert_ended(&redirected.output().unwrap(), 0, "1 record committed");
+    let read = ["consume", &broker.name, "--from-beginning", "--isolation", "read-committed"];
+    assert_eq!(broker.ok(&read), "c\nd\n");
 }
 
 #[test]

@@ -1,0 +1,40 @@
+//! A tombstone reaches its key or is refused: `jangbu produce --tombstones` and `jangbu key delete`.
+
+use jangbu_client::Partitioner;
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{Broker, assert_ended, lines};
+use crate::harness::Cli;
+
+#[test]
+fn a_key_in_other_partitions_is_deleted_only_by_key_delete_with_or_without_an_index() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    let own = Partitioner::Murmur2.partition(b"ada", 4);
+    let mut others = [(own + 1) % 4, (own + 2) % 4];
+    others.sort_unstable();
+    // The tombstone that would miss comes in a later batch.
+    let file = dir.path().join("keys.txt");
+    std::fs::write(&file, "bob:v\n".repeat(600) + "ada:\n").unwrap();
+    for policy in ["compact", "delete"] {
+        let (topic, config) =
+            (format!("{}-{policy}", broker.name), format!("cleanup.policy={policy}"));
+        broker.ok(&["topic", "create", &topic, "--partitions", "4", "--config", &config]);
+        for partition in others {
+            broker.ok_with(&["produce", &topic, "-K:", "-p", &partition.to_string()], "ada:v\n");
+        }
+        let count =
+            || broker.ok(&["consume", &topic, "--from-beginning", "--json"]).lines().count();
+        let erase = || broker.feed(&["produce", &topic, "-K:", "-Z"], "ada:\n");
+        assert_ended(&erase(), 1, "jangbu key delete");
+        let from_file = broker.run(&["produce", &topic, file.to_str().unwrap(), "-K:", "-Z"]);
+        assert_ended(&from_file, 1, "keys.txt:601");
+
+        let delete = ["key", "delete", topic.as_str(), "ada"];
+        let planned = lines(&broker.ok(&[&delete[..], &["--dry-run", "--json"]].concat()));
+        assert_eq!((&planned[0]["partitions"], count()), (&json!(others), 2));
+        assert!(broker.ok(&delete).starts_with("deleted key ada from partitions"));
+        assert_ended(&broker.run(&delete), 5, "no value in any partition");
+        assert_ended(&erase(), 0, "1 record written");
+    }
+}
