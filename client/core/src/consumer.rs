@@ -11,6 +11,7 @@
 //! - Records of a partition are returned in offset order, each once.
 //! - An error of a partition comes before records of others, and after those of its own that were fetched before it.
 //! - A position moves only past records that have been returned, and no commit passes it.
+//! - A group that starts at the end of a partition commits that start before it returns a record.
 
 mod batch;
 mod buffer;
@@ -23,6 +24,7 @@ mod progress;
 mod streams;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -47,7 +49,7 @@ use group::{Joined, Membership};
 #[cfg(feature = "admin")]
 pub(crate) use group::{decode_assignment, flat};
 pub use isolation::Isolation;
-use position::{Assigned, Start};
+use position::{Assigned, Reason, Start};
 pub use progress::OffsetStore;
 pub use streams::{PartitionStream, PartitionStreams};
 
@@ -65,6 +67,7 @@ const LONG: Duration = Duration::from_secs(3600);
 enum Event {
     Fetched(Fetched),
     Found { place: TopicPartition, at: Position, result: Result<i64> },
+    StartCommitted { place: TopicPartition, offset: i64, result: Result<()> },
     Refreshed { topic: Arc<str>, result: Result<()> },
     Joined { turn: u64, result: Result<Joined> },
 }
@@ -98,6 +101,8 @@ pub struct Consumer {
     buffer: Buffer,
     /// The newest of each partition, until it is reported.
     errors: BTreeMap<TopicPartition, Error>,
+    /// The offsets that resets have passed over, one range per partition, until the application takes them.
+    skipped: BTreeMap<TopicPartition, Range<i64>>,
     store: OffsetStore,
     /// Whether records stay unprocessed until they are marked.
     is_tracking: bool,
@@ -121,6 +126,7 @@ impl Consumer {
             fetcher: Fetcher::default(),
             buffer: Buffer::default(),
             errors: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             store,
         }
     }
@@ -300,6 +306,9 @@ impl Consumer {
         match done {
             Event::Fetched(answer) => self.fetched(answer),
             Event::Found { place, at, result } => self.found(&place, at, result),
+            Event::StartCommitted { place, offset, result } => {
+                self.start_committed(&place, offset, result)
+            }
             Event::Refreshed { topic, result } => self.refreshed(&topic, result),
             Event::Joined { turn, result } => self.joined(turn, result)?,
         }

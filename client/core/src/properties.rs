@@ -167,7 +167,6 @@ impl Properties {
     /// | Property | Value |
     /// |---|---|
     /// | `partitioner` | `consistent_random` (CRC-32) |
-    /// | `isolation.level` | `read_committed` |
     /// | `partition.assignment.strategy` | `range,roundrobin` |
     /// | `message.timeout.ms` | `300000` |
     ///

@@ -7,7 +7,7 @@ mod transactions;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use jangbu_client::{Consumer, ConsumerConfig, Position, Producer};
+use jangbu_client::{Consumer, ConsumerConfig, Isolation, Position, Producer};
 use jangbu_terminal::stop;
 use serde_json::{Value, json};
 
@@ -216,6 +216,8 @@ async fn consumers(
     topic: &str,
     config: &ConsumerConfig,
 ) -> anyhow::Result<Vec<Consumer>> {
+    // As in Kafka's own benchmark, a latency does not include the wait for a commit.
+    let config = config.clone().with_isolation(Isolation::Uncommitted);
     let mut consumers = Vec::new();
     for _ in 0..load.consumers {
         let mut consumer = side.connect().await?.consumer(config.clone());

@@ -20,10 +20,10 @@ pub struct ConsumerConfig {
     /// of each broker. Paused partitions keep as much again, and each partition stream can hold one more fetch. Default: 32 MiB.
     pub prefetch_bytes_max: usize,
     /// `auto.offset.reset`: where to read if the group has no commit, or the offset is out of range. Default:
-    /// [`OffsetReset::Error`], with which a group without commits starts at the end. Partitions that are created after
+    /// [`OffsetReset::Auto`]. Partitions that are created after
     /// [`Consumer::subscribe`](crate::Consumer::subscribe) always start at their beginning.
     pub offset_reset: OffsetReset,
-    /// `isolation.level`. Default: [`Isolation::Uncommitted`], as in the Java client; librdkafka's is `read_committed`.
+    /// `isolation.level`. Default: [`Isolation::Committed`], as in librdkafka; the Java client's is `read_uncommitted`.
     pub isolation: Isolation,
     /// `client.rack`: leaders redirect fetches to a replica in this rack. Default: none.
     pub rack: Option<String>,
@@ -34,9 +34,13 @@ pub struct ConsumerConfig {
 /// `auto.offset.reset`: where a partition is read when it has no valid offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
+    /// Never skips a record that is still there. A partition without a commit starts at its end. A consumer with a group
+    /// continues at the log start if retention has passed its position, and at the truncation point if the log was truncated.
+    /// Any other offset that is out of range is an error, as with [`OffsetReset::Error`].
+    #[default]
+    Auto,
     /// An offset that is out of range gives [`Error::OffsetOutOfRange`](crate::Error::OffsetOutOfRange). Unlike Kafka's `none`,
     /// a partition without a commit starts at its end.
-    #[default]
     Error,
     /// The log start offset.
     Earliest,
@@ -65,8 +69,8 @@ impl Default for ConsumerConfig {
             bytes_max: 16 << 20,
             partition_bytes_max: 1 << 20,
             prefetch_bytes_max: 32 << 20,
-            offset_reset: OffsetReset::Error,
-            isolation: Isolation::Uncommitted,
+            offset_reset: OffsetReset::Auto,
+            isolation: Isolation::Committed,
             rack: None,
             group: None,
         }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 pub(super) use self::request::Fetched;
 use self::request::{Asked, Fetch};
-use super::{Assigned, Consumer, Event, Start, TopicPartition};
+use super::{Assigned, Consumer, Event, Reason, Start, TopicPartition};
 use crate::cluster::{BrokerId, Cluster, Dedicated, Scope, Topic};
 use crate::{Client, Isolation, Position, Result, logging};
 
@@ -108,7 +108,8 @@ impl Consumer {
             if let Start::LookUp(at) = assigned.start {
                 assigned.start = Start::LookingUp(at);
                 let (client, isolation) = (self.client.clone(), self.config.isolation);
-                self.tasks.spawn(look_up(client, place.clone(), at, isolation, assigned.wants_new));
+                let wants_new = assigned.reason == Reason::NewRecords;
+                self.tasks.spawn(look_up(client, place.clone(), at, isolation, wants_new));
             }
             let is_idle = assigned.start == Start::At && assigned.in_flight.is_none();
             if !is_idle || round.is_full || assigned.paused {

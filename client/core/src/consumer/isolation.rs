@@ -12,11 +12,11 @@ use crate::batch::Batch;
 /// Which records of transactions are read. Records without one are always read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// All of them, as they come.
-    #[default]
+    /// All of them, including those of open and aborted transactions: `read_uncommitted` in Kafka.
     Uncommitted,
     /// Those of committed transactions, once they are: `read_committed` in Kafka. What comes behind an open transaction waits
     /// for its end.
+    #[default]
     Committed,
 }
 

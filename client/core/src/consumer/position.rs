@@ -1,14 +1,17 @@
 //! Which partitions a consumer reads, from where, and how far it is.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Instant;
 
+use futures_util::future::join_all;
 use uuid::Uuid;
 
 use super::progress::Tracker;
 use super::streams::Inlet;
 use super::{NO_EPOCH, RecordBatch, TopicPartition};
 use crate::cluster::BrokerId;
-use crate::{Consumer, Position, Result};
+use crate::{Client, Consumer, Error, Isolation, Position, Result};
 
 /// Whether the offset to fetch is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +21,21 @@ pub(super) enum Start {
     LookUp(Position),
     /// It is being asked.
     LookingUp(Position),
+}
+
+/// Why a position is looked up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// The partition was assigned with it.
+    Assignment,
+    /// The group has no commit, and wants only new records. A time stands for those that are new since the subscription.
+    NewRecords,
+    /// The new records begin at this offset, which is committed before they are read.
+    UncommittedStart(i64),
+    /// The application has asked for it.
+    Seek,
+    /// This offset is out of range.
+    Reset(i64),
 }
 
 /// The target of a seek.
@@ -43,8 +61,8 @@ pub(super) struct Assigned {
     /// The leader does not know that id.
     pub(super) is_id_refused: bool,
     pub(super) start: Start,
-    /// Whether a time in `start` is that of the subscription, and stands for the records that are new since then.
-    pub(super) wants_new: bool,
+    /// Meaningless once `start` is known.
+    pub(super) reason: Reason,
     pub(super) paused: bool,
     /// Its buffered batches while it is paused.
     pub(super) held: Vec<RecordBatch>,
@@ -79,7 +97,7 @@ impl Assigned {
             topic_id: Uuid::nil(),
             is_id_refused: false,
             start,
-            wants_new: false,
+            reason: Reason::Assignment,
             paused: false,
             held: Vec::new(),
             committed: None,
@@ -110,6 +128,14 @@ impl Assigned {
         self.not_before = None;
     }
 
+    /// The target of a seek that has not been looked up yet.
+    fn pending_seek(&self) -> Option<Position> {
+        match (self.start, self.reason) {
+            (Start::LookUp(at) | Start::LookingUp(at), Reason::Seek) => Some(at),
+            _ => None,
+        }
+    }
+
     /// Moves the next fetch back to `offset`, after the batches from there on were dropped.
     pub(super) fn fetch_again(&mut self, offset: i64) {
         if offset < self.next {
@@ -118,6 +144,43 @@ impl Assigned {
             (self.next, self.last_epoch) = (offset, progress.epoch_before(offset));
         }
     }
+}
+
+/// Looks up the targets of pending seeks, so that a commit includes them. Returns whether there were any.
+///
+/// # Errors
+/// The first lookup that fails; the others take effect. With `ignores_deleted`, a deleted topic is no error.
+pub(super) async fn resolve_seeks(
+    partitions: &mut BTreeMap<TopicPartition, Assigned>,
+    client: &Client,
+    isolation: Isolation,
+    ignores_deleted: bool,
+) -> Result<bool> {
+    let seeks: Vec<(TopicPartition, Position)> = partitions
+        .iter()
+        .filter_map(|(place, assigned)| Some((place.clone(), assigned.pending_seek()?)))
+        .collect();
+    let mut lookups = Vec::new();
+    for (place, at) in &seeks {
+        lookups.push(client.offset_for(place, *at, isolation));
+    }
+    let results = join_all(lookups).await;
+    let mut failure = None;
+    for ((place, _), result) in seeks.iter().zip(results) {
+        match (result, partitions.get_mut(place)) {
+            (Ok(offset), Some(assigned)) => assigned.seek(offset),
+            (Err(error), _) if !(ignores_deleted && is_deleted(&error)) => {
+                failure = failure.or(Some(error));
+            }
+            _ => {}
+        }
+    }
+    failure.map_or(Ok(!seeks.is_empty()), Err)
+}
+
+/// Whether a lookup has failed because its partition does not exist.
+pub(super) fn is_deleted(error: &Error) -> bool {
+    matches!(error, Error::UnknownTopic { .. } | Error::UnknownPartition { .. })
 }
 
 impl Consumer {
@@ -175,14 +238,20 @@ impl Consumer {
         Some((assigned.readable_end? - self.position_of(&place, assigned)).max(0))
     }
 
+    /// The offsets that were passed over since the last call because they were out of range, usually after retention has
+    /// deleted them. If that has happened repeatedly in a partition, its range spans all of them.
+    pub fn take_skipped(&mut self) -> BTreeMap<TopicPartition, Range<i64>> {
+        std::mem::take(&mut self.skipped)
+    }
+
     /// Continues at `offset`. Does nothing if the partition is not assigned; to seek when a group assigns it, use
     /// [`RebalanceListener::on_assign`](crate::RebalanceListener::on_assign).
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
         self.move_to(&TopicPartition::new(topic, partition), Target::Offset(offset));
     }
 
-    /// Continues at the beginning, the end, or the first record of a time, which the next poll looks up. Does nothing if the
-    /// partition is not assigned.
+    /// Continues at the beginning, the end, or the first record of a time, which the next poll, commit or revocation looks
+    /// up. Does nothing if the partition is not assigned.
     pub fn seek_to(&mut self, topic: &str, partition: i32, at: Position) {
         self.move_to(&TopicPartition::new(topic, partition), Target::Position(at));
     }
@@ -192,15 +261,24 @@ impl Consumer {
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         if assigned.is_id_refused {
             // The target is meant for the topic that has the name now.
-            let paused = assigned.paused;
-            return self.add(place.clone(), Assigned { paused, ..Assigned::new(target) });
+            let (paused, reason) = (assigned.paused, Reason::Seek);
+            return self.add(place.clone(), Assigned { paused, reason, ..Assigned::new(target) });
         }
         match target {
             Target::Offset(offset) => assigned.seek(offset),
             Target::Position(at) => {
-                (assigned.start, assigned.wants_new) = (Start::LookUp(at), false);
+                (assigned.start, assigned.reason) = (Start::LookUp(at), Reason::Seek);
             }
         }
+    }
+
+    /// Applies [`resolve_seeks`] to the assigned partitions.
+    pub(super) async fn finish_seeks(&mut self) -> Result<bool> {
+        let (isolation, is_subscribed) = (self.config.isolation, self.is_subscribed());
+        let resolved =
+            resolve_seeks(&mut self.assigned, &self.client, isolation, is_subscribed).await;
+        self.fetcher.wake();
+        resolved
     }
 
     /// Stops returning and fetching a partition's records. Those that are buffered are kept for [`Consumer::resume`]. The

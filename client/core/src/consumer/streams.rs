@@ -147,16 +147,25 @@ impl Driver {
         loop {
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(Command::Commit(started)) => {
-                        let consumer = &mut self.consumer;
-                        drop(started.send(consumer.report_loss().and_then(|()| consumer.start_commit())));
+                    Some(Command::Commit(started)) => drop(started.send(self.start_commit().await)),
+                    Some(Command::Close) => {
+                        self.tend(Instant::now());
+                        return self.consumer.finish().await;
                     }
-                    Some(Command::Close) => return self.consumer.finish().await,
                     None => return Ok(()),
                 },
                 () = self.turn() => {}
             }
         }
+    }
+
+    /// Starts a commit that includes the seeks of the streams.
+    async fn start_commit(&mut self) -> Result<Ticket> {
+        self.consumer.report_loss()?;
+        self.tend(Instant::now());
+        let sought = self.consumer.finish_seeks().await;
+        let ticket = self.consumer.start_commit()?;
+        sought.and(Ok(ticket))
     }
 
     async fn turn(&mut self) {

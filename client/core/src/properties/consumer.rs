@@ -29,13 +29,12 @@ pub(super) fn read(reader: &mut Reader<'_>, is_librdkafka: bool, settings: &mut 
 
     let levels =
         [("read_committed", Isolation::Committed), ("read_uncommitted", Isolation::Uncommitted)];
-    let default = if is_librdkafka { Isolation::Committed } else { Isolation::Uncommitted };
     consumer.isolation =
-        reader.get(&["isolation.level"], |text| choice(text, &levels)).unwrap_or(default);
+        reader.get(&["isolation.level"], |text| choice(text, &levels)).unwrap_or_default();
 
     let has_group = consumer.group.is_some();
     let reset = reader.get(&["auto.offset.reset"], |text| offset_reset(text, has_group));
-    consumer.offset_reset = reset.unwrap_or(OffsetReset::Latest);
+    consumer.offset_reset = reset.unwrap_or_default();
     reader.get(&["allow.auto.create.topics"], |text| topic_creation(text, has_group));
 
     reader.set(&mut options.max_poll_records, &["max.poll.records"], positive);

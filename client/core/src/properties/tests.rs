@@ -65,10 +65,14 @@ fn the_preset_changes_only_what_is_not_set() {
     let of =
         |it: Settings| (it.options.partitioner, it.consumer.isolation, it.consumer.offset_reset);
     let preset = |text| properties(text).with_librdkafka_defaults().build().unwrap();
-    let java = (Partitioner::Murmur2, Isolation::Uncommitted, OffsetReset::Latest);
-    assert_eq!(of(settings("")), java);
-    assert_eq!(of(preset("")), (Partitioner::Crc32, Isolation::Committed, OffsetReset::Latest));
-    assert_eq!(of(preset("partitioner=murmur2_random|isolation.level=read_uncommitted")), java);
+    assert_eq!(of(settings("")), (Partitioner::Murmur2, Isolation::Committed, OffsetReset::Auto));
+    assert_eq!(of(preset("")), (Partitioner::Crc32, Isolation::Committed, OffsetReset::Auto));
+    assert_eq!(
+        of(preset(
+            "partitioner=murmur2_random|isolation.level=read_uncommitted|auto.offset.reset=latest"
+        )),
+        (Partitioner::Murmur2, Isolation::Uncommitted, OffsetReset::Latest)
+    );
     assert_eq!(
         preset("group.id=g|auto.commit.interval.ms=0").consumer.group.unwrap().auto_commit,
         None

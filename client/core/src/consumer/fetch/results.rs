@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use super::request::{Asked, Fetched, Part};
 use crate::cluster::BrokerId;
-use crate::consumer::position::Target;
+use crate::consumer::position::{Target, is_deleted};
 use crate::consumer::progress::SeenTopic;
-use crate::consumer::{Assigned, Consumer, NO_EPOCH, OffsetReset, RecordBatch, Start};
+use crate::consumer::{Assigned, Consumer, NO_EPOCH, OffsetReset, Reason, RecordBatch, Start};
 use crate::error::About;
 use crate::metrics::{Count, Metrics};
 use crate::{Error, ErrorCode, Position, Result, TopicPartition, logging};
@@ -129,12 +129,21 @@ impl Consumer {
         self.buffer(&asked.place, batches);
     }
 
+    /// The reset policy in effect. Without a group, `Auto` leaves every reset to the application.
+    fn reset_policy(&self) -> OffsetReset {
+        match self.config.offset_reset {
+            OffsetReset::Auto if self.group.is_none() => OffsetReset::Error,
+            policy => policy,
+        }
+    }
+
     /// Continues where the log was truncated, if records after that were returned; others are fetched again.
     fn cut(&mut self, place: &TopicPartition, end: i64) {
         self.forget(place);
+        let policy = self.reset_policy();
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         let offset = assigned.position;
-        if offset > end && self.config.offset_reset == OffsetReset::Error {
+        if offset > end && policy == OffsetReset::Error {
             return self.fail(place, out_of_range(place, offset));
         }
         if offset > end {
@@ -145,9 +154,9 @@ impl Consumer {
 
     fn refused(&mut self, asked: &Asked, code: ErrorCode, broker: BrokerId) {
         let place = &asked.place;
-        let is_drained = self.is_drained(place);
+        let (is_drained, policy) = (self.is_drained(place), self.reset_policy());
         let Some(assigned) = self.assigned.get_mut(place) else { return };
-        let reset = match (code, self.config.offset_reset) {
+        let reset = match (code, policy) {
             // Kafka also says so of an epoch that it does not know, such as one committed on another cluster.
             (ErrorCode::OffsetOutOfRange, _)
                 if assigned.readable_end.is_none() && assigned.last_epoch != NO_EPOCH =>
@@ -159,7 +168,9 @@ impl Consumer {
                 return self.fail(place, out_of_range(place, asked.offset));
             }
             (ErrorCode::OffsetOutOfRange, _) if !is_drained => return self.try_later(place),
-            (ErrorCode::OffsetOutOfRange, OffsetReset::Earliest) => Position::Earliest,
+            (ErrorCode::OffsetOutOfRange, OffsetReset::Auto | OffsetReset::Earliest) => {
+                Position::Earliest
+            }
             (ErrorCode::OffsetOutOfRange, OffsetReset::Latest) => Position::Latest,
             _ if code.is_retriable() => {
                 logging::debug!(%place, %code, "fetch failed; retrying");
@@ -173,8 +184,7 @@ impl Consumer {
                 return self.fail(place, address.iter().fold(error, |error, at| error.at(at)));
             }
         };
-        logging::warn!(%place, offset = asked.offset, ?reset, "offset is out of range; resetting");
-        (assigned.start, assigned.wants_new) = (Start::LookUp(reset), false);
+        (assigned.start, assigned.reason) = (Start::LookUp(reset), Reason::Reset(asked.offset));
     }
 
     /// Starts at the beginning of a topic that was deleted and created again: all of its records are new. Without a group or a
@@ -184,7 +194,8 @@ impl Consumer {
         if !self.is_drained(place) {
             return self.try_later(place);
         }
-        let has_policy = self.is_subscribed() || self.config.offset_reset != OffsetReset::Error;
+        let has_policy = self.is_subscribed()
+            || matches!(self.config.offset_reset, OffsetReset::Earliest | OffsetReset::Latest);
         if !has_policy && assigned.position > 0 {
             return self.fail(place, out_of_range(place, assigned.position));
         }
@@ -214,19 +225,72 @@ impl Consumer {
         at: Position,
         result: Result<i64>,
     ) {
-        let is_subscribed = self.is_subscribed();
+        let (is_subscribed, commits_start) = (self.is_subscribed(), self.commits_start());
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         if assigned.start != Start::LookingUp(at) {
             return;
         }
-        let error = match result {
-            Ok(offset) => return assigned.seek(offset),
-            Err(error) => error,
+        let error = match (result, assigned.reason) {
+            (Ok(_), Reason::UncommittedStart(offset)) => return self.commit_start(place, offset),
+            (Ok(offset), Reason::NewRecords) if commits_start => {
+                return self.commit_start(place, offset);
+            }
+            (Ok(offset), Reason::Reset(from)) => return self.reset(place, from, offset),
+            (Ok(offset), _) => return assigned.seek(offset),
+            (Err(error), _) => error,
         };
         assigned.start = Start::LookUp(at);
-        let is_deleted =
-            matches!(error, Error::UnknownTopic { .. } | Error::UnknownPartition { .. });
-        if error.is_retriable() || (is_subscribed && is_deleted) {
+        if error.is_retriable() || (is_subscribed && is_deleted(&error)) {
+            self.try_later(place);
+        } else {
+            self.fail(place, error);
+        }
+    }
+
+    /// Continues at `to`, because `from` is out of range. `Auto` does not repeat a whole log for an offset beyond its end.
+    fn reset(&mut self, place: &TopicPartition, from: i64, to: i64) {
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        if to < from && self.config.offset_reset == OffsetReset::Auto {
+            assigned.start = Start::At;
+            return self.fail(place, out_of_range(place, from));
+        }
+        logging::warn!(%place, from, to, "offset is out of range; resetting");
+        assigned.seek(to);
+        if from < to {
+            let skipped = self.skipped.entry(place.clone()).or_insert(from..to);
+            *skipped = skipped.start.min(from)..skipped.end.max(to);
+        }
+    }
+
+    /// Begins to read once the start is committed. After a failure, the same offset is committed again.
+    pub(in crate::consumer) fn start_committed(
+        &mut self,
+        place: &TopicPartition,
+        offset: i64,
+        result: Result<()>,
+    ) {
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        let Start::LookingUp(at) = assigned.start else { return };
+        if assigned.reason != Reason::UncommittedStart(offset) {
+            return;
+        }
+        let Err(error) = result else {
+            assigned.committed = Some(offset);
+            return assigned.seek(offset);
+        };
+        assigned.start = Start::LookUp(at);
+        // The heartbeat learns of these too, and the member rejoins.
+        let is_rebalancing = matches!(
+            error.code(),
+            Some(
+                ErrorCode::RebalanceInProgress
+                    | ErrorCode::IllegalGeneration
+                    | ErrorCode::UnknownMemberId
+                    | ErrorCode::StaleMemberEpoch
+                    | ErrorCode::FencedMemberEpoch
+            )
+        );
+        if is_rebalancing || error.is_retriable() {
             self.try_later(place);
         } else {
             self.fail(place, error);

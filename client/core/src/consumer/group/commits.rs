@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Ticket;
-use crate::consumer::{Consumer, Start, TopicPartition};
+use crate::consumer::{Consumer, Event, OffsetReset, Reason, Start, TopicPartition};
 use crate::error::About;
 use crate::{Error, ErrorCode, Result};
 
@@ -23,7 +23,8 @@ impl Consumer {
     /// Commits every record that has been returned, or with [`CommitMode::Processed`](crate::CommitMode::Processed) what has
     /// been processed. A subscribed topic that has been deleted is left out.
     ///
-    /// Once polled, the commit finishes even if its future is dropped.
+    /// Once polled, the commit finishes even if its future is dropped. A pending [`Consumer::seek_to`] is looked up and
+    /// committed after that; if the future is dropped first, it stays pending.
     ///
     /// # Errors
     /// [`Error::Invalid`] without a group, and those of [`crate::Committer::commit`]. Until an evicted member has joined
@@ -34,7 +35,34 @@ impl Consumer {
         {
             group.link.committer.commit(&group.forfeited).await?;
         }
-        self.start_commit()?.wait().await
+        let committed = self.start_commit()?.wait().await;
+        match self.finish_seeks().await {
+            Ok(false) => committed,
+            resolved => self.start_commit()?.wait().await.and(resolved.map(drop)),
+        }
+    }
+
+    /// Whether a start at the end is committed. Otherwise the next owner would start at a later end, and skip what this
+    /// member has not committed. An application that turns off automatic commits and chooses a policy gets Kafka's behaviour.
+    pub(in crate::consumer) fn commits_start(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| {
+            group.link.config.auto_commit.is_some() || self.config.offset_reset == OffsetReset::Auto
+        })
+    }
+
+    /// Commits where a partition without a commit starts. It is queued while the partition is assigned, so a revocation
+    /// waits for it.
+    pub(in crate::consumer) fn commit_start(&mut self, place: &TopicPartition, offset: i64) {
+        let (Some(group), Some(assigned)) = (&self.group, self.assigned.get_mut(place)) else {
+            return;
+        };
+        assigned.reason = Reason::UncommittedStart(offset);
+        let place = place.clone();
+        let ticket = group.link.committer.start(BTreeMap::from([(place.clone(), offset)]));
+        self.tasks.spawn(async move {
+            let result = ticket.wait().await;
+            Event::StartCommitted { place, offset, result }
+        });
     }
 
     /// Fails once after an eviction has dropped offsets that were not committed.

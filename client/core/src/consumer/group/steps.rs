@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
@@ -17,10 +17,10 @@ use tracing::Instrument;
 use super::commits::ignore_deleted;
 use super::listener::Addition;
 use super::{Identity, Joined, NewAssignment, Phase, RebalanceListener, Revocation, Signal};
-use crate::consumer::position::Target;
-use crate::consumer::{Assigned, Consumer, OffsetReset, TopicPartition};
+use crate::consumer::position::{Target, resolve_seeks};
+use crate::consumer::{Assigned, Consumer, OffsetReset, Reason, TopicPartition};
 use crate::metrics::Count;
-use crate::{Error, ErrorCode, Position, Result, logging, task};
+use crate::{Client, Error, ErrorCode, Isolation, Position, Result, logging, task};
 
 /// How a step has ended.
 pub(super) enum Outcome {
@@ -37,15 +37,18 @@ struct Release {
     listener: Option<Arc<dyn RebalanceListener>>,
     commits: bool,
     is_subscribed: bool,
-    drain_timeout: Duration,
+    client: Client,
+    isolation: Isolation,
 }
 
 impl Release {
     async fn run(mut self) -> Result<()> {
-        if timeout(self.drain_timeout, self.revocation.drain()).await.is_err() {
+        let drain_timeout = self.client.options.revocation_timeout;
+        if timeout(drain_timeout, self.revocation.drain()).await.is_err() {
             logging::warn!("revoking partitions whose streams have not finished their records");
         }
-        let committed = self.commit().await;
+        let sought = self.finish_seeks().await;
+        let committed = self.commit().await.and(sought);
         let committer = self.revocation.committer.clone();
         match &self.listener {
             Some(listener) if committer.is_evicted() => {
@@ -62,6 +65,15 @@ impl Release {
             committer.store.remove(place, &assigned.tracker);
         }
         committed
+    }
+
+    /// Looks up pending seeks, if the automatic commit or the listener may commit them.
+    async fn finish_seeks(&mut self) -> Result<()> {
+        if !self.commits && self.listener.is_none() {
+            return Ok(());
+        }
+        let partitions = &mut self.revocation.partitions;
+        resolve_seeks(partitions, &self.client, self.isolation, self.is_subscribed).await.map(drop)
     }
 
     /// Commits the offsets that have moved since the last attempt.
@@ -120,7 +132,8 @@ impl Consumer {
             revocation: Revocation { partitions, committer: group.link.committer.clone() },
             commits: group.link.config.auto_commit.is_some(),
             is_subscribed,
-            drain_timeout: self.client.options.revocation_timeout,
+            client: self.client.clone(),
+            isolation: self.config.isolation,
         };
         self.start_step(async move { Outcome::Revoked(release.run().await) });
     }
@@ -200,7 +213,7 @@ impl Consumer {
             (None, None, _) => {
                 let start = self.group.as_ref().map(|it| it.link.baseline.start(place, cluster));
                 let start = Target::Position(start.unwrap_or(Position::Latest));
-                Assigned { wants_new: true, ..Assigned::new(start) }
+                Assigned { reason: Reason::NewRecords, ..Assigned::new(start) }
             }
         }
     }

@@ -43,7 +43,7 @@ fn it_lists_exactly_the_supported_properties() {
 
 #[test]
 fn each_property_changes_the_setting_beside_it() {
-    let values = "7000 2 1 false true gzip earliest read_committed consumer sticky consistent \
+    let values = "7000 2 1 false true gzip earliest read_uncommitted consumer sticky consistent \
         org.apache.kafka.clients.producer.RoundRobinPartitioner";
     for (names, path) in rows().filter(|(_, path)| !["security", "none"].contains(path)) {
         for name in names {
