@@ -7,7 +7,8 @@ use clap::{Args, ValueEnum};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exits with 0 only if the clusters agree, and with 1 if anything differs or cannot be checked. Offsets may differ.
-The last line names what was not compared. Stop the producers first. A NAME that ends in * is a prefix.
+--skip leaves out a check, such as that of schemas without a registry. The last line names what was not compared.
+Stop the producers first. A NAME that ends in * is a prefix.
 
 Examples:
   jangbu compare kafka.example:9092 jangbu.example:9092

@@ -1,7 +1,7 @@
 //! `jangbu compare`: checks that two clusters have the same committed records, configs, group positions, ACLs, quotas and schemas.
 //!
 //! Invariants:
-//! - What cannot be checked counts as a difference.
+//! - What cannot be checked counts as a difference, unless a flag leaves it out.
 //! - The result names whatever was left out.
 //! - An offset of one cluster is never compared with an offset of the other.
 //! - Nothing is written, except the target's committed offsets with `--sync-groups`.

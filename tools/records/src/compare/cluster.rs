@@ -1,25 +1,24 @@
 //! Compares what belongs to a whole cluster: ACLs, quotas and schemas.
 //!
-//! With `--topic`, only those of the topics are compared, and only if the principal may read them.
+//! With `--topic`, only those of the topics are compared.
 
 use std::collections::BTreeSet;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::compare::Check;
-use jangbu_client::schema::{self, Registry};
+use jangbu_client::schema::Registry;
 use jangbu_client::{
-    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResourceType, Error, ErrorCode,
-    Security,
+    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResourceType, ErrorCode, Security,
 };
 use jangbu_connection::registry;
 
 use super::report::Kind;
-use super::selection::{Selection, hidden_subjects, is_denied};
+use super::selection::{Selection, hidden_subjects};
 use super::{Comparison, SIDES, SOURCE};
 
 /// Counts the source's versions in the selected subjects, and lists each resource that differs with its difference, and what
-/// was left out. The binary passes it in, because it belongs to a crate that compiles after this one.
+/// could not be compared. The binary passes it in, because it belongs to a crate that compiles after this one.
 pub type SchemaDifferences =
     for<'a> fn(
         &'a [Registry; 2],
@@ -34,19 +33,7 @@ impl Comparison<'_> {
     }
 
     fn unreadable(&mut self, what: &str, flag: &str, error: &anyhow::Error) {
-        let is_refused = error.chain().any(|cause| {
-            cause.downcast_ref().is_some_and(is_denied)
-                || matches!(
-                    cause.downcast_ref(),
-                    Some(schema::Error::Rejected { status: 401 | 403, .. })
-                )
-        });
-        match is_refused && !self.is_whole() {
-            true => self.report.skipped.push(format!("{what} (access is denied)")),
-            false => {
-                self.report.unchecked(what, format!("{error:#}; --skip {flag} leaves them out"))
-            }
-        }
+        self.report.unchecked(what, format!("{error:#}; --skip {flag} leaves them out"));
     }
 
     pub(super) async fn acls(&mut self, topics: &Topics) {
@@ -64,7 +51,7 @@ impl Comparison<'_> {
         };
         if let [Some(_), None] | [None, Some(_)] = &sides {
             let side = SIDES[usize::from(sides[SOURCE].is_none())];
-            self.report.warnings.push(format!("only the {side} enforces ACLs"));
+            self.report.add(Kind::Acl, "ACLs", format!("only the {side} enforces them"));
         }
         let is_selected =
             |acl: &Acl| self.is_whole() || topics.iter().any(|(name, _)| covers(acl, name));
@@ -101,9 +88,6 @@ impl Comparison<'_> {
         }
         let [source, target] = match self.both(async |client| Ok(client.quotas().await?)).await {
             Ok(sides) => sides,
-            Err(error) if matches!(error.downcast_ref(), Some(Error::Unsupported { .. })) => {
-                return self.report.skipped.push("quotas (a cluster cannot list them)".to_owned());
-            }
             Err(error) => return self.unreadable("quotas", "quotas", &error),
         };
         self.report.quotas = source.len();
@@ -145,13 +129,9 @@ impl Comparison<'_> {
             Ok([Some(source), Some(target)]) => [source, target],
             Ok([source, _]) => {
                 let side = SIDES[usize::from(source.is_some())];
-                return self.report.skipped.push(format!(
-                    "schemas (the {side} serves no registry; name one with --{side}-registry)"
-                ));
-            }
-            // Access to the brokers does not imply access to the HTTP port that they advertise.
-            Err(error) if error.chain().any(is_unreachable) => {
-                return self.report.skipped.push(format!("schemas ({error:#})"));
+                let reason =
+                    anyhow!("the {side} serves no registry; name one with --{side}-registry");
+                return self.unreadable("schemas", "schemas", &reason);
             }
             Err(error) => return self.unreadable("schemas", "schemas", &error),
         };
@@ -164,9 +144,11 @@ impl Comparison<'_> {
             is_whole || topics.iter().any(|(name, _)| topic == Some(name))
         };
         match differences(&registries, &selects).await {
-            Ok((count, found, skipped)) => {
+            Ok((count, found, hidden)) => {
                 self.report.schemas = count;
-                self.report.skipped.extend(skipped);
+                for what in hidden {
+                    self.report.unchecked(what, "remove the alias, or use --skip schemas");
+                }
                 found.iter().for_each(|[resource, message]| {
                     self.report.add(Kind::Schema, resource, message)
                 });
@@ -211,13 +193,6 @@ impl Comparison<'_> {
         let found = registry::of_compared(&self.clients[side], cluster, given.as_deref(), security);
         found.await.with_context(|| format!("on the {}", SIDES[side]))
     }
-}
-
-fn is_unreachable(cause: &(dyn std::error::Error + 'static)) -> bool {
-    matches!(
-        cause.downcast_ref(),
-        Some(schema::Error::Unreachable { .. } | schema::Error::Timeout { .. })
-    )
 }
 
 fn covers(Acl { resource, .. }: &Acl, topic: &str) -> bool {

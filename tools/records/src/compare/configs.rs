@@ -32,7 +32,7 @@ impl Comparison<'_> {
         let mut partitions = BTreeMap::new();
         for ((name, count), configs) in topics.iter().zip(self.read_configs(&resources).await?) {
             if let Some(configs) = self.compare_configs(&format!("topic {name}"), configs) {
-                let rules = self.rules(name, &configs);
+                let rules = self.rules(&configs[0]);
                 partitions.extend(
                     (0..).take(*count).map(|at| (TopicPartition::new(name.as_str(), at), rules)),
                 );
@@ -57,7 +57,10 @@ impl Comparison<'_> {
             [Some(Vec::new()), Some(Vec::new())]
         });
         for (_, side) in listed.iter().zip(SIDES).filter(|(names, _)| names.is_none()) {
-            self.report.skipped.push(format!("the {side}'s group configs (it cannot list them)"));
+            self.report.unchecked(
+                "group configs",
+                format!("the {side} cannot list them; --skip group-configs leaves them out"),
+            );
         }
         let selection = self.group_selection();
         let names: BTreeSet<_> =
@@ -111,13 +114,7 @@ impl Comparison<'_> {
         Some([source, target])
     }
 
-    fn rules(&mut self, topic: &str, [source, target]: &Configs) -> Rules {
-        let is_restamped = value(target, "message.timestamp.type") == Some("LogAppendTime");
-        if is_restamped {
-            self.report.warnings.push(format!(
-                "topic {topic}: timestamps are not compared, because the target uses LogAppendTime"
-            ));
-        }
+    fn rules(&self, source: &[ConfigEntry]) -> Rules {
         let policy: BTreeSet<_> =
             elements(value(source, "cleanup.policy").unwrap_or_default()).collect();
         let limit = |name| {
@@ -127,7 +124,7 @@ impl Comparison<'_> {
         let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(0);
         Rules {
             is_compacted: policy.contains("compact"),
-            has_timestamps: self.args.checks(Check::Timestamps) && !is_restamped,
+            has_timestamps: self.args.checks(Check::Timestamps),
             expired_before_ms: limit("retention.ms").map_or(i64::MIN, |ms| now - ms),
             has_size_limit: limit("retention.bytes").is_some(),
         }

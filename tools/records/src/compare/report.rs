@@ -41,7 +41,7 @@ pub(super) struct Report {
     pub acls: usize,
     pub quotas: usize,
     pub schemas: usize,
-    /// What was left out, so that nothing is known about it.
+    /// What was left out on purpose, so that nothing is known about it.
     pub skipped: Vec<String>,
     /// Positions that were committed on the target.
     pub synced: usize,
@@ -99,7 +99,7 @@ impl Report {
             return output::json_line(&all);
         }
         for warning in &self.warnings {
-            output::note(&output::visible(&format!("warning: {warning}")));
+            output::warning(&output::visible(warning), false);
         }
         for Difference { resource, message, .. } in &self.differences {
             output::line(&output::visible(&format!("{resource}: {message}")))?;

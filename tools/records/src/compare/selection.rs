@@ -67,7 +67,7 @@ async fn is_heartbeats(client: &Client, topic: &Topic) -> bool {
     })
 }
 
-pub(super) fn is_denied(error: &Error) -> bool {
+fn is_denied(error: &Error) -> bool {
     error.security_failure() == Some(SecurityFailure::Authorization)
 }
 

@@ -21,15 +21,17 @@ fn nothing_that_the_principal_may_not_read_passes_a_comparison() {
     allow("--topic * --operation describe-configs");
     site.run(&format!("compare secure {plain}")).ends(1, "open-0: not checked: on the target");
     allow("--topic * --operation read");
-    compare("--topic open --skip groups").prints("agree on 1 topic,");
+    compare("--topic open --skip groups").ends(1, "ACLs: not checked");
+    compare("--topic open --skip groups,acls,schemas").prints("agree on 1 topic,");
     compare("--topic open").ends(1, "group *: not checked");
     site.run("acl add --deny-principal ANONYMOUS --topic sec --pattern prefixed --operation all")
         .prints("");
     compare("--skip groups").ends(1, "may hide some");
     allow("--cluster-resource --operation describe --operation describe-configs");
     compare("").ends(1, "topic sec*: not checked");
-    compare("--exclude-topic sec*").prints("agree on 1 topic,");
-    compare("--exclude-topic sec*").prints("not compared: topics sec*; schemas (");
+    compare("--exclude-topic sec*").ends(1, "schemas: not checked");
+    compare("--exclude-topic sec* --skip schemas").prints("agree on 1 topic,");
+    compare("--exclude-topic sec* --skip schemas").prints("not compared: schemas; topics sec*");
 }
 
 #[test]
