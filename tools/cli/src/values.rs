@@ -4,13 +4,14 @@ use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
 use jangbu_base::config::{parse_bytes, parse_duration_ms};
-use jangbu_terminal::output;
 use jangbu_terminal::timestamp::Timestamp;
 
 /// How the names of sizes and byte rates end if they lack the word "byte".
 const SIZES: [&str; 3] = [".throttled.rate", ".buffer.size", ".receive.size"];
-/// Times that are more likely dates without dashes, or Unix seconds.
-const NOT_MILLISECONDS: Range<i64> = 19_700_101..10_000_000_000;
+/// Numbers that are more likely years, dates without dashes, or Unix seconds than milliseconds in 1970.
+const TOO_EARLY: Range<i64> = 1970..10_000_000_000;
+/// From here on, a number is more likely microseconds, nanoseconds or a time without separators than a time after 2286.
+const TOO_LATE: i64 = 10_000_000_000_000;
 
 /// The value of a config or quota as brokers take it: `7d` becomes milliseconds and `1GiB` bytes, if the name calls for
 /// them. Any other value is unchanged.
@@ -42,18 +43,20 @@ pub fn without_units(configs: &[(String, String)]) -> anyhow::Result<Vec<(String
     plain.collect::<Result<_, String>>().map_err(anyhow::Error::msg)
 }
 
-/// A [`Timestamp`], `now`, or a duration before now: `1h`, or `-1h` as in rpk.
+/// A [`Timestamp`], `now`, or a duration before now: `1h`, or `-1h` as in rpk. A number in another unit is refused.
 pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
     let now_ms = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis());
-    if text.parse().is_ok_and(|ms| NOT_MILLISECONDS.contains(&ms)) {
-        output::note(&format!(
-            "warning: {text} is read as Unix milliseconds, a time in 1970; for seconds append 000, and write a date as 2026-01-31"
-        ));
-    }
     time_at(text, i64::try_from(now_ms).unwrap_or(i64::MAX))
 }
 
 fn time_at(text: &str, now_ms: i64) -> Result<Timestamp, String> {
+    if text.parse::<i64>().is_ok_and(|ms| TOO_EARLY.contains(&ms) || ms >= TOO_LATE) {
+        return Err(format!(
+            "a number is read as Unix milliseconds, which makes this a time {}; give 13 digits (append 000 to Unix \
+             seconds), or a time such as 2026-01-31 or 2026-01-31T12:00:00Z",
+            if text.len() < 13 { "in 1970" } else { "after 2286" }
+        ));
+    }
     let absolute = text.parse::<Timestamp>();
     if absolute.is_ok() || text.parse::<i64>().is_ok() {
         return absolute;
@@ -109,6 +112,14 @@ mod tests {
         for wrong in ["+1h", "-5", "1y", "", "--follow"] {
             assert!(time_at(wrong, now).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_number_in_another_unit_than_milliseconds_is_refused() {
+        for text in ["1769860800", "2026", "20260131", "20260131120000", "1769860800000000"] {
+            assert!(time_at(text, 0).unwrap_err().contains("Unix milliseconds"), "{text}");
+        }
+        assert_eq!(time_at("1769860800000", 0), Ok(Timestamp(1_769_860_800_000)));
     }
 
     #[test]
