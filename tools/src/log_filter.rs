@@ -12,7 +12,7 @@ pub(crate) fn log_to_stderr(command: &Command) {
         _ => (LogStyle::Human, "warn"),
     };
     let filter = EnvFilter::builder().parse(filter).unwrap_or_else(|error| {
-        output::note(&format!("warning: invalid log filter {filter:?} ({error}); using info"));
+        output::warning(&format!("invalid log filter {filter:?} ({error}); using info"), false);
         EnvFilter::new(DEFAULT_LOG_FILTER)
     });
     let log = tracing_subscriber::fmt()

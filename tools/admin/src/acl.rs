@@ -28,11 +28,11 @@ async fn execute(command: &AclCommand, json: bool) -> anyhow::Result<()> {
             let acls = selection::to_add(args)?;
             connect(&args.brokers).await?.create_acls(&acls).await?;
             for slip in BTreeSet::from_iter(acls.iter().flat_map(slips::slips_in)) {
-                output::labelled("warning", &output::visible(&slip), json);
+                output::warning(&output::visible(&slip), json);
             }
             if acls.iter().any(|acl| acl.principal.starts_with("Group:")) {
                 for text in unread_groups(&args.brokers).await {
-                    output::labelled("warning", &output::visible(&text), json);
+                    output::warning(&output::visible(&text), json);
                 }
             }
             report("added", &acls, json)

@@ -12,6 +12,7 @@ use jangbu_cli::link::{CreateArgs, CutArgs, LinkCommand, Named, Part};
 use jangbu_client::{Client, Error, ErrorCode, links};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{BadInput, Late, NotFound};
+use jangbu_terminal::incomplete;
 use jangbu_terminal::output::{self, counted, say};
 use jangbu_wire::protobuf::links::request::Action;
 use jangbu_wire::protobuf::links::{Request, Response, Spec, Status};
@@ -74,6 +75,14 @@ pub async fn send(
     send_to(client, "", request, patience, json).await
 }
 
+/// Whether a broker's warning says that a part of the request was not done. Brokers send no kind with it. A failover needs
+/// no check of the source, and a new link continues that check by itself.
+fn is_unfinished(request: &Request, message: &str) -> bool {
+    message.starts_with("some group offsets have not been adjusted")
+        || (request.action == i32::from(Action::CheckPromote)
+            && message.starts_with("the source was not checked completely"))
+}
+
 /// `side` precedes each warning, in which "here" is that cluster.
 async fn send_to(
     client: &Client,
@@ -86,9 +95,13 @@ async fn send_to(
     loop {
         let error = match links::manage(client, request).await {
             Ok(response) => {
-                response.warnings.iter().for_each(|it| {
-                    output::labelled("warning", &output::visible(&format!("{side}{it}")), json)
-                });
+                for message in &response.warnings {
+                    let text = output::visible(&format!("{side}{message}"));
+                    match is_unfinished(request, message) {
+                        true => incomplete::report(&text, json),
+                        false => output::warning(&text, json),
+                    }
+                }
                 return Ok(response);
             }
             Err(error) => error,

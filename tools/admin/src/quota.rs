@@ -54,9 +54,9 @@ fn warn_of_literals(entity: &QuotaEntity, json: bool) {
             let warning = format!(
                 "this quota applies only to a {kind} that is literally called {name}; for the default, use --default {kind}"
             );
-            output::labelled("warning", &warning, json);
+            output::warning(&warning, json);
         } else if let Some(slip) = slip_in_name(name) {
-            output::labelled("warning", &format!("{kind} {name:?} {slip}"), json);
+            output::warning(&format!("{kind} {name:?} {slip}"), json);
         }
     }
 }

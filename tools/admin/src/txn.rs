@@ -13,7 +13,7 @@ use jangbu_cli::txn::{AbortArgs, DescribeArgs, TxnCommand};
 use jangbu_client::{Client, ErrorCode, TopicPartition, TransactionDescription};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{self, BadUsage};
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 use serde_json::{Value, json};
 
 /// Open transactions that `list` describes concurrently, each over its own connection.
@@ -89,7 +89,7 @@ async fn describe(args: &DescribeArgs, json: bool) -> anyhow::Result<()> {
 
 async fn show(client: &Client, id: &str, json: bool) -> anyhow::Result<()> {
     let found = client.describe_transaction(id).await?;
-    let starts = start_offsets(client, &found).await;
+    let starts = start_offsets(client, &found, json).await;
     let partitions = found.partitions.iter().zip(starts);
     if json {
         let row = |(place, start): (&TopicPartition, Option<i64>)| json!({ "topic": &*place.topic, "partition": place.partition, "start_offset": start });
@@ -128,9 +128,13 @@ async fn show(client: &Client, id: &str, json: bool) -> anyhow::Result<()> {
 }
 
 /// Where the transaction begins in each of its partitions, if it has records there and their leaders respond.
-async fn start_offsets(client: &Client, found: &TransactionDescription) -> Vec<Option<i64>> {
+async fn start_offsets(
+    client: &Client,
+    found: &TransactionDescription,
+    json: bool,
+) -> Vec<Option<i64>> {
     let producers = client.describe_producers(&found.partitions).await.unwrap_or_else(|error| {
-        output::note(&format!("warning: start offsets are unavailable: {error}"));
+        incomplete::report(&format!("start offsets are unavailable: {error}"), json);
         Default::default()
     });
     let start = |place: &TopicPartition| {

@@ -96,9 +96,12 @@ fn baseline(plan: &Plan<'_>) -> anyhow::Result<Baseline> {
     let scratch = Scratch::under(&plan.args.dir)?;
     if jangbu_engine::platform::is_in_memory(&scratch) {
         let dir = plan.args.dir.display();
-        output::note(&format!(
-            "warning: {dir} is on tmpfs, where a sync does nothing; these figures describe no disk"
-        ));
+        output::warning(
+            &format!(
+                "{dir} is on tmpfs, where a sync does nothing; these figures describe no disk"
+            ),
+            false,
+        );
     }
     plan.check_space(&scratch, None)?;
     let baseline = progress::during("measuring the disk", || Baseline::measure(&scratch, plan))?;

@@ -85,9 +85,12 @@ impl Values {
             pool.len()
         );
         if pool.len() < FILE_BYTES_MIN {
-            jangbu_terminal::output::note(&format!(
-                "warning: {name} is below 1 MiB, so its repetitions compress better than real data"
-            ));
+            jangbu_terminal::output::warning(
+                &format!(
+                    "{name} is below 1 MiB, so its repetitions compress better than real data"
+                ),
+                false,
+            );
         }
         let count = (1..=pool.len() / size).rev().find(|count| prime_from(*count) == *count);
         pool.truncate(count.unwrap_or(1) * size);

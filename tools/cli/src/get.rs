@@ -12,6 +12,7 @@ const GET_EXAMPLES: &str = "\
 The topic must be compacted (cleanup.policy=compact) or have jangbu.key.index=true. All partitions are searched, so the
 producer's partitioner does not matter. If the key exists in several partitions, the record with the latest timestamp is
 printed, with a warning on standard error. --partitioner or --partition queries a single partition, which is faster.
+If a value is found while another partition is unavailable, it is printed and the exit code is 1.
 
 The value is printed unchanged; a terminal gets control characters as escapes, and a newline at the end.
 The exit code is 5 if the key is absent or deleted.

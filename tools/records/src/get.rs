@@ -15,7 +15,7 @@ use jangbu_formats::write::decoded::Decoded;
 use jangbu_formats::write::json::write_json;
 use jangbu_formats::write::terminal;
 use jangbu_terminal::explain::NotFound;
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 
 use crate::consume::decode::Decoder;
 use spread::Spread;
@@ -93,7 +93,12 @@ async fn look_up(
     if answer.records.is_empty() {
         return Err(NotFound::from(missing(args, &search)).into());
     }
-    warn(search.warning(), json);
+    match search.warning() {
+        Some(text) if search.unavailable.is_empty() => output::warning(&text, json),
+        // A newer record may be in a partition that was not searched.
+        Some(text) => incomplete::report(&text, json),
+        None => {}
+    }
     let mut out = terminal::stdout();
     if args.history.is_some() {
         for found in &answer.records {
@@ -124,13 +129,6 @@ fn missing(args: &GetArgs, search: &KeySearch) -> Missing {
     match search.searched {
         1 => Missing::Key { key, topic, partition, high_watermark, hint },
         count => Missing::Everywhere { key, topic, count },
-    }
-}
-
-/// Prints a warning on standard error, so that standard output holds only what was asked for.
-fn warn(warning: Option<String>, json: bool) {
-    if let Some(text) = warning {
-        output::labelled("warning", &text, json);
     }
 }
 
@@ -222,7 +220,9 @@ async fn list(
         }
     }
     out.flush()?;
-    warn(spread.and_then(|spread| spread.warning()), json);
+    if let Some(text) = spread.and_then(|spread| spread.warning()) {
+        output::warning(&text, json);
+    }
     if printed == 0 {
         let (prefix, topic) = (output::visible(&args.key), args.topic.clone());
         return Err(NotFound::from(Missing::Prefix { prefix, topic }).into());

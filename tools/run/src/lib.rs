@@ -59,7 +59,8 @@ async fn execute(args: &RunArgs, signals: &mut Signals, json: bool) -> anyhow::R
     };
     let code = use_cluster(args, &binary, &cluster, signals, json).await;
     if let Some(Err(error)) = log.map(|file| brokers::write_logs(&cluster, file)) {
-        output::note(&format!("warning: cannot write the file of --log: {error}"));
+        output::error(&format!("cannot write the file of --log: {error}"), None, json);
+        return code.map(|code| if code == 0 { RUN_FAILED } else { code });
     }
     code
 }

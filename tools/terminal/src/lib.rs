@@ -12,3 +12,5 @@ pub mod progress;
 pub mod secret;
 pub mod stop;
 pub mod timestamp;
+#[cfg(test)]
+mod warnings;

@@ -182,7 +182,13 @@ pub fn plural(count: impl Display, noun: &str) -> String {
     }
 }
 
-/// Prints a warning or a hint on standard error.
+/// Prints advice on standard error. The result must be whole: report a skipped, guessed or unchecked part with
+/// [`crate::incomplete::report`] instead. `warnings.txt` lists every use, with its reason.
+pub fn warning(text: &str, as_json: bool) {
+    labelled("warning", text, as_json);
+}
+
+/// Prints a note, a hint or a status on standard error.
 pub fn labelled(level: &str, text: &str, as_json: bool) {
     note(&match as_json {
         true => json!({ level: text }).to_string(),

@@ -6,7 +6,7 @@ use anyhow::bail;
 use jangbu_cli::txn::ListArgs;
 use jangbu_client::{Client, OpenTransaction, SecurityFailure, Topic, TopicPartition};
 use jangbu_terminal::explain::NotFound;
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 use serde_json::{Value, json};
 
 /// The open transactions, and whether those without an id are known to hang. Only if that `is_needed` must the user see every id.
@@ -19,7 +19,6 @@ async fn find(
     match client.open_transactions(places).await {
         Err(error) if error.security_failure() == hidden && !is_needed => {
             let producers = client.describe_producers(places).await?;
-            output::note(&format!("warning: the transactional ids are unknown: {error}"));
             Ok((OpenTransaction::of(&producers), false))
         }
         found => Ok((found?, true)),
@@ -27,7 +26,12 @@ async fn find(
 }
 
 pub(super) async fn list(client: &Client, args: &ListArgs, json: bool) -> anyhow::Result<()> {
-    let (mut open, is_known) = find(client, &places(client, args).await?, args.hanging).await?;
+    let (mut open, is_known) =
+        find(client, &places(client, args, json).await?, args.hanging).await?;
+    if !is_known && !open.is_empty() {
+        let text = "cannot tell whether these transactions hang: that needs Describe on every transactional id";
+        incomplete::report(text, json);
+    }
     open.retain(|one| one.transactional_id.is_none() || !args.hanging);
     if json {
         return Ok(open.iter().try_for_each(|one| output::json_line(&to_json(one, is_known)))?);
@@ -61,27 +65,31 @@ pub(super) async fn list(client: &Client, args: &ListArgs, json: bool) -> anyhow
 }
 
 /// The partitions that the arguments name, or all that have a leader.
-async fn places(client: &Client, args: &ListArgs) -> anyhow::Result<Vec<TopicPartition>> {
+async fn places(
+    client: &Client,
+    args: &ListArgs,
+    json: bool,
+) -> anyhow::Result<Vec<TopicPartition>> {
     let mut places = BTreeSet::new();
     if args.topics.is_empty() {
         // It takes no part in transactions, and looking needs Read on it.
         for topic in
             client.list_topics().await?.iter().filter(|it| it.name != "__transaction_state")
         {
-            places.extend(with_leaders(topic));
+            places.extend(with_leaders(topic, json));
         }
     }
     for named in &args.topics {
         let place = |number: &i32| TopicPartition::new(named.topic.as_str(), *number);
         match &named.only {
             Some(numbers) => places.extend(numbers.iter().map(place)),
-            None => places.extend(with_leaders(&*client.topic(&named.topic).await?)),
+            None => places.extend(with_leaders(&*client.topic(&named.topic).await?, json)),
         }
     }
     Ok(places.into_iter().collect())
 }
 
-fn with_leaders(topic: &Topic) -> Vec<TopicPartition> {
+fn with_leaders(topic: &Topic, json: bool) -> Vec<TopicPartition> {
     let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let places: Vec<_> =
         led.map(|partition| TopicPartition::new(topic.name.as_str(), partition.number)).collect();
@@ -89,7 +97,7 @@ fn with_leaders(topic: &Topic) -> Vec<TopicPartition> {
     if skipped > 0 {
         let name = output::visible(&topic.name);
         let skipped = output::plural(skipped, "partition");
-        output::note(&format!("warning: skipped {skipped} of {name} without a leader"));
+        incomplete::report(&format!("skipped {skipped} of {name} without a leader"), json);
     }
     places
 }

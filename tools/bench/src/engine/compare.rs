@@ -59,10 +59,13 @@ impl Earlier {
         for (key, before) in
             document["load"].as_object().into_iter().flatten().filter(|(key, it)| load[key] != **it)
         {
-            output::note(&output::visible(&format!(
-                "warning: {key} was {before} in the earlier run, and is {}",
-                load[key]
-            )));
+            output::warning(
+                &output::visible(&format!(
+                    "{key} was {before} in the earlier run, and is {}",
+                    load[key]
+                )),
+                false,
+            );
         }
         Ok(Self(document))
     }

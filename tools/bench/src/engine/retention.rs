@@ -45,8 +45,9 @@ pub(super) fn run(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Vec<Pass>> {
         },
     )?;
     if began.elapsed() < STEADY_TIME {
-        output::note(
-            "warning: the round was too short for a steady state; raise --bytes, or use --seconds",
+        output::warning(
+            "the round was too short for a steady state; raise --bytes, or use --seconds",
+            false,
         );
     }
     wait_for_retention(&bench, kept + STEP_BYTES.div_ceil(batch))?;

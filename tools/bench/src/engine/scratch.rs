@@ -31,7 +31,7 @@ impl std::ops::Deref for Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            output::note(&format!("warning: cannot remove {}: {error}", self.0.display()));
+            output::warning(&format!("cannot remove {}: {error}", self.0.display()), false);
         }
     }
 }

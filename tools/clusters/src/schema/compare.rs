@@ -13,7 +13,7 @@ use super::snapshot::Snapshot;
 
 type Differences = (usize, Vec<[String; 2]>, Vec<String>);
 
-/// How many versions the source has in the selected subjects, each resource that differs with the difference, and what was left out.
+/// How many versions the source has in the selected subjects, each resource that differs with the difference, and what cannot be compared.
 ///
 /// What a link keeps so that ids resolve is no difference: holding subjects, and soft-deleted versions that only the target has.
 pub fn differences<'a>(

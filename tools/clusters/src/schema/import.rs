@@ -15,7 +15,7 @@ use jangbu_cli::schema::ImportArgs;
 use jangbu_client::schema::{Mode, Registry, RegistryConfig};
 use jangbu_external::schemas::{add, covers, describe, soft_delete};
 use jangbu_terminal::progress::{Progress, Unit};
-use jangbu_terminal::{explain, output, stop};
+use jangbu_terminal::{explain, incomplete, output, stop};
 use serde_json::json;
 
 use super::plan::{Plan, Step};
@@ -44,7 +44,8 @@ pub(super) async fn run(args: &ImportArgs, json: bool) -> anyhow::Result<()> {
     if plan.old_modes.get(&None) == Some(&Mode::Import) {
         plan.old_modes.extend(target.mode(None).await?.map(|mode| (None, mode)));
     }
-    warn(&source, &plan);
+    source.report_hidden(json);
+    report_differences(&source, &plan, json);
     report(&source, &plan, args.dry_run, json)
 }
 
@@ -69,7 +70,7 @@ fn refuse(plan: &Plan<'_>, json: bool) -> anyhow::Result<()> {
 pub(crate) async fn apply(plan: &Plan<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
     let (is_stopped, mut changed) = (stop::noted(), left_by_killed_run(plan, target).await);
     let mut progress = Progress::new(plan.steps.len() as u64, Unit::Items("changes applied"));
-    let mut outcome = write(plan, target, &mut changed, &mut progress, &is_stopped).await;
+    let mut outcome = write(plan, target, &mut changed, &mut progress, &is_stopped, json).await;
     progress.finish();
     for (subject, mode) in changed {
         let restored = target.set_mode(subject, mode, true).await.with_context(|| {
@@ -127,6 +128,7 @@ async fn write<'a>(
     changed: &mut Vec<(Option<&'a str>, Mode)>,
     progress: &mut Progress,
     is_stopped: &AtomicBool,
+    json: bool,
 ) -> anyhow::Result<()> {
     let mut modes = plan.old_modes.clone();
     for (done, step) in plan.steps.iter().enumerate() {
@@ -146,7 +148,7 @@ async fn write<'a>(
                 entered.context("cannot enter IMPORT mode")?;
             }
         }
-        take(step, target).await?;
+        take(step, target, json).await?;
         if progress.is_due() {
             progress.show(done as u64 + 1, 0);
         }
@@ -154,14 +156,13 @@ async fn write<'a>(
     Ok(())
 }
 
-async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
+async fn take(step: &Step<'_>, target: &Registry, json: bool) -> anyhow::Result<()> {
     match *step {
         Step::Add(stored) => {
             if !add(target, stored).await? {
                 let what = describe(stored);
-                output::note(&format!(
-                    "warning: the target did not keep the GUID, metadata or rules of {what}"
-                ));
+                let text = format!("the target did not keep the GUID, metadata or rules of {what}");
+                incomplete::report(&text, json);
             }
             Ok(())
         }
@@ -171,7 +172,10 @@ async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
             let set = target.set_settings(subject, settings).await;
             set.with_context(|| format!("cannot copy the settings of {what}"))?;
             if !covers(&target.settings(subject).await?, settings) {
-                output::note(&format!("warning: the target did not keep all settings of {what}"));
+                incomplete::report(
+                    &format!("the target did not keep all settings of {what}"),
+                    json,
+                );
             }
             Ok(())
         }
@@ -179,16 +183,18 @@ async fn take(step: &Step<'_>, target: &Registry) -> anyhow::Result<()> {
 }
 
 /// Reports where the target still differs from the source, or from a usable registry.
-fn warn(source: &Snapshot, plan: &Plan<'_>) {
+fn report_differences(source: &Snapshot, plan: &Plan<'_>, json: bool) {
     if plan.deleted_in_target > 0 {
         let versions = counted(plan.deleted_in_target, "version");
-        output::note(&format!(
-            "warning: not restored because soft-deleted in the target: {versions}"
-        ));
+        let text = format!(
+            "not restored because soft-deleted in the target: {versions}; delete them permanently there, and import again"
+        );
+        incomplete::report(&text, json);
     }
     match (plan.old_modes.get(&None), source.global.mode) {
-        (Some(Mode::Import), _) => output::note(
-            "warning: the registry was already in IMPORT mode; leave it with `jangbu schema config --mode readwrite`",
+        (Some(Mode::Import), _) => output::warning(
+            "the registry was already in IMPORT mode; leave it with `jangbu schema config --mode readwrite`",
+            json,
         ),
         (Some(&has), Some(wanted)) if has != wanted => {
             output::note(&format!(

@@ -90,7 +90,7 @@ async fn check_settings(
     let refuse = |reason: String| Ok(Some(format!("the settings of {what}: {reason}")));
     match check_config(subject, &serde_json::to_vec(&scope.config)?) {
         Ok(None) => {}
-        Ok(Some(warning)) => output::note(&format!("warning: the settings of {what}: {warning}")),
+        Ok(Some(warning)) => output::warning(&format!("the settings of {what}: {warning}"), false),
         Err(reason) => return refuse(reason),
     }
     let Some(alias) = scope.alias() else { return Ok(None) };

@@ -59,7 +59,7 @@ pub(super) async fn check(args: &CheckArgs, json: bool) -> anyhow::Result<()> {
         }
     };
     if is_compatible && found(registry.versions(subject, false).await)?.is_none() {
-        output::note(&format!("warning: subject {subject:?} has no versions to compare with"));
+        output::warning(&format!("subject {subject:?} has no versions to compare with"), json);
     }
     let shown = output::visible(subject);
     let printed = if json {

@@ -57,11 +57,6 @@ impl Snapshot {
         let hidden =
             subjects.iter().filter(|it| it.scope.alias().is_some() && listed.contains(&it.name));
         let hidden: Vec<_> = hidden.map(|it| it.name.clone()).collect();
-        for name in &hidden {
-            output::note(&format!(
-                "warning: the alias of {name:?} hides its own versions, which are left out"
-            ));
-        }
         let mut contexts = BTreeMap::new();
         let named = names.iter().map(|name| context::of(name)).filter(|name| !name.is_empty());
         for name in named.collect::<BTreeSet<_>>() {
@@ -78,6 +73,16 @@ impl Snapshot {
             subjects,
             hidden,
         })
+    }
+
+    /// Reports the versions that a copy of this snapshot lacks.
+    pub(crate) fn report_hidden(&self, json: bool) {
+        for name in &self.hidden {
+            let text = format!(
+                "the alias of {name:?} hides its own versions, which are left out; remove the alias to copy them"
+            );
+            jangbu_terminal::incomplete::report(&text, json);
+        }
     }
 
     /// Reads a file or standard input.
@@ -121,6 +126,7 @@ impl Snapshot {
 
 pub(super) async fn export(args: &ExportArgs, json: bool) -> anyhow::Result<()> {
     let snapshot = Snapshot::fetch(&connect(&args.target).await?).await?;
+    snapshot.report_hidden(json);
     let Some(path) = text::file(args.file.as_deref()) else {
         let serialize = if json { serde_json::to_string } else { serde_json::to_string_pretty };
         return Ok(output::line(&serialize(&snapshot)?)?);

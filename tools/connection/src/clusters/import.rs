@@ -66,10 +66,7 @@ pub fn run(args: &ClusterImportArgs, json: bool) -> anyhow::Result<()> {
     let import = Import::plan(args, brokers, &properties, dir)?;
     import.write(name, &file, dir)?;
     for warning in &properties.warnings {
-        output::note(&match json {
-            true => json!({ "warning": warning }).to_string(),
-            false => format!("warning: {warning}"),
-        });
+        output::warning(warning, json);
     }
     let file = file.display().to_string();
     let written: Vec<_> =

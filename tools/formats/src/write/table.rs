@@ -272,7 +272,7 @@ impl Table {
     }
 
     fn warn(&mut self) {
-        let warn = |text: String| output::labelled("warning", &visible(&text), self.as_json);
+        let warn = |text: String| output::warning(&visible(&text), self.as_json);
         for name in self.extras.new.drain(..) {
             warn(format!(
                 "field {name:?} has no column that holds all its values exactly; those values are in the _extra column"
