@@ -14,8 +14,12 @@ use super::Brokers;
 use crate::RegistryArgs;
 
 const CONSUME_EXAMPLES: &str = "\
-Without --follow, the command stops at the end offsets the topic had when it started. With --isolation
-read-committed it skips aborted records, and stops where the oldest open transaction of each partition begins.
+Without --follow, the command stops at the end offsets the topic had when it started. It leaves out aborted
+records, and stops with a note where a transaction is still open after a second. An export without --resume then exits
+with 1.
+
+If retention has deleted records before a group, an export or a read got to them, the command continues at the earliest
+offset and exits with 1.
 
 With --share, each record goes to one member of the group and is accepted once it is written out. A new group starts at
 the end, or with --from-beginning at the earliest offset; after that it continues where it was.
@@ -36,7 +40,7 @@ Files (--to):
   .parquet                  a directory of Parquet files with the same columns; keys and values are binary
 
 With --decode, keys and values that carry a schema id are written as JSON, and all others as stored. CSV and Parquet files
-get a typed column for each field of the schemas. A record that cannot be decoded is written as stored, with a warning,
+get a typed column for each field of the schemas. A record that cannot be decoded is written as stored, with an error,
 and the exit code is 1.
 
 Filters (--where) are CEL expressions over:
@@ -55,7 +59,7 @@ Examples:
   jangbu consume flights --last 5
   jangbu consume flights --timestamp 1h --follow
   jangbu consume flights --from-beginning --count 10
-  jangbu consume flights --from-beginning --isolation read-committed
+  jangbu consume flights --from-beginning --isolation read-uncommitted
   jangbu consume flights --follow --format key-value
   jangbu consume flights --from-beginning --template '%p@%o %k: %s\\n'
   jangbu consume flights --timestamp 2026-01-31T12:00:00Z --format json > flights.jsonl
@@ -110,9 +114,9 @@ pub struct ConsumeArgs {
     pub group_protocol: MemberProtocol,
     /// Which transactional records to read
     #[arg(long, alias = "isolation-level", value_enum, value_name = "LEVEL", default_value_t)]
-    #[arg(default_value_if("read_committed", "true", "read-committed"))]
+    #[arg(default_value_if("share", "true", "read-uncommitted"))]
     pub isolation: IsolationLevel,
-    /// Same as --isolation read-committed
+    /// Same as --isolation read-committed, which is the default
     #[arg(long, conflicts_with = "isolation")]
     read_committed: bool,
     /// Print only records for which this CEL expression is true. The brokers evaluate it, through the HTTP port that
@@ -195,10 +199,10 @@ fn keyed(separator: &str) -> Result<Template, String> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum IsolationLevel {
     /// All records, including those of open and aborted transactions.
-    #[default]
     #[value(alias = "read_uncommitted")]
     ReadUncommitted,
     /// Records outside transactions and those of committed ones.
+    #[default]
     #[value(alias = "read_committed")]
     ReadCommitted,
 }

@@ -7,6 +7,7 @@ mod last;
 mod print;
 mod search;
 mod share;
+mod spans;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,15 +15,16 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
-use jangbu_cli::{ConsumeArgs, IsolationLevel, Start};
+use jangbu_cli::{ConsumeArgs, Start};
 use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Options, Position, Received, Topic};
 use jangbu_connection::connect;
 use jangbu_terminal::progress::{Progress, Unit};
-use jangbu_terminal::{output, stop};
+use jangbu_terminal::{incomplete, output, stop};
 
 use decode::Decoder;
 use export::Export;
 use print::Printer;
+use spans::{Spans, spans};
 
 /// How long one look for new records takes; the loop goes on anyway.
 const POLL: Duration = Duration::from_secs(1);
@@ -31,9 +33,6 @@ const POLL_TO_END: Duration = Duration::from_millis(100);
 /// How often a follower looks whether the topic has got more partitions.
 const GROWTH: Duration = Duration::from_secs(5);
 const NOTHING_AFTER_START: &str = "no records after the start position; add --from-beginning or --last N, or --follow to wait for new records";
-
-/// The offsets that are to be read, by partition.
-type Spans = BTreeMap<i32, Range<i64>>;
 
 /// Where records go.
 enum Out {
@@ -96,6 +95,7 @@ struct Run<'a> {
     decoder: Decoder,
     progress: Option<Progress>,
     printed: u64,
+    json: bool,
 }
 
 /// Reads until the end, the count, or for ever.
@@ -111,7 +111,7 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     if let Some(group) = &args.group {
         let printer = Printer::new(args, json);
         if args.share {
-            return share::run(&client, args, group, printer, decoder).await;
+            return share::run(&client, args, group, printer, decoder, json).await;
         }
         return group::run(&client, args, group, printer, decoder, json).await;
     }
@@ -119,20 +119,13 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         return search::run(&client, args, filter, decoder, json).await;
     }
     let topic = client.topic(&args.topic).await?;
-    let mut spans = spans(&client, args, &topic).await?;
+    let mut spans = spans(&client, args, &topic, json).await?;
     let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans).await?;
     let ahead = |span: &Range<i64>| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0);
     let left: u64 = spans.values().map(ahead).sum();
     if left == 0 && !args.follow {
         out.finish()?;
-        note(
-            args,
-            match args.start() {
-                _ if args.resume => "no new records",
-                Some(Start::Beginning | Start::Last(_)) => "no records to consume",
-                _ => NOTHING_AFTER_START,
-            },
-        );
+        note(args, nothing_to_read(args));
         return Ok(());
     }
     let mut consumer = reader(&client, args, ConsumerConfig::default());
@@ -153,11 +146,12 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         progress: (!args.quiet && (args.to.is_some() || output_is_file()))
             .then(|| Progress::new(total, Unit::Records)),
         printed: 0,
+        json,
     };
     let done = tokio::select! {
         done = run.read() => done,
         // What was written is kept; elsewhere the signal ends the process as it always does.
-        () = stop::asked(), if args.to.is_some() => Ok(()),
+        () = stop::asked(), if args.to.is_some() => interrupted(args),
     };
     run.out.finish()?;
     if let Some(progress) = &mut run.progress {
@@ -171,10 +165,25 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     done.and(run.decoder.finish())
 }
 
+fn nothing_to_read(args: &ConsumeArgs) -> &'static str {
+    match args.start() {
+        _ if args.resume => "no new records",
+        Some(Start::Beginning | Start::Last(_)) => "no records to consume",
+        _ => NOTHING_AFTER_START,
+    }
+}
+
 /// A consumer whose polls return all that was fetched, because the end of every partition is checked after each.
 fn reader(client: &Client, args: &ConsumeArgs, config: ConsumerConfig) -> Consumer {
     let unlimited = client.with_options(Options::default().with_max_poll_records(usize::MAX));
     unlimited.consumer(config.with_isolation(args.isolation))
+}
+
+/// The result of an export that a signal has stopped. Only one that follows has no other end.
+fn interrupted(args: &ConsumeArgs) -> anyhow::Result<()> {
+    let remedy = if args.filter.is_none() { "; --resume continues it" } else { "" };
+    anyhow::ensure!(args.follow, "the export was interrupted before its end{remedy}");
+    Ok(())
 }
 
 /// Prints a note that is no warning, unless `--quiet` is given.
@@ -184,46 +193,14 @@ fn note(args: &ConsumeArgs, text: &str) {
     }
 }
 
-/// Each partition asked for, from where the flags say to where it ends now for this isolation level.
-async fn spans(client: &Client, args: &ConsumeArgs, topic: &Topic) -> anyhow::Result<Spans> {
-    let all = topic.partitions.iter().map(|partition| partition.number);
-    let partitions: Vec<i32> =
-        if args.partitions.is_empty() { all.collect() } else { args.partitions.clone() };
-    let (mut spans, mut held) = (Spans::new(), Vec::new());
-    for partition in partitions {
-        let find = |at| client.offset(&args.topic, partition, at);
-        let mut end = find(Position::Latest).await?;
-        if args.isolation == IsolationLevel::ReadCommitted {
-            let stable = client.stable_offset(&args.topic, partition).await?;
-            if stable < end {
-                held.push(format!("{stable} in partition {partition}"));
-            }
-            end = stable;
-        }
-        let start = match args.start() {
-            Some(Start::Offset(offset)) => offset,
-            Some(Start::Time(time)) => find(Position::Timestamp(time.0)).await?,
-            Some(Start::Beginning | Start::Last(_)) => find(Position::Earliest).await?,
-            // A file that is gone on with, again and again, has all there is.
-            None if args.resume => find(Position::Earliest).await?,
-            Some(Start::End) | None => end,
-        };
-        spans.insert(partition, start..end);
-    }
-    if let Some(Start::Last(count)) = args.start() {
-        last::narrow(client, args, count, &mut spans).await?;
-    }
-    if let Some(first) = held.first().filter(|_| !args.follow) {
-        let others = match held.len() - 1 {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
-        output::note(&format!(
-            "stopping before open transactions, at offset {first}{others}; see `jangbu txn list --topic {}`",
-            args.topic
-        ));
-    }
-    Ok(spans)
+/// Reports offsets that retention or a trim has deleted before they were read.
+fn report_deleted(partition: i32, offsets: &Range<i64>, json: bool) {
+    let Range { start, end } = offsets;
+    let text = format!(
+        "partition {partition}: records from offset {start} up to {end} were deleted before they could be read; \
+         continuing at offset {end}"
+    );
+    incomplete::report(&text, json);
 }
 
 impl Run<'_> {
@@ -265,7 +242,7 @@ impl Run<'_> {
         }
     }
 
-    /// Goes on behind records that retention or a trim has deleted before they were read.
+    /// Continues after records that were deleted before they were read, and reports them.
     ///
     /// # Errors
     /// Any other error, and when the command line names an offset that is not there.
@@ -284,9 +261,7 @@ impl Run<'_> {
         if first <= next {
             return Err(error.into());
         }
-        output::note(&format!(
-            "partition {partition}: records from offset {next} up to {first} were deleted before they could be read"
-        ));
+        report_deleted(partition, &(next..first), self.json);
         Ok(())
     }
 

@@ -17,13 +17,13 @@ use jangbu_formats::Resolved;
 use jangbu_formats::write::decoded::{Decoded, Part};
 use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
 use jangbu_schemas::{Column, SchemaType};
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::resolver::{self, Resolver};
 
-/// Undecodable records that get a warning of their own.
-const WARNINGS_MAX: u64 = 20;
+/// Undecodable records that get an error of their own.
+const REPORTS_MAX: u64 = 20;
 /// Tags without a usable schema that are remembered, and for how long: the schema may be imported later.
 const UNKNOWN_MAX: usize = 10_000;
 const UNKNOWN_AGE: Duration = Duration::from_secs(5);
@@ -106,7 +106,7 @@ impl Decoder {
             if std::mem::take(&mut self.may_hint) {
                 let text =
                     "these records are encoded with a schema; add --decode to print them as JSON";
-                self.note("hint", text);
+                output::labelled("hint", text, self.as_json);
             }
             return Ok(Ok(None));
         };
@@ -134,17 +134,12 @@ impl Decoder {
     fn report(&mut self, received: &Received, reason: &str) {
         self.failures += 1;
         let Received { topic, partition, offset, .. } = received;
-        if self.failures <= WARNINGS_MAX {
+        if self.failures <= REPORTS_MAX {
             let text = format!("cannot decode offset {offset} of {topic}-{partition}: {reason}");
-            self.note("warning", &output::visible(&text));
-        } else if self.failures == WARNINGS_MAX + 1 {
-            self.note("warning", "further undecodable records are only counted");
+            incomplete::report(&output::visible(&text), self.as_json);
+        } else if self.failures == REPORTS_MAX + 1 {
+            output::labelled("note", "further undecodable records are only counted", self.as_json);
         }
-    }
-
-    /// Prints a warning or a hint on standard error.
-    pub(super) fn note(&self, level: &str, text: &str) {
-        output::labelled(level, text, self.as_json);
     }
 
     /// Ends a run.

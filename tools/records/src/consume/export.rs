@@ -50,9 +50,10 @@ struct Kept {
     /// Whether the records are decoded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     decoded: bool,
-    /// Whether open and aborted transactions are left out.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    read_committed: bool,
+    /// Whether open and aborted transactions are left out. Release 0.5.0 omitted it if not, which was its default; such an
+    /// export continues at the level of the command that resumes it.
+    #[serde(default)]
+    read_committed: Option<bool>,
     /// Whether it has only the matches of `--where`, and so cannot be resumed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     filtered: bool,
@@ -131,8 +132,9 @@ impl Kept {
                 "{to} was exported {how} --decode; resume it {how} that flag, or export to another file"
             );
         }
-        if self.read_committed != (args.isolation == IsolationLevel::ReadCommitted) {
-            let level = if self.read_committed { "read-committed" } else { "read-uncommitted" };
+        let is_committed = args.isolation == IsolationLevel::ReadCommitted;
+        if self.read_committed == Some(!is_committed) {
+            let level = if is_committed { "read-uncommitted" } else { "read-committed" };
             bail!(
                 "{to} was exported with --isolation {level}; resume it with that level, or export to another file"
             );
@@ -206,10 +208,11 @@ impl Export {
         // Before anything else is looked at, which others would change.
         let file = take(to, style)?;
         let kept = if args.resume { read_kept(&beside)? } else { None };
+        let read_committed = Some(args.isolation == IsolationLevel::ReadCommitted);
         let mut kept = match kept {
             Some(kept) => {
                 kept.check(args, topic, to)?;
-                kept
+                Kept { read_committed, ..kept }
             }
             None if !is_empty(to, &beside)? => {
                 bail!(
@@ -225,7 +228,7 @@ impl Export {
                 next: BTreeMap::new(),
                 first: BTreeMap::new(),
                 decoded: args.decode,
-                read_committed: args.isolation == IsolationLevel::ReadCommitted,
+                read_committed,
                 filtered: args.filter.is_some(),
                 columns: None,
             },

@@ -4,15 +4,17 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use jangbu_cli::{ConsumeArgs, MemberProtocol};
 use jangbu_client::{
-    Client, Consumer, ConsumerConfig, GroupConfig, GroupProtocol, OffsetReset, TopicPartition,
+    Client, Consumer, ConsumerConfig, Error, GroupConfig, GroupProtocol, OffsetReset,
+    TopicPartition,
 };
 use jangbu_terminal::{output, stop};
 
 use super::decode::Decoder;
 use super::print::Printer;
-use super::{Spans, spans};
+use super::{Spans, report_deleted, spans};
 
 /// How long nothing may come before what was printed is committed, and the end is looked for.
 const QUIET: Duration = Duration::from_millis(200);
@@ -39,8 +41,8 @@ pub(super) async fn run(
     if args.from_beginning && !args.quiet {
         note_committed(client, group, &args.topic, json).await;
     }
-    let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic).await? };
-    let reset = if args.from_beginning { OffsetReset::Earliest } else { OffsetReset::Latest };
+    let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic, json).await? };
+    let reset = if args.from_beginning { OffsetReset::Earliest } else { OffsetReset::Auto };
     let protocol = match args.group_protocol {
         MemberProtocol::Classic => GroupProtocol::Classic,
         MemberProtocol::Consumer => GroupProtocol::Consumer,
@@ -52,20 +54,34 @@ pub(super) async fn run(
         ..ConsumerConfig::default()
     });
     consumer.subscribe(&[&args.topic])?;
-    let mut out = Out { printer, decoder, pending: None };
+    let mut out = Out { printer, decoder, pending: None, json };
     let read = tokio::select! {
         read = read(&mut consumer, args, &ahead, &mut out) => read,
         () = stop::asked() => Ok(()),
     };
+    report_skipped(&mut consumer, json);
     out.printer.flush()?;
     if let Some((partition, offset)) = out.pending {
         consumer.seek(&args.topic, partition, offset);
     }
     let committed = consumer.commit().await;
     consumer.close().await?;
+    let error = read.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
+    if matches!(error, Some(Error::OffsetOutOfRange { .. })) {
+        return read.context(format!(
+            "group {group} is beyond the end of the log; choose its position with `jangbu group reset`"
+        ));
+    }
     read?;
     committed?;
     out.decoder.finish()
+}
+
+/// Reports the records that were deleted before the group read them. It precedes every commit, after which they are unknown.
+fn report_skipped(consumer: &mut Consumer, json: bool) {
+    for (place, offsets) in consumer.take_skipped() {
+        report_deleted(place.partition, &offsets, json);
+    }
 }
 
 /// Says so if `--from-beginning` will not start at the beginning.
@@ -86,6 +102,7 @@ struct Out {
     decoder: Decoder,
     /// The partition and offset of a record that is received but not printed, while its schema is loaded.
     pending: Option<(i32, i64)>,
+    json: bool,
 }
 
 async fn read(
@@ -94,7 +111,7 @@ async fn read(
     ahead: &Spans,
     out: &mut Out,
 ) -> anyhow::Result<()> {
-    let Out { printer, decoder, pending } = out;
+    let Out { printer, decoder, pending, json } = out;
     let (mut printed, mut last_flush, mut last_commit) = (0, Instant::now(), Instant::now());
     let mut without = 0;
     while args.count.is_none_or(|count| printed < count) {
@@ -138,6 +155,7 @@ async fn read(
             }
             Err(_) => without = 0,
         }
+        report_skipped(consumer, *json);
         printer.flush()?;
         consumer.commit().await?;
         last_commit = Instant::now();

@@ -108,7 +108,7 @@ fn warn_of_format_name(template: &Template, json: bool) {
         let warning = format!(
             "-f takes a template, so it prints the word \"{name}\" for each record; use --format {name}"
         );
-        output::labelled("warning", &warning, json);
+        output::warning(&warning, json);
     }
 }
 

@@ -17,14 +17,15 @@ use jangbu_cli::{ConsumeArgs, IsolationLevel, Start};
 use jangbu_client::{Client, Header, Received, Record, Topic};
 use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::progress::{Progress, Unit};
-use jangbu_terminal::{output, stop};
+use jangbu_terminal::{incomplete, output, stop};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use self::events::{Event, Parser};
 use self::port::{Fault, Port};
 use super::decode::Decoder;
-use super::{NOTHING_AFTER_START, Out, Spans, note, output_is_file, spans};
+use super::spans::ends;
+use super::{NOTHING_AFTER_START, Out, Spans, interrupted, note, output_is_file, spans};
 
 /// How long a search retries without getting an event. A tail retries for ever.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,6 +94,7 @@ struct Search<'a> {
     progress: Option<Progress>,
     /// Since when the stream has been failing.
     failing_since: Option<Instant>,
+    json: bool,
 }
 
 /// Prints the matches of `filter` until the end, the count, or for ever.
@@ -130,10 +132,15 @@ pub(super) async fn run(
         current: Report::default(),
         progress: None,
         failing_since: None,
+        json,
     };
     if start == LATEST && !is_last && !args.follow {
         note(args, NOTHING_AFTER_START);
         return search.out.finish();
+    }
+    if !is_last && !args.follow {
+        // The brokers stop at an open transaction without saying so.
+        ends(client, args, &topic, json).await?;
     }
     let route = if args.follow { "tail" } else { "search" };
     let path = path(args, filter, route, &start, &args.partitions);
@@ -145,7 +152,7 @@ pub(super) async fn run(
     };
     let done = tokio::select! {
         done = read => done,
-        () = stop::asked(), if args.to.is_some() => Ok(()),
+        () = stop::asked(), if args.to.is_some() => interrupted(args),
     };
     search.out.finish()?;
     if let Some(progress) = &search.progress {
@@ -170,6 +177,12 @@ fn path(args: &ConsumeArgs, filter: &str, route: &str, start: &str, partitions: 
     path
 }
 
+/// Whether a broker's warning means only that records come later. Every other one means that some were skipped or cut.
+fn is_delay(message: &str) -> bool {
+    message.starts_with("the consumer_byte_rate quota")
+        || (message.starts_with("partition") && message.contains(" unavailable: "))
+}
+
 fn escape(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
     utf8_percent_encode(text, ESCAPED).to_string()
@@ -188,7 +201,7 @@ impl Search<'_> {
         let args = self.args;
         self.read(port, &path(args, filter, "search", LATEST, &args.partitions)).await?;
         let end = self.cursor.take();
-        for (partition, span) in spans(client, args, topic).await? {
+        for (partition, span) in spans(client, args, topic, self.json).await? {
             self.last.insert(partition, span.start - 1);
             if !span.is_empty() {
                 let start = format!("offset={}", span.start);
@@ -276,7 +289,10 @@ impl Search<'_> {
             "warning" => {
                 let Warning { message } =
                     serde_json::from_str(&event.data).with_context(malformed)?;
-                output::note(&format!("warning: {}", output::visible(&message)));
+                match is_delay(&message) {
+                    true => output::warning(&output::visible(&message), self.json),
+                    false => incomplete::report(&output::visible(&message), self.json),
+                }
             }
             _ => {}
         }

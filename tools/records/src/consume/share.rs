@@ -2,9 +2,11 @@
 //!
 //! Invariants:
 //! - A record is accepted only after it has been written to standard output. Until then its lock is renewed.
+//! - Without `--count` or `--follow`, a record in a pipe counts as written only once the reader has taken it.
 //! - No more records are acquired than `--count` allows.
 
 mod offsets;
+mod pipe;
 mod writer;
 
 use std::collections::VecDeque;
@@ -36,6 +38,7 @@ struct Run {
     printed: u64,
     /// Why printed records were not accepted, unless later ones were.
     failure: Option<jangbu_client::Error>,
+    json: bool,
 }
 
 /// Prints until the backlog is finished, the count is reached, or it is asked to stop.
@@ -45,19 +48,20 @@ pub(super) async fn run(
     group: &str,
     printer: Printer,
     decoder: Decoder,
+    json: bool,
 ) -> anyhow::Result<()> {
-    let mut ends = offsets::prepare(client, args, group).await?;
+    let mut ends = offsets::prepare(client, args, group, json).await?;
     let consumer = client.share_consumer(ShareConfig::new(group), [&args.topic])?;
-    let writer = Writer::start(printer);
+    let writer = Writer::start(printer, args.count.is_none() && !args.follow && pipe::is_output());
     let mut run =
-        Run { consumer, decoder, writer, held: VecDeque::new(), printed: 0, failure: None };
+        Run { consumer, decoder, writer, held: VecDeque::new(), printed: 0, failure: None, json };
     let read = tokio::select! {
         read = run.read(args.count.unwrap_or(u64::MAX), ends.as_mut()) => read,
         () = stop::asked() => Ok(()),
     };
     let written = run.writer.stop().await;
     run.accept(written);
-    check(run.consumer.close().await, &mut run.failure);
+    check(run.consumer.close().await, &mut run.failure, json);
     read?;
     run.failure.map_or(Ok(()), Err).context("the last printed records were not accepted")?;
     run.decoder.finish()
@@ -77,7 +81,7 @@ impl Run {
                 return Ok(());
             }
             self.renew();
-            check(self.consumer.commit().await, &mut self.failure);
+            check(self.consumer.commit().await, &mut self.failure, self.json);
             if self.consumer.assignment().is_empty() {
                 active = Instant::now();
                 if assigned.take_if(|at| at.elapsed() > UNASSIGNED).is_some() {
@@ -140,15 +144,16 @@ impl Run {
 }
 
 /// Warns of printed records that were not accepted. A failed renewal matters only if it leads to that.
-fn check(report: CommitReport, failure: &mut Option<jangbu_client::Error>) {
+fn check(report: CommitReport, failure: &mut Option<jangbu_client::Error>, json: bool) {
     failure.take_if(|_| report.confirmed > 0);
     for failed in report.failures {
         if failed.acknowledgement == Acknowledgement::Accept {
             let (first, last) = failed.offsets.into_inner();
-            output::note(&output::visible(&format!(
-                "warning: offsets {first} to {last} of {} were printed, but may be delivered again: {}",
+            let text = format!(
+                "offsets {first} to {last} of {} were printed, but may be delivered again: {}",
                 failed.partition, failed.error
-            )));
+            );
+            output::warning(&output::visible(&text), json);
             *failure = Some(failed.error);
         }
     }

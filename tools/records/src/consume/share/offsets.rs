@@ -35,11 +35,12 @@ pub(super) async fn prepare<'a>(
     client: &'a Client,
     args: &'a ConsumeArgs,
     group: &'a str,
+    json: bool,
 ) -> anyhow::Result<Option<Ends<'a>>> {
     let topic = client.topic(&args.topic).await?;
     ensure_share(&client.describe_group(group).await?)?;
     let (mut starts, mut offsets) = (BTreeMap::new(), BTreeMap::new());
-    for (partition, span) in spans(client, args, &topic).await? {
+    for (partition, span) in spans(client, args, &topic, json).await? {
         let at = TopicPartition::new(&*args.topic, partition);
         starts.insert(at.clone(), span.start);
         offsets.insert(at, span.end);

@@ -11,6 +11,7 @@ use jangbu_client::Acquired;
 use jangbu_formats::write::decoded::Decoded;
 use tokio::sync::watch;
 
+use super::pipe;
 use crate::consume::print::Printer;
 
 /// How long stopping waits for a write that has begun.
@@ -31,7 +32,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn start(mut printer: Printer) -> Self {
+    /// With `awaits_reader`, a record is written only when the reader of the pipe has taken it.
+    pub(super) fn start(mut printer: Printer, awaits_reader: bool) -> Self {
         let (records, queue) = mpsc::channel::<(Acquired, Decoded)>();
         let progress = watch::Sender::new(Progress::default());
         let writer = Self { records, progress: progress.clone() };
@@ -44,8 +46,12 @@ impl Writer {
                 if !progress.borrow().is_writing {
                     return;
                 }
-                let printed =
-                    printer.print_acquired(&record, &decoded).and_then(|()| printer.flush());
+                let printed = printer
+                    .print_acquired(&record, &decoded)
+                    .and_then(|()| printer.flush())
+                    .and_then(|()| {
+                        if awaits_reader { pipe::wait_until_empty(&io::stdout()) } else { Ok(()) }
+                    });
                 progress.send_modify(|progress| {
                     progress.is_writing = false;
                     match printed {
