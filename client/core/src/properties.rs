@@ -43,8 +43,8 @@ use crate::{Client, Config, ConsumerConfig, Options, ProducerConfig, Security, T
 /// # }
 /// ```
 ///
-/// `bootstrap.servers` is required. Any other property that is not set has this crate's default, except that `auto.offset.reset`
-/// is `latest`, as in both clients. Keys are partitioned and transactions are read as in the Java client, unless
+/// `bootstrap.servers` is required. Any other property that is not set has this crate's default, so only committed records are
+/// read, and the offset reset is [`OffsetReset::Auto`](crate::OffsetReset::Auto). Keys are partitioned as in the Java client, unless
 /// [`Properties::with_librdkafka_defaults`] is called. `MIGRATING.md` lists the supported properties.
 #[derive(Clone, Default)]
 pub struct Properties {
