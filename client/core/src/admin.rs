@@ -22,6 +22,8 @@ mod upgrade;
 #[cfg(feature = "sasl")]
 pub(crate) mod users;
 
+use std::sync::Arc;
+
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -38,10 +40,10 @@ use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::api::GET_KEYS;
 use crate::client::{millis, topic_name};
-use crate::cluster::BrokerId;
+use crate::cluster::{BrokerId, Scope};
 use crate::connection::Connection;
 use crate::error::About;
-use crate::{Client, Error, Result};
+use crate::{Client, Error, ErrorCode, Result, Topic, TopicPartition};
 
 /// A broker as the cluster describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,6 +113,26 @@ fn move_of(topic: &str, partition: i32) -> About {
     About::of("reassignment of", topic, Some(partition))
 }
 
+fn by_topic(moves: &[Move]) -> Vec<ReassignableTopic> {
+    let mut topics: Vec<ReassignableTopic> = Vec::new();
+    for wanted in moves {
+        let replicas = wanted.to.as_ref();
+        let replicas = replicas.map(|to| to.iter().map(|broker| broker.0.into()).collect());
+        let partition = ReassignablePartition::default()
+            .with_partition_index(wanted.partition)
+            .with_replicas(replicas);
+        match topics.iter_mut().find(|topic| *topic.name == *wanted.topic) {
+            Some(topic) => topic.partitions.push(partition),
+            None => topics.push(
+                ReassignableTopic::default()
+                    .with_name(topic_name(&wanted.topic))
+                    .with_partitions(vec![partition]),
+            ),
+        }
+    }
+    topics
+}
+
 /// The replicas that a move ends with: all but those that leave.
 fn target(partition: &OngoingPartitionReassignment) -> Vec<BrokerId> {
     let leaves = |broker| partition.removing_replicas.contains(broker);
@@ -178,47 +200,94 @@ impl Client {
         })
     }
 
+    /// Whether the cluster is jangbu, and not another broker of the Kafka protocol.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn is_jangbu(&self) -> Result<bool> {
+        let about = || "describe cluster";
+        self.retry(about, async || Ok(self.cluster().any().await?.lists(GET_KEYS))).await
+    }
+
     /// Begins to move partitions, or cancels moves. They go on by themselves; [`Client::moving`] tells how far.
     ///
     /// # Errors
     /// [`Error::Broker`] for the first move that is refused; others may have begun.
     pub async fn move_partitions(&self, moves: &[Move]) -> Result<()> {
-        let mut topics: Vec<ReassignableTopic> = Vec::new();
-        for wanted in moves {
-            let replicas = wanted.to.as_ref();
-            let replicas = replicas.map(|to| to.iter().map(|broker| broker.0.into()).collect());
-            let partition = ReassignablePartition::default()
-                .with_partition_index(wanted.partition)
-                .with_replicas(replicas);
-            match topics.iter_mut().find(|topic| *topic.name == *wanted.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(
-                    ReassignableTopic::default()
-                        .with_name(topic_name(&wanted.topic))
-                        .with_partitions(vec![partition]),
-                ),
-            }
-        }
-        let request = AlterPartitionReassignmentsRequest::default()
-            .with_timeout_ms(millis(self.cluster().config.request_timeout))
-            .with_topics(topics);
+        self.submit_moves(moves, true, &[]).await.map(drop)
+    }
+
+    /// As [`Client::move_partitions`], for moves that were planned earlier. Returns those that no longer apply: the partition
+    /// is gone, has no move to cancel, or has another replication factor while `may_change_factor` is false. The last
+    /// needs KIP-860, which Kafka has from 4.1.
+    ///
+    /// # Errors
+    /// [`Error::Broker`] for the first move that is refused for another reason; others may have begun.
+    pub async fn try_move_partitions(
+        &self,
+        moves: &[Move],
+        may_change_factor: bool,
+    ) -> Result<Vec<TopicPartition>> {
+        let outdated = [
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::InvalidReplicationFactor,
+            ErrorCode::NoReassignmentInProgress,
+            ErrorCode::ReassignmentInProgress,
+        ];
+        self.submit_moves(moves, may_change_factor, &outdated).await
+    }
+
+    /// Returns the partitions that were refused with one of the `tolerated` codes.
+    async fn submit_moves(
+        &self,
+        moves: &[Move],
+        may_change_factor: bool,
+        tolerated: &[ErrorCode],
+    ) -> Result<Vec<TopicPartition>> {
         let about = || match moves {
             [one] => move_of(&one.topic, one.partition),
             _ => "reassign partitions".into(),
         };
         self.retry(about, async || {
-            let answer = self.cluster().controller().await?.call(&request).await?;
-            let message = answer.error_message.as_deref();
-            Error::check(answer.error_code, message, about)?;
-            answer.responses.iter().try_for_each(|topic| {
-                topic.partitions.iter().try_for_each(|partition| {
-                    let message = partition.error_message.as_deref();
-                    let what = || move_of(&topic.name, partition.partition_index);
-                    Error::check(partition.error_code, message, what)
-                })
-            })
+            let connection = self.cluster().controller().await?;
+            let has_guard = connection.version::<AlterPartitionReassignmentsRequest>()? >= 1;
+            let request = AlterPartitionReassignmentsRequest::default()
+                .with_timeout_ms(millis(self.cluster().config.request_timeout))
+                .with_allow_replication_factor_change(may_change_factor || !has_guard)
+                .with_topics(by_topic(moves));
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref(), about)?;
+            let mut refused = Vec::new();
+            for topic in &response.responses {
+                for partition in &topic.partitions {
+                    let (code, number) = (partition.error_code, partition.partition_index);
+                    if ErrorCode::try_from_code(code).is_some_and(|it| tolerated.contains(&it)) {
+                        refused.push(TopicPartition::new(topic.name.to_string(), number));
+                    } else {
+                        let message = partition.error_message.as_deref();
+                        Error::check(code, message, || move_of(&topic.name, number))?;
+                    }
+                }
+            }
+            Ok(refused)
         })
         .await
+    }
+
+    /// One topic as the controller has it; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// [`Error::Broker`] if the caller may not describe it, and those of the connection.
+    pub async fn topic_at_controller(&self, name: &str) -> Result<Option<Arc<Topic>>> {
+        let cluster = self.cluster();
+        let refresh = async || {
+            let connection = cluster.controller().await?;
+            match cluster.refresh_from(&connection, Scope::Existing(name)).await {
+                Err(Error::UnknownTopic { .. }) => Ok(None),
+                refreshed => refreshed.map(|()| cluster.cached(name)),
+            }
+        };
+        self.retry(|| About::of("metadata of", name, None), refresh).await
     }
 
     /// The moves under way, by topic and partition.

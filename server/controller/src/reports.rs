@@ -10,6 +10,7 @@ use jangbu_base::protocol::proto::metadata::{
     self as proto, command::Command, report_damaged as damage, report_in_sync as in_sync,
     report_leaders::Led,
 };
+use jangbu_base::protocol::version;
 use jangbu_replication::consensus::ReplicaId;
 
 /// A partition, the term of its leader, and its replicas that lack entries.
@@ -72,7 +73,25 @@ impl Controller {
         seen: Vec<i32>,
         target: Vec<i32>,
     ) -> Result<(), Error> {
-        let command = proto::Reassign { group: group.0, seen, target, then: Vec::new() };
+        let command = proto::Reassign { group: group.0, seen, target, ..Default::default() };
+        self.submit(Command::Reassign(command)).await.map(|_| ())
+    }
+
+    /// As [`Self::reassign`], but stale if that would change the replication factor, or replace a move that changes it.
+    ///
+    /// # Errors
+    /// As [`Self::reassign`].
+    #[boxed]
+    pub async fn reassign_keeping_factor(
+        &self,
+        group: PartitionId,
+        seen: Vec<i32>,
+        target: Vec<i32>,
+    ) -> Result<(), Error> {
+        // The previous release would ignore the field, and so apply the command differently.
+        let keeps_factor = self.image().metadata_version >= version::CURRENT;
+        let command =
+            proto::Reassign { group: group.0, seen, target, then: Vec::new(), keeps_factor };
         self.submit(Command::Reassign(command)).await.map(|_| ())
     }
 

@@ -13,11 +13,13 @@ mod fill;
 mod layout;
 mod leaders;
 mod outcome;
+mod premise;
 mod search;
 mod shares;
 
 pub use cluster::{Broker, Cluster, Disk, Load, Partition, Size, State, Topic};
 pub use outcome::{Move, Outcome, Plan};
+pub use premise::{Placement, Premise};
 
 use layout::Layout;
 

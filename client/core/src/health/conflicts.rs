@@ -93,6 +93,12 @@ impl ClusterHealth {
         list(&self.view)
     }
 
+    /// The brokers that did not respond, whose conflicts are therefore unknown.
+    pub fn silent_brokers(&self) -> Vec<BrokerId> {
+        let silent = self.view.snapshot.nodes.iter().filter(|node| node.vitals.is_none());
+        silent.map(|node| BrokerId(node.id)).collect()
+    }
+
     /// Connects to a broker that keeps the records of a conflict.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ use std::time::Duration;
 use jangbu_boxed::boxed;
 use jangbu_controller::{Data, TopicPartition};
 use jangbu_engine::PartitionId;
+use jangbu_planner::{Placement, Premise};
 use tokio::time::Instant;
 
 use self::rests::Rests;
@@ -176,8 +177,8 @@ impl Balancer {
     async fn start_some(&mut self, broker: &Broker, full: &BTreeSet<i32>) {
         let due = due(&broker.controller.image(), &mut self.queue, full);
         for step in due {
-            let started =
-                broker.controller.reassign(step.group, step.from.clone(), step.to.clone());
+            let (from, to) = (step.from.clone(), step.to.clone());
+            let started = broker.controller.reassign_keeping_factor(step.group, from, to);
             if let Err(error) = started.await {
                 return self.wait_for(format!("a reassignment failed to start: {error}"));
             }
@@ -196,6 +197,17 @@ impl Balancer {
 }
 
 impl Step {
+    /// A group id belongs to one topic id for good, so it identifies the partition.
+    fn premise(&self, image: &Data) -> Premise {
+        let planned = Placement { id: self.group, replicas: &self.from[..], is_moving: false };
+        let now = image.placement(self.group).map(|placed| Placement {
+            id: placed.group,
+            replicas: placed.heading(),
+            is_moving: placed.is_moving(),
+        });
+        Premise::check(&planned, now.as_ref())
+    }
+
     fn leaving(&self) -> impl Iterator<Item = i32> {
         self.from.iter().copied().filter(|id| !self.to.contains(id))
     }
@@ -219,7 +231,7 @@ fn due(image: &Data, queue: &mut VecDeque<Step>, full: &BTreeSet<i32>) -> Vec<St
         if receivers.iter().any(is_busy) {
             return true;
         }
-        if image.placement(step.group).is_some_and(|placed| placed.stays_on(&step.from)) {
+        if step.premise(image) == Premise::Holds {
             receiving.extend(receivers);
             due.push(step.clone());
         }

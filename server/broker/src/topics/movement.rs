@@ -71,7 +71,12 @@ async fn alter(
             return Ok(());
         }
         tries += 1;
-        match broker.controller.reassign(placed.group, placed.brokers, target).await {
+        let (controller, group, seen) = (&broker.controller, placed.group, placed.brokers);
+        let started = match may_change_factor || replicas.is_none() {
+            true => controller.reassign(group, seen, target).await,
+            false => controller.reassign_keeping_factor(group, seen, target).await,
+        };
+        match started {
             Ok(()) => return Ok(()),
             // It moved meanwhile.
             Err(Error::Stale) if tries < TRIES => topics::catch_up(broker).await,

@@ -58,7 +58,8 @@ fn run(data: &mut Data, (kind, pick, target, then): Step) {
             return data.replace(ahead);
         }
         (5..=7, _) => {
-            Command::Reassign(proto::Reassign { group: group.0, seen: brokers, target, then })
+            let (group, seen) = (group.0, brokers);
+            Command::Reassign(proto::Reassign { group, seen, target, then, keeps_factor: false })
         }
         _ => {
             Command::FinishReassignment(proto::FinishReassignment { group: group.0, reassignment })

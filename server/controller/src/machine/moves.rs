@@ -49,7 +49,8 @@ pub(super) fn reassign(data: &mut Data, command: proto::Reassign) -> Result<(), 
     if placed.is_moving() && placed.target == target && placed.then == then {
         return Ok(());
     }
-    if placed.brokers != command.seen || placed.is_restarting() {
+    let changes_factor = command.keeps_factor && placed.heading().len() != target.len();
+    if placed.brokers != command.seen || placed.is_restarting() || changes_factor {
         return Err(Error::Stale);
     }
     if target.iter().chain(&then).any(|broker| !data.brokers.contains_key(broker)) {

@@ -138,7 +138,7 @@ fn cluster() -> Data {
 
 fn reassign(data: &mut Data, seen: &[i32], target: &[i32]) -> outcome::Error {
     let (seen, target) = (seen.to_vec(), target.to_vec());
-    let reassign = proto::Reassign { group: 1, seen, target, then: Vec::new() };
+    let reassign = proto::Reassign { group: 1, seen, target, ..Default::default() };
     error_of(&apply(data, Command::Reassign(reassign)))
 }
 
@@ -154,6 +154,26 @@ fn report(data: &mut Data, broker: i32, term: u64) -> outcome::Error {
 
 fn placement(data: &Data) -> TopicPartition {
     data.placement(PartitionId(1)).unwrap().clone()
+}
+
+#[test]
+fn a_guarded_reassignment_does_not_replace_one_that_changes_the_factor() {
+    let mut data = Data::default();
+    for id in 1..=3 {
+        register(&mut data, i32::from(id), id);
+    }
+    apply(&mut data, create("a", 1));
+    let guarded = |data: &mut Data, target: &[i32]| {
+        let (seen, target) = (vec![1], target.to_vec());
+        let command =
+            proto::Reassign { group: 1, seen, target, then: Vec::new(), keeps_factor: true };
+        error_of(&apply(data, Command::Reassign(command)))
+    };
+    assert_eq!(guarded(&mut data, &[1, 2]), outcome::Error::Stale);
+    assert_eq!(reassign(&mut data, &[1], &[1, 2]), outcome::Error::None);
+    assert_eq!(guarded(&mut data, &[3]), outcome::Error::Stale);
+    assert_eq!(placement(&data).target, [1, 2]);
+    assert_eq!(guarded(&mut data, &[1, 3]), outcome::Error::None);
 }
 
 #[test]
@@ -326,7 +346,13 @@ fn a_replica_stays_damaged_until_another_one_is_in_its_place() {
     report_damaged(&mut data, (1, 7), true);
     assert_eq!(data.damaged(group).collect::<Vec<_>>(), [(ReplicaId::new(1, 0), true)]);
     let then = vec![1, 2, 3];
-    let renew = proto::Reassign { group: 1, seen: then.clone(), target: vec![2, 3], then };
+    let renew = proto::Reassign {
+        group: 1,
+        seen: then.clone(),
+        target: vec![2, 3],
+        then,
+        keeps_factor: false,
+    };
     apply(&mut data, Command::Reassign(renew));
     assert!(data.is_stopped(group, ReplicaId::new(1, 0)));
     for _ in 0..2 {

@@ -4,9 +4,9 @@ mod append;
 
 use anyhow::{Context, bail, ensure};
 use jangbu_cli::ConflictsArgs;
-use jangbu_client::{Client, ClusterHealth, Config, Conflict, ConflictReader};
+use jangbu_client::{BrokerId, Client, ClusterHealth, Config, Conflict, ConflictReader};
 use jangbu_connection::clusters;
-use jangbu_terminal::{confirm, output};
+use jangbu_terminal::{confirm, incomplete, output};
 use serde_json::{Value, json};
 
 use super::factor::INTERNAL_TOPICS;
@@ -18,6 +18,10 @@ pub(super) async fn run(args: &ConflictsArgs, json: bool) -> anyhow::Result<()> 
     let health = ClusterHealth::fetch_with(&config, &security).await?;
     let conflicts = health.conflicts();
     let Some(id) = [&args.print, &args.append, &args.discard].into_iter().flatten().next() else {
+        for BrokerId(id) in health.silent_brokers() {
+            let text = format!("broker {id} did not respond, so its conflicts are not listed");
+            incomplete::report(&text, json);
+        }
         return list(&conflicts, json);
     };
     let Some(conflict) = conflicts.iter().find(|it| it.id == *id && !id.is_empty()) else {

@@ -92,7 +92,7 @@ async fn reassign(
 ) -> anyhow::Result<usize> {
     let mut planned = plan(client, flags, name, factor).await?;
     let outcome = Mover::new(client, flags, &[]).carry_out(&mut planned).await?;
-    if let Some(shortfall) = outcome.shortfall {
+    if let Some(shortfall) = outcome.failure() {
         bail!(
             "the replication factor of {name} is not {factor}; {shortfall}; run the command again"
         );
@@ -105,7 +105,10 @@ async fn reassign(
         to: Some(partition.replicas.clone()),
     };
     for some in reached.chunks(MOVES_AT_A_TIME) {
-        client.move_partitions(&some.iter().map(keep).collect::<Vec<_>>()).await?;
+        let moves: Vec<_> = some.iter().map(keep).collect();
+        if let Some(at) = client.try_move_partitions(&moves, false).await?.first() {
+            bail!("{at} was changed meanwhile; run the command again");
+        }
     }
     Ok(planned.moves.len())
 }

@@ -1,6 +1,7 @@
 //! Carries out a plan while the cluster changes, and finds out what came of it.
 //!
 //! Invariants:
+//! - A move starts only if its partition is still as it was planned, and changes the replication factor only if that is its purpose.
 //! - A reassignment onto a broker that has begun to drain, stays dead, or whose disk has filled up, is cancelled. The others go on.
 //! - Afterwards a plan holds only the moves that the cluster shows as made.
 //!
@@ -12,12 +13,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use jangbu_cli::Brokers;
-use jangbu_client::{Broker, BrokerId, Client, ErrorCode, Move, Moving};
+use jangbu_client::{Broker, BrokerId, Client, Move, Moving};
+use jangbu_planner::Premise;
 use jangbu_terminal::output;
 use jangbu_terminal::progress::{Progress, Unit};
 
 use super::plan::{Disks, Planned};
-use super::view::View;
+use super::status::awaited;
+use super::view::{Placed, View};
 use super::{LOOK, METADATA_TIMEOUT};
 
 /// Moves that are in progress at the same time, so that they do not all copy at once.
@@ -57,6 +60,8 @@ pub(super) struct Mover<'a> {
     obstacles: BTreeMap<i32, String>,
     /// The partitions whose move is known to be cancelled or replaced, so that no metadata will show it.
     given_up: BTreeSet<(String, i32)>,
+    /// Those of them whose move was not started, because they had changed since the plan.
+    outdated: BTreeSet<(String, i32)>,
 }
 
 /// What came of a plan.
@@ -65,12 +70,34 @@ pub(super) struct Outcome {
     pub(super) view: View,
     /// Says how many moves were not made, and why.
     pub(super) shortfall: Option<String>,
+    /// The partitions that need another plan: they changed before their turn, or were being reassigned by someone else.
+    pub(super) unplanned: usize,
+}
+
+impl Outcome {
+    /// Says why the plan's goal was not reached, if so.
+    pub(super) fn failure(&self) -> Option<String> {
+        let count = output::counted(self.unplanned, "partition");
+        let changed = (self.unplanned > 0).then(|| format!("someone else has reassigned {count}"));
+        self.shortfall.clone().or(changed)
+    }
 }
 
 impl<'a> Mover<'a> {
     pub(super) fn new(client: &'a Client, flags: &'a Brokers, drained: &'a [i32]) -> Self {
-        let (adopted, full, dead, obstacles, given_up) = Default::default();
-        Self { client, flags, drained, added: &[], adopted, full, dead, obstacles, given_up }
+        let (adopted, full, dead, obstacles, given_up, outdated) = Default::default();
+        Self {
+            client,
+            flags,
+            drained,
+            added: &[],
+            adopted,
+            full,
+            dead,
+            obstacles,
+            given_up,
+            outdated,
+        }
     }
 
     pub(super) fn adding(client: &'a Client, flags: &'a Brokers, added: &'a [i32]) -> Self {
@@ -82,17 +109,20 @@ impl<'a> Mover<'a> {
     /// # Errors
     /// [`DrainCancelled`], and those of the client.
     pub(super) async fn carry_out(&mut self, planned: &mut Planned) -> anyhow::Result<Outcome> {
-        (self.obstacles, self.given_up) = Default::default();
+        (self.obstacles, self.given_up, self.outdated) = Default::default();
         self.adopt().await?;
-        planned.skipped = planned.skipped.saturating_sub(self.adopted.len());
+        planned.deferred = planned.deferred.saturating_sub(self.adopted.len());
         let total = planned.moves.len() + self.adopted.len();
         let mut progress = Progress::new(planned.moves.len() as u64, Unit::Partitions);
         let ended = self.follow(planned, &mut progress).await;
         progress.finish();
         ended?;
         let view = self.await_metadata(planned).await?;
-        let missed =
-            planned.missed(&view).count() + self.adopted.intersection(&self.given_up).count();
+        let is_outdated = |it: &&Move| self.outdated.contains(&(it.topic.clone(), it.partition));
+        let outdated = planned.missed(&view).filter(is_outdated).count();
+        let dropped =
+            self.adopted.intersection(&self.given_up).filter(|it| !self.outdated.contains(*it));
+        let missed = planned.missed(&view).count() - outdated + dropped.count();
         planned.keep_made(&view);
         let mut reasons: Vec<_> = self.obstacles.values().map(String::as_str).collect();
         if reasons.is_empty() {
@@ -100,7 +130,35 @@ impl<'a> Mover<'a> {
         }
         let total = output::counted(total, "reassignment");
         let shortfall = format!("{missed} of {total} did not complete: {}", reasons.join(", and "));
-        Ok(Outcome { view, shortfall: (missed > 0).then_some(shortfall) })
+        let unplanned = outdated + planned.deferred;
+        Ok(Outcome { view, shortfall: (missed > 0).then_some(shortfall), unplanned })
+    }
+
+    /// Waits for the reassignments that are in progress now, except those that a dead broker or a full disk blocks.
+    /// Returns the cluster afterwards.
+    pub(super) async fn await_others(&mut self) -> anyhow::Result<View> {
+        let key = |it: &Moving| (it.topic.clone(), it.partition);
+        let mut left: BTreeSet<_> = self.client.moving().await?.iter().map(key).collect();
+        announce(left.len());
+        let mut disks_due = Instant::now();
+        while !left.is_empty() {
+            tokio::time::sleep(LOOK).await;
+            if disks_due <= Instant::now() {
+                self.full.extend(Disks::fetch(self.flags).await.full);
+                disks_due = Instant::now() + DISK_CHECK;
+            }
+            let brokers = self.client.describe_cluster_at_controller().await?.brokers;
+            let can_end = |it: &&Moving| {
+                let all = it.to.iter().chain(&it.removing).copied();
+                let dead: BTreeSet<_> = all.filter(|id| !is_alive(&brokers, id.0)).collect();
+                awaited(it, true, &dead).is_none()
+                    && !it.adding.iter().any(|id| self.full.contains(&id.0))
+            };
+            let moving = self.client.moving().await?;
+            let running: BTreeSet<_> = moving.iter().filter(can_end).map(key).collect();
+            left.retain(|it| running.contains(it));
+        }
+        self.look().await
     }
 
     /// The cluster now.
@@ -124,12 +182,7 @@ impl<'a> Mover<'a> {
         let mut moving = self.client.moving().await?;
         moving.retain(|it| self.follows(it));
         self.adopted = moving.into_iter().map(|it| (it.topic, it.partition)).collect();
-        if !self.adopted.is_empty() {
-            let count = output::counted(self.adopted.len(), "reassignment");
-            output::note(&format!(
-                "waiting for {count} already in progress; see `jangbu cluster status`"
-            ));
-        }
+        announce(self.adopted.len());
         Ok(())
     }
 
@@ -148,7 +201,7 @@ impl<'a> Mover<'a> {
                 return Err(cancelled);
             }
             waiting.retain(|(planned, from)| {
-                let added = planned.to.iter().flatten().filter(|id| !from.contains(id));
+                let added = planned.to.iter().flatten().filter(|id| !from.replicas.contains(id));
                 !self.gives_up((&planned.topic, planned.partition), added, &brokers)
             });
             let (mut next, room) = (Vec::new(), MOVES_AT_A_TIME - active.len());
@@ -157,7 +210,7 @@ impl<'a> Mover<'a> {
                 next.extend(starts.then_some(*it));
                 !starts
             });
-            match self.start(next.iter().map(|it| it.0.clone()).collect()).await? {
+            match self.start(&mut next).await? {
                 true => active.extend(next.iter().map(|it| it.0)),
                 false => waiting.extend(next),
             }
@@ -196,18 +249,62 @@ impl<'a> Mover<'a> {
         2 * awaited.count() >= to.len().max(1)
     }
 
-    /// False if a broker has just died, so that the moves must be submitted again. Some may have started.
-    async fn start(&mut self, moves: Vec<Move>) -> anyhow::Result<bool> {
-        if moves.is_empty() {
+    /// Starts the moves whose premise holds, and removes the others from `steps`. False if a broker has just died, so that
+    /// the moves must be submitted again. Some may have started.
+    async fn start(&mut self, steps: &mut Vec<(&Move, &Placed)>) -> anyhow::Result<bool> {
+        self.drop_outdated(steps).await?;
+        if steps.is_empty() {
             return Ok(true);
         }
-        let Err(error) = self.client.move_partitions(&moves).await else { return Ok(true) };
+        let moves: Vec<Move> = steps.iter().map(|it| it.0.clone()).collect();
+        let changes_factor = steps.iter().any(|(planned, from)| {
+            planned.to.as_ref().is_some_and(|to| to.len() != from.replicas.len())
+        });
+        let error = match self.client.try_move_partitions(&moves, changes_factor).await {
+            Ok(refused) => {
+                for at in refused {
+                    steps.retain(|it| it.1.topic != *at.topic || it.1.partition != at.partition);
+                    self.skip(&at.topic, at.partition);
+                }
+                return Ok(true);
+            }
+            Err(error) => error,
+        };
         let brokers = self.client.describe_cluster_at_controller().await?.brokers;
         if moves.iter().any(|it| self.must_wait(it, &brokers)) {
             Ok(false)
         } else {
             Err(error.into())
         }
+    }
+
+    /// Removes the moves whose partition was deleted or reassigned since the plan.
+    async fn drop_outdated(&mut self, steps: &mut Vec<(&Move, &Placed)>) -> anyhow::Result<()> {
+        if steps.is_empty() {
+            return Ok(());
+        }
+        let names: BTreeSet<&str> = steps.iter().map(|it| it.1.topic.as_str()).collect();
+        let view = View::of_topics(self.client, &names).await?;
+        let placed = view.by_name();
+        steps.retain(|(planned, from)| {
+            let now = placed.get(&(from.topic.as_str(), from.partition)).copied();
+            let applies = match from.premise(now) {
+                Premise::Holds => true,
+                Premise::Deleted => false,
+                // An earlier attempt may have started this very move.
+                Premise::Changed => now.map(|it| &it.replicas) == planned.to.as_ref(),
+            };
+            if !applies {
+                self.skip(&from.topic, from.partition);
+            }
+            applies
+        });
+        Ok(())
+    }
+
+    fn skip(&mut self, topic: &str, partition: i32) {
+        self.given_up.insert((topic.to_owned(), partition));
+        self.outdated.insert((topic.to_owned(), partition));
     }
 
     /// Keeps the `active` moves whose partition is `moving`, and records those that now go elsewhere.
@@ -301,6 +398,15 @@ impl<'a> Mover<'a> {
     }
 }
 
+fn announce(count: usize) {
+    if count > 0 {
+        let count = output::counted(count, "reassignment");
+        output::note(&format!(
+            "waiting for {count} already in progress; see `jangbu cluster status`"
+        ));
+    }
+}
+
 fn is_alive(brokers: &[Broker], id: i32) -> bool {
     brokers.iter().any(|broker| broker.id.0 == id && broker.alive)
 }
@@ -316,17 +422,14 @@ fn is_same(planned: &Move, moving: &Moving) -> bool {
         && planned.to.as_ref() == Some(&moving.to)
 }
 
-/// Cancels reassignments, unless they have ended meanwhile.
+/// Cancels reassignments, unless they have ended or their topic was deleted meanwhile.
 pub(super) async fn cancel(
     client: &Client,
     moving: impl Iterator<Item = &Moving>,
 ) -> anyhow::Result<()> {
     let back = |it: &Moving| Move { topic: it.topic.clone(), partition: it.partition, to: None };
     for some in moving.map(back).collect::<Vec<_>>().chunks(MOVES_AT_A_TIME) {
-        match client.move_partitions(some).await {
-            Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
-            done => done?,
-        }
+        client.try_move_partitions(some, true).await?;
     }
     Ok(())
 }

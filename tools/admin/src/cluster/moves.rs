@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - A command that cannot be completed is refused before anything changes.
+//! - A broker leaves only after it was asked for records that it has set aside, or their loss was confirmed.
 //! - A command reports what the cluster shows at its end. It fails if that falls short of its plan.
 //!
 //! Not here: planning (`plan.rs`), making the moves (`mover.rs`), printing a plan (`report.rs`).
@@ -9,22 +10,26 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use jangbu_cli::{AddArgs, BrokerArgs, Brokers, DrainArgs, MoveArgs};
-use jangbu_client::{BrokerId, Client, ClusterHealth, Error, Moving};
+use jangbu_client::{BrokerId, Client, ClusterHealth, Error, ErrorCode, Moving};
 use jangbu_connection::connect;
 use jangbu_planner::{Scope, State};
-use jangbu_terminal::output;
+use jangbu_terminal::{confirm, output};
 use serde_json::json;
 
 use super::LOOK;
-use super::mover::{self, DrainCancelled, Mover, Outcome};
+use super::mover::{self, DrainCancelled, Mover};
 use super::plan::{Disks, Model, Planned, ensure_none_hidden};
 use super::report;
-use super::view::{Placed, View};
+use super::view::{Placed, View, unknown_broker};
 
 /// How long the controller may take to move the votes of drained brokers.
 const VOTES_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the controller may take to notice that a broker has stopped.
+const DETECTION: Duration = Duration::from_secs(5);
+/// Plans that `add` and `rebalance` make while others keep reassigning partitions.
+const PLANS_MAX: usize = 5;
 
 pub(super) async fn add(args: &AddArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.moves.brokers).await?;
@@ -34,12 +39,7 @@ pub(super) async fn add(args: &AddArgs, json: bool) -> anyhow::Result<()> {
             bail!("broker {id} is dead; start it first");
         }
     }
-    let mut model = Model::for_moves(&client, &args.moves.brokers, &view).await;
-    if let Some(id) = args.ids.iter().find(|id| model.full.contains(id)) {
-        bail!("the disk of broker {id} is nearly full; free space on it first");
-    }
-    model.set_state(&args.ids, State::Active);
-    let mut planned = model.plan(Scope::Onto(&args.ids))?;
+    let mut planned = plan_balance(&client, &args.moves.brokers, &view, &args.ids).await?;
     if args.moves.dry_run {
         return report::dry_run(&planned, json);
     }
@@ -62,8 +62,7 @@ pub(super) async fn rebalance(args: &MoveArgs, json: bool) -> anyhow::Result<()>
     let client = connect(&args.brokers).await?;
     cancel_blocked(&client, args).await?;
     let view = View::of(&client).await?;
-    let mut planned =
-        Model::for_moves(&client, &args.brokers, &view).await.plan(Scope::Everything)?;
+    let mut planned = plan_balance(&client, &args.brokers, &view, &[]).await?;
     if args.dry_run {
         return report::dry_run(&planned, json);
     }
@@ -71,20 +70,49 @@ pub(super) async fn rebalance(args: &MoveArgs, json: bool) -> anyhow::Result<()>
     report::done(&planned, "preferred leaders are elected", json)
 }
 
-/// Carries out `planned`, waits for all reassignments onto the `added` brokers, and elects the preferred leaders. Returns the cluster afterwards.
+/// Plans to fill the `added` brokers. Without any, it plans to balance everything.
+async fn plan_balance(
+    client: &Client,
+    flags: &Brokers,
+    view: &View,
+    added: &[i32],
+) -> anyhow::Result<Planned> {
+    let mut model = Model::for_moves(client, flags, view).await;
+    model.ensure_complete()?;
+    if let Some(id) = added.iter().find(|id| model.full.contains(id)) {
+        bail!("the disk of broker {id} is nearly full; free space on it first");
+    }
+    model.set_state(added, State::Active);
+    model.plan(if added.is_empty() { Scope::Everything } else { Scope::Onto(added) })
+}
+
+/// Carries out `planned`, plans again for the partitions that others were reassigning, and elects the preferred leaders.
+/// `planned` becomes what was moved. Returns the cluster afterwards.
 async fn balance(
     client: &Client,
     flags: &Brokers,
     added: &[i32],
     planned: &mut Planned,
 ) -> anyhow::Result<View> {
-    let Outcome { view, shortfall } =
-        Mover::adding(client, flags, added).carry_out(planned).await?;
-    client.elect_preferred_leaders().await?;
-    if let Some(shortfall) = shortfall {
-        bail!("{shortfall}; check `jangbu cluster status`, then run the command again");
+    let mut mover = Mover::adding(client, flags, added);
+    let mut outcome = mover.carry_out(planned).await?;
+    for _ in 1..PLANS_MAX {
+        if outcome.shortfall.is_some() || outcome.unplanned == 0 {
+            break;
+        }
+        let view = mover.await_others().await?;
+        let mut rest = plan_balance(client, flags, &view, added).await?;
+        outcome = mover.carry_out(&mut rest).await?;
+        planned.extend(rest);
     }
-    Ok(view)
+    client.elect_preferred_leaders().await?;
+    if let Some(failure) = outcome.failure() {
+        bail!("{failure}; check `jangbu cluster status`, then run the command again");
+    }
+    if let Some(omission) = planned.omission() {
+        bail!("{}, but {omission}", report::summary(&planned.plan, "moved", "changed"));
+    }
+    Ok(outcome.view)
 }
 
 /// Cancels the reassignments onto full disks, and waits until their partitions can be planned again.
@@ -117,9 +145,16 @@ pub(super) async fn drain(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
     let (client, flags) = (connect(&args.moves.brokers).await?, &args.moves.brokers);
     let view = View::of(&client).await?;
     let mut planned = plan_drain(&client, flags, &view, &args.ids).await?;
+    let health = jangbu_connection::health(flags).await;
+    let is_leaving = |id: &BrokerId| args.ids.contains(&id.0);
+    ensure_no_sole_copy(health.as_ref(), is_leaving, &args.ids)?;
     if args.moves.dry_run {
         return report::dry_run(&planned, json);
     }
+    let unasked =
+        view.cluster.brokers.iter().filter(|it| is_leaving(&it.id) && !it.alive && !it.draining);
+    let unasked: Vec<i32> = unasked.map(|it| it.id.0).collect();
+    confirm_unasked(&client, &unasked, args.yes, json).await?;
     empty(&client, flags, &view, &args.ids, &mut planned).await?;
     await_dispensable(&client, flags, &args.ids).await?;
     let next = match args.ids[..] {
@@ -144,14 +179,7 @@ async fn await_dispensable(client: &Client, flags: &Brokers, ids: &[i32]) -> any
         }
         let health = jangbu_connection::health(flags).await;
         let is_leaving = |id: &BrokerId| leaving.iter().any(|broker| broker.id == *id);
-        let mut conflicts = health.iter().flat_map(ClusterHealth::conflicts);
-        if let Some(held) = conflicts.find(|it| it.bytes > 0 && it.brokers.iter().all(is_leaving)) {
-            bail!(
-                "do not stop {} yet: only a draining broker has the records of {held}; \
-                 append or discard them with `jangbu cluster conflicts`, and repeat the command",
-                named(ids)
-            );
-        }
+        ensure_no_sole_copy(health.as_ref(), is_leaving, ids)?;
         let voters = health.as_ref().and_then(ClusterHealth::voters).unwrap_or_default();
         if 2 * voters.iter().filter(|id| is_leaving(id)).count() < voters.len() {
             return Ok(());
@@ -165,6 +193,44 @@ async fn await_dispensable(client: &Client, flags: &Brokers, ids: &[i32]) -> any
         }
         tokio::time::sleep(LOOK).await;
     }
+}
+
+/// Fails if only leaving brokers have the records of a conflict.
+fn ensure_no_sole_copy(
+    health: Option<&ClusterHealth>,
+    is_leaving: impl Fn(&BrokerId) -> bool,
+    ids: &[i32],
+) -> anyhow::Result<()> {
+    let conflicts = health.map(ClusterHealth::conflicts).unwrap_or_default();
+    if let Some(held) =
+        conflicts.iter().find(|it| it.bytes > 0 && it.brokers.iter().all(&is_leaving))
+    {
+        bail!(
+            "do not stop {} yet: only a leaving broker has the records of {held}; \
+             append or discard them with `jangbu cluster conflicts`, and repeat the command",
+            named(ids)
+        );
+    }
+    Ok(())
+}
+
+/// Has the user confirm that the `dead` brokers leave without being asked for records that they have set aside. Kafka sets none aside.
+async fn confirm_unasked(
+    client: &Client,
+    dead: &[i32],
+    yes: bool,
+    json: bool,
+) -> anyhow::Result<()> {
+    if dead.is_empty() || yes || !client.is_jangbu().await? {
+        return Ok(());
+    }
+    let risk = format!(
+        "cannot ask {} for records that were set aside after a broker was restored from an older copy",
+        named(dead)
+    );
+    output::labelled("note", &risk, json);
+    let refusal = "nothing was changed; start the broker and drain it, or confirm with --yes that it is gone for good";
+    confirm::irreversible("give up any such records", refusal, json)
 }
 
 async fn plan_drain(
@@ -191,7 +257,15 @@ async fn plan_drain(
             first.topic, first.partition
         ));
     }
-    Model::for_moves(client, flags, view).await.drain(ids)
+    let planned = Model::for_moves(client, flags, view).await.drain(ids)?;
+    let narrowed = planned.narrowed(view);
+    if narrowed > 0 {
+        output::note(&format!(
+            "the replicas of {} will span fewer racks; to undo that, add a broker in another rack and run `jangbu cluster rebalance`",
+            output::counted(narrowed, "partition")
+        ));
+    }
+    Ok(planned)
 }
 
 /// Marks the brokers as draining and empties them. `planned` becomes what was moved.
@@ -245,14 +319,17 @@ async fn mark(client: &Client, ids: &[i32]) -> anyhow::Result<bool> {
                 ));
                 return Ok(false);
             }
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                return Err(error).context("a drain needs AlterConfigs on the cluster");
+            }
             done => done?,
         }
     }
     Ok(true)
 }
 
-/// Carries out `planned`, and plans again until the brokers hold nothing: a move can be cancelled, and a topic that was being
-/// created when the drain began may have been placed on them.
+/// Carries out `planned`, and plans again until the brokers hold nothing: a move can be cancelled or outdated, and a topic that
+/// was being created when the drain began may have been placed on them.
 async fn move_off(
     client: &Client,
     flags: &Brokers,
@@ -262,6 +339,8 @@ async fn move_off(
 ) -> anyhow::Result<()> {
     let mut view = mover.carry_out(planned).await?.view;
     while ids.iter().any(|id| view.replicas_on(BrokerId(*id)) > 0) {
+        tokio::time::sleep(LOOK).await;
+        view = mover.look().await?;
         if view.placed.iter().flat_map(|placed| &placed.replicas).any(|id| ids.contains(&id.0)) {
             let mut model = Model::for_moves(client, flags, &view).await;
             model.set_state(&Vec::from_iter(mover.full.iter().copied()), State::Closed);
@@ -269,9 +348,6 @@ async fn move_off(
             let mut rest = model.plan(Scope::Onto(&[]))?;
             view = mover.carry_out(&mut rest).await?.view;
             planned.extend(rest);
-        } else {
-            tokio::time::sleep(LOOK).await;
-            view = mover.look().await?;
         }
     }
     ensure_none_hidden(client, flags, &view, ids).await
@@ -312,27 +388,64 @@ pub(super) async fn cancel(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
 }
 
 pub(super) async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> {
-    let client = connect(&args.brokers).await?;
-    let (id, view) = (args.broker, View::of(&client).await?);
-    // One that was removed before is not listed, and removing it again is no error.
-    let alive = view.cluster.brokers.iter().find(|broker| broker.id.0 == id).map(|it| it.alive);
-    let mut rebuilt = String::new();
-    match (alive, view.replicas_on(BrokerId(id))) {
-        (Some(true), held @ 1..) => bail!(
-            "broker {id} is running and holds {}; run `jangbu cluster drain {id}` first",
-            output::plural(held, "replica")
+    let (client, id) = (connect(&args.brokers).await?, args.broker);
+    await_stop(&client, BrokerId(id)).await?;
+    let view = View::of(&client).await?;
+    let (held, mut rebuilt) = (view.replicas_on(BrokerId(id)), String::new());
+    let replicas = output::plural(held, "replica");
+    match view.broker(BrokerId(id)) {
+        Ok(broker) if broker.alive && held > 0 => bail!(
+            "broker {id} is running and holds {replicas}; run `jangbu cluster drain {id}` first"
         ),
-        (Some(false), 1..) => {
-            let mut planned = plan_drain(&client, &args.brokers, &view, &[id]).await?;
-            empty(&client, &args.brokers, &view, &[id], &mut planned).await?;
-            let moved = planned.plan.relocations();
-            rebuilt = format!("; re-replicated {moved} of its partitions to other brokers");
+        Ok(broker) if broker.alive => {
+            bail!("broker {id} is still alive; run `jangbu cluster drain {id}`, then stop it")
         }
-        _ => {}
+        Ok(broker) => {
+            let planned = match held {
+                0 => None,
+                _ => Some(plan_drain(&client, &args.brokers, &view, &[id]).await?),
+            };
+            // Only a drain that has finished has asked the broker for its conflicts.
+            let is_drained = broker.draining && held == 0;
+            confirm_unasked(&client, &[id], args.yes || is_drained, json).await?;
+            if let Some(mut planned) = planned {
+                empty(&client, &args.brokers, &view, &[id], &mut planned).await?;
+                let moved = planned.plan.relocations();
+                rebuilt = format!("; re-replicated {moved} of its partitions to other brokers");
+            }
+        }
+        Err(unknown) => {
+            // Kafka before 4.0 does not list a broker that has stopped.
+            if client.is_jangbu().await? {
+                return Err(unknown);
+            }
+            if held > 0 {
+                bail!(
+                    "broker {id} holds {replicas}; move them with `kafka-reassign-partitions` first"
+                );
+            }
+        }
     }
-    client.remove_broker(BrokerId(id)).await?;
+    match client.remove_broker(BrokerId(id)).await {
+        Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => {
+            bail!(unknown_broker(BrokerId(id)))
+        }
+        done => done?,
+    }
     let text = format!("removed broker {id} from the cluster{rebuilt}");
     output::say(json, &text, json!({ "removed": 1 }))
+}
+
+/// Gives the controller time to notice that a broker has just stopped.
+async fn await_stop(client: &Client, id: BrokerId) -> anyhow::Result<()> {
+    let deadline = Instant::now() + DETECTION;
+    loop {
+        let brokers = client.describe_cluster_at_controller().await?.brokers;
+        if !brokers.iter().any(|it| it.id == id && it.alive) || Instant::now() >= deadline {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 /// `broker 4`, or `brokers 4, 5`.

@@ -9,14 +9,15 @@ use anyhow::bail;
 use futures_util::future::join_all;
 use jangbu_cli::Brokers;
 use jangbu_client::{
-    BrokerDisk, BrokerId, BrokerStorage, Client, ClusterHealth, ErrorCode, HealthStatus, Move,
-    TopicStorage,
+    BrokerDisk, BrokerId, BrokerStorage, Client, ClusterHealth, Error, ErrorCode, HealthStatus,
+    Move, TopicStorage,
 };
 use jangbu_planner::{
-    Broker, Cluster, Disk, Load, Partition, Plan, Scope, Size, State, Topic, plan,
+    Broker, Cluster, Disk, Load, Partition, Plan, Premise, Scope, Size, State, Topic, plan,
 };
 use jangbu_terminal::output;
 
+use super::LOOK;
 use super::view::{Placed, View};
 
 /// How long a broker may take to report its sizes, for a plan that is carried out.
@@ -39,6 +40,9 @@ pub(super) struct Model<'a> {
     pub(super) bytes: BTreeMap<i32, u64>,
     /// By broker, the replicas of topics that the caller may not describe.
     pub(super) hidden: BTreeMap<i32, Load>,
+    /// Whether `hidden` also covers the brokers that have not reported. Only jangbu lists their replicas.
+    has_health: bool,
+    dead: BTreeSet<BrokerId>,
 }
 
 /// A plan with the names of its partitions.
@@ -46,10 +50,12 @@ pub(super) struct Planned {
     pub(super) plan: Plan,
     /// In the order of the plan's moves.
     pub(super) moves: Vec<Move>,
-    /// Where the partition of each move is now.
-    pub(super) origins: Vec<Vec<BrokerId>>,
-    /// The partitions that are left alone because they are being reassigned or have a replica on a dead broker.
-    pub(super) skipped: usize,
+    /// The partition of each move, as it was when the plan was made.
+    pub(super) origins: Vec<Placed>,
+    /// The partitions that balancing leaves for a later plan, because they are being reassigned.
+    pub(super) deferred: usize,
+    /// The partitions that balancing leaves out, because they have a replica on a dead broker.
+    pub(super) stranded: usize,
 }
 
 impl Planned {
@@ -62,17 +68,47 @@ impl Planned {
         self.plan.moves.extend(later.plan.moves);
         self.moves.extend(later.moves);
         self.origins.extend(later.origins);
+        (self.deferred, self.stranded) = (later.deferred, later.stranded);
     }
 
     /// For each move, whether `view` shows it as made; `None` if its topic was deleted.
     fn made(&self, view: &View) -> Vec<Option<bool>> {
-        let placed: BTreeMap<_, _> =
-            view.placed.iter().map(|it| ((&it.topic, it.partition), &it.replicas)).collect();
-        let made = |(planned, from): (&Move, &Vec<BrokerId>)| {
-            let now = placed.get(&(&planned.topic, planned.partition))?;
-            Some(is_made(from, planned.to.as_ref()?, now))
+        let placed = view.by_name();
+        let made = |(planned, from): (&Move, &Placed)| {
+            let now = placed.get(&(from.topic.as_str(), from.partition)).copied();
+            let now = now.filter(|_| from.premise(now) != Premise::Deleted)?;
+            Some(is_made(&from.replicas, planned.to.as_ref()?, &now.replicas))
         };
         self.moves.iter().zip(&self.origins).map(made).collect()
+    }
+
+    /// Says what balancing leaves out, if anything.
+    pub(super) fn omission(&self) -> Option<String> {
+        let count = output::counted(self.stranded, "partition");
+        (self.stranded > 0).then(|| {
+            format!(
+                "balancing leaves out {count} with a replica on a dead broker; start or remove that broker, \
+                 then run the command again"
+            )
+        })
+    }
+
+    /// The number of partitions that keep their replication factor, but will span fewer racks.
+    pub(super) fn narrowed(&self, view: &View) -> usize {
+        let racks: BTreeMap<_, _> =
+            view.cluster.brokers.iter().map(|it| (it.id, it.rack.as_deref())).collect();
+        // A broker without a rack counts as one of its own.
+        let span = |ids: &[BrokerId]| {
+            let rack = |id: &BrokerId| {
+                racks.get(id).copied().flatten().filter(|rack| !rack.is_empty()).ok_or(*id)
+            };
+            ids.iter().map(rack).collect::<BTreeSet<_>>().len()
+        };
+        let is_narrowed = |(planned, from): &(&Move, &Placed)| {
+            let to = planned.to.as_deref().unwrap_or_default();
+            to.len() == from.replicas.len() && span(to) < span(&from.replicas)
+        };
+        self.moves.iter().zip(&self.origins).filter(is_narrowed).count()
     }
 
     /// The moves that `view` does not show as made.
@@ -150,9 +186,6 @@ impl<'a> Model<'a> {
             tokio::join!(storage(client, view, SIZES_TIMEOUT, &[]), Disks::fetch(flags));
         let hidden = hidden(client, view, &storage, &disks).await;
         let mut model = Self::new(view, &storage, disks, hidden);
-        if let Some(note) = model.hidden_note() {
-            output::note(&note);
-        }
         for id in &model.full {
             output::note(&format!("broker {id} gets no new replicas: its disk is nearly full"));
         }
@@ -230,6 +263,8 @@ impl<'a> Model<'a> {
             },
             silent: silent.map(|broker| broker.id.0).collect(),
             bytes: storage.iter().map(|(id, of)| (id.0, bytes(of))).collect(),
+            has_health: disks.health.is_some(),
+            dead,
             full: disks.full,
             outages: disks.outages,
             hidden,
@@ -237,11 +272,25 @@ impl<'a> Model<'a> {
         }
     }
 
+    /// Describes the replicas that the caller cannot see, if there are any.
     pub(super) fn hidden_note(&self) -> Option<String> {
         let count: usize = self.hidden.values().map(|load| load.replicas).sum();
         let replicas = output::counted(count, "replica");
         (count > 0)
-            .then(|| format!("balancing leaves out {replicas} of topics that you may not describe"))
+            .then(|| format!("the cluster holds {replicas} of topics that you may not describe"))
+    }
+
+    /// Fails unless all topics and the sizes of all live brokers are known, which balancing needs.
+    pub(super) fn ensure_complete(&self) -> anyhow::Result<()> {
+        if let Some(note) = self.hidden_note() {
+            bail!("{note}; balancing needs Describe on all of them");
+        }
+        if let Some(id) = self.silent.first() {
+            bail!(
+                "broker {id} has not reported its sizes, which balancing needs; check `jangbu cluster health`, then retry"
+            );
+        }
+        Ok(())
     }
 
     pub(super) fn set_state(&mut self, ids: &[i32], state: State) {
@@ -260,13 +309,23 @@ impl<'a> Model<'a> {
     /// Empties brokers. Other replicas move only if that alone would leave an even cluster with uneven bytes.
     pub(super) fn drain(mut self, ids: &[i32]) -> anyhow::Result<Planned> {
         ensure_visible(&self.hidden, ids)?;
+        let may_hide = |id: &&i32| {
+            self.silent.contains(*id) || (!self.hidden.is_empty() && !self.bytes.contains_key(*id))
+        };
+        if let Some(id) = ids.iter().find(may_hide).filter(|_| !self.has_health) {
+            bail!(
+                "broker {id} has not reported its replicas, and may hold some of topics that you may not describe; \
+                 a drain needs Describe on the cluster and on all topics"
+            );
+        }
         let now = plan(&self.cluster, Scope::Required).brokers;
         let was_even = now.iter().all(|it| !it.is_uneven(&it.before, 2))
             && now.iter().all(|it| it.share_bytes.is_some() || !ids.contains(&it.id));
         self.set_state(ids, State::Leaving);
         let least = self.plan(Scope::Onto(&[]))?;
         if was_even && least.plan.brokers.iter().any(|it| it.is_uneven(&it.after, 1)) {
-            return self.plan(Scope::Everything);
+            // The brokers are emptied in full, whatever the balancing leaves out.
+            return Ok(Planned { deferred: 0, stranded: 0, ..self.plan(Scope::Everything)? });
         }
         Ok(least)
     }
@@ -300,16 +359,17 @@ impl<'a> Model<'a> {
         let moves = plan.moves.iter().map(|moved| {
             let placed = &self.placed[moved.topic][moved.partition];
             let to = Some(moved.replicas.iter().copied().map(BrokerId).collect());
-            (
-                Move { topic: placed.topic.clone(), partition: placed.partition, to },
-                placed.replicas.clone(),
-            )
+            (Move { topic: placed.topic.clone(), partition: placed.partition, to }, placed.clone())
         });
         let (moves, origins) = moves.unzip();
-        let pinned =
-            self.cluster.topics.iter().flat_map(|it| &it.partitions).filter(|it| it.is_pinned);
         let is_balancing = !matches!(scope, Scope::Required | Scope::Onto([]));
-        Ok(Planned { plan, moves, origins, skipped: if is_balancing { pinned.count() } else { 0 } })
+        let (mut deferred, mut stranded) = (0, 0);
+        for placed in self.placed.iter().copied().flatten().filter(|_| is_balancing) {
+            let has_dead = placed.replicas.iter().any(|id| self.dead.contains(id));
+            stranded += usize::from(has_dead);
+            deferred += usize::from(placed.moving && !has_dead);
+        }
+        Ok(Planned { plan, moves, origins, deferred, stranded })
     }
 }
 
@@ -380,10 +440,24 @@ async fn storage(
     let is_asked = |id: BrokerId| only.is_empty() || only.contains(&id.0);
     let live = view.cluster.brokers.iter().filter(|broker| broker.alive && is_asked(broker.id));
     let reports = live.map(async |broker| {
-        let report = tokio::time::timeout(timeout, client.storage_of_broker(broker.id)).await;
-        Some((broker.id, report.ok()?.ok()?))
+        let report = tokio::time::timeout(timeout, storage_of(client, broker.id)).await;
+        Some((broker.id, report.ok()??))
     });
     join_all(reports).await.into_iter().flatten().collect()
+}
+
+/// Asks until the broker reports, or never will. One that has just started can fail at first.
+async fn storage_of(client: &Client, id: BrokerId) -> Option<BrokerStorage> {
+    loop {
+        match client.storage_of_broker(id).await {
+            Ok(storage) => return Some(storage),
+            Err(Error::Unsupported { .. }) => return None,
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                return None;
+            }
+            Err(_) => tokio::time::sleep(LOOK).await,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,18 +2,21 @@
 
 use jangbu_client::BrokerId;
 use jangbu_planner::{Load, Outcome, Plan};
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 use serde_json::{Value, json};
 
 use super::plan::Planned;
 
 pub(super) fn dry_run(planned: &Planned, as_json: bool) -> anyhow::Result<()> {
+    if let Some(omission) = planned.omission() {
+        incomplete::report(&omission, as_json);
+    }
     let all = || planned.moves.iter().zip(&planned.origins).zip(&planned.plan.moves);
     if as_json {
         let moves = all().map(|((named, from), moved)| {
             json!({
                 "topic": named.topic, "partition": named.partition,
-                "from": ids(from), "to": moved.replicas, "bytes": moved.bytes,
+                "from": ids(&from.replicas), "to": moved.replicas, "bytes": moved.bytes,
             })
         });
         let mut value = to_json(&planned.plan, true);
@@ -26,7 +29,7 @@ pub(super) fn dry_run(planned: &Planned, as_json: bool) -> anyhow::Result<()> {
             if moved.copies == 0 { "-".to_owned() } else { output::human_bytes(moved.bytes) };
         vec![
             format!("{}-{}", named.topic, named.partition),
-            list(&ids(from)),
+            list(&ids(&from.replicas)),
             list(&moved.replicas),
             copies,
         ]
@@ -86,10 +89,10 @@ pub(super) fn lacks_room(broker: &Outcome, load: &Load) -> bool {
 
 /// Says what the plan does not reach.
 fn caveats(planned: &Planned) {
-    if planned.skipped > 0 {
+    if planned.deferred > 0 {
         output::note(&format!(
-            "skipped {} with a reassignment in progress or a replica on a dead broker",
-            output::counted(planned.skipped, "partition")
+            "would wait for {} in progress, and then plan again",
+            output::counted(planned.deferred, "reassignment")
         ));
     }
     for broker in planned.plan.brokers.iter().filter(|broker| broker.share_bytes.is_some()) {

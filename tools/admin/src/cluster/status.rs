@@ -7,7 +7,7 @@ use jangbu_cli::Brokers;
 use jangbu_client::{Broker, BrokerId, Client, Moving};
 use jangbu_connection::connect;
 use jangbu_planner::{Load, Outcome, Plan, Scope};
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 use serde_json::{Value, json};
 
 use super::plan::Model;
@@ -45,7 +45,7 @@ impl Balance {
         let planned = model.plan(Scope::Everything).ok();
         let is_complete = model.silent.is_empty()
             && model.hidden.is_empty()
-            && planned.as_ref().is_some_and(|it| it.skipped == 0);
+            && planned.as_ref().is_some_and(|it| it.deferred + it.stranded == 0);
         let has_replicas = |id: BrokerId| {
             view.replicas_on(id) > 0 || model.hidden.get(&id.0).is_some_and(|it| it.replicas > 0)
         };
@@ -216,7 +216,7 @@ pub(super) async fn run(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let (progress, balance) =
         tokio::join!(progress(&client, &view), Balance::of(&client, brokers, &view));
     if let Some(note) = &balance.hidden_note {
-        output::labelled("warning", note, json);
+        incomplete::report(&format!("{note}; the status leaves out their partitions"), json);
     }
     if json { print_json(&view, &progress, &balance) } else { print(&view, &progress, &balance) }
 }
@@ -255,7 +255,11 @@ async fn progress<'a>(client: &Client, view: &'a View) -> Vec<Progress<'a>> {
 }
 
 /// One of the `dead` brokers without which a reassignment cannot complete. Metadata can name a leader that has no majority.
-fn awaited(moving: &Moving, has_leader: bool, dead: &BTreeSet<BrokerId>) -> Option<BrokerId> {
+pub(super) fn awaited(
+    moving: &Moving,
+    has_leader: bool,
+    dead: &BTreeSet<BrokerId>,
+) -> Option<BrokerId> {
     let old = moving.removing.iter().chain(&moving.to).filter(|id| !moving.adding.contains(id));
     let (down, up): (Vec<_>, Vec<_>) = old.partition(|id| dead.contains(id));
     let is_offline = !has_leader || up.len() <= down.len();

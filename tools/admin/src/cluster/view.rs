@@ -1,14 +1,19 @@
 //! What the commands look at: brokers, where replicas are and where they are moving, who leads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use anyhow::bail;
+use futures_util::future::try_join_all;
 use jangbu_client::{Broker, BrokerId, Client, ClusterDescription, Moving, Topic};
+use jangbu_planner::{Placement, Premise};
 use jangbu_terminal::explain::NotFound;
 
 /// A partition and its brokers.
+#[derive(Clone)]
 pub(super) struct Placed {
     pub(super) topic: String,
+    /// `None` before Kafka 2.8.
+    pub(super) topic_id: Option<String>,
     pub(super) partition: i32,
     /// Where its replicas are, or are moving; the preferred leader first.
     pub(super) replicas: Vec<BrokerId>,
@@ -16,6 +21,17 @@ pub(super) struct Placed {
     pub(super) leader: Option<BrokerId>,
     /// The replicas that are not in sync.
     pub(super) lagging: Vec<BrokerId>,
+}
+
+impl Placed {
+    /// What has become of this partition, given the one that has its name `now`.
+    pub(super) fn premise(&self, now: Option<&Self>) -> Premise {
+        Premise::check(&self.placement(), now.map(Self::placement).as_ref())
+    }
+
+    fn placement(&self) -> Placement<'_, Option<&str>, BrokerId> {
+        Placement { id: self.topic_id.as_deref(), replicas: &self.replicas, is_moving: self.moving }
+    }
 }
 
 /// The cluster at one moment.
@@ -34,10 +50,27 @@ pub(super) struct View {
 
 impl View {
     pub(super) async fn of(client: &Client) -> anyhow::Result<Self> {
+        Self::with(client, client.list_topics_at_controller()).await
+    }
+
+    /// With only those of the named topics that exist.
+    pub(super) async fn of_topics(client: &Client, names: &BTreeSet<&str>) -> anyhow::Result<Self> {
+        let topics = async {
+            let found =
+                try_join_all(names.iter().map(|name| client.topic_at_controller(name))).await;
+            found.map(|found| found.into_iter().flatten().collect::<Vec<_>>())
+        };
+        Self::with(client, topics).await
+    }
+
+    async fn with(
+        client: &Client,
+        topics: impl Future<Output = jangbu_client::Result<Vec<Arc<Topic>>>>,
+    ) -> anyhow::Result<Self> {
         let cluster = client.describe_cluster_at_controller().await?;
         // A moving partition lists both its old and its new replicas, so it must not be taken for one at rest.
         let before = client.moving().await?;
-        let topics = client.list_topics_at_controller().await?;
+        let topics = topics.await?;
         let moving = either(before, client.moving().await?);
         let mut view = Self {
             cluster,
@@ -55,6 +88,7 @@ impl View {
     }
 
     fn add(&mut self, topic: &Topic) {
+        let topic_id = topic.id();
         for partition in &topic.partitions {
             let (name, number) = (&topic.name, partition.number);
             match partition.leader {
@@ -70,6 +104,7 @@ impl View {
             }
             self.placed.push(Placed {
                 topic: name.clone(),
+                topic_id: topic_id.clone(),
                 partition: number,
                 replicas: moving.map_or(&partition.replicas, |moving| &moving.to).clone(),
                 moving: moving.is_some(),
@@ -84,15 +119,15 @@ impl View {
         }
     }
 
+    /// The partitions by topic and number.
+    pub(super) fn by_name(&self) -> BTreeMap<(&str, i32), &Placed> {
+        self.placed.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect()
+    }
+
     /// A broker that is part of the cluster.
     pub(super) fn broker(&self, id: BrokerId) -> anyhow::Result<&Broker> {
-        match self.cluster.brokers.iter().find(|broker| broker.id == id) {
-            Some(broker) => Ok(broker),
-            None => bail!(NotFound(format!(
-                "broker {} does not exist; run `jangbu cluster status` to list brokers",
-                id.0
-            ))),
-        }
+        let found = self.cluster.brokers.iter().find(|broker| broker.id == id);
+        found.ok_or_else(|| unknown_broker(id).into())
     }
 
     /// Brokers that do not answer: those that are told dead, and those that hold replicas and are not told.
@@ -113,6 +148,10 @@ impl View {
     pub(super) fn led_by(&self, id: BrokerId) -> usize {
         self.leaders.values().filter(|leader| **leader == id).count()
     }
+}
+
+pub(super) fn unknown_broker(BrokerId(id): BrokerId) -> NotFound {
+    NotFound(format!("broker {id} does not exist; run `jangbu cluster status` to list brokers"))
 }
 
 /// The partitions that are in either list, with their later targets.

@@ -107,7 +107,10 @@ fn a_dead_broker_is_not_drained_by_a_user_who_cannot_see_all_its_topics() {
     json(&cluster, "acl add --deny-principal User:* --operation describe --topic hidden");
     cluster.kill(1);
     until("a dead broker", || {
-        (json(&cluster, "cluster status")["brokers"][1]["alive"] == false).then_some(())
+        // It exits with 1, because of the hidden topic.
+        let status = cluster.node(0).run(&["cluster", "status", "--json"]).stdout;
+        let status: Value = serde_json::from_slice(&status).ok()?;
+        (status["brokers"][1]["alive"] == false).then_some(())
     });
     let drain = cluster.node(0).run(&["cluster", "drain", "2"]);
     let errors = String::from_utf8_lossy(&drain.stderr);
