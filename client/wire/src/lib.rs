@@ -12,6 +12,7 @@ pub mod batch;
 pub mod key_search;
 #[cfg(feature = "certificates")]
 pub mod keystore;
+pub mod lag;
 pub mod layout;
 #[cfg(feature = "messages")]
 #[doc(hidden)]

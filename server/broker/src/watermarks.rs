@@ -1,4 +1,4 @@
-//! The high watermarks of partitions anywhere in the cluster, from which consumer lag is computed.
+//! The log start offsets and high watermarks of partitions anywhere in the cluster, from which consumer lag is computed.
 //!
 //! Invariants:
 //! - A lookup takes at most [`TIMEOUT`], and does not wait for a node that is known to be down.
@@ -25,16 +25,16 @@ const PARTITIONS_MAX: usize = 16_384;
 /// In a response: the node does not lead the partition.
 const NOT_LEADER: i64 = -1;
 
-/// The last known high watermarks, used while a leader does not respond.
+/// The last known ranges, used while a leader does not respond.
 #[derive(Debug, Default)]
-pub struct Watermarks(Mutex<HashMap<PartitionId, i64>>);
+pub struct Watermarks(Mutex<HashMap<PartitionId, Range<i64>>>);
 
 /// The result of a lookup.
 #[derive(Debug)]
 pub struct Found {
     /// Lacks the partitions of which nothing is known.
-    pub offsets: HashMap<PartitionId, i64>,
-    /// Partitions whose leader did not respond. Their offset, if any, is a lower bound.
+    pub logs: HashMap<PartitionId, Range<i64>>,
+    /// Partitions whose leader did not respond. Their offsets, if any, are lower bounds.
     pub stale: usize,
 }
 
@@ -67,20 +67,23 @@ impl Broker {
         join_all(requests).await.into_iter().flatten().collect()
     }
 
-    /// As [`Self::reported_high_watermarks`], with the last known value where a leader does not respond.
+    /// As [`Self::reported_ranges`], with the last known range where a leader does not respond.
     #[boxed]
-    pub async fn high_watermarks(&self, partitions: &BTreeSet<PartitionId>) -> Found {
-        let mut offsets = self.reported_high_watermarks(partitions).await;
-        let stale = partitions.len() - offsets.len();
+    pub async fn known_ranges(&self, partitions: &BTreeSet<PartitionId>) -> Found {
+        let mut logs = self.reported_ranges(partitions).await;
+        let stale = partitions.len() - logs.len();
         let mut cache = self.watermarks.0.lock();
         for id in partitions {
-            if !offsets.contains_key(id) {
-                let local = self.replicas.get(*id).map(|replica| replica.bounds().high_watermark.0);
-                offsets.extend(local.max(cache.get(id).copied()).map(|offset| (*id, offset)));
+            if !logs.contains_key(id) {
+                let local = self.replicas.get(*id).map(|replica| replica.bounds());
+                let local = local.map(|bounds| bounds.log_start.0..bounds.high_watermark.0);
+                let known = local.into_iter().chain(cache.get(id).cloned());
+                let newest = known.reduce(|a, b| a.start.max(b.start)..a.end.max(b.end));
+                logs.extend(newest.map(|log| (*id, log)));
             }
         }
-        cache.clone_from(&offsets);
-        Found { offsets, stale }
+        cache.clone_from(&logs);
+        Found { logs, stale }
     }
 
     /// Responds to another node's lookup.

@@ -52,7 +52,6 @@ pub use coordinator::Coordinator;
 pub use driver::find_or_create;
 pub use inspect::{
     Description, GroupType, MemberDescription, Overview, PartitionOffset, TopicOffsets,
-    partition_lag,
 };
 pub use join::Join;
 pub use kept::Kept;

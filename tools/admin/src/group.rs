@@ -6,7 +6,9 @@ mod aim;
 mod describe;
 mod reset;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use futures_util::future::LocalBoxFuture;
@@ -60,9 +62,36 @@ impl Offsets {
         Ok(offsets)
     }
 
-    /// Offsets that are left before `end`, transaction markers included; negative if more are committed than there are.
-    pub(crate) fn lag(&self, at: &TopicPartition, end: Option<i64>) -> Option<i64> {
-        self.lags.get(at).copied().or_else(|| Some(end?.saturating_sub(*self.committed.get(at)?)))
+    /// The partitions that a group has an offset for or is assigned. For a consumer group, also all others of their topics,
+    /// whose number of partitions `count` returns.
+    pub(crate) fn partitions(
+        &self,
+        group: &GroupDescription,
+        count: impl Fn(&str) -> usize,
+    ) -> BTreeSet<TopicPartition> {
+        let assigned = group.members.iter().flat_map(|member| &member.assigned);
+        let mut all: BTreeSet<_> = self.committed.keys().chain(assigned).cloned().collect();
+        if !group.is_share() {
+            let topics: BTreeSet<_> = all.iter().map(|at| Arc::clone(&at.topic)).collect();
+            for topic in topics {
+                let numbers = (0_i32..).take(count(&topic));
+                all.extend(numbers.map(|number| TopicPartition::new(Arc::clone(&topic), number)));
+            }
+        }
+        all
+    }
+
+    /// The offsets that are left in `log`, transaction markers included. A share group has none without a start offset.
+    pub(crate) fn lag(
+        &self,
+        group: &GroupDescription,
+        at: &TopicPartition,
+        log: Option<Range<i64>>,
+    ) -> Option<i64> {
+        let position = self.committed.get(at).copied();
+        let log = log.filter(|_| position.is_some() || !group.is_share());
+        let remaining = log.map(|log| jangbu_wire::lag::remaining(position, &log));
+        self.lags.get(at).copied().or(remaining)
     }
 }
 

@@ -5,6 +5,7 @@
 //! Not here: authorization, which is up to the caller.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_boxed::boxed;
@@ -68,6 +69,7 @@ pub struct MemberDescription {
 #[derive(Debug)]
 pub struct TopicOffsets {
     pub topic: Arc<Topic>,
+    /// In the order of the partitions.
     pub committed: Vec<PartitionOffset>,
 }
 
@@ -80,22 +82,27 @@ pub struct PartitionOffset {
 }
 
 impl TopicOffsets {
-    /// The partitions whose high watermarks [`Self::lag`] needs.
+    /// The partitions whose ranges [`Self::lag`] needs: all of the topic.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
-        self.committed.iter().map(|committed| committed.id)
+        self.topic.partitions.iter().map(|placed| placed.group)
     }
 
-    /// The lag over the partitions with a committed offset; `None` if a high watermark is missing.
-    pub fn lag(&self, ends: &HashMap<PartitionId, i64>) -> Option<i64> {
-        self.committed.iter().try_fold(0_i64, |sum, committed| {
-            Some(sum.saturating_add(partition_lag(committed.offset, *ends.get(&committed.id)?)))
+    /// The lag in each partition of the topic, with or without a committed offset; `None` where `logs` lacks the partition.
+    pub fn lags(
+        &self,
+        logs: &HashMap<PartitionId, Range<i64>>,
+    ) -> impl Iterator<Item = (PartitionId, Option<i64>)> {
+        (0_i32..).zip(self.partitions()).map(move |(index, id)| {
+            let found = self.committed.binary_search_by_key(&index, |one| one.index);
+            let position = found.ok().map(|at| self.committed[at].offset);
+            (id, logs.get(&id).map(|log| jangbu_wire::lag::remaining(position, log)))
         })
     }
-}
 
-/// The records between a committed offset and the high watermark.
-pub fn partition_lag(committed: i64, high_watermark: i64) -> i64 {
-    high_watermark.saturating_sub(committed).max(0)
+    /// The sum of [`Self::lags`]; `None` if one is unknown.
+    pub fn lag(&self, logs: &HashMap<PartitionId, Range<i64>>) -> Option<i64> {
+        self.lags(logs).try_fold(0_i64, |sum, (_, lag)| Some(sum.saturating_add(lag?)))
+    }
 }
 
 impl Coordinator {
@@ -153,26 +160,22 @@ impl Coordinator {
 }
 
 fn classic(broker: &Broker, ask: &Ask<'_>, group: &Group) -> Overview {
-    let subscribed = group.subscribed.iter().flatten().map(String::as_str);
     Overview {
         id: group.id.clone(),
         state: group.state.name(),
         kind: GroupType::Classic,
         members: group.members.len(),
-        topics: topics(broker, ask, &group.id, subscribed.collect()),
+        topics: topics(broker, ask, &group.id),
     }
 }
 
 fn consumer(broker: &Broker, ask: &Ask<'_>, group: &ConsumerGroup) -> Overview {
-    let assigned = group.members.values().flat_map(|member| member.current.assigned.keys());
-    let ids = assigned.chain(group.targets.values().flat_map(BTreeMap::keys));
-    let names = ids.filter_map(|id| ask.machine.catalog().name(*id));
     Overview {
         id: group.id.clone(),
         state: group.state().name(),
         kind: GroupType::Consumer,
         members: group.members.len(),
-        topics: topics(broker, ask, &group.id, names.collect()),
+        topics: topics(broker, ask, &group.id),
     }
 }
 
@@ -182,19 +185,29 @@ fn streams(broker: &Broker, ask: &Ask<'_>, group: &streams::Group) -> Overview {
         state: group.state_name(),
         kind: GroupType::Streams,
         members: group.members.len(),
-        topics: topics(broker, ask, &group.id, Streams::reads(group)),
+        topics: topics(broker, ask, &group.id),
     }
 }
 
-/// The offsets of a group in the topics that it has committed for, and in those of `names`.
-fn topics<'a>(
-    broker: &Broker,
-    ask: &'a Ask<'_>,
-    group: &str,
-    mut names: BTreeSet<&'a str>,
-) -> Vec<TopicOffsets> {
+/// The topics that the members of a group consume.
+pub(super) fn consumed<'a>(ask: &'a Ask<'_>, id: &str) -> BTreeSet<&'a str> {
+    if let Some(group) = ask.machine.consumer(id) {
+        let assigned = group.members.values().flat_map(|member| member.current.assigned.keys());
+        let ids = assigned.chain(group.targets.values().flat_map(BTreeMap::keys));
+        return ids.filter_map(|id| ask.machine.catalog().name(*id)).collect();
+    }
+    if let Some(group) = ask.machine.streams.get(id) {
+        return Streams::reads(group);
+    }
+    let subscribed = ask.machine.get(id).and_then(|group| group.subscribed.as_ref());
+    subscribed.into_iter().flatten().map(String::as_str).collect()
+}
+
+/// The offsets of a group in the topics that it consumes or has committed for.
+pub(super) fn topics(broker: &Broker, ask: &Ask<'_>, group: &str) -> Vec<TopicOffsets> {
     let offsets = ask.table.get(group).map(|stored| stored.offsets.topics());
-    let consumed = names.clone();
+    let consumed = consumed(ask, group);
+    let mut names = consumed.clone();
     names.extend(offsets.into_iter().flat_map(BTreeMap::keys).map(String::as_str));
     let resolve = |name: &str| {
         let topic = broker.topic(name)?;

@@ -3,15 +3,17 @@
 //! Invariants:
 //! - Only a coordinator that reaches a majority reports a group, so that no group is counted twice.
 //! - A group is reported whole or not at all, and only as many groups are copied as the series limit allows.
+//! - A scrape asks for each partition once, however many groups consume it, and copies nothing for one without a commit.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 
 use jangbu_boxed::boxed;
 use jangbu_engine::PartitionId;
-use uuid::Uuid;
 
-use super::Coordinator;
+use super::inspect::{consumed, topics};
 use super::table::Stored;
+use super::{Coordinator, TopicOffsets};
 use jangbu_base::resources::metrics::bounded_label;
 use jangbu_broker::Broker;
 
@@ -37,96 +39,88 @@ pub struct GroupLag {
     pub topics: Vec<TopicLag>,
 }
 
-/// One group's position in one topic, over the partitions for which it has committed an offset.
+/// One group's position in a topic that it consumes or has committed offsets for.
 #[derive(Debug)]
 pub struct TopicLag {
     pub topic: String,
     /// The sum of the committed offsets.
     pub committed: i64,
-    /// `None` if no high watermark is known.
+    /// Over all partitions whose range is known; `None` if there is none.
     pub lag: Option<i64>,
     /// The largest lag of one partition.
     pub lag_max: Option<i64>,
-    commits: Vec<Commit>,
-}
-
-#[derive(Debug)]
-struct Commit {
-    index: i32,
-    offset: i64,
-    /// Nil if the commit does not name it.
-    topic_id: Uuid,
-    partition: Option<PartitionId>,
 }
 
 impl Coordinator {
     /// Computes the lag of as many groups as fit into `series_max` series.
     #[boxed]
     pub async fn lag(&self, broker: &Broker, series_max: usize) -> LagReport {
-        let (mut report, mut room) = (LagReport::default(), series_max);
+        let (copies, omitted) = self.copy_groups(broker, series_max);
+        let distinct: HashMap<_, _> =
+            copies.iter().flat_map(|(_, offsets)| offsets).map(|it| (it.topic.id, it)).collect();
+        let partitions: BTreeSet<_> =
+            distinct.into_values().flat_map(TopicOffsets::partitions).collect();
+        let found = broker.known_ranges(&partitions).await;
+        let groups = copies.into_iter().map(|(group, offsets)| GroupLag {
+            topics: offsets.iter().map(|it| TopicLag::new(it, &found.logs)).collect(),
+            ..group
+        });
+        LagReport { groups: groups.collect(), omitted, stale_partitions: found.stale }
+    }
+
+    /// The groups that fit, each with its offsets instead of its lag, and the number of series of the others.
+    fn copy_groups(
+        &self,
+        broker: &Broker,
+        series_max: usize,
+    ) -> (Vec<(GroupLag, Vec<TopicOffsets>)>, usize) {
+        let (mut copies, mut omitted, mut room) = (Vec::new(), 0, series_max);
         for shard in self.shards() {
-            shard.0.inspect(|table| {
-                for (name, stored) in table.iter().filter(|(_, stored)| stored.share.is_none()) {
-                    let series = 1 + SERIES_PER_TOPIC * stored.offsets.topics().len();
+            let mut has_majority = false;
+            shard.0.inspect(|_| has_majority = true);
+            if !has_majority {
+                continue;
+            }
+            // It fails if another node has just become the coordinator, which then reports these groups.
+            let _ = shard.act(|ask| {
+                for (name, stored) in ask.table.iter().filter(|(_, stored)| stored.share.is_none())
+                {
+                    let committed = stored.offsets.topics();
+                    let mut unread = consumed(&ask, name);
+                    unread.retain(|topic| !committed.contains_key(*topic));
+                    let series = 1 + SERIES_PER_TOPIC * (committed.len() + unread.len());
                     if let Some(left) = room.checked_sub(series) {
                         room = left;
-                        report.groups.push(copy(name, stored));
+                        copies.push((GroupLag::new(name, stored), topics(broker, &ask, name)));
                     } else {
-                        report.omitted += series;
+                        omitted += series;
                     }
                 }
             });
         }
-        let mut partitions = BTreeSet::new();
-        for group in &mut report.groups {
-            group.topics.retain_mut(|topic| topic.resolve(broker));
-            let commits = group.topics.iter().flat_map(|topic| &topic.commits);
-            partitions.extend(commits.filter_map(|commit| commit.partition));
-        }
-        let found = broker.high_watermarks(&partitions).await;
-        report.stale_partitions = found.stale;
-        for topic in report.groups.iter_mut().flat_map(|group| &mut group.topics) {
-            let lags = topic.commits.iter().filter_map(|commit| {
-                let high_watermark = found.offsets.get(&commit.partition?)?;
-                Some(high_watermark.saturating_sub(commit.offset).max(0))
-            });
-            topic.lag_max = lags.clone().max();
-            topic.lag = lags.reduce(i64::saturating_add);
-        }
-        report
+        (copies, omitted)
+    }
+}
+
+impl GroupLag {
+    fn new(name: &str, stored: &Stored) -> Self {
+        let members = match (&stored.consumer, &stored.streams) {
+            (Some(consumer), _) => consumer.member_count(),
+            (_, Some(streams)) => streams.member_count(),
+            _ => stored.group.as_ref().map_or(0, |group| group.members.len()),
+        };
+        Self { name: bounded_label(name), members, topics: Vec::new() }
     }
 }
 
 impl TopicLag {
-    /// Finds the partition of each commit and drops those of deleted topics. False if none is left.
-    fn resolve(&mut self, broker: &Broker) -> bool {
-        let Some(topic) = broker.topic(&self.topic) else { return false };
-        self.commits.retain_mut(|commit| {
-            let placed = topic.partition(commit.index);
-            commit.partition = placed.map(|placed| placed.group);
-            let is_current = commit.topic_id.is_nil() || commit.topic_id == topic.id;
-            placed.is_some() && is_current && commit.offset >= 0
-        });
-        self.committed = self.commits.iter().fold(0, |sum, one| sum.saturating_add(one.offset));
-        !self.commits.is_empty()
+    fn new(offsets: &TopicOffsets, logs: &HashMap<PartitionId, Range<i64>>) -> Self {
+        let lags: Vec<i64> = offsets.lags(logs).filter_map(|(_, lag)| lag).collect();
+        Self {
+            topic: offsets.topic.name.clone(),
+            committed: offsets.committed.iter().map(|one| one.offset).fold(0, i64::saturating_add),
+            lag: lags.iter().copied().reduce(i64::saturating_add),
+            lag_max: lags.iter().copied().max(),
+        }
     }
-}
-
-fn copy(name: &str, stored: &Stored) -> GroupLag {
-    let topics = stored.offsets.topics().iter().map(|(topic, partitions)| {
-        let commits = partitions.iter().map(|(index, committed)| Commit {
-            index: *index,
-            offset: committed.offset,
-            topic_id: committed.topic_id,
-            partition: None,
-        });
-        let commits = commits.collect();
-        TopicLag { topic: topic.clone(), committed: 0, lag: None, lag_max: None, commits }
-    });
-    let members = match (&stored.consumer, &stored.streams) {
-        (Some(consumer), _) => consumer.member_count(),
-        (_, Some(streams)) => streams.member_count(),
-        _ => stored.group.as_ref().map_or(0, |group| group.members.len()),
-    };
-    GroupLag { name: bounded_label(name), members, topics: topics.collect() }
 }

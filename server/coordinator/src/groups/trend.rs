@@ -8,6 +8,7 @@
 //! - Samples live in memory only, so a new coordinator starts without any.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
@@ -15,7 +16,7 @@ use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use uuid::Uuid;
 
-use super::{Coordinator, TopicOffsets, partition_lag};
+use super::{Coordinator, TopicOffsets};
 use crate::share::backlog::{Backlog, by_topic};
 use crate::share::store::Store;
 use jangbu_broker::now_ms;
@@ -113,11 +114,13 @@ impl Trends {
 }
 
 impl Lag {
-    fn new(offsets: &TopicOffsets, ends: &HashMap<PartitionId, i64>) -> Self {
-        let known = offsets.committed.iter().filter_map(|committed| {
-            Some((committed.id, partition_lag(committed.offset, *ends.get(&committed.id)?)))
-        });
-        Self { total: offsets.lag(ends), partitions: known.collect() }
+    fn new(offsets: &TopicOffsets, logs: &HashMap<PartitionId, Range<i64>>) -> Self {
+        let known = offsets.lags(logs).filter_map(|(id, lag)| Some((id, lag?)));
+        // One more than the limit is enough for `record` to drop them all.
+        Self {
+            total: offsets.lag(logs),
+            partitions: known.take(GROUP_PARTITIONS_MAX + 1).collect(),
+        }
     }
 
     fn of_share(backlogs: &[Backlog]) -> Self {
@@ -153,15 +156,12 @@ impl Coordinator {
 
     async fn samples(&self) -> Vec<Sample> {
         let (mut groups, _) = self.overviews(|_| true);
-        groups.retain_mut(|group| {
-            group.topics.retain(|topic| !topic.committed.is_empty());
-            !group.topics.is_empty()
-        });
+        groups.retain(|group| !group.topics.is_empty());
         let topics = groups.iter().flat_map(|group| &group.topics);
         let partitions = topics.flat_map(TopicOffsets::partitions).collect();
-        let ends = self.broker().reported_high_watermarks(&partitions).await;
+        let logs = self.broker().reported_ranges(&partitions).await;
         let samples = groups.into_iter().map(|group| {
-            let lags = group.topics.iter().map(|one| (one.topic.id, Lag::new(one, &ends)));
+            let lags = group.topics.iter().map(|one| (one.topic.id, Lag::new(one, &logs)));
             (group.id, lags.collect())
         });
         samples.collect()

@@ -10,14 +10,14 @@ use jangbu_coordinator::groups::TopicLag;
 pub(super) static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_consumer_group_lag_records",
-        "High watermark minus committed offset, summed over the partitions with a committed \
-         offset, by group and topic.",
+        "Retained records from the committed offset on, or all of them in a partition without \
+         one, by group and topic.",
         |from, page| each(from, page, |topic| topic.lag),
     )
     .labels(&["group", "topic"]),
     gauge(
         "jangbu_consumer_group_max_lag_records",
-        "The largest lag of one of those partitions, by group and topic.",
+        "The largest lag of one partition, by group and topic.",
         |from, page| each(from, page, |topic| topic.lag_max),
     )
     .labels(&["group", "topic"]),
@@ -40,7 +40,7 @@ pub(super) static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_consumer_group_stale_partitions",
         "Partitions whose leader did not report its high watermark for this scrape; while \
-         nonzero, the lag from this node is a lower bound.",
+         nonzero, the lag from this node may be too low.",
         |from, page| page.value(from.lag.stale_partitions as u64),
     ),
 ];

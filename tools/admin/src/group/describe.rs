@@ -1,22 +1,24 @@
 //! `jangbu group describe`: what groups have committed, how far that is from the ends, and who reads what.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_cli::group::DescribeArgs;
 use jangbu_client::{Client, GroupDescription, GroupMember, Position, TopicPartition};
 use jangbu_connection::connect;
-use jangbu_terminal::{explain, output};
+use jangbu_terminal::{explain, incomplete, output};
 use serde_json::{Value, json};
 
 use super::{Offsets, cell, missing, readers};
 
-/// A partition that a group has committed, or that one of its members reads.
+/// A partition of a topic that a group consumes or has committed offsets for.
 struct Row<'a> {
     at: TopicPartition,
     committed: Option<i64>,
     /// None for a partition that is gone or has no leader.
     end: Option<i64>,
+    /// Whether the partition exists, but its leader did not report its range.
+    is_unknown: bool,
     /// The last stable offset.
     stable: Option<i64>,
     lag: Option<i64>,
@@ -64,6 +66,16 @@ async fn show_all(client: &Client, named: &[String], json: bool) -> anyhow::Resu
 
 async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::Result<()> {
     let rows = rows(client, group).await?;
+    let mut unknown = rows.iter().filter(|row| row.is_unknown);
+    if let Some(first) = unknown.next() {
+        let text = format!(
+            "the lag of group {} leaves out {} without a leader, such as {}; see `jangbu cluster health`",
+            group.id,
+            output::counted(1 + unknown.count(), "partition"),
+            first.at
+        );
+        incomplete::report(&output::visible(&text), json);
+    }
     let lag = rows.iter().filter_map(|row| row.lag).map(|lag| lag.max(0)).sum();
     if json { show_json(group, &rows, lag) } else { show_text(group, &rows, lag) }
 }
@@ -71,16 +83,22 @@ async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::
 async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Result<Vec<Row<'a>>> {
     let offsets = Offsets::of(client, group).await?;
     let readers = readers(group);
-    let all: BTreeSet<&TopicPartition> =
-        offsets.committed.keys().chain(readers.keys().copied()).collect();
-    let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
+    let topics = client.list_topics().await?;
+    let counts: BTreeMap<&str, usize> =
+        topics.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
+    let count = |topic: &str| counts.get(topic).copied().unwrap_or(0);
+    let all = Vec::from_iter(offsets.partitions(group, count));
+    let starts = client.offsets(&all, Position::Earliest).await?;
     let ends = client.offsets(&all, Position::Latest).await?;
     // Second, so that it is below the end only because of an open transaction.
     let stables = client.stable_offsets(&all).await?;
+    let log =
+        |at: &TopicPartition| starts.get(at).zip(ends.get(at)).map(|(start, end)| *start..*end);
     let row = |at: TopicPartition| Row {
+        is_unknown: log(&at).is_none() && count(&at.topic) > 0,
         stable: stables.get(&at).zip(ends.get(&at)).map(|(stable, end)| *stable.min(end)),
         committed: offsets.committed.get(&at).copied(),
-        lag: offsets.lag(&at, ends.get(&at).copied()),
+        lag: offsets.lag(group, &at, log(&at)),
         end: ends.get(&at).copied(),
         members: readers.get(&at).cloned().unwrap_or_default(),
         at,

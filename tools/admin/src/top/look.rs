@@ -29,6 +29,8 @@ pub(super) struct Look {
     pub(super) at: Instant,
     pub(super) cluster: ClusterDescription,
     pub(super) topics: BTreeMap<String, Vec<Partition>>,
+    /// The log start offset; a partition without a leader has none.
+    pub(super) starts: BTreeMap<TopicPartition, i64>,
     /// The offset after the last record; a partition without a leader has none.
     pub(super) ends: BTreeMap<TopicPartition, i64>,
     /// Bytes of all replicas on each broker that told.
@@ -54,6 +56,7 @@ impl Look {
             .collect();
         let all: Vec<TopicPartition> =
             topics.iter().flat_map(|(topic, partitions)| led(topic, partitions)).collect();
+        let starts = client.offsets(&all, Position::Earliest).await?;
         let ends = client.offsets(&all, Position::Latest).await?;
         let at = Instant::now();
         let names: BTreeSet<String> = topics.keys().cloned().collect();
@@ -73,7 +76,7 @@ impl Look {
         for endpoint in http {
             told.push((endpoint.name.clone(), endpoint.ask().await.map_err(|e| e.to_string())));
         }
-        Ok(Self { at, cluster, topics, ends, bytes, groups, syncs: told })
+        Ok(Self { at, cluster, topics, starts, ends, bytes, groups, syncs: told })
     }
 }
 

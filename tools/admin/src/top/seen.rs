@@ -1,6 +1,6 @@
 //! What was seen so far: the latest look, and what two looks tell together, such as rates.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use jangbu_client::{Partition, TopicPartition};
 
@@ -157,14 +157,22 @@ impl Seen {
         self.topic_rates.of(topic)
     }
 
-    /// Records of a partition that a group has not read.
-    pub(super) fn partition_lag(&self, at: &TopicPartition, group: &Group) -> Option<i64> {
-        Some(group.offsets.lag(at, self.look.ends.get(at).copied())?.max(0))
+    /// The partitions that make up a group's lag.
+    pub(super) fn partitions(&self, group: &Group) -> BTreeSet<TopicPartition> {
+        let count = |topic: &str| self.look.topics.get(topic).map_or(0, Vec::len);
+        group.offsets.partitions(&group.described, count)
     }
 
-    /// Records that a group has not read; `None` when it has committed nothing that is there.
+    /// Records of a partition that a group has not read.
+    pub(super) fn partition_lag(&self, at: &TopicPartition, group: &Group) -> Option<i64> {
+        let log = self.look.starts.get(at).zip(self.look.ends.get(at));
+        group.offsets.lag(&group.described, at, log.map(|(start, end)| *start..*end))
+    }
+
+    /// Records that a group has not read; `None` when that is unknown for all its partitions.
     pub(super) fn lag(&self, group: &Group) -> Option<i64> {
-        let lags = group.offsets.committed.keys().filter_map(|at| self.partition_lag(at, group));
+        let lags =
+            self.partitions(group).into_iter().filter_map(|at| self.partition_lag(&at, group));
         lags.fold(None, |sum, lag| Some(sum.unwrap_or(0_i64).saturating_add(lag)))
     }
 

@@ -64,6 +64,7 @@ fn look(at: Instant, quiet: i64, busy: i64) -> Look {
             brokers: vec![broker(1, true), broker(2, false)],
         },
         topics,
+        starts: ends.keys().map(|at| (at.clone(), 0)).collect(),
         ends,
         bytes: BTreeMap::from([(BrokerId(1), 2_500_000)]),
         groups: vec![Group {
@@ -184,6 +185,7 @@ fn an_opened_group_shows_who_reads_what() {
         "slow",
         "TOPIC PARTITION COMMITTED END LAG▼ CLIENT HOST",
         "busy 0 10 6,000 5,990 billing-7 /10.0.0.9",
+        "busy 1 - - -",
     ];
     assert_eq!(rows(&app), table);
 }

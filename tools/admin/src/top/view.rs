@@ -334,8 +334,6 @@ fn of_group(seen: &Seen, group: &str) -> Vec<Row> {
         return Vec::new();
     };
     let readers = crate::group::readers(&group.described);
-    let all: BTreeSet<&TopicPartition> =
-        group.offsets.committed.keys().chain(readers.keys().copied()).collect();
     let row = |at: &TopicPartition| {
         let text = |field: fn(&GroupMember) -> &str| {
             let distinct: BTreeSet<&str> =
@@ -355,5 +353,5 @@ fn of_group(seen: &Seen, group: &str) -> Vec<Row> {
             ],
         }
     };
-    all.into_iter().map(row).collect()
+    seen.partitions(group).iter().map(row).collect()
 }

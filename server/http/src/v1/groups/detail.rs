@@ -3,6 +3,7 @@
 //! Invariant: nothing in the response depends on a topic that the caller may not describe, except whether members are withheld.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
 use bytes::Bytes;
 use jangbu_engine::PartitionId;
@@ -23,9 +24,7 @@ use jangbu_base::security::acl;
 use jangbu_broker::access::Access;
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::OFFSETS_TOPIC;
-use jangbu_coordinator::groups::{
-    Description, GroupType, MemberDescription, TopicOffsets, partition_lag,
-};
+use jangbu_coordinator::groups::{Description, GroupType, MemberDescription, TopicOffsets};
 use jangbu_coordinator::share::backlog::Backlog;
 
 const MEMBERS_WITHHELD: &str =
@@ -42,11 +41,12 @@ pub(crate) struct Group {
     assignor: Option<String>,
     /// The id of the coordinating broker.
     coordinator: i32,
-    /// Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+    /// The sum over `offsets`; null if there is none, or if a leader did not respond.
     #[schema(required)]
     lag: Option<i64>,
     members: Vec<Member>,
-    /// The partitions that are assigned or have a committed offset, by topic and number.
+    /// All partitions of the topics that it consumes or has committed offsets for, by topic and number. In a share group, only
+    /// those that are assigned or have a start offset.
     pub(super) offsets: Vec<GroupOffset>,
     /// The total lag every 15 s for up to 15 minutes, oldest first. A new coordinator starts without samples.
     trend: Vec<LagSample>,
@@ -91,6 +91,7 @@ pub(crate) struct GroupOffset {
     /// The high watermark; null if the leader did not respond.
     #[schema(required)]
     end_offset: Option<i64>,
+    /// The retained records from `committed` on, or all of them without one.
     /// In a share group the backlog: records that are undelivered, unacknowledged or waiting for the dead-letter topic.
     #[schema(required)]
     lag: Option<i64>,
@@ -175,11 +176,13 @@ impl Operation for DescribeGroup {
         let backlogs: HashMap<_, _> = backlogs.into_iter().map(|one| (one.id, one)).collect();
         let mut warnings = Vec::from_iter(hide_denied(&context.access, &mut description));
         let Description { overview, assignor, members } = description;
-        let rows = rows(&overview.topics, &members);
+        let is_share = overview.kind == GroupType::Share;
+        let mut rows = rows(&overview.topics, &members);
+        rows.retain(|(_, row)| !is_share || row.committed.is_some() || row.member_id.is_some());
         let partitions: BTreeSet<PartitionId> = rows.iter().map(|(id, _)| *id).collect();
-        let ends = context.broker.reported_high_watermarks(&partitions).await;
+        let logs = context.broker.reported_ranges(&partitions).await;
         let is_unknown = |id: &PartitionId| {
-            !ends.contains_key(id) || backlogs.get(id).is_some_and(|one| one.lag.is_none())
+            !logs.contains_key(id) || backlogs.get(id).is_some_and(|one| one.lag.is_none())
         };
         if partitions.iter().any(is_unknown) {
             warnings.push(UNKNOWN_LAG.to_owned());
@@ -188,13 +191,15 @@ impl Operation for DescribeGroup {
         let mut trend = groups.trends.of(&id, topics);
         let complete = |(id, row): (PartitionId, GroupOffset)| {
             let trend = trend.partitions.remove(&id).unwrap_or_default();
-            let row = GroupOffset { trend, ..row.with_end(ends.get(&id)) };
+            let row = GroupOffset { trend, ..row.with_log(logs.get(&id)) };
             match protocol {
                 GroupProtocol::Share => row.with_backlog(backlogs.get(&id)),
                 _ => row,
             }
         };
         let offsets: Vec<_> = rows.into_iter().map(complete).collect();
+        let counted = offsets.iter().filter(|row| !is_share || row.committed.is_some());
+        let lag = total(counted.map(|row| row.lag));
         let samples = trend.totals.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag });
         let group = Group {
             id,
@@ -202,7 +207,7 @@ impl Operation for DescribeGroup {
             protocol,
             assignor,
             coordinator: context.broker.id(),
-            lag: total(offsets.iter().filter(|row| row.committed.is_some()).map(|row| row.lag)),
+            lag,
             members: members.into_iter().map(Member::from).collect(),
             offsets,
             trend: samples.collect(),
@@ -229,7 +234,7 @@ fn hide_denied(access: &Access, group: &mut Description) -> Option<String> {
     Some(MEMBERS_WITHHELD.to_owned())
 }
 
-/// One row, without its end offset and trend, for each existing partition that is assigned or has a committed offset.
+/// One row, without its end offset and trend, for each partition of `topics`.
 fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(PartitionId, GroupOffset)> {
     let mut owners: HashMap<&str, BTreeMap<i32, &str>> = HashMap::new();
     for member in members {
@@ -244,30 +249,28 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
         let offsets: BTreeMap<_, _> = committed.iter().map(|one| (one.index, one.offset)).collect();
         for (partition, placed) in (0..).zip(&topic.partitions) {
             let (committed, owner) = (offsets.get(&partition).copied(), owners.get(&partition));
-            if committed.is_some() || owner.is_some() {
-                let row = GroupOffset {
-                    topic: topic.name.clone(),
-                    partition,
-                    committed,
-                    end_offset: None,
-                    lag: None,
-                    oldest_age_ms: None,
-                    waiting_dead_letters: None,
-                    overtaken_records: None,
-                    member_id: owner.map(|id| (*id).to_owned()),
-                    trend: Vec::new(),
-                };
-                rows.push((placed.group, row));
-            }
+            let row = GroupOffset {
+                topic: topic.name.clone(),
+                partition,
+                committed,
+                end_offset: None,
+                lag: None,
+                oldest_age_ms: None,
+                waiting_dead_letters: None,
+                overtaken_records: None,
+                member_id: owner.map(|id| (*id).to_owned()),
+                trend: Vec::new(),
+            };
+            rows.push((placed.group, row));
         }
     }
     rows
 }
 
 impl GroupOffset {
-    fn with_end(self, end: Option<&i64>) -> Self {
-        let lag = self.committed.zip(end).map(|(committed, end)| partition_lag(committed, *end));
-        Self { end_offset: end.copied(), lag, ..self }
+    fn with_log(self, log: Option<&Range<i64>>) -> Self {
+        let lag = log.map(|log| jangbu_wire::lag::remaining(self.committed, log));
+        Self { end_offset: log.map(|log| log.end), lag, ..self }
     }
 
     fn with_backlog(self, backlog: Option<&Backlog>) -> Self {

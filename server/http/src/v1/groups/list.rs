@@ -32,7 +32,7 @@ pub(crate) struct GroupSummary {
     members: usize,
     /// The topics that it consumes or has committed offsets for.
     topics: Vec<String>,
-    /// Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+    /// Over all partitions of those topics; null if there is none, or if a leader did not respond.
     #[schema(required)]
     lag: Option<i64>,
     /// The id of the coordinating broker.
@@ -148,7 +148,7 @@ impl ListGroups {
 
     /// The offsets that make up a group's lag.
     fn counted<'a>(&self, group: &'a Overview) -> impl Iterator<Item = &'a TopicOffsets> {
-        group.topics.iter().filter(|offsets| self.covers(offsets) && !offsets.committed.is_empty())
+        group.topics.iter().filter(|offsets| self.covers(offsets))
     }
 }
 
@@ -166,8 +166,8 @@ impl Operation for ListGroups {
             .flat_map(TopicOffsets::partitions)
             .collect();
         let ids = shared.iter().map(|group| group.id.clone()).collect();
-        let (ends, mut backlogs) = tokio::join!(
-            context.broker.reported_high_watermarks(&partitions),
+        let (logs, mut backlogs) = tokio::join!(
+            context.broker.reported_ranges(&partitions),
             context.coordinators.shares.store.backlogs(ids)
         );
         let summary = |group: Overview, protocol, lag| GroupSummary {
@@ -179,9 +179,9 @@ impl Operation for ListGroups {
             coordinator: context.broker.id(),
             id: group.id,
         };
-        let (mut summaries, mut is_partial) = (Vec::new(), ends.len() < partitions.len());
+        let (mut summaries, mut is_partial) = (Vec::new(), logs.len() < partitions.len());
         for group in groups {
-            let lag = total(self.counted(&group).map(|offsets| offsets.lag(&ends)));
+            let lag = total(self.counted(&group).map(|offsets| offsets.lag(&logs)));
             let protocol = GroupProtocol::of(&group);
             summaries.push(summary(group, protocol, lag));
         }
@@ -189,7 +189,8 @@ impl Operation for ListGroups {
             let mut backlogs = backlogs.remove(&group.id).unwrap_or_default();
             let mut group = share::overview(&context.broker, &group, &backlogs);
             if self.restrict(&context.access, &mut group) {
-                let counted: BTreeSet<_> = self.counted(&group).map(|it| it.topic.id).collect();
+                let started = self.counted(&group).filter(|it| !it.committed.is_empty());
+                let counted: BTreeSet<_> = started.map(|it| it.topic.id).collect();
                 backlogs.retain(|one| counted.contains(&one.topic.id));
                 is_partial |= backlogs.iter().any(|one| one.lag.is_none());
                 let lag = total(backlogs.iter().map(|one| one.lag));
