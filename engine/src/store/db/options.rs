@@ -23,6 +23,16 @@ const META_MEMTABLE_BYTES: usize = 32 << 20;
 /// The size of a compaction below level 0, in memtables. They are small on a small disk, and so is the free space that it needs.
 pub(super) const COMPACTION_MEMTABLES: u64 = 6;
 
+/// RocksDB's defaults, with the features off that would break recovery if a later version turned them on.
+fn pinned() -> std::result::Result<rocksdb::Options, rocksdb::Error> {
+    // A WAL file that RocksDB creates ahead could be numbered among the journal's segments. The checks of a start expect a new
+    // MANIFEST with all edits of the recovery. A read that writes a range tombstone changes rows outside the journal.
+    rocksdb::Options::default().get_options_from_string(
+        "async_wal_precreate=false;reuse_manifest_on_open=false;\
+         optimize_manifest_for_recovery=false;min_tombstones_for_range_conversion=0",
+    )
+}
+
 /// The layout of SST files that `store/sst.rs` parses. RocksDB's defaults change between versions.
 fn pinned_table() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
@@ -56,7 +66,7 @@ pub(super) fn database_options(
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
     // Tables are written in pieces of 128 KiB and read in pieces of 512 KiB: what the disk does is what a sync waits for.
     // No preallocation: each WAL file would take the space of a memtable, however little it holds.
-    let mut out = rocksdb::Options::default().get_options_from_string(format!(
+    let mut out = pinned()?.get_options_from_string(format!(
         "max_background_flushes={};max_background_compactions=1;strict_bytes_per_sync=true;\
          delayed_write_rate=68719476736;allow_fallocate=false;\
          writable_file_max_buffer_size=131072;compaction_readahead_size=524288;\
@@ -108,9 +118,9 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     // cache is for index blocks, without which a read begins with one from each table of its bucket; few
     // shards, so that a block with a large batch in it drives out no index. Every row is a restart point, so that a repair
     // finds those behind a damaged one (`carve/blocks.rs`).
-    let mut pinned = rocksdb::Options::default();
-    pinned.set_block_based_table_factory(&pinned_table());
-    let mut out = pinned.get_options_from_string(format!(
+    let mut base = pinned()?;
+    base.set_block_based_table_factory(&pinned_table());
+    let mut out = base.get_options_from_string(format!(
         "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4;compression_opts={{level=1}};\
          block_based_table_factory={{index_type=kBinarySearchWithFirstKey;\
          index_shortening=kNoShortening;block_size={BLOCK_BYTES};block_restart_interval=1;\
@@ -177,17 +187,17 @@ impl Kinds {
         starts: Starts,
     ) -> std::result::Result<Self, rocksdb::Error> {
         let bucket = bucket_options(options)?;
-        let hinted = rocksdb::Options::default().get_options_from_string(
+        let hinted = pinned()?.get_options_from_string(
             "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.8",
         )?;
         let shared = Cache::new_lru_cache(options.block_cache_bytes);
         let own = Cache::new_lru_cache(options.key_cache_bytes);
         let keys = keys_options(hinted, options, &own, &starts);
-        let mut compacted = rocksdb::Options::default();
+        let mut compacted = pinned()?;
         leveled(&mut compacted, options, &table(&shared, 32 << 10));
         // The cleaner stores batches as producers sent them, without compression at rest.
         compacted.set_compression_type(rocksdb::DBCompressionType::Lz4);
-        let meta = meta_options(options, &shared);
+        let meta = meta_options(pinned()?, options, &shared);
         Ok(Self { bucket, keys, compacted, meta, starts, key_cache: own })
     }
 
@@ -271,12 +281,11 @@ fn unstalled(out: &mut rocksdb::Options) {
     out.set_hard_pending_compaction_bytes_limit(0);
 }
 
-fn meta_options(options: &Options, cache: &Cache) -> rocksdb::Options {
+fn meta_options(mut out: rocksdb::Options, options: &Options, cache: &Cache) -> rocksdb::Options {
     let mut table = pinned_table();
     table.set_block_size(8 << 10);
     table.set_bloom_filter(10.0, false);
     table.set_block_cache(cache);
-    let mut out = rocksdb::Options::default();
     out.set_block_based_table_factory(&table);
     out.set_num_levels(3);
     // A memtable with a few rows would otherwise take 1 MiB.
