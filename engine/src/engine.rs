@@ -28,6 +28,7 @@ use crate::store::bucket::{Buckets, spares};
 use crate::store::db::reopen::SHARED;
 use crate::store::db::{Db, Opening, stats};
 use crate::store::descriptors::{self, Budget};
+use crate::store::directory::{Directory, DirectoryId};
 use crate::store::groups::Groups;
 use crate::store::read_error::is_damage;
 use crate::store::shared;
@@ -53,9 +54,19 @@ impl Engine {
         options: Options,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
+        let directory = Directory::open(dir)?;
+        Self::open_in(&directory, options, on_failure).map_err(|error| directory.named(error))
+    }
+
+    pub(crate) fn open_in(
+        directory: &Directory,
+        options: Options,
+        on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
+    ) -> Result<Self> {
+        let dir = directory.path();
         format::prepare(dir)?;
         hard_links::separate(dir)?;
-        let open = || Self::start(dir, &options, Arc::clone(&on_failure));
+        let open = || Self::start(directory, &options, Arc::clone(&on_failure));
         let (engine, repaired) =
             shared::open_repaired(dir, open, || Ballast::release_if_needed(dir, &options))?;
         repaired.iter().for_each(|reason| engine.note_incident(reason));
@@ -65,10 +76,11 @@ impl Engine {
     }
 
     fn start(
-        dir: &Path,
+        directory: &Directory,
         options: &Options,
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self> {
+        let dir = directory.path();
         let unopenable = |error| match error {
             Error::Storage { source, .. } if is_damage(&source) => {
                 Error::Damaged { dir: dir.to_owned(), reason: source.to_string() }
@@ -104,7 +116,7 @@ impl Engine {
             })
             .collect();
         identity::mirror(&db);
-        let core = Arc::new(Core::new(db, buckets, groups, options));
+        let core = Arc::new(Core::new(directory, db, buckets, groups, options));
         let threads = start_threads(&core, options, on_failure).map_err(|error| {
             core.stop_taking();
             Error::Directory { dir: dir.to_owned(), reason: error.to_string() }
@@ -120,6 +132,22 @@ impl Engine {
         let engine = Self { handle: Arc::new(handle) }.load_incidents();
         engine.report_accepted_loss()?;
         Ok(engine)
+    }
+
+    /// A path that leads to the data directory wherever that is moved. It is valid only while a clone of the engine lives, and means
+    /// nothing to a user or to another process.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        self.handle.core.directory.path()
+    }
+
+    /// What tells the data directory from its copies.
+    ///
+    /// # Errors
+    /// [`Error::Directory`].
+    pub fn directory_id(&self) -> Result<DirectoryId> {
+        let dir = self.directory();
+        self.handle.core.directory.id().map_err(format::unusable(dir, dir))
     }
 
     /// Gives a store of an earlier release the current storage format, which releases before 0.4.0 refuse. Call it before

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::path::PathBuf;
 
 use crate::ids::{Index, Offset, PartitionId};
+use crate::platform::handles::shown;
 
 /// The engine's result.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -42,13 +43,13 @@ pub enum Error {
         what: Cow<'static, str>,
     },
     /// Another process has the data directory open.
-    #[error("{dir} is in use by another process; stop it or use a different data directory", dir = dir.display())]
+    #[error("{dir} is in use by another process; stop it or use a different data directory", dir = shown(dir.display()))]
     Locked {
         /// The data directory.
         dir: PathBuf,
     },
     /// The data directory cannot be created, read or written.
-    #[error("{dir} cannot be used: {reason}{advice}", dir = dir.display(), advice = directory_advice(reason))]
+    #[error("{dir} cannot be used: {reason}{advice}", reason = shown(reason), dir = shown(dir.display()), advice = directory_advice(reason))]
     Directory {
         /// The data directory.
         dir: PathBuf,
@@ -56,7 +57,7 @@ pub enum Error {
         reason: String,
     },
     /// The data directory was written by a version this one does not know.
-    #[error("{dir} has storage format {found}, but this version supports {known}; {remedy}", dir = dir.display(), remedy = format_remedy(found))]
+    #[error("{dir} has storage format {found}, but this version supports {known}; {remedy}", dir = shown(dir.display()), found = shown(found), remedy = format_remedy(found))]
     UnknownFormat {
         /// The data directory.
         dir: PathBuf,
@@ -68,7 +69,7 @@ pub enum Error {
     /// The store does not hold what it had acknowledged; [`crate::Options::accept_loss`] opens it all the same.
     #[error("acknowledged records are missing from {dir}: {reason}; find the cause (disk, file system \
          or a restored copy) and check the remaining data with `jangbu inspect verify {dir}`; \
-        `jangbu inspect repair {dir}` recovers what it can; to start without the rest, run `jangbu serve --accept-loss`", dir = dir.display())]
+        `jangbu inspect repair {dir}` recovers what it can; to start without the rest, run `jangbu serve --accept-loss`", reason = shown(reason), dir = shown(dir.display()))]
     Lost {
         /// The data directory.
         dir: PathBuf,
@@ -77,7 +78,7 @@ pub enum Error {
     },
     /// RocksDB cannot open the store, because a file that it needs for that is damaged; [`crate::inspect::repair`] sets it aside.
     #[error("the store in {dir} is corrupt and cannot be opened: {reason}; back \
-        up {dir} and run `jangbu inspect repair {dir}`", dir = dir.display())]
+        up {dir} and run `jangbu inspect repair {dir}`", reason = shown(reason), dir = shown(dir.display()))]
     Damaged {
         /// The data directory.
         dir: PathBuf,
@@ -85,12 +86,12 @@ pub enum Error {
         reason: String,
     },
     /// The disk refused. After a failed write or sync the engine stays closed.
-    #[error("{operation} failed: {source}")]
+    #[error("{operation} failed: {cause}", cause = shown(source))]
     Storage {
         /// What was being done.
         operation: &'static str,
-        /// What RocksDB said.
-        source: rocksdb::Error,
+        /// What RocksDB said. The raw name keeps it out of error chains, which would repeat it with the handle's path.
+        r#source: rocksdb::Error,
     },
     /// The engine has failed or has been closed; nothing more is taken.
     #[error("the storage engine is closed")]

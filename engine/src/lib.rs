@@ -51,6 +51,7 @@ pub use metrics::histogram::{Histogram, HistogramSnapshot};
 pub use metrics::stats::{DiskUsage, EngineStats, LevelStats, StoreStats};
 pub use options::{Options, RetentionClass};
 pub use store::descriptors::open_files_limit;
+pub use store::directory::DirectoryId;
 pub use store::hardware_crc::has_hardware_crc;
 pub use store::read_error::is_resource_shortage;
 pub use store::repairs::RepairStats;

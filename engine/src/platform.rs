@@ -2,13 +2,16 @@
 //!
 //! Invariant: a fallback reports the feature as unsupported, as some file systems on Linux do, so callers have one code path.
 
+pub(crate) mod handles;
+
 pub(crate) use self::system::{BAD_STRUCTURE, direct_alignment, holes_free_space, punch_hole};
 pub use self::system::{DIRECT, allocate, evict, is_in_memory, use_huge_pages};
 
 #[cfg(target_os = "linux")]
 mod system {
     use std::fs::File;
-    use std::path::Path;
+    use std::os::fd::AsRawFd;
+    use std::path::{Path, PathBuf};
 
     use rustix::fs::{
         Advice, AtFlags, FallocateFlags, FsWord, OFlags, StatxFlags, fadvise, fallocate, statfs,
@@ -54,6 +57,11 @@ mod system {
         let _ = fadvise(file, 0, None, Advice::DontNeed);
     }
 
+    /// A path that leads to `dir` for as long as it is open, provided that `/proc` is mounted.
+    pub(crate) fn handle_path(dir: &File) -> Option<PathBuf> {
+        Some(format!("/proc/self/fd/{}", dir.as_raw_fd()).into())
+    }
+
     /// Whether `dir` is on tmpfs or ramfs.
     pub fn is_in_memory(dir: &Path) -> bool {
         statfs(dir).is_ok_and(|found| [TMPFS, RAMFS].contains(&found.f_type))
@@ -82,7 +90,7 @@ mod system {
 #[cfg(not(target_os = "linux"))]
 mod system {
     use std::fs::File;
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
 
     use rustix::fs::OFlags;
     use rustix::io::{Errno, Result};
@@ -109,6 +117,10 @@ mod system {
 
     /// Does nothing: there is no way to drop a file from the page cache.
     pub fn evict(_: &File) {}
+
+    pub(crate) fn handle_path(_: &File) -> Option<PathBuf> {
+        None
+    }
 
     pub fn is_in_memory(_: &Path) -> bool {
         false

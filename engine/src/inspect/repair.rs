@@ -43,6 +43,7 @@ use crate::encoding::keys::BucketId;
 use crate::error::{Error, Result};
 use crate::log::recovery::partitions;
 use crate::options::Options;
+use crate::platform::handles::shown;
 use crate::store::db::manifest::{Manifest, select_newest};
 use crate::store::db::preflight::{self, Findings, REPAIRED_ID, REPAIRING, Scope};
 use crate::store::db::{Db, failed};
@@ -126,7 +127,7 @@ fn repair_locked(dir: &Path, mode: Mode, mut damage: Damage) -> Result<Repair> {
     let added = set_aside(dir).filter(|file| !before.contains(&file.ino()));
     let mut lost: Vec<_> = added.map(|file| file.path()).collect();
     lost.sort();
-    Ok(Repair::Done { reason: damage.reasons.join("; "), lost })
+    Ok(Repair::Done { reason: shown(damage.reasons.join("; ")), lost })
 }
 
 /// `None` if RocksDB's files are inconsistent; the reason is then added to `damage`.

@@ -16,8 +16,9 @@ use crate::error::{Error, Result};
 use crate::log::logs::Engine;
 use crate::maintenance::disk::Ballast;
 use crate::options::Options;
+use crate::platform::handles::shown;
 use crate::store::db::preflight;
-use crate::store::directory::stable_path;
+use crate::store::directory::{Directory, stable_path};
 use crate::store::read_error::is_read_damage;
 use crate::store::watermark::{self, Stated};
 use crate::store::{format, identity, shared};
@@ -54,11 +55,21 @@ impl Engine {
         on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
         has_peers: bool,
     ) -> Result<Self> {
-        let dir = &stable_path(dir).map_err(format::unusable(dir, dir))?;
-        let owned = dir.clone();
+        let directory = Directory::open(&stable_path(dir).map_err(format::unusable(dir, dir))?)?;
+        let opened = Self::salvage_and_open(&directory, options, on_failure, has_peers);
+        opened.map_err(|error| directory.named(error))
+    }
+
+    fn salvage_and_open(
+        directory: &Directory,
+        options: Options,
+        on_failure: Arc<dyn Fn(&Error) + Send + Sync>,
+        has_peers: bool,
+    ) -> Result<Self> {
+        let (dir, owned) = (directory.path(), directory.clone());
         let on_failure = Arc::new(move |error: &Error| {
             if is_read_damage(error)
-                && let Err(error) = format::set_marker(&owned, format::DAMAGED, true)
+                && let Err(error) = format::set_marker(owned.path(), format::DAMAGED, true)
             {
                 tracing::error!(%error, "cannot request a salvage");
             }
@@ -72,10 +83,14 @@ impl Engine {
                 format::set_marker(dir, format::DAMAGED, false)?;
             }
             preflight::check_marked(dir, &options)?;
-            return Self::open(dir, options, on_failure);
+            return Self::open_in(directory, options, on_failure);
         }
         let open = || {
-            Self::open(dir, Options { accept_loss: false, ..options.clone() }, on_failure.clone())
+            Self::open_in(
+                directory,
+                Options { accept_loss: false, ..options.clone() },
+                on_failure.clone(),
+            )
         };
         if format::restore(dir)? {
             tracing::warn!("the storage format file was missing or damaged; restored it");
@@ -105,7 +120,7 @@ impl Engine {
                     Err(error) => return Err(error),
                 }
             }
-            tracing::warn!(dir = %dir.display(), "the store is damaged; salvaging it, which may read all of its data");
+            tracing::warn!(dir = %shown(dir.display()), "the store is damaged; salvaging it, which may read all of its data");
             Ballast::release_if_needed(dir, &options);
             if let Repair::Done { reason, .. } = repair::run(dir, Mode::Automatic)? {
                 tracing::warn!(

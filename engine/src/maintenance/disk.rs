@@ -104,6 +104,7 @@ struct Wanted {
 /// The space budget of a data directory.
 #[derive(Debug)]
 pub struct Budget {
+    /// Leads through the handle of `engine`, if there is one.
     dir: PathBuf,
     volume: fn(&Path) -> io::Result<Volume>,
     sizing: Sizing,
@@ -136,6 +137,7 @@ impl Budget {
         engine: Option<Engine>,
         volume: fn(&Path) -> io::Result<Volume>,
     ) -> Self {
+        let dir = engine.as_ref().map_or(dir, |engine| engine.directory().to_owned());
         let total = volume(&dir).unwrap_or_default().total;
         let limits = sizing.limits(total);
         let disk = Self {

@@ -43,6 +43,7 @@ use self::trash::Trash;
 use crate::encoding::keys::{self, BucketId, META};
 use crate::error::{Error, Result, SHARED_BLOCK};
 use crate::ids::{Index, PartitionId};
+use crate::platform::handles::shown;
 use crate::store::corrupt::CorruptReads;
 use crate::store::descriptors::Budget;
 use crate::store::payload::Payloads;
@@ -121,7 +122,7 @@ pub(crate) fn unreadable(
         if !is_damage(&source) {
             return Error::Storage { operation: "reading stored data", source };
         }
-        Error::Corrupt { partition, index, what: format!("block ({source})").into() }
+        Error::Corrupt { partition, index, what: format!("block ({})", shown(source)).into() }
     }
 }
 
@@ -339,7 +340,7 @@ impl Db {
             self.noted(Error::Corrupt {
                 partition,
                 index,
-                what: format!("{SHARED_BLOCK} ({source})").into(),
+                what: format!("{SHARED_BLOCK} ({})", shown(source)).into(),
             })
         }
     }

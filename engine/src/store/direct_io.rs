@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use crate::error::Result;
+use crate::platform::handles::shown;
 use crate::platform::{self, DIRECT};
 use crate::store::format::unusable;
 use crate::store::payload::buffer::BLOCK_BYTES;
@@ -30,7 +31,7 @@ pub(crate) fn is_supported(dir: &Path) -> Result<bool> {
     let path = dir.join(super::format::FILE);
     let is_supported = open_direct(&path).map_err(unusable(dir, &path))?.is_some();
     if !is_supported {
-        tracing::info!(dir = %dir.display(), "the file system has no direct I/O in 4 KiB blocks; using the page cache");
+        tracing::info!(dir = %shown(dir.display()), "the file system has no direct I/O in 4 KiB blocks; using the page cache");
     }
     Ok(is_supported)
 }

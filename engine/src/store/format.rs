@@ -1,4 +1,4 @@
-//! The data directory: making it, and the file that says in which format it is written.
+//! The files that mark a data directory, and the one that says in which format it is written.
 //!
 //! Invariant: the format is on stable storage before RocksDB writes anything. It and RocksDB's version are checked before
 //! RocksDB is opened, so that a version that does not know it touches nothing.
@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, NO_FORMAT, Result};
+use crate::platform::handles::shown;
 use crate::store::db::version;
 use crate::store::read_error::is_file_damage;
 
@@ -28,6 +29,27 @@ pub(crate) const GAPS: &str = "jangbu-gaps";
 pub(crate) const DAMAGED: &str = "jangbu-damaged";
 /// Marks an embedded store before it has a format file, and if that is lost.
 pub(crate) const EMBEDDED: &str = "jangbu-embedded";
+
+/// Exists from before the first other file of a new store until it has a watermark. Without it, any other file shows that there was a store.
+pub(crate) const CREATING: &str = "jangbu-creating";
+/// The names in a data directory that only a store which has been created has; see `engine/FORMAT.md`.
+const NAMES: [&str; 15] = [
+    FILE,
+    EMBEDDED,
+    GAPS,
+    DAMAGED,
+    "jangbu-applied",
+    "jangbu-identity",
+    "jangbu-lost-rows",
+    "jangbu-quarantine",
+    "jangbu-repairing",
+    "jangbu-watermark",
+    "ballast",
+    "ballast-inodes",
+    "conflicts",
+    "payloads",
+    "store",
+];
 
 /// Where RocksDB lies in `dir`.
 pub(crate) fn store(dir: &Path) -> PathBuf {
@@ -102,7 +124,7 @@ pub(crate) fn is_unknown(error: &io::Error) -> bool {
 /// The engine's error for a failed operation on `path` in the data directory `dir`.
 pub(crate) fn unusable(dir: &Path, path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |error| {
-        let (dir, path) = (dir.to_owned(), path.display());
+        let (dir, path) = (dir.to_owned(), shown(path.display()));
         match is_unknown(&error) {
             true => {
                 Error::UnknownFormat { dir, found: format!("({error} in {path})"), known: FORMAT }
@@ -112,12 +134,22 @@ pub(crate) fn unusable(dir: &Path, path: &Path) -> impl FnOnce(io::Error) -> Err
     }
 }
 
-/// Makes `dir` if it is not there, and checks or writes its format.
+/// Marks `dir` as that of a new store, if it has none of a store's files.
+pub(crate) fn begin(dir: &Path) -> Result<()> {
+    let is_used = NAMES.iter().any(|name| dir.join(name).exists());
+    if is_used { Ok(()) } else { set_marker(dir, CREATING, true) }
+}
+
+/// Whether the store in `dir` is being created.
+pub(crate) fn is_new(dir: &Path) -> bool {
+    dir.join(CREATING).exists()
+}
+
+/// Checks or writes the format of `dir`.
 pub(crate) fn prepare(dir: &Path) -> Result<()> {
     let unusable =
         |error: io::Error| Error::Directory { dir: dir.to_owned(), reason: error.to_string() };
-    version::check(dir)?;
-    fs::create_dir_all(dir).map_err(unusable)?;
+    begin(dir)?;
     match fs::read_to_string(dir.join(FILE)) {
         Ok(text) => check(dir, &text).map(drop),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -136,7 +168,7 @@ pub(crate) fn raise(dir: &Path) -> Result<()> {
     if from == FORMAT {
         return Ok(());
     }
-    tracing::info!(dir = %dir.display(), from, to = FORMAT, "upgrading the storage format");
+    tracing::info!(dir = %shown(dir.display()), from, to = FORMAT, "upgrading the storage format");
     write(dir).map_err(unusable(dir, &file))
 }
 
@@ -195,8 +227,5 @@ fn write(dir: &Path) -> io::Result<()> {
     fs::rename(&path, dir.join(FILE))?;
     fail::fail_point!("engine-format-after-rename", |_| Err(io::Error::other("injected")));
     File::open(dir)?.sync_all()?;
-    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        File::open(parent)?.sync_all()?;
-    }
-    Ok(())
+    File::open(dir.join(".."))?.sync_all()
 }

@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
+use crate::platform::handles::shown;
 use crate::store::db::preflight;
 use crate::store::format::{self, unusable};
 use crate::store::lock::Lock;
@@ -29,7 +30,7 @@ pub(crate) fn separate(dir: &Path) -> Result<()> {
     }
     let _lock = Lock::take(dir)?;
     preflight::check_unlocked(dir)?;
-    tracing::warn!(dir = %dir.display(), "the store shares files with another directory through hard links; copying its journal");
+    tracing::warn!(dir = %shown(dir.display()), "the store shares files with another directory through hard links; copying its journal");
     let store = format::store(dir);
     let files = mutable_files(&store).map_err(unusable(dir, &store))?;
     for file in files.into_iter().chain(witnesses).filter(|file| is_linked(file)) {

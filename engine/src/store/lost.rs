@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::Result;
+use crate::platform::handles::shown;
 use crate::store::format::{self, unusable};
 
 pub(crate) fn directory(dir: &Path) -> PathBuf {
@@ -43,7 +44,7 @@ pub(crate) fn keep(dir: &Path, file: &Path) -> Result<()> {
                 fs::copy(file, &path)?;
                 File::open(&path)?.sync_all()?;
             }
-            tracing::warn!(file = %path.display(), "quarantined a file");
+            tracing::warn!(file = %shown(path.display()), "quarantined a file");
         }
         File::open(directory(dir))?.sync_all()
     };

@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! - A file is only appended to while its bucket is active. Then it can get holes, and is removed with the bucket.
+//! - Only a repair creates a missing file again.
 //! - RocksDB gets a pointer only after the batch is synced.
 //! - A batch that is read is checked against its CRC and the header in its row.
 //!
@@ -130,6 +131,15 @@ impl Payloads {
         Error::Directory { dir: self.data_dir.clone(), reason }
     }
 
+    /// The engine's error for a bucket's file that cannot be opened for writing.
+    pub(crate) fn unwritable(&self, bucket: BucketId, error: &io::Error) -> Error {
+        if error.kind() != io::ErrorKind::NotFound || self.size(bucket).is_none() {
+            return self.failed("opening", bucket, error);
+        }
+        let reason = format!("file {} is missing", Self::name(bucket));
+        Error::Damaged { dir: self.data_dir.clone(), reason }
+    }
+
     /// The engine's error for an entry that could not be read from a bucket's file.
     pub(crate) fn unreadable(
         &self,
@@ -152,15 +162,20 @@ impl Payloads {
         options
     }
 
-    /// Opens a bucket's file for writing. A new file's name is durable on return.
-    fn open_or_create(&self, bucket: BucketId) -> io::Result<File> {
-        if self.size(bucket).is_some() {
-            match self.options().write(true).open(self.path(bucket)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                opened => return opened,
-            }
+    /// Opens a bucket's file for writing, and creates it only if the bucket has never had one.
+    fn writer(&self, bucket: BucketId) -> io::Result<File> {
+        match self.size(bucket) {
+            Some(_) => self.options().write(true).open(self.path(bucket)),
+            None => self.open_or_create(bucket),
         }
-        fs::create_dir_all(self.directory())?;
+    }
+
+    /// A new file's name is durable on return.
+    fn open_or_create(&self, bucket: BucketId) -> io::Result<File> {
+        match fs::create_dir(self.directory()) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
         // Opened first: a shortage of descriptors must not leave a file whose name is not synced.
         let parents = [File::open(self.directory())?, File::open(&self.data_dir)?];
         let file = self.options().write(true).create(true).open(self.path(bucket))?;

@@ -23,6 +23,7 @@ use rocksdb::LiveFile;
 use self::rebuild::Replacement;
 use crate::encoding::keys::BucketId;
 use crate::error::{Error, Result};
+use crate::platform::handles::shown;
 use crate::store::db::{COMPACTED, Db, KEYS, failed, preflight};
 use crate::store::format::{self, unusable};
 use crate::store::read_error::is_file_damage;
@@ -75,7 +76,7 @@ pub(crate) fn damage(dir: &Path, file: &LiveFile) -> Result<Option<String>> {
     let (path, size) = (format::table(dir, file), file.size as u64);
     match verify(&path, size).or_else(|_| verify(&path, size)) {
         Err(error) if is_file_damage(&error) => {
-            Ok(Some(format!("{} of {}: {error}", path.display(), file.column_family_name)))
+            Ok(Some(format!("{} of {}: {error}", shown(path.display()), file.column_family_name)))
         }
         other => other.map(|()| None).map_err(unusable(dir, &path)),
     }

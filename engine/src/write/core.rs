@@ -18,6 +18,7 @@ use self::sizes::Sizes;
 use crate::error::{Error, Result};
 use crate::metrics::latency::Latency;
 use crate::metrics::stats::{Counters, DiskUsage};
+use crate::platform::handles;
 use crate::state::command::{Command, Done, Op};
 use crate::state::partition::Partition;
 use crate::state::read_cache::ReadCache;
@@ -29,7 +30,7 @@ use crate::store::clock::Clock;
 use crate::store::compression::Compression;
 use crate::store::corrupt::CorruptReads;
 use crate::store::db::Db;
-use crate::store::directory::Directory;
+use crate::store::directory::{Contents, Directory};
 use crate::store::format;
 use crate::store::groups::Groups;
 use crate::store::read_gate::ReadGate;
@@ -55,7 +56,9 @@ struct Share {
 #[derive(Debug)]
 pub(crate) struct Core {
     db: RwLock<Option<Db>>,
-    directory: Option<Directory>,
+    /// After `db`, whose paths lead through it.
+    pub(crate) directory: Directory,
+    contents: Option<Contents>,
     /// Threads that wait to reopen the database.
     pausing: AtomicUsize,
     /// Held while shared SST files are copied or replaced. Taken before the locks of a partition.
@@ -135,6 +138,7 @@ impl std::ops::Deref for Reading<'_> {
 impl Core {
     /// A core over an open database.
     pub(crate) fn new(
+        directory: &Directory,
         db: Db,
         buckets: Buckets,
         groups: Groups,
@@ -148,7 +152,8 @@ impl Core {
             bucket_rows_bytes_max: AtomicU64::new(0),
             sizes: Sizes::new(options),
             clock: Clock::load(&db),
-            directory: Directory::at(db.payloads.data_dir()),
+            directory: directory.clone(),
+            contents: Contents::of(directory),
             compression: Compression::default(),
             survey: Mutex::default(),
             read_cache: ReadCache::default(),
@@ -223,9 +228,9 @@ impl Core {
         }
     }
 
-    /// If the data directory is gone, returns why, and keeps RocksDB from changing what is at its path now.
+    /// If the store's files are gone, returns why, and keeps RocksDB from changing those that have replaced them.
     pub(crate) fn abandon_lost_directory(&self) -> Option<Error> {
-        let loss = self.directory.as_ref()?.loss()?;
+        let loss = self.contents.as_ref()?.loss()?;
         if let Some(db) = self.database() {
             // RocksDB deletes the files that it does not know.
             let _ = db.raw().disable_file_deletions();
@@ -238,14 +243,18 @@ impl Core {
     pub(crate) fn drop_database(&self) {
         let mut db = self.db.write();
         match db.take() {
-            Some(db) if self.directory.as_ref().is_some_and(Directory::is_taken) => db.leak(),
+            Some(db) if self.contents.as_ref().is_some_and(Contents::are_replaced) => {
+                // It keeps its lock under this path.
+                handles::retire(self.directory.path());
+                db.leak();
+            }
             db => drop(db),
         }
     }
 
     /// Latches `error` if it is the first, and takes nothing more.
     pub(crate) fn fail(&self, error: &Error) {
-        self.failure.lock().get_or_insert_with(|| error.clone());
+        self.failure.lock().get_or_insert_with(|| self.directory.named(error.clone()));
         self.stop_taking();
     }
 

@@ -110,6 +110,7 @@ fn an_earlier_format_stays_until_it_is_raised() {
     for earlier in ["jangbu storage format 4\n", "jangbu storage format 5\n"] {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("jangbu-format");
+        open(dir.path(), small()).close().unwrap();
         std::fs::write(&file, earlier).unwrap();
         append(&log(&open(dir.path(), small()), 1), vec![batch_entry(0, 1, 1, 10)]);
         let engine = open(dir.path(), small());
@@ -192,6 +193,10 @@ fn options_reach_rocksdb() {
         (text.as_str(), "wal_recovery_mode=kPointInTimeRecovery"),
         (text.as_str(), "manual_wal_flush=true"),
         (text.as_str(), "paranoid_checks=true"),
+        (text.as_str(), "async_wal_precreate=false"),
+        (text.as_str(), "reuse_manifest_on_open=false"),
+        (text.as_str(), "optimize_manifest_for_recovery=false"),
+        (keys, "min_tombstones_for_range_conversion=0"),
         (bucket, "disable_auto_compactions=true"),
         (bucket, "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4"),
         (bucket, "prefix_extractor=rocksdb.FixedPrefix.4"),

@@ -223,6 +223,7 @@ fn an_interrupted_upgrade_of_the_format_loses_nothing_and_can_be_repeated() {
         let scenario = FailScenario::setup();
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("jangbu-format");
+        open(dir.path(), options()).close().unwrap();
         std::fs::write(&file, "jangbu storage format 4\n").unwrap();
         let engine = open(dir.path(), options());
         append(&log(&engine, 1), vec![batch_entry(0, 1, 1, 10)]);

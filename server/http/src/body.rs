@@ -85,7 +85,8 @@ async fn send_from_memory(
 }
 
 async fn spill(broker: &Broker, bytes: &Bytes) -> io::Result<Arc<Extent>> {
-    let extent = broker.spill.allocate(&broker.config.data, &broker.disk, bytes.len()).await?;
+    let extent =
+        broker.spill.allocate(broker.engine.directory(), &broker.disk, bytes.len()).await?;
     extent.write(0, vec![bytes.clone()]).await?;
     Ok(extent)
 }

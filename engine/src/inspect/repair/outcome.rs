@@ -14,6 +14,7 @@ use crate::ids::{Offset, PartitionId};
 use crate::inspect::Store;
 use crate::log::logs::Engine;
 use crate::log::recovery;
+use crate::platform::handles::shown;
 use crate::state::State;
 use crate::store::db::Db;
 use crate::store::shared::lost_rows;
@@ -114,7 +115,7 @@ pub(super) fn record(db: &Db, damage: &Damage, forgotten: Option<Forgotten>) -> 
     let report = Salvage {
         at_ms: clock::unsigned_ms(),
         count: earlier.map_or(1, |earlier| earlier.count + 1),
-        reason: damage.reasons.join("; "),
+        reason: shown(damage.reasons.join("; ")),
         losses: losses(db, may_lack_end)?,
     };
     let (mut ids, mut is_all) = (BTreeSet::new(), false);

@@ -13,6 +13,7 @@ use super::{COMPACTED, Db, KEYS, failed, log_file, merge, preflight, released, t
 use crate::encoding::keys::{BucketId, META};
 use crate::error::{Error, Result};
 use crate::options::Options;
+use crate::platform::handles::shown;
 use crate::store::descriptors::{self, Budget};
 use crate::store::direct_io;
 use crate::store::format::{self, unusable};
@@ -256,7 +257,7 @@ fn keep_watermark(
     match watermark::read(dir).map_err(unusable)? {
         Stated::Mark(mark) => {
             if let Some(reason) = watermark::loss(&mark, store, latest) {
-                tracing::error!(dir = %dir.display(), reason, accept_loss, "acknowledged records are missing");
+                tracing::error!(dir = %shown(dir.display()), reason, accept_loss, "acknowledged records are missing");
                 if !accept_loss {
                     return Err(Error::Lost { dir: dir.to_owned(), reason });
                 }
@@ -265,27 +266,28 @@ fn keep_watermark(
             }
         }
         Stated::Unreadable => tracing::error!(
-            dir = %dir.display(),
+            dir = %shown(dir.display()),
             "cannot decode the watermark file (durable sequence number); journal \
              truncation cannot be detected"
         ),
-        Stated::Nothing if accept_loss && has_buckets => {
-            tracing::error!(dir = %dir.display(), "the watermark file is missing; the end of each log may be lost");
+        Stated::Nothing if accept_loss && (has_buckets || !format::is_new(dir)) => {
+            tracing::error!(dir = %shown(dir.display()), "the watermark file is missing; the end of each log may be lost");
             (lost, is_cut_short) = (1, true);
         }
         Stated::Nothing if latest > 0 => tracing::warn!(
-            dir = %dir.display(),
+            dir = %shown(dir.display()),
             "the watermark file (durable sequence number) is missing; journal \
              truncation cannot be detected"
         ),
         Stated::Nothing => {}
     }
     let watermark = Watermark::start(dir, store, db.latest_sequence_number()).map_err(unusable)?;
+    format::set_marker(dir, format::CREATING, false)?;
     Ok((watermark, lost, is_cut_short))
 }
 
 pub(super) fn refused(dir: &Path, source: rocksdb::Error) -> Error {
-    let text = source.to_string();
+    let text = shown(&source);
     let dir = dir.to_owned();
     if text.contains("lock file") || text.contains("lock hold by") {
         return Error::Locked { dir };

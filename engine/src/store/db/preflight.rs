@@ -207,8 +207,8 @@ fn examine_absent(dir: &Path, mark: Option<Mark>) -> Result<Findings> {
     }
     let payloads = Payloads::open(dir, false)?;
     let strays: Vec<_> = payloads.sizes().keys().map(|bucket| payloads.path(*bucket)).collect();
-    let reason = "store/ is missing or has been replaced by an empty directory".to_owned();
-    let is_lost = mark.is_some() || !strays.is_empty();
+    let reason = "store/ is missing or has been replaced by an empty directory, as after an interrupted copy".to_owned();
+    let is_lost = mark.is_some() || !strays.is_empty() || !format::is_new(dir);
     let loss = is_lost.then(|| Error::Lost { dir: dir.to_owned(), reason });
     Ok(Findings { loss, strays, ..Findings::default() })
 }

@@ -19,6 +19,7 @@ use super::{Opening, released, wal, wal_gaps};
 use crate::encoding::keys::{BucketId, META};
 use crate::error::Result;
 use crate::platform;
+use crate::platform::handles::shown;
 use crate::store::journal::SPARE;
 use crate::store::read_error::is_out_of_space;
 use crate::store::shared::lost_rows;
@@ -70,7 +71,7 @@ fn verify_tables(manifest: &Manifest, first: u64) -> io::Result<()> {
         let (path, name) = (manifest.table_path(*number), manifest.families.get(&table.family));
         let is_bucket = name.and_then(|name| BucketId::from_family(name)).is_some();
         sst::verify_file(&path, table.bytes, is_bucket)
-            .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+            .map_err(|error| io::Error::other(format!("{}: {error}", shown(path.display()))))?;
     }
     Ok(())
 }

@@ -15,6 +15,7 @@ use super::{COMPACTED, Db, KEYS, failed};
 use crate::encoding::keys::META;
 use crate::error::{Error, Result};
 use crate::options::Options;
+use crate::platform::handles::shown;
 use crate::store::format;
 use crate::store::lock::Lock;
 use crate::store::read_error::is_damage;
@@ -34,7 +35,7 @@ impl Db {
         let is_input = |file: &LiveFile| named(&file.name) == named(error.as_ref());
         let is_read =
             error.kind() == ErrorKind::Corruption || self.shared_files().ok()?.iter().any(is_input);
-        is_read.then(|| error.into_string())
+        is_read.then(|| shown(error))
     }
 
     /// Suspends or resumes the compactions of a shared column family.

@@ -11,6 +11,7 @@ use super::property::Property;
 use super::{Db, failed};
 use crate::encoding::keys::BucketId;
 use crate::error::{Error, Result};
+use crate::platform::handles::shown;
 use crate::store::descriptors::{Budget, open_files_limit};
 use crate::store::room::Room;
 
@@ -78,7 +79,7 @@ pub(super) fn check_present(dir: &Path, manifest: &Manifest) -> Result<()> {
             Ok(found) => format!("has {} bytes, expected {bytes}", found.len()),
             Err(error) => format!("cannot be read: {error}"),
         };
-        let reason = format!("SST file {} {problem}", path.display());
+        let reason = format!("SST file {} {problem}", shown(path.display()));
         return Err(Error::Damaged { dir: dir.to_owned(), reason });
     }
     Ok(())

@@ -84,7 +84,7 @@ pub(crate) struct Frame {
 
 impl Frame {
     pub(crate) fn begin(payloads: &Payloads, bucket: BucketId) -> io::Result<Self> {
-        let file = payloads.open_or_create(bucket)?;
+        let file = payloads.writer(bucket)?;
         let position = payloads.size(bucket).unwrap_or(0).next_multiple_of(BLOCK_BYTES as u64);
         Ok(Self { bucket, position, file, batches: Vec::new(), batches_bytes: 0 })
     }

@@ -119,7 +119,7 @@ impl Writer<'_> {
             match Frame::begin(&self.db.payloads, bucket) {
                 Ok(frame) => frames.push(frame),
                 Err(error) if is_resource_shortage(&error.to_string()) => {}
-                Err(error) => return Err(self.db.payloads.failed("opening", bucket, &error)),
+                Err(error) => return Err(self.db.payloads.unwritable(bucket, &error)),
             }
         }
         Ok(frames.iter_mut().find(|frame| frame.bucket == bucket))

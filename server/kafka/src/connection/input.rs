@@ -50,7 +50,8 @@ pub(super) async fn receive(
         Arrival::begin(broker, bytes).fill(frames, first).await?;
     }
     if is_oversized(broker, bytes)
-        && let Ok(extent) = broker.spill.allocate(&broker.config.data, &broker.disk, bytes).await
+        && let Ok(extent) =
+            broker.spill.allocate(broker.engine.directory(), &broker.disk, bytes).await
     {
         return Arrival::begin(broker, bytes).receive_spilled(broker, frames, &extent, None).await;
     }
@@ -116,7 +117,7 @@ impl Arrival {
                 filled = self.fill(frames, self.bytes) => return filled.map(|()| None),
                 () = broker.admission.demand().overdue(self.begun) => {}
             }
-            match broker.spill.allocate(&broker.config.data, &broker.disk, self.bytes).await {
+            match broker.spill.allocate(broker.engine.directory(), &broker.disk, self.bytes).await {
                 Ok(extent) => return Ok(Some(extent)),
                 Err(error) => jangbu_log::debug!(%error, "failed to spill a request to disk"),
             }

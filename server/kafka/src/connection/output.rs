@@ -196,7 +196,7 @@ impl Large {
 
     async fn spill(&self, broker: &Broker) -> io::Result<Outgoing> {
         let bytes = self.bytes();
-        let extent = broker.spill.allocate(&broker.config.data, &broker.disk, bytes).await?;
+        let extent = broker.spill.allocate(broker.engine.directory(), &broker.disk, bytes).await?;
         extent.write(0, self.chunks.iter().cloned().collect()).await?;
         Ok(Outgoing::Spilled { extent, sent: 0, bytes })
     }
