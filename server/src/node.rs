@@ -214,7 +214,7 @@ impl Node {
             in_sync: Default::default(),
             stalled: Default::default(),
             compaction: Default::default(),
-            conflicts: conflicts::Store::open(&opened.config.data),
+            conflicts: conflicts::Store::open(opened.engine.directory()),
             scrub: Default::default(),
             backup: Default::default(),
             disk_slow: AtomicBool::new(false),
@@ -287,6 +287,7 @@ impl Node {
         v1::spawn_tasks(broker, &coordinators, opened.status.services(), &tasks);
         let backups = Backups::start(broker, &coordinators, &tasks);
         opened.status.set_backups(&backups);
+        let origin_examined = backups.origin_examined();
         let registry = Arc::new(jangbu_http::LinkRegistry(Arc::downgrade(&opened.status)));
         let links = Links::start(broker, &coordinators, registry, &tasks);
         opened.status.set_links(&links);
@@ -312,7 +313,12 @@ impl Node {
         let (broker, status) = (Arc::clone(broker), Arc::clone(&opened.status));
         status.proceed("partitions to elect their leaders");
         self.tasks.spawn(platform::task(async move {
-            broker.draining.run_until_cancelled(report_readiness(&broker, &status)).await;
+            let reporting = async {
+                // Whoever replaces volumes one at a time stops the next broker once this one is ready.
+                origin_examined.cancelled().await;
+                report_readiness(&broker, &status).await;
+            };
+            broker.draining.run_until_cancelled(reporting).await;
         }));
     }
 

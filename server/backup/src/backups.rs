@@ -14,10 +14,12 @@ use jangbu_coordinator::{Coordinators, transactions};
 use jangbu_panics::sync::Mutex;
 use jangbu_remote::Store;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admin::Jobs;
 use crate::rounds::member::Member;
+use crate::rounds::origin::{self, Directory};
 use crate::rounds::{Failure, STEP_TIMEOUT, fence, leader};
 use crate::status;
 use crate::upload::Uploader;
@@ -37,6 +39,7 @@ pub struct Backups {
     pub(crate) written: AtomicU64,
     /// What the last manifest since its start names as its writer.
     pub(crate) writer: Mutex<Option<Run>>,
+    pub(crate) directory: Directory,
 }
 
 impl Backups {
@@ -58,7 +61,12 @@ impl Backups {
             requests,
             writer: Mutex::default(),
             written: fence::take_released(broker).into(),
+            directory: Directory::open(&broker.engine),
         });
+        let examined = Arc::clone(&backups);
+        tasks.spawn(platform::task(async move {
+            examined.broker.draining.run_until_cancelled(origin::examine(&examined)).await;
+        }));
         if let Some(store) = store {
             let backups = Arc::clone(&backups);
             tasks.spawn(platform::task(async move {
@@ -70,6 +78,11 @@ impl Backups {
             }));
         }
         backups
+    }
+
+    /// Cancelled once a copied data directory has been adopted or fenced, or has waited some seconds for that.
+    pub fn origin_examined(&self) -> CancellationToken {
+        self.directory.examined.clone()
     }
 
     /// Tells health whether the store would be lost with the data directory. The rounds report a store that fails.

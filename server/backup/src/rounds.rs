@@ -6,13 +6,14 @@
 //! A round commits whatever was uploaded. It writes a point only if every partition reached a valid cut.
 //!
 //! On the controller: `leader` schedules, `round` has the steps, with `session`, `fence`, `cut`, `transfer`, `upkeep` and `handover`.
-//! On every node: `member` and `positions`.
+//! On every node: `member`, `origin` and `positions`.
 
 mod cut;
 pub(crate) mod fence;
 mod handover;
 pub(crate) mod leader;
 pub(crate) mod member;
+pub(crate) mod origin;
 pub(crate) mod positions;
 mod round;
 mod session;
@@ -45,7 +46,7 @@ fn chunk_len(items: &[impl Message]) -> usize {
 /// Why a round wrote no point, the most serious first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Failure {
-    /// Another cluster writes to the store.
+    /// Another cluster writes to the store, or this one is a copy.
     #[error("{0}")]
     Fenced(String),
     /// The store or the configuration is at fault.

@@ -54,9 +54,9 @@ Examples:
   jangbu backup configure --retention 2d --skip-delay
   jangbu backup configure --off")]
     Configure(ConfigureArgs),
-    /// Continue a backup that another copy of this cluster has written to, as after a rollback to disk snapshots.
+    /// Make this cluster the writer of its backup, after its data directories were copied or rolled back.
     ///
-    /// The other copy must be gone for good: its restore points and tiered records expire with the window.
+    /// A cluster that has written to the same object store must be gone for good: its restore points and tiered records expire with the window.
     #[command(after_help = "Examples:\n  jangbu backup take-over")]
     TakeOver(Brokers),
     /// Stop reporting objects that are lost for good. Consumers then skip the tiered records that these held.

@@ -34,7 +34,7 @@ pub struct BackupStatus {
     pub last_check: Option<BackupCheck>,
     /// The points that need a damaged or missing object.
     pub unrestorable_points: u64,
-    /// Whether another copy of the cluster writes to the store, so that this one does not.
+    /// Whether the cluster writes no backup because it is a copy, or because another copy writes to the store.
     pub is_fenced: bool,
     /// Why deleted records stay in the store for longer than the window.
     pub erasure_delay: Option<String>,
@@ -138,8 +138,8 @@ fn misplaced(view: &View) -> Option<HealthFinding> {
 }
 
 fn fenced() -> HealthFinding {
-    let reason = "backups are fenced: another copy of this cluster, or a later state of it, has written to the object store";
-    let remedy = "use another --object-store; if that writer is gone for good, run `jangbu backup take-over`";
+    let reason = "backups are fenced: this cluster runs on copied data directories, or another copy or a later state of it has written to the object store";
+    let remedy = "run `jangbu backup take-over`; unless the other cluster is gone for good, first use another --object-store";
     HealthFinding::new(Warning, reason.to_owned(), remedy, &[])
 }
 

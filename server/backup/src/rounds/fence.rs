@@ -1,8 +1,9 @@
 //! Gives a prefix one writer, although copies of a cluster share its id, its epochs and its settings.
 //!
+//! - A cluster that runs on copies of its data directories writes nothing until it takes over (`origin.rs`).
 //! - The cluster claims each manifest in its metadata before it writes it. It continues only a manifest that it has claimed.
-//! - A copy that was taken after the last claim passes that test. So a controller whose nodes have not seen the last round first
-//!   leaves a *challenge* in the store. A running writer deletes it and commits, which fences the copy.
+//! - A disk snapshot that was taken after the last claim passes both tests. So a controller whose nodes have not seen the last round
+//!   first leaves a *challenge* in the store. A running writer deletes it and commits, which fences the copy.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use jangbu_replication::mutation::{self, Mutation};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::Failure;
+use super::{Failure, origin};
 use crate::Backups;
 use crate::policy::Survey;
 
@@ -78,12 +79,21 @@ pub(super) async fn check(
             && catalog.sequence() > image.backup.manifest;
         is_unclaimed || writer.is_some_and(|writer| !image.has_written(writer))
     };
+    let is_own = |writer: Run| writer.id == own.0.id || *backups.writer.lock() == Some(writer);
     if !is_foreign {
+        match origin::check(backups).await {
+            Err(_) if may_take_over => {
+                // The catalog describes these very logs, so nothing is uploaded again.
+                check_stopped(catalog, writer.filter(|writer| !is_own(*writer))).await?;
+                jangbu_log::warn!(url, "taking over the backup from the original data directories");
+                return Ok(false);
+            }
+            checked => checked?,
+        }
         let Some(writer) = writer else { return Ok(false) };
         let is_recent =
             survey.nodes.iter().any(|node| node.witnessed + 1 >= catalog.sequence().max(2));
-        let is_own = writer.id == own.0.id || *backups.writer.lock() == Some(writer);
-        if is_recent || is_own || writer.id == 0 || !is_in_use(catalog, writer).await? {
+        if is_recent || is_own(writer) || writer.id == 0 || !is_in_use(catalog, writer).await? {
             return Ok(false);
         }
         return Err(Failure::Transient(format!("another controller is writing to {url}")));
@@ -94,15 +104,22 @@ pub(super) async fn check(
              separate cluster, use another --object-store. If that writer is gone for good, run `jangbu backup take-over`"
         )));
     }
+    check_stopped(catalog, writer).await?;
+    jangbu_log::warn!(url, "taking over the backup from another writer");
+    Ok(true)
+}
+
+/// Refuses to take over from a `writer` that still runs.
+async fn check_stopped(catalog: &Catalog, writer: Option<Run>) -> Result<(), Failure> {
     if let Some(writer) = writer
         && is_in_use(catalog, writer).await?
     {
+        let url = catalog.store().url();
         return Err(Failure::Fenced(format!(
             "another copy of this cluster is running and writes to {url}; stop it, or use another --object-store"
         )));
     }
-    jangbu_log::warn!(url, "taking over the backup from another writer");
-    Ok(true)
+    Ok(())
 }
 
 /// Whether the writer of `catalog` still runs.

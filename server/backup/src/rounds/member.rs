@@ -22,7 +22,7 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{STORE_WAIT, UPLOAD_BUDGET, chunk_len, positions};
+use super::{STORE_WAIT, UPLOAD_BUDGET, chunk_len, origin, positions};
 use crate::upload::{Outcome, Target};
 use crate::{Backups, no_store, status};
 
@@ -114,6 +114,8 @@ impl Backups {
         if begin.fingerprint.is_empty() {
             return Begun { store_error: self.probe(begin.manifest).await.err(), ..begun };
         }
+        // The controller has passed the fence.
+        origin::adopt(self).await;
         {
             let (mut member, mut round) = (self.member.lock(), Round::default());
             (round.id, round.cached) = (id, std::mem::take(&mut member.cached));

@@ -25,7 +25,7 @@ pub struct Status {
     pub collector_error: Option<String>,
     /// `None` if the controller is of a release without them.
     pub checks: Option<BackupChecks>,
-    /// Whether another cluster writes to the store.
+    /// Whether another cluster writes to the store, or this one is a copy.
     pub is_fenced: bool,
     /// How long this node has known of the newest point. [`BackupState::status`] fills it in.
     pub known_ms: i64,
