@@ -2,7 +2,7 @@
 //!
 //! A share partition (`partition.rs`) is one group's view of one partition, for one leader epoch. Fetches acquire records
 //! (`acquire.rs`) from its window (`window.rs`). Its task stores the window at the group's coordinator (`persist.rs`,
-//! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones also make room for others (`parked.rs`).
+//! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones also make room for others (`dormant.rs`).
 //! A member holds nothing beside a last delivery (`isolation.rs`).
 //!
 //! Not here: members and stored state (`groups`), share sessions (the handlers).
@@ -11,8 +11,8 @@ mod acquire;
 pub mod backlog;
 mod chunk;
 pub mod dead_letters;
+mod dormant;
 mod isolation;
-mod parked;
 mod partition;
 mod persist;
 mod requeue;
@@ -47,7 +47,7 @@ use uuid::Uuid;
 use crate::groups;
 pub use acquire::{Claim, Delivery};
 use dead_letters::DeadLetters;
-use parked::Parked;
+use dormant::Dormant;
 use partition::Demand;
 pub use partition::{SharePartition, Ticket, Waiter};
 pub use selection::{Acquired, Wanted};
@@ -74,7 +74,7 @@ pub struct Deliveries {
     open: RwLock<BTreeMap<Name, Weak<SharePartition>>>,
     open_max: usize,
     /// Locked after `open`.
-    parked: Mutex<Parked>,
+    dormant: Mutex<Dormant>,
     /// Locked before `open`.
     blocks: isolation::Blocks,
     /// Whether reaching `open_max` has been logged.
@@ -110,7 +110,7 @@ impl Deliveries {
             broker: Arc::clone(broker),
             open: RwLock::default(),
             open_max,
-            parked: Mutex::new(Parked::new(open_max)),
+            dormant: Mutex::new(Dormant::new(open_max)),
             blocks: isolation::Blocks::default(),
             was_full: AtomicBool::new(false),
             window_bytes: AtomicUsize::new(0),
@@ -152,11 +152,11 @@ impl Deliveries {
     }
 
     /// Whether a share partition was closed to make room, and still has no records. A fetch need not open it then.
-    pub fn is_parked(&self, group: &str, topic: Uuid, partition: i32) -> bool {
+    pub fn is_dormant(&self, group: &str, topic: Uuid, partition: i32) -> bool {
         let name = (topic, partition, group.to_owned());
         let is_open = self.open.read().contains_key(&name);
         !is_open
-            && self.led(topic, partition).is_ok_and(|log| self.parked.lock().holds(&name, &log))
+            && self.led(topic, partition).is_ok_and(|log| self.dormant.lock().holds(&name, &log))
     }
 
     /// The share partition for an acknowledgement.
@@ -232,7 +232,7 @@ impl Deliveries {
         let mut open = self.open.write();
         match open.get(&name).and_then(Weak::upgrade) {
             Some(other) if other.touch(demand) => return Ok((other, false)),
-            None if open.len() >= self.open_max && !self.parked.lock().take_from(&mut open) => {
+            None if open.len() >= self.open_max && !self.dormant.lock().take_from(&mut open) => {
                 if !self.was_full.swap(true, Ordering::Relaxed) {
                     jangbu_log::warn!(
                         limit = self.open_max,
@@ -244,7 +244,7 @@ impl Deliveries {
             }
             _ => open.insert(name.clone(), Arc::downgrade(&share)),
         };
-        self.parked.lock().forget(&name);
+        self.dormant.lock().forget(&name);
         drop(open);
         self.tasks.spawn(platform::task(Arc::clone(self).serve(name, Arc::clone(&share))));
         Ok((share, true))

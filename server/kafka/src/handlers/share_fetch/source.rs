@@ -19,7 +19,7 @@ pub(super) struct Source {
     partition: TopicPartition,
     /// Before this request.
     status: Status,
-    /// `None` if it is parked, and so has no records.
+    /// `None` if it is dormant, and so has no records.
     pub(super) share: Result<Option<Arc<SharePartition>>, ResponseError>,
     pub(super) is_acquiring: bool,
     /// Dropping it returns the records.
@@ -36,7 +36,7 @@ impl Source {
         let ((topic, index), shares) = (partition, call.shares());
         let share = match broker.authorized_topic_by_id(call.access(), Operation::Read, topic) {
             // A new session may follow a reset of the group.
-            Ok(_) if status != Status::New && shares.is_parked(&member.group, topic, index) => {
+            Ok(_) if status != Status::New && shares.is_dormant(&member.group, topic, index) => {
                 Ok(None)
             }
             Ok(_) => {

@@ -1,9 +1,9 @@
 //! Makes room among the open share partitions by closing those that have nothing to do.
 //!
-//! A parked one is only a note of where its log ended. Fetches pass it by until the log grows, so idle groups do not keep displacing
+//! A dormant one is only a note of where its log ended. Fetches pass it by until the log grows, so idle groups do not keep displacing
 //! each other.
 //!
-//! Invariant: a share partition is parked only when its whole state is stored, so losing the note costs only a load.
+//! Invariant: a share partition is dormant only when its whole state is stored, so losing the note costs only a load.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -34,18 +34,18 @@ struct Note {
 }
 
 #[derive(Debug)]
-pub(super) struct Parked {
+pub(super) struct Dormant {
     notes: LruCache<Name, Note>,
     searched: Name,
 }
 
-impl Parked {
+impl Dormant {
     pub(super) fn new(open_max: usize) -> Self {
         let capacity = NonZeroUsize::MIN.saturating_add(open_max.saturating_mul(NOTES_PER_OPEN));
         Self { notes: lazy_cache(capacity), searched: Name::default() }
     }
 
-    /// Whether `name` is parked, and `log` has nothing new for it.
+    /// Whether `name` is dormant, and `log` has nothing new for it.
     pub(super) fn holds(&mut self, name: &Name, log: &Partition) -> bool {
         self.notes.get(name).is_some_and(|note| {
             (note.epoch, note.end) == (log.epoch(), log.bounds().high_watermark)
@@ -62,7 +62,7 @@ impl Parked {
         let after = open.range((Bound::Excluded(&self.searched), Bound::Unbounded));
         let (mut last, mut note) = (None, None);
         for (name, share) in after.chain(open.range(..=&self.searched)).take(SEARCH_MAX) {
-            (last, note) = (Some(name), share.upgrade().and_then(|share| share.park()));
+            (last, note) = (Some(name), share.upgrade().and_then(|share| share.close_if_drained()));
             if note.is_some() {
                 break;
             }
@@ -77,7 +77,7 @@ impl Parked {
 
 impl SharePartition {
     /// Closes it if every record of its log is stored as finished.
-    fn park(&self) -> Option<Note> {
+    fn close_if_drained(&self) -> Option<Note> {
         let (end, mut inner) = (self.log.bounds().high_watermark, self.inner.lock());
         if inner.closed.is_some() || inner.is_dirty() || !inner.verified()?.is_drained(end.0) {
             return None;
