@@ -197,9 +197,17 @@ pub const REQUEUE_ONCE: i8 = 1;
 /// A `mode` of RequeueRecords: requeues nothing, and lets these records be requeued in [`REQUEUE_ONCE`] again. Their offsets are
 /// complemented.
 pub const REQUEUE_FORGET: i8 = 2;
+/// A `mode` of RequeueRecords: requeues the parked records with an offset under `below`. With `validate_only`, it describes the
+/// first `limit`, which is unsigned.
+pub const REQUEUE_PARKED: i8 = 3;
+/// A `mode` of RequeueRecords: requeues nothing, and checks that the caller could append to the topic.
+pub const REQUEUE_APPEND: i8 = 4;
+/// jangbu's tagged field of a partition in a DescribeShareGroupOffsets response: its parked records as a UINT64, unless 0.
+pub const PARKED_TAG: i32 = 10_000;
 
 messages! {
-    /// jangbu's RequeueRecords (10006), version 0.
+    /// jangbu's RequeueRecords (10006), version 0. If `progress_id` is set, the caller must be allowed to use that group and
+    /// transactional id.
     RequeueRecordsRequest {
         group_id: String;
         topic: String;
@@ -207,15 +215,24 @@ messages! {
         records: Vec<RequeuedRecord>;
     } & tagged {
         0 => mode: i8;
+        1 => validate_only: bool;
+        2 => limit: i64;
+        3 => below: i64;
+        4 => progress_id: String;
     }
     /// `redrives` includes this one.
     RequeuedRecord {
         offset: i64;
         redrives: u16;
     }
+    /// In [`REQUEUE_PARKED`], it counts the `records` under `below`, and how many of them are `finished` instead of parked.
     RequeueRecordsResponse {
         error_code: i16;
         error_message: Option<String>;
+    } & tagged {
+        0 => records: i64;
+        1 => finished: i64;
+        2 => below: i64;
     }
 }
 

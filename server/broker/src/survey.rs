@@ -10,6 +10,7 @@ mod backup;
 mod damage;
 mod letters;
 mod links;
+mod parked;
 mod partitions;
 mod poll;
 mod readiness;
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub use self::backup::backup;
 pub use self::damage::{METADATA_TOPIC, damage};
+pub use self::parked::{ParkedCounts, hide_denied_groups};
 use self::poll::Polled;
 pub use self::readiness::catching_up;
 pub(crate) use self::report::probe_disk;
@@ -61,6 +63,7 @@ pub struct Surveys {
     probe: Arc<Semaphore>,
     readiness: readiness::Readiness,
     pub blocked_letters: letters::Blocked,
+    pub parked: OnceLock<Weak<dyn ParkedCounts>>,
     pub links: OnceLock<Weak<dyn LinkSummaries>>,
 }
 
@@ -82,6 +85,7 @@ impl Default for Surveys {
             turns: Semaphore::new(SURVEYS_MAX),
             probe: Arc::new(Semaphore::new(1)),
             blocked_letters: letters::Blocked::default(),
+            parked: OnceLock::new(),
             links: OnceLock::new(),
             readiness: readiness::Readiness::default(),
         }

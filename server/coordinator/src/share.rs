@@ -3,6 +3,7 @@
 //! A share partition (`partition.rs`) is one group's view of one partition, for one leader epoch. Fetches acquire records
 //! (`acquire.rs`) from its window (`window.rs`). Its task stores the window at the group's coordinator (`persist.rs`,
 //! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones also make room for others (`dormant.rs`).
+//! A record that fails becomes a dead letter (`dead_letters.rs`) or is parked, until a redrive (`requeue.rs`).
 //! A member holds nothing beside a last delivery (`isolation.rs`).
 //!
 //! Not here: members and stored state (`groups`), share sessions (the handlers).
@@ -53,7 +54,7 @@ pub use partition::{SharePartition, Ticket, Waiter};
 pub use selection::{Acquired, Wanted};
 pub use stats::Stats;
 use store::Store;
-pub use window::Acknowledgement;
+pub use window::{Acknowledgement, Unparked};
 
 /// One share partition may be open for this much of the node's memory.
 const MEMORY_PER_PARTITION: usize = 32 << 10;

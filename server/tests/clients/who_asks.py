@@ -41,7 +41,7 @@ ELSEWHERE = {
     10003: "`jangbu backup`",
     10004: "`jangbu cluster conflicts`",
     10005: "`jangbu link`",
-    10006: "`jangbu group redrive --only-group`",
+    10006: "`jangbu group redrive`",
     88: "Streams (three-node suite)",
     89: "`kafka-streams-groups`",
 }

@@ -13,7 +13,7 @@ use crate::harness::{Client, start, topic_name};
 use crate::metrics::samples;
 use crate::replication::until;
 use crate::retention::delete_records;
-use crate::share_client::ACCEPT;
+use crate::share_client::{ACCEPT, REJECT};
 use crate::share_delivery::{configure, coordinator, counted, produce, single, worker};
 
 async fn await_metric(node: &Node, name: &str, wanted: f64) {
@@ -53,6 +53,21 @@ async fn overtaken_records_are_counted_once_and_the_count_survives_a_restart() {
     delete_records(&mut Client::connect(&nodes[0]).await, "t", 7).await;
     await_metric(&nodes[0], "overtaken_records_total", 5.0).await;
     await_metric(&nodes[0], "backlog_records", 3.0).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parked_records_are_no_backlog_and_are_counted_until_they_are_deleted() {
+    let (_dir, nodes) = single().await;
+    produce(&nodes, &[5]).await;
+    let mut a = worker(&nodes, "a").await;
+    assert_eq!(a.take(5).await, counted(0..5, 1));
+    assert_eq!(a.close(&[(0, 4, &[REJECT])]).await, 0);
+    await_metric(&nodes[0], "parked_records", 5.0).await;
+    await_metric(&nodes[0], "backlog_records", 0.0).await;
+    delete_records(&mut a.client, "t", 3).await;
+    await_metric(&nodes[0], "parked_records", 2.0).await;
+    await_metric(&nodes[0], "overtaken_records_total", 0.0).await;
     stop_all(nodes).await;
 }
 

@@ -37,7 +37,7 @@ Examples:
   jangbu group delete billing
   jangbu group delete billing --topic flights      (deletes only the offsets for that topic)")]
     Delete(DeleteArgs),
-    /// Send a share group's dead letters back to the partitions they came from.
+    /// Return a share group's failed records to it: those that are parked, and its dead letters.
     #[command(after_help = super::redrive::HELP)]
     Redrive(super::redrive::RedriveArgs),
 }

@@ -1,8 +1,9 @@
-//! `jangbu group redrive`: sends a share group's dead letters back to their source partitions.
+//! `jangbu group redrive`: returns a share group's parked records to it, and sends its dead letters back to their source partitions.
 //!
 //! Invariants:
 //! - Records commit in one transaction with the offset after their letters, so no run repeats or skips one. Records for one
-//!   group are requeued before that commit, and the group remembers them until then.
+//!   group are requeued before that commit, and the group remembers them until just before it. A run that ends between the two
+//!   repeats them.
 //! - Anyone who may write to the dead-letter topic can forge a letter. So a record goes only to a topic of the group, and a copy is
 //!   sent only if its original is gone, unless the letters are trusted.
 //! - It stops at the end offsets of its start, so a record that fails again is not sent twice by one run.
@@ -13,7 +14,7 @@ mod sources;
 mod summary;
 mod writer;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,7 +23,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::Context;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::redrive::RedriveArgs;
-use jangbu_client::{Client, ConfigResource, Isolation, Position, Received, TopicPartition};
+use jangbu_client::{
+    Client, ConfigResource, Isolation, Position, Received, ShareOffset, TopicPartition,
+};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::progress::{Progress, Unit};
@@ -49,40 +52,52 @@ pub fn run_quietly<'a>(
 ) -> BoxFuture<'a, anyhow::Result<serde_json::Value>> {
     Box::pin(async move {
         let (summary, target) = redrive(client, args, stopped, false).await?;
-        Ok(summary.json(args, &target))
+        Ok(summary.json(args, target.as_deref()))
     })
 }
 
 async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
     let (summary, target) = redrive(&client, args, Arc::default(), true).await?;
-    Ok(summary.print(args, &target, json)?)
+    Ok(summary.print(args, target.as_deref(), json)?)
 }
 
-/// Also returns the dead-letter topic. A command shows its progress, and fails if it is `stopped`.
+/// Also returns the dead-letter topic, if any. A command shows its progress, and fails if it is `stopped`.
 async fn redrive(
     client: &Client,
     args: &RedriveArgs,
     stopped: Arc<AtomicBool>,
     is_command: bool,
-) -> anyhow::Result<(Summary, String)> {
-    let target = client.topic(&target(client, args).await?).await?;
+) -> anyhow::Result<(Summary, Option<String>)> {
+    let target = match target(client, args).await? {
+        Some(name) => Some(client.topic(&name).await?),
+        None => None,
+    };
+    let offsets = offsets(client, args).await?;
+    if target.is_none() && offsets.is_empty() {
+        let group = &args.group;
+        let text = format!(
+            "share group {group} has no offsets and no {TARGET_CONFIG}; check its name, or name a dead-letter topic with --from"
+        );
+        return Err(NotFound(text).into());
+    }
+    let mut summary = Summary::default();
+    if args.from.is_none() {
+        return_parked(client, args, &offsets, &mut summary).await?;
+    }
+    let Some(target) = target else { return Ok((summary, None)) };
     let id = progress_group(&args.group);
-    // First, because it ends the transaction of an interrupted run.
+    // Before the progress is read, because it ends the transaction of an interrupted run.
     let writer = Writer::new(client, &id, args).await?;
     let spans = pending(client, &target, &id).await?;
     let total = spans.iter().map(|(_, span)| span.end.abs_diff(span.start)).sum();
-    let offsets = match client.share_offsets(&args.group).await {
-        Err(error) if !error.is_retriable() => Default::default(),
-        offsets => offsets?,
-    };
     let mut redrive = Redrive {
         args,
         letters: Reader::new(client, Isolation::Committed),
         sources: Sources::new(client),
         topics: offsets.into_keys().map(|place| place.topic).collect(),
         writer,
-        summary: Summary::default(),
+        summary,
         progress: is_command.then(|| Progress::new(total, Unit::Records)),
         scanned: 0,
         // Until now, a signal may end the command at once.
@@ -97,7 +112,7 @@ async fn redrive(
     if let Some(progress) = redrive.progress.take() {
         progress.finish();
     }
-    let committed = redrive.writer.close().await;
+    let committed = redrive.writer.close().await + redrive.summary.parked;
     if is_command && redrive.stopped.load(Ordering::Relaxed) {
         result = result.and(Err(anyhow::anyhow!("interrupted")));
     }
@@ -105,7 +120,43 @@ async fn redrive(
         let committed = jangbu_terminal::output::plural(committed, "record");
         format!("the redrive stopped after {committed}; another run continues from there")
     })?;
-    Ok((redrive.summary, target.name.clone()))
+    Ok((redrive.summary, Some(target.name.clone())))
+}
+
+/// Empty if they cannot be read and nothing depends on them.
+async fn offsets(
+    client: &Client,
+    args: &RedriveArgs,
+) -> jangbu_client::Result<BTreeMap<TopicPartition, ShareOffset>> {
+    match client.share_offsets(&args.group).await {
+        Err(error) if !error.is_retriable() && args.from.is_some() && args.trust_letters => {
+            Ok(BTreeMap::new())
+        }
+        offsets => offsets,
+    }
+}
+
+/// One request returns all of a partition, so this needs no progress of its own.
+async fn return_parked(
+    client: &Client,
+    args: &RedriveArgs,
+    offsets: &BTreeMap<TopicPartition, ShareOffset>,
+    summary: &mut Summary,
+) -> anyhow::Result<()> {
+    for (place, offset) in offsets {
+        let limit = args.limit.unwrap_or(u64::MAX).saturating_sub(summary.redriven);
+        if offset.parked == 0 || limit == 0 {
+            continue;
+        }
+        let returned = client.requeue_parked(&args.group, place, limit, args.dry_run).await;
+        let (records, finished) = returned.with_context(|| {
+            let done = if args.dry_run { 0 } else { summary.redriven };
+            let done = jangbu_terminal::output::plural(done, "record");
+            format!("the redrive stopped after {done}; another run continues from there")
+        })?;
+        summary.add_parked(place, records, finished);
+    }
+    Ok(())
 }
 
 /// The consumer group whose offsets are the progress. The coordinator exempts its prefix from offset expiry.
@@ -113,16 +164,13 @@ fn progress_group(group: &str) -> String {
     format!("jangbu-redrive-{group}")
 }
 
-async fn target(client: &Client, args: &RedriveArgs) -> anyhow::Result<String> {
+async fn target(client: &Client, args: &RedriveArgs) -> anyhow::Result<Option<String>> {
     if let Some(topic) = &args.from {
-        return Ok(topic.clone());
+        return Ok(Some(topic.clone()));
     }
     let configs = client.configs(&ConfigResource::Group(args.group.clone())).await?;
     let name = configs.into_iter().find(|it| it.name == TARGET_CONFIG).and_then(|it| it.value);
-    name.filter(|name| !name.is_empty()).ok_or_else(|| {
-        let group = &args.group;
-        NotFound(format!("group {group} has no {TARGET_CONFIG}; name the topic with --from")).into()
-    })
+    Ok(name.filter(|name| !name.is_empty()))
 }
 
 /// The offsets of `target` that group `id` has not passed.
@@ -135,7 +183,15 @@ async fn pending(
         target.partitions.iter().map(|it| TopicPartition::new(&*target.name, it.number)).collect();
     let committed = client.committed(id).await?;
     let starts = client.offsets(&places, Position::Earliest).await?;
-    let spans = client.stable_offsets(&places).await?.into_iter().filter_map(|(place, end)| {
+    let ends = client.stable_offsets(&places).await?;
+    if let Some(place) =
+        places.iter().find(|it| !starts.contains_key(*it) || !ends.contains_key(*it))
+    {
+        anyhow::bail!(
+            "{place} has no leader, so its letters cannot be read; see `jangbu cluster health`"
+        );
+    }
+    let spans = ends.into_iter().filter_map(|(place, end)| {
         let start = committed.get(&place).map(|it| it.offset).max(starts.get(&place).copied())?;
         (start < end).then_some((place, start..end))
     });
@@ -234,7 +290,7 @@ impl Redrive<'_> {
             return Ok(());
         }
         match (original, copy) {
-            (Original::Found(_), _) if self.args.only_group => self.writer.requeue(&source),
+            (Original::Found(_), _) if self.args.only_group => self.writer.requeue(&source).await?,
             (Original::Found(record), _) => self.writer.send(&source.place, record).await?,
             // Skipping it would pass the only copy for good.
             (Original::Deleted, Some(_)) if self.args.only_group => {
@@ -247,7 +303,7 @@ impl Redrive<'_> {
             }
         }
         self.summary.unverified += u64::from(!is_verified);
-        self.summary.add_redriven(source.place);
+        self.summary.add_redriven(source.place, 1);
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! Dead letters wait for a topic that takes them, and `jangbu cluster health` says why. Group `g` consumes `jobs`.
 
+mod parked;
 mod redrive;
 
 use std::time::Duration;
@@ -211,7 +212,7 @@ fn a_topic_is_created_only_with_the_prefix_and_never_feeds_itself() {
     queue.blocked(&["would loop"]);
     assert!(!queue.cluster.run(&["group", "delete", "g"]).status.success());
     queue.ok(&format!("config delete group g {TARGET}"));
-    queue.unblocked();
+    until("the letter to be parked", || (queue.check()["status"] == "notice").then_some(()));
     queue.read("dlq.jobs", 0, 1);
 }
 

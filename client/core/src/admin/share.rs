@@ -2,12 +2,11 @@
 //!
 //! Not here: listing, describing and deleting the groups (`groups.rs`).
 
+mod requeue;
+
 use std::collections::BTreeMap;
 
-use jangbu_wire::messages::{
-    Field, REQUEUE_FORGET, REQUEUE_ONCE, RequeueRecordsRequest, RequeueRecordsResponse,
-    RequeuedRecord,
-};
+use jangbu_wire::messages::PARKED_TAG;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition as AlteredPartition,
     AlterShareGroupOffsetsRequestTopic as AlteredTopic,
@@ -20,13 +19,9 @@ use kafka_protocol::messages::{
 
 use super::groups::group_id;
 use crate::client::topic_name;
-use crate::cluster::Scope;
 use crate::error::About;
 use crate::share::wire;
 use crate::{Client, Error, ErrorCode, Result, TopicPartition};
-
-const REQUEUE_KEY: i16 = 10_006;
-const REQUEUE_NAME: &str = "RequeueRecords";
 
 /// A share group's progress in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +31,8 @@ pub struct ShareOffset {
     pub start: i64,
     /// The offsets from `start` on that are not finished, if the broker knows.
     pub lag: Option<i64>,
+    /// Records that failed without a dead-letter topic, and that `jangbu group redrive` returns. Always 0 on Kafka.
+    pub parked: u64,
 }
 
 impl Client {
@@ -65,8 +62,12 @@ impl Client {
                     let about = || about().place(&at.topic, at.partition);
                     Error::check(partition.error_code, partition.error_message.as_deref(), about)?;
                     let lag = lags.next().filter(|lag| *lag >= 0);
+                    let parked = partition.unknown_tagged_fields.get(&PARKED_TAG);
+                    let parked = parked.and_then(|bytes| bytes.first_chunk::<8>().copied());
+                    let parked = parked.map_or(0, u64::from_be_bytes);
                     if partition.start_offset >= 0 {
-                        offsets.insert(at, ShareOffset { start: partition.start_offset, lag });
+                        offsets
+                            .insert(at, ShareOffset { start: partition.start_offset, lag, parked });
                     }
                 }
             }
@@ -105,69 +106,6 @@ impl Client {
                 }
             }
             Ok(())
-        })
-        .await
-    }
-
-    /// Has a share group alone receive finished records again. Each is an offset, and how often it has been requeued.
-    /// It skips the records of earlier calls until [`Client::forget_requeued`].
-    ///
-    /// # Errors
-    /// [`Error::Unsupported`] from other brokers than jangbu, and the code of a leader that refuses.
-    #[doc(hidden)]
-    pub async fn requeue_once(
-        &self,
-        group: &str,
-        at: &TopicPartition,
-        records: &[(i64, u16)],
-    ) -> Result<()> {
-        self.requeue_in(REQUEUE_ONCE, group, at, records).await
-    }
-
-    /// Lets [`Client::requeue_once`] take these records again.
-    ///
-    /// # Errors
-    /// As [`Client::requeue_once`].
-    #[doc(hidden)]
-    pub async fn forget_requeued(
-        &self,
-        group: &str,
-        at: &TopicPartition,
-        records: &[(i64, u16)],
-    ) -> Result<()> {
-        // Release 0.5.0 sends and expects complemented offsets in this mode.
-        let records: Vec<_> =
-            records.iter().map(|&(offset, redrives)| (!offset, redrives)).collect();
-        self.requeue_in(REQUEUE_FORGET, group, at, &records).await
-    }
-
-    async fn requeue_in(
-        &self,
-        mode: i8,
-        group: &str,
-        at: &TopicPartition,
-        records: &[(i64, u16)],
-    ) -> Result<()> {
-        let records = records.iter().map(|&(offset, redrives)| RequeuedRecord { offset, redrives });
-        let request = RequeueRecordsRequest {
-            group_id: group.to_owned(),
-            topic: at.topic.to_string(),
-            partition: at.partition,
-            records: records.collect(),
-            mode,
-        };
-        let (body, about) =
-            (request.encode(0), || about("requeue", group).place(&at.topic, at.partition));
-        self.retry(about, async || {
-            self.cluster().refresh(Scope::Existing(&at.topic)).await?;
-            let leader = self.cluster().leader(&at.topic, at.partition);
-            let leader =
-                leader.ok_or_else(|| Error::refused(about(), ErrorCode::LeaderNotAvailable))?;
-            let connection = self.cluster().connection(leader).await?;
-            let response = connection.call_own(REQUEUE_KEY, REQUEUE_NAME, &body).await?;
-            let response = RequeueRecordsResponse::take(&mut &response[..], 0)
-                .ok_or_else(|| Error::malformed("a response", REQUEUE_NAME))?;
-            Error::check(response.error_code, response.error_message.as_deref(), about)
         })
         .await
     }

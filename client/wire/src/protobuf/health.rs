@@ -145,6 +145,9 @@ pub struct Vitals {
     /// Up to eight length-delimited BlockedLetters. A repeated field would break the bound on decoding a Report.
     #[prost(bytes = "vec", tag = "19")]
     pub blocked_letters: ::prost::alloc::vec::Vec<u8>,
+    /// A length-delimited ParkedRecords for up to 100 share groups that this node coordinates.
+    #[prost(bytes = "vec", tag = "30")]
+    pub parked_records: ::prost::alloc::vec::Vec<u8>,
     /// How many conflicts the node keeps records of, and up to 1,000 of them, each a length-delimited Conflict.
     #[prost(uint64, tag = "20")]
     pub conflict_count: u64,
@@ -235,6 +238,14 @@ pub struct BlockedLetters {
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub remedy: ::prost::alloc::string::String,
+}
+/// The records that one share group has failed without a dead-letter topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ParkedRecords {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
 }
 /// The backup as one node knows it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -203,6 +203,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         backup: Some(super::backup(broker)),
         blocked_letter_count: broker.surveys.blocked_letters.count(),
         blocked_letters: broker.surveys.blocked_letters.encode(),
+        parked_records: super::parked::encode(broker),
         conflict_count: broker.conflicts.count(),
         conflicts: broker.conflicts.encode(),
         links: links.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect(),

@@ -12,6 +12,7 @@ mod assignor;
 mod group;
 mod machine;
 mod membership;
+mod parked;
 mod records;
 mod requests;
 mod states;
@@ -19,6 +20,7 @@ mod stored;
 
 pub(super) use group::Group;
 pub use membership::ShareBeat;
+pub(crate) use parked::Parked;
 pub(super) use records::{KEYS, Key, Piece};
 pub use requests::{ShareDescription, ShareMember};
 pub(super) use states::Resetter;
@@ -32,7 +34,7 @@ use jangbu_base::config::kafka::share::ShareSettings;
 pub const SHARE_ASSIGNOR: &str = "simple";
 /// Why a share group without members can still refuse a deletion or reset with `NON_EMPTY_GROUP`.
 pub const DEAD_LETTERS_WAIT: &str = "Records are waiting to be written to the dead-letter topic. Fix that topic, or \
-                                     unset errors.deadletterqueue.topic.name to discard them.";
+                                     unset errors.deadletterqueue.topic.name to park them.";
 
 /// The configs of one share group that its coordinator uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

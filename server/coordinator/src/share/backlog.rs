@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::store::{Store, key_of, source_of};
+use crate::groups::share::Parked;
 use crate::outbox::Route;
 use jangbu_base::protocol::proto::share::{self as proto, Measure, Range, State};
 use jangbu_controller::Topic;
@@ -43,6 +44,8 @@ pub struct Backlog {
     pub dead_letters: i64,
     /// Offsets that were deleted before the group finished them.
     pub overtaken: u64,
+    /// Records that failed without a dead-letter topic, and that a redrive can return.
+    pub parked: u64,
 }
 
 impl Backlog {
@@ -125,11 +128,12 @@ impl Store {
             oldest_ms: None,
             dead_letters: archiving.map(length).fold(0, i64::saturating_add),
             overtaken: state.overtaken,
+            parked: Parked::count_in(&state.parked, 0),
         };
         let measure = Measure { key: Some(key), state: known };
         Some(match self.ask_leader(stored.id, measure).await {
-            Some(proto::Backlog { error_code: 0, start, lag, oldest_ms }) => {
-                Backlog { start, lag: Some(lag), oldest_ms, ..stored }
+            Some(proto::Backlog { error_code: 0, start, lag, oldest_ms, parked }) => {
+                Backlog { start, lag: Some(lag), oldest_ms, parked, ..stored }
             }
             _ => stored,
         })

@@ -1,7 +1,7 @@
 //! Writes rejected and exhausted records to their group's dead-letter topic (KIP-1191).
 //!
 //! Invariants:
-//! - An offset is returned only once its letter is committed, or if the group has no dead-letter topic.
+//! - An offset is returned only once its letter is committed.
 //! - A record that the topic refuses does not hold back the others.
 //! - A node holds the letters of at most [`ATTEMPTS_MAX`] attempts.
 //!
@@ -81,20 +81,23 @@ impl DeadLetters {
         let _ = self.writer.set(writer);
     }
 
-    /// Makes one bounded attempt at `letters`, which are all that wait in `source`. Returns the offsets that are finished.
+    /// Makes one bounded attempt at `letters`, which are all that wait in `source`. Returns the offsets that are written, or
+    /// `None` if the group has no dead-letter topic any more.
     #[boxed]
     pub async fn write(
         &self,
         key: &Key,
         source: &Arc<Partition>,
         letters: &[Range],
-    ) -> Vec<RangeInclusive<i64>> {
+    ) -> Option<Vec<RangeInclusive<i64>>> {
         let settings = self.broker.controller.image().share_settings(&key.group);
         let Some(name) = &settings.dead_letter_topic else {
-            return self.discard(key, letters).await;
+            return (!self.has_no_topic(key).await).then(Vec::new);
         };
         let topic = Uuid::from_slice(&key.topic_id).ok().and_then(|id| self.broker.topic_by_id(id));
-        let (Some(topic), Some(writer)) = (topic, self.writer.get()) else { return Vec::new() };
+        let (Some(topic), Some(writer)) = (topic, self.writer.get()) else {
+            return Some(Vec::new());
+        };
         let origin = Origin::new(key, &topic.name, topic.id, settings.copy_record);
         let wanted: Vec<Wanted> = letters.iter().flat_map(Wanted::each).collect();
         let mut refused = std::mem::take(self.refused.lock().entry(id(key)).or_default());
@@ -109,7 +112,7 @@ impl DeadLetters {
             *entry = refused;
             self.report(key, name, blocked);
         }
-        written.chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..=run[run.len() - 1]).collect()
+        Some(written.chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..=run[run.len() - 1]).collect())
     }
 
     /// Drops what is known of a share partition that has no dead letters here any more.
@@ -120,17 +123,16 @@ impl DeadLetters {
         }
     }
 
-    /// Finishes `letters` unwritten, once it is certain that this node's metadata does not merely lag behind the config.
-    async fn discard(&self, key: &Key, letters: &[Range]) -> Vec<RangeInclusive<i64>> {
+    /// Whether the group has no dead-letter topic, and this node's metadata does not merely lag behind the config.
+    async fn has_no_topic(&self, key: &Key) -> bool {
         let controller = &self.broker.controller;
-        let is_current = controller.linearize().await.is_ok();
-        if !is_current || controller.image().share_settings(&key.group).dead_letter_topic.is_some()
-        {
-            return Vec::new();
+        let is_unset = controller.linearize().await.is_ok()
+            && controller.image().share_settings(&key.group).dead_letter_topic.is_none();
+        if is_unset {
+            jangbu_log::info!(group = ?key.group, "writing no dead letters: the group has no topic for them");
+            self.forget(key);
         }
-        jangbu_log::warn!(group = ?key.group, "discarding dead letters: the group has no topic for them");
-        self.forget(key);
-        letters.iter().map(|range| range.first..=range.last).collect()
+        is_unset
     }
 
     /// Returns the written offsets. Continues past letters that fail, because the caller pauses if there are none.

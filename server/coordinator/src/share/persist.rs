@@ -222,12 +222,19 @@ impl SharePartition {
             let written =
                 Box::pin(self.node.dead_letters.write(&self.key, &self.log, &letters)).await;
             let left = self.update(&mut self.inner.lock(), |window, _| {
-                written.iter().for_each(|range| window.archive(*range.start()..range.end() + 1));
+                match &written {
+                    Some(written) => {
+                        written.iter().for_each(|it| window.archive(*it.start()..it.end() + 1));
+                    }
+                    None => {
+                        letters.iter().for_each(|it| window.park_letters(it.first..it.last + 1))
+                    }
+                }
                 window.in_progress().1
             });
             if left == Some(0) {
                 self.node.dead_letters.forget(&self.key);
-            } else if written.is_empty() {
+            } else if written.is_some_and(|written| written.is_empty()) {
                 sleep(LETTER_PAUSE).await;
             }
         }

@@ -3,6 +3,9 @@
 //! Records that have used half of their deliveries come in ever smaller numbers, and alone on their last one, so that a record
 //! that crashes its consumer does not take its neighbours to the limit.
 
+#[cfg(test)]
+mod tests;
+
 use std::ops::Range;
 
 use jangbu_engine::Entry;

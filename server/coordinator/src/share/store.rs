@@ -7,7 +7,8 @@
 mod messages;
 mod sweep;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,12 +23,14 @@ use uuid::Uuid;
 use super::Deliveries;
 use super::backlog::measure::Measurer;
 use crate::groups;
+use crate::groups::share::Parked;
 use crate::outbox::{Outbox, Route, deposed};
 use crate::runtime::{log_of, partition_of};
 use jangbu_base::protocol::proto::share::{
     Isolate, Key, Measure, Operation, Outcome, Response, State,
 };
 use jangbu_broker::Broker;
+use jangbu_broker::survey::ParkedCounts;
 use jangbu_broker::topics::OFFSETS_TOPIC;
 
 /// How long a coordinator waits for an operation to commit.
@@ -51,7 +54,7 @@ pub struct Store {
 
 impl Store {
     pub fn new(broker: Arc<Broker>, groups: Arc<groups::Coordinator>) -> Arc<Self> {
-        Arc::new(Self {
+        let store = Arc::new(Self {
             measurer: Measurer::new(Arc::clone(&broker)),
             measures: Outbox::new(broker.peers.clone()),
             isolations: Outbox::new(broker.peers.clone()),
@@ -59,7 +62,10 @@ impl Store {
             reminders: Outbox::new(broker.peers.clone()),
             broker,
             groups,
-        })
+        });
+        let counts: Weak<Self> = Arc::downgrade(&store);
+        store.broker.surveys.parked.get_or_init(|| counts as Weak<dyn ParkedCounts>);
+        store
     }
 
     /// Runs an operation on the group's coordinator. Only a load returns a state that is not empty.
@@ -159,6 +165,25 @@ impl Store {
     fn shard_of(&self, group: &str) -> Option<PartitionId> {
         let topic = self.broker.topic(OFFSETS_TOPIC)?;
         Some(topic.partitions.get(partition_of(group, topic.partitions.len()))?.group)
+    }
+}
+
+impl ParkedCounts for Store {
+    /// Follows retention within [`SWEEP_EVERY`].
+    fn parked_counts(&self) -> BTreeMap<String, u64> {
+        let mut states = Vec::new();
+        self.groups.each_share_state(|group, topic, _, state| {
+            if !state.parked.is_empty() {
+                states.push((group.to_owned(), topic, Parked::count_in(&state.parked, 0)));
+            }
+        });
+        states.retain(|(_, topic, _)| self.broker.topic_by_id(*topic).is_some());
+        let mut counts = BTreeMap::<String, u64>::new();
+        for (group, _, count) in states {
+            let sum = counts.entry(group).or_default();
+            *sum = sum.saturating_add(count);
+        }
+        counts
     }
 }
 

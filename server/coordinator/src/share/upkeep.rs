@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use jangbu_base::protocol::version;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout};
 
@@ -132,6 +133,7 @@ impl SharePartition {
             backoff_ms: settings.backoff_ms,
             backoff_max_ms: settings.backoff_max_ms,
             has_dead_letters: settings.dead_letter_topic.is_some(),
+            may_park: self.node.broker.controller.image().metadata_version >= version::CURRENT,
         }
     }
 }

@@ -7,14 +7,18 @@
 //!  Delayed -> Available            (release, lock expiry)
 //! ```
 //!
+//! Without a dead-letter topic, a record is parked instead of archiving: it is finished, but its offset is kept for a redrive.
+//!
 //! Invariant: spans ascend, are disjoint and end at or below `next`. An offset below `next` that is in none is finished.
 //! Pure: times are arguments, in Unix milliseconds.
 
 mod acknowledge;
+mod redrive;
 mod stored;
 #[cfg(test)]
 mod tests;
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,10 +29,12 @@ use jangbu_wire::messages::RequeuedRecord;
 use kafka_protocol::ResponseError;
 
 use super::stats::Stats;
+use crate::groups::share::Parked;
 pub use acknowledge::Acknowledgement;
+pub use redrive::Unparked;
 
 /// Requeuing stops at this many unfinished records, well below the most ranges that a state can store.
-pub(super) const UNFINISHED_MAX: u64 = 10_000;
+const UNFINISHED_MAX: u64 = 10_000;
 /// A redrive commits after at most 1,000 records.
 const REQUEUED_MAX: usize = 2000;
 
@@ -42,6 +48,8 @@ pub(super) struct Rules {
     pub(super) backoff_ms: u64,
     pub(super) backoff_max_ms: u64,
     pub(super) has_dead_letters: bool,
+    /// False while the cluster can be rolled back to a release that cannot read parked records.
+    pub(super) may_park: bool,
 }
 
 impl Rules {
@@ -53,7 +61,11 @@ impl Rules {
     }
 
     fn archived(&self, cause: Cause) -> Status {
-        if self.has_dead_letters { Status::Archiving(cause) } else { Status::Finished }
+        if self.has_dead_letters { Status::Archiving(cause) } else { self.parked() }
+    }
+
+    fn parked(&self) -> Status {
+        if self.may_park { Status::Parked } else { Status::Finished }
     }
 
     /// What becomes of acquired records that are released or whose lock expires.
@@ -87,6 +99,8 @@ enum Status {
     Archiving(Cause),
     /// Only within [`Window::edit`], which removes the span.
     Finished,
+    /// As `Finished`, and the offsets are kept.
+    Parked,
 }
 
 impl Status {
@@ -96,6 +110,10 @@ impl Status {
 
     fn is_held_by(&self, member: &str) -> bool {
         matches!(self, Self::Acquired { holder, .. } if *holder.member == *member)
+    }
+
+    fn is_archiving(&self) -> bool {
+        matches!(self, Self::Archiving(_))
     }
 
     fn is_waiting(&self) -> bool {
@@ -143,6 +161,8 @@ pub(super) struct Window {
     overtaken: u64,
     /// What a redrive has requeued but not committed yet, oldest first.
     requeued: Vec<Requeued>,
+    /// Below `next`.
+    parked: Parked,
     /// Rises with each change that must be stored.
     version: u64,
     /// Events that the owner has not collected yet.
@@ -173,12 +193,30 @@ impl Window {
     pub(super) fn available(&self, within: Range<i64>) -> Option<(Range<i64>, u16)> {
         let room = u64::from(self.rules.locks_max).saturating_sub(self.unfinished);
         let mut spans = self.spans[self.position(within.start)..].iter();
-        let (offsets, count) = match spans.find(|span| span.status == Status::Available) {
+        let room_to_start = LazyCell::new(|| self.room_to_start());
+        let is_free = |span: &&Span| {
+            span.status == Status::Available && (span.count > 0 || *room_to_start > 0)
+        };
+        let (offsets, count) = match spans.find(is_free) {
+            Some(Span { offsets, count: 0, .. }) => {
+                let start = offsets.start.max(within.start);
+                (start..offsets.end.min(start.saturating_add_unsigned(*room_to_start)), 0)
+            }
             Some(span) => (span.offsets.clone(), span.count),
             None => (self.next..self.next.saturating_add_unsigned(room), 0),
         };
         let offsets = offsets.start.max(within.start)..offsets.end.min(within.end);
         (!offsets.is_empty()).then_some((offsets, count))
+    }
+
+    /// How many undelivered records in `spans` may be acquired. After a redrive they can far exceed the lock limit.
+    fn room_to_start(&self) -> u64 {
+        let locks_max = u64::from(self.rules.locks_max);
+        if self.unfinished <= locks_max {
+            return locks_max;
+        }
+        let started = self.spans.iter().filter(|span| span.count > 0);
+        locks_max.saturating_sub(started.map(|span| length(&span.offsets)).sum())
     }
 
     /// Locks the beginning of a run that [`Window::available`] has returned.
@@ -216,13 +254,14 @@ impl Window {
             self.next = offsets.end;
             self.version += 1;
         }
-        self.finish(offsets, Status::is_waiting);
+        self.finish(offsets, Status::is_waiting, &Status::Finished);
     }
 
     /// Skips the offsets below `log_start`, and returns how many of them were still to be delivered.
     pub(super) fn overtake(&mut self, log_start: i64) -> u64 {
         let (next, unfinished) = (self.next, self.unfinished);
         self.skip(0..log_start);
+        self.version += u64::from(self.parked.keep(log_start..i64::MAX));
         let count = self.next.abs_diff(next) + (unfinished - self.unfinished);
         self.overtaken = self.overtaken.saturating_add(count);
         count
@@ -230,7 +269,7 @@ impl Window {
 
     /// Makes finished records undelivered, all or none. Returns the version that must be stored.
     pub(super) fn requeue(&mut self, records: &[RequeuedRecord]) -> Result<u64, ResponseError> {
-        let is_archiving = |span: &Span| matches!(span.status, Status::Archiving(_));
+        let is_archiving = |span: &Span| span.status.is_archiving();
         if records.iter().filter_map(|record| self.span_of(record.offset)).any(is_archiving) {
             return Err(ResponseError::OffsetNotAvailable);
         }
@@ -295,12 +334,16 @@ impl Window {
         self.spans.iter().any(|span| is_it(&span.status))
     }
 
-    /// Finishes records whose dead letters are written or no longer wanted.
+    /// Finishes records whose dead letters are written.
     pub(super) fn archive(&mut self, offsets: Range<i64>) {
-        let count = self.finish(offsets, |status| matches!(status, Status::Archiving(_)));
-        if self.rules.has_dead_letters {
-            self.stats.dead_lettered += count;
-        }
+        let count = self.finish(offsets, Status::is_archiving, &Status::Finished);
+        self.stats.dead_lettered += count;
+    }
+
+    /// Parks records whose dead letters have no topic any more.
+    pub(super) fn park_letters(&mut self, offsets: Range<i64>) {
+        let parked = self.rules.parked();
+        self.finish(offsets, Status::is_archiving, &parked);
     }
 
     pub(super) fn release_member(&mut self, member: &str, now: i64) {
@@ -357,14 +400,19 @@ impl Window {
     /// Frees unused memory, and returns the bytes that remain.
     pub(super) fn shrink(&mut self) -> usize {
         self.spans.shrink_to(2 * self.spans.len());
-        self.spans.capacity() * size_of::<Span>()
+        self.spans.capacity() * size_of::<Span>() + self.parked.bytes()
     }
 
-    fn finish(&mut self, offsets: Range<i64>, applies: impl Fn(&Status) -> bool) -> u64 {
+    fn finish(
+        &mut self,
+        offsets: Range<i64>,
+        applies: impl Fn(&Status) -> bool,
+        end: &Status,
+    ) -> u64 {
         let before = self.unfinished;
         self.edit(offsets, |span, _, _| {
             if applies(&span.status) {
-                span.status = Status::Finished;
+                span.status = end.clone();
             }
         });
         self.version += u64::from(self.unfinished < before);
@@ -399,7 +447,10 @@ impl Window {
         }
         let (mut kept, end) = (start, self.spans.len().min(end + 1));
         for at in start..end {
-            if self.spans[at].status == Status::Finished {
+            if self.spans[at].status == Status::Parked {
+                self.parked.add(self.spans[at].offsets.clone());
+            }
+            if matches!(self.spans[at].status, Status::Finished | Status::Parked) {
                 self.unfinished -= length(&self.spans[at].offsets);
             } else if kept > 0 && self.spans[kept - 1].is_continued_by(&self.spans[at]) {
                 self.spans[kept - 1].offsets.end = self.spans[at].offsets.end;

@@ -15,8 +15,8 @@ use jangbu_coordinator::Coordinators;
 use jangbu_coordinator::share::Stats;
 use jangbu_coordinator::share::backlog::{Backlog, by_topic};
 
-/// A group has a series for its members, and these for each topic: backlog, oldest age, waiting dead letters and overtaken records.
-const SERIES_PER_TOPIC: usize = 4;
+/// A group has a series for its members, and these for each topic: backlog, oldest age, waiting dead letters, parked and overtaken records.
+const SERIES_PER_TOPIC: usize = 5;
 
 pub(super) static FAMILIES: &[Family] = &[
     gauge(
@@ -45,6 +45,15 @@ pub(super) static FAMILIES: &[Family] = &[
         "Records that are not yet written to the dead-letter topic, by group and source topic.",
         |from, page| {
             each(from, page, |all| all.iter().map(|it| it.dead_letters).reduce(i64::saturating_add))
+        },
+    )
+    .labels(&["group", "topic"]),
+    gauge(
+        "jangbu_share_group_parked_records",
+        "Records that failed without a dead-letter topic and that a redrive can return, by group \
+         and topic.",
+        |from, page| {
+            each(from, page, |all| all.iter().map(|it| it.parked).reduce(u64::saturating_add))
         },
     )
     .labels(&["group", "topic"]),

@@ -13,7 +13,7 @@ use crate::call::{Answer, Call, Refused};
 use jangbu_base::protocol::proto::health::Snapshot;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
-use jangbu_broker::survey::Observer;
+use jangbu_broker::survey::{Observer, hide_denied_groups};
 
 /// A response below this size does not wait for response memory.
 const SMALL_BYTES: usize = 16 << 10;
@@ -36,7 +36,8 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         addresses: BTreeMap::new(),
         view: broker.view(&call.origin.listener),
     };
-    let body = observer.survey().await.encode_to_vec();
+    let snapshot = observer.survey().await;
+    let body = hide_denied_groups(snapshot, call.access()).encode_to_vec();
     let bytes = body.len();
     let response = call.respond_raw([body.into()], call.version)?;
     if bytes < SMALL_BYTES {

@@ -1,11 +1,12 @@
 //! DescribeShareGroupOffsets (90), versions 0 and 1: the start offsets of share groups (KIP-932) and their lag (KIP-1226).
 //!
 //! Needs Describe on each group and topic. As in Kafka, an unknown group, topic or partition has the offset -1 and no error.
+//! A tagged field, which other clients skip, counts the parked records.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup as RequestGroup,
@@ -28,6 +29,7 @@ use jangbu_base::protocol::extra_versions::share::encode_offsets_v1;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_coordinator::share::backlog::{Backlog, by_topic};
+use jangbu_wire::messages::PARKED_TAG;
 
 /// An offset or lag that is not known.
 const UNKNOWN: i64 = -1;
@@ -114,7 +116,10 @@ fn named_topic(
 /// Appends the lag to `lags`, because the protocol crate's type has no field for it.
 fn partition(index: i32, backlog: Option<&Backlog>, lags: &mut Vec<i64>) -> ResponsePartition {
     lags.push(backlog.and_then(|backlog| backlog.lag).unwrap_or(UNKNOWN));
+    let parked = backlog.map(|backlog| backlog.parked).filter(|count| *count > 0);
+    let tagged = parked.map(|count| (PARKED_TAG, Bytes::copy_from_slice(&count.to_be_bytes())));
     ResponsePartition::default()
+        .with_unknown_tagged_fields(tagged.into_iter().collect())
         .with_partition_index(index)
         .with_start_offset(backlog.map_or(UNKNOWN, |backlog| backlog.start))
         .with_leader_epoch(backlog.map_or(0, |backlog| backlog.leader_epoch))

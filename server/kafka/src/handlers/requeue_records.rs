@@ -1,4 +1,4 @@
-//! RequeueRecords (10006), version 0, jangbu's own: has one share group receive finished records of one partition again.
+//! RequeueRecords (10006), version 0, jangbu's own: has one share group receive finished or parked records of one partition again.
 //!
 //! It goes to the partition's leader, and needs what a reset of the group needs: Read on the group and on the topic.
 
@@ -11,7 +11,10 @@ use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::mirror;
-use jangbu_wire::messages::{Field, RequeueRecordsRequest, RequeueRecordsResponse};
+use jangbu_coordinator::share::Unparked;
+use jangbu_wire::messages::{
+    Field, REQUEUE_APPEND, REQUEUE_FORGET, RequeueRecordsRequest, RequeueRecordsResponse,
+};
 
 /// Room for the longest group id and a few thousand records.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -22,25 +25,44 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let body = Some(&call.body[..]).filter(|body| body.len() <= BODY_BYTES_MAX);
     let request = body.and_then(|mut body| RequeueRecordsRequest::take(&mut body, call.version));
     let request = request.ok_or_else(|| call.malformed("malformed, or larger than 64 KiB"))?;
-    let failure = requeue(&broker, &call, &request).await.err();
-    let error_code = failure.as_ref().map_or(0, |(code, _)| code.code());
-    call.answer_message(&RequeueRecordsResponse {
-        error_code,
-        error_message: failure.map(|it| it.1),
+    call.answer_message(&match requeue(&broker, &call, &request).await {
+        Ok(Unparked { records, finished, below }) => RequeueRecordsResponse {
+            records: records.cast_signed(),
+            finished: finished.cast_signed(),
+            below,
+            ..RequeueRecordsResponse::default()
+        },
+        Err((code, message)) => RequeueRecordsResponse {
+            error_code: code.code(),
+            error_message: Some(message),
+            ..RequeueRecordsResponse::default()
+        },
     })
 }
 
 async fn requeue(
     broker: &Broker,
     call: &Call,
-    RequeueRecordsRequest { group_id, topic, partition, records, mode }: &RequeueRecordsRequest,
-) -> Result<(), (ResponseError, String)> {
+    request: &RequeueRecordsRequest,
+) -> Result<Unparked, (ResponseError, String)> {
+    let RequeueRecordsRequest { group_id, topic, partition, mode, progress_id, .. } = request;
     let access = call.access();
-    let allowed = access.check(Operation::Read, Resource::Group(group_id));
-    let found = allowed.and_then(|()| broker.authorized_topic(access, Operation::Read, topic));
-    let found = found.map_err(|code| {
-        (code, "the request needs Read on the group and on an existing topic".to_owned())
-    })?;
+    let needs =
+        |what: &'static str| move |code: ResponseError| (code, format!("the request needs {what}"));
+    let found = if *mode == REQUEUE_APPEND {
+        let found = broker.authorized_topic(access, Operation::Write, topic);
+        found.map_err(needs("Write on an existing topic"))?
+    } else {
+        let allowed = access.check(Operation::Read, Resource::Group(group_id));
+        let found = allowed.and_then(|()| broker.authorized_topic(access, Operation::Read, topic));
+        found.map_err(needs("Read on the group and on an existing topic"))?
+    };
+    if !progress_id.is_empty() {
+        let allowed = access.check(Operation::Read, Resource::Group(progress_id));
+        allowed
+            .and_then(|()| access.check(Operation::Write, Resource::TransactionalId(progress_id)))
+            .map_err(needs("Read on the progress group, and Write on its transactional id"))?;
+    }
     if !(1..=STRING_BYTES_MAX).contains(&group_id.len()) {
         return Err((
             ResponseError::InvalidGroupId,
@@ -49,11 +71,14 @@ async fn requeue(
     }
     // The link would replace the state that holds the records.
     mirror::check_writable(&found).map_err(|refusal| (refusal.code, refusal.message))?;
-    call.shares().requeue(group_id, (found.id, *partition), records, *mode).await?;
-    if *mode == jangbu_wire::messages::REQUEUE_FORGET {
-        return Ok(());
+    if *mode == REQUEUE_APPEND {
+        return Ok(Unparked::default());
     }
-    let detail = format!("topic={topic}, partition={partition}, records={}", records.len());
-    access.changed("requeue_records", group_id, &detail);
-    Ok(())
+    let unparked = call.shares().requeue(found.id, request).await?;
+    if *mode != REQUEUE_FORGET && !request.validate_only {
+        let records = unparked.records + request.records.len() as u64;
+        let detail = format!("topic={topic}, partition={partition}, records={records}");
+        access.changed("requeue_records", group_id, &detail);
+    }
+    Ok(unparked)
 }

@@ -1,5 +1,5 @@
-//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, DescribeHealth, ManageBackup
-//! and ManageLinks. Also the requests that kafka-protocol lacks.
+//! jangbu's own APIs: GetKeys, with the fields of `server/base/proto/get.proto` that are used here, DescribeHealth, ManageBackup,
+//! ManageLinks and RequeueRecords. Also the requests that kafka-protocol lacks.
 
 use std::time::Duration;
 
@@ -7,7 +7,10 @@ use bytes::Bytes;
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome};
 use jangbu_base::protocol::proto::links;
 use jangbu_client::{ClusterHealth, HealthCheck};
-use jangbu_wire::messages::{Field, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use jangbu_wire::messages::{
+    Field, RequeueRecordsRequest, RequeueRecordsResponse, StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse,
+};
 use kafka_protocol::messages::ShareAcknowledgeRequest;
 use prost::Message;
 
@@ -64,6 +67,20 @@ impl Client {
             decode,
         )
         .await
+    }
+
+    pub(crate) async fn requeue(
+        &mut self,
+        partition: &Partition,
+        request: &RequeueRecordsRequest,
+    ) -> Result<RequeueRecordsResponse, Error> {
+        let decode = |body: Bytes| {
+            let response = RequeueRecordsResponse::take(&mut &body[..], 0);
+            let response = response.expect("brokers send valid responses");
+            Error::check(response.error_code).map(|()| response)
+        };
+        let request = frame("RequeueRecords", 10_006, request.encode(0));
+        self.call_frame(&partition.leader(), request, decode).await
     }
 
     /// Starts a backup job on any node, and polls it until it ends.

@@ -33,18 +33,24 @@ struct History {
     finished: Option<Instant>,
     /// The one that is known to have taken effect.
     outcome: Option<Ack>,
+    /// It may be delivered although it was finished.
+    is_redriven: bool,
 }
 
 impl Queue {
     pub(crate) fn delivered(&mut self, offset: i64, fetch: Range<Instant>) -> Checked {
         let history = self.0.entry(offset).or_default();
         ensure!(
-            history.finished.is_none_or(|at| fetch.start < at),
+            history.is_redriven || history.finished.is_none_or(|at| fetch.start < at),
             "safety/redelivered",
             "offset {offset} was delivered after its acknowledgement had been confirmed"
         );
         history.fetches.push(fetch);
         Ok(())
+    }
+
+    pub(crate) fn redriven(&mut self, offset: i64) {
+        self.0.entry(offset).or_default().is_redriven = true;
     }
 
     pub(crate) fn sent(&mut self, offset: i64, ack: Ack) {
@@ -75,16 +81,16 @@ impl Queue {
         Ok(())
     }
 
-    /// Judges a committed record that the group's start offset has passed.
-    pub(crate) fn passed(&mut self, offset: i64, is_dead_letter: bool) -> Checked {
+    /// Judges a committed record that the group's start offset has passed. It must be accepted, or kept as a dead letter or parked.
+    pub(crate) fn passed(&mut self, offset: i64, is_kept: bool) -> Checked {
         let history = self.0.entry(offset).or_default();
         let ack = history.outcome;
         ensure!(
-            ack.map_or(is_dead_letter || history.may_be_accepted, |ack| {
-                is_dead_letter == (ack == Ack::Reject)
+            ack.map_or(is_kept || history.may_be_accepted, |ack| {
+                is_kept == (ack == Ack::Reject)
             }),
             "safety/outcome",
-            "offset {offset} is finished after {} deliveries; confirmed: {ack:?}, dead letter: {is_dead_letter}",
+            "offset {offset} is finished after {} deliveries; confirmed: {ack:?}, dead letter or parked: {is_kept}",
             history.fetches.len()
         );
         Ok(())
@@ -109,6 +115,8 @@ mod tests {
         assert_eq!(check(queue.delivered(0, at(6)..at(7))), "safety/redelivered");
         assert_eq!(check(queue.held(0, Ack::Release, at(3)..at(6))), "safety/exclusive");
         assert_eq!(check(queue.passed(0, false)), "safety/outcome");
+        queue.redriven(0);
+        queue.delivered(0, at(10)..at(11)).expect("a redrive repeats it");
 
         queue.delivered(1, at(2)..at(3)).unwrap();
         assert_eq!(check(queue.held(1, Ack::Accept, at(1)..at(4))), "safety/exclusive");

@@ -1,6 +1,9 @@
 //! A `read_committed` share group with dead letters, over a plain and a transactional partition.
+//!
+//! In some seeds it gets its dead-letter topic only once the cluster is healed, and parks records until then.
 
 pub(super) mod offsets;
+mod parked;
 mod worker;
 
 use std::cell::{Cell, RefCell};
@@ -25,6 +28,7 @@ use crate::scenario::{self, Incident};
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
 const DEAD_LETTERS: &str = "dlq.jobs";
+const TARGET_CONFIG: &str = "errors.deadletterqueue.topic.name";
 const TRANSACTIONAL_ID: &str = "submitter";
 const DELIVERY_LIMIT: i16 = 3;
 const LOCK: Duration = Duration::from_secs(15);
@@ -41,6 +45,10 @@ struct Team {
 pub(super) fn is_in(seed: u64) -> bool {
     let has_other_incident = Incident::of(seed).is_some_and(|it| it != Incident::PausedLeader);
     seed >= 3000 && !scenario::has_backup(seed) && !has_other_incident
+}
+
+fn parks(seed: u64) -> bool {
+    seed >= scenario::STREAMS_FROM && seed % 64 >= 32
 }
 
 fn coordinator() -> Route {
@@ -63,7 +71,7 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
         ("share.record.lock.duration.ms", &lock_ms),
         ("share.delivery.count.limit", &limit),
         ("jangbu.share.redelivery.backoff.ms", if run.chance(30) { "200" } else { "0" }),
-        ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+        (TARGET_CONFIG, if parks(run.context.seed) { "" } else { DEAD_LETTERS }),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
     topics::configure_group(run, GROUP, &configs).await;
@@ -150,6 +158,9 @@ async fn audit(team: Rc<Team>) -> Checked {
     let (run, partition) = (&team.actor.run, &team.partition);
     run.until(|phase| *phase == Phase::Healed).await;
     let target = create_dead_letters(run).await;
+    if parks(run.context.seed) {
+        topics::configure_group(run, GROUP, &[(TARGET_CONFIG, DEAD_LETTERS)]).await;
+    }
     let mut actor = Actor::new(run, "liveness/audit", format!("queue audit of {partition}"), []);
     let client = &mut actor.client;
     let records = committed_records(client, partition).await;
@@ -169,12 +180,20 @@ async fn audit(team: Rc<Team>) -> Checked {
     client.retry(&target.leader(), &Producer::NONE.request(&target, -1, &[probe])).await;
     let letters = committed_records(client, &target).await;
     let letters: BTreeSet<_> = letters.into_iter().map(|(_, value)| value).collect();
+    let parked = match parks(run.context.seed) {
+        true => parked::read(client, partition).await,
+        false => BTreeSet::new(),
+    };
     for (offset, value) in records {
-        let is_dead_letter = letters.contains(&value);
-        run.count(if is_dead_letter { "dead letters" } else { "accepted records" });
-        team.queue.borrow_mut().passed(offset, is_dead_letter)?;
+        let (is_dead_letter, is_parked) = (letters.contains(&value), parked.contains(&offset));
+        run.count(match (is_dead_letter, is_parked) {
+            (true, _) => "dead letters",
+            (_, true) => "parked records",
+            _ => "accepted records",
+        });
+        team.queue.borrow_mut().passed(offset, is_dead_letter || is_parked)?;
     }
-    Ok(())
+    parked::redrive(client, &team, &parked).await
 }
 
 async fn committed_records(client: &mut Client, partition: &Partition) -> Vec<(i64, Value)> {

@@ -1,6 +1,6 @@
 //! Writes redriven records and the progress through their letters in transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use jangbu_cli::redrive::RedriveArgs;
@@ -26,6 +26,8 @@ pub(super) struct Writer {
     /// The share group, and the records that the next commit requeues for it.
     group: String,
     requeued: BTreeMap<TopicPartition, Vec<(i64, u16)>>,
+    /// The partitions that a dry run has checked.
+    checked: BTreeSet<TopicPartition>,
     sent: u64,
     committed: u64,
 }
@@ -45,7 +47,17 @@ impl Writer {
         };
         let (client, id) = (client.clone(), id.to_owned());
         let (group, requeued) = (args.group.clone(), BTreeMap::new());
-        Ok(Self { client, id, producer, open_since: None, group, requeued, sent: 0, committed: 0 })
+        Ok(Self {
+            client,
+            id,
+            producer,
+            open_since: None,
+            group,
+            requeued,
+            checked: BTreeSet::new(),
+            sent: 0,
+            committed: 0,
+        })
     }
 
     async fn open(&mut self) -> anyhow::Result<Option<&mut TransactionalProducer>> {
@@ -57,7 +69,7 @@ impl Writer {
     }
 
     pub(super) async fn send(&mut self, to: &TopicPartition, record: Record) -> anyhow::Result<()> {
-        let Some(producer) = self.open().await? else { return Ok(()) };
+        let Some(producer) = self.open().await? else { return self.check(to, false).await };
         // With its old timestamp, retention could delete it at once.
         let record = Record { timestamp_ms: None, ..record };
         drop(producer.send_to(&to.topic, Some(to.partition), record).await.map_err(cause)?);
@@ -65,12 +77,22 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) fn requeue(&mut self, source: &Source) {
-        if self.producer.is_some() {
-            let record = (source.offset, source.redrives.saturating_add(1));
-            self.requeued.entry(source.place.clone()).or_default().push(record);
-            self.sent += 1;
+    pub(super) async fn requeue(&mut self, source: &Source) -> anyhow::Result<()> {
+        if self.producer.is_none() {
+            return self.check(&source.place, true).await;
         }
+        let record = (source.offset, source.redrives.saturating_add(1));
+        self.requeued.entry(source.place.clone()).or_default().push(record);
+        self.sent += 1;
+        Ok(())
+    }
+
+    /// Fails a dry run where the broker would refuse the records.
+    async fn check(&mut self, to: &TopicPartition, only_group: bool) -> anyhow::Result<()> {
+        if self.checked.insert(to.clone()) {
+            self.client.check_redrive(&self.group, to, &self.id, only_group).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -85,14 +107,16 @@ impl Writer {
             self.client.requeue_once(&self.group, to, records).await?;
         }
         let group = GroupMetadata::new(&self.id);
-        let Some(producer) = self.open().await? else { return Ok(()) };
+        self.open().await?;
+        let Some(producer) = &mut self.producer else { return Ok(()) };
         let offsets = BTreeMap::from([(place.clone(), next)]);
         producer.send_offsets(&offsets, &group).await.map_err(cause)?;
-        producer.commit().await.map_err(cause)?;
-        (self.open_since, self.committed) = (None, self.sent);
+        // Before the commit: records that the group still remembered after it would be skipped after a reset of the progress.
         for (to, records) in &requeued {
             self.client.forget_requeued(&self.group, to, records).await?;
         }
+        producer.commit().await.map_err(cause)?;
+        (self.open_since, self.committed) = (None, self.sent);
         Ok(())
     }
 

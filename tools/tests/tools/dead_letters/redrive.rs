@@ -7,7 +7,14 @@ use super::{Queue, context, job, record};
 use crate::harness::{Cli, until};
 
 fn redrive(queue: &Queue, args: &str) -> Value {
-    serde_json::from_str(&queue.ok(&format!("group redrive --json {args}"))).unwrap()
+    let command = format!("group redrive --json {args}");
+    let output = queue.cluster.run(&command.split(' ').collect::<Vec<_>>());
+    let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let is_whole = summary["forged"] == 0
+        && summary["source_gone"] == 0
+        && (summary["unverified"] == 0 || args.contains("--trust-letters"));
+    assert_eq!(output.status.code(), Some(i32::from(!is_whole)), "{output:?}");
+    summary
 }
 
 fn counts(summary: &Value) -> [u64; 4] {
@@ -63,7 +70,8 @@ fn a_letter_outlives_its_source_and_is_never_mistaken_for_a_later_record() {
     queue.create_target(1);
     let letter = &queue.read("dlq.jobs", 0, 1)[0];
     assert_eq!((&letter.value, context(letter, "offset")), (&None, "0"));
-    let text = queue.ok("group redrive g --dry-run");
+    let plan = queue.cluster.run(&["group", "redrive", "g", "--dry-run"]);
+    let text = String::from_utf8_lossy(&plan.stdout);
     assert!(text.contains("skipped 1: the source is gone\n  jobs-0 offset 0"), "{text}");
     queue.runtime.block_on(queue.client.delete_topic("jobs")).unwrap();
     assert_eq!(counts(&redrive(&queue, "g --dry-run")), [0, 0, 0, 1]);

@@ -1,4 +1,5 @@
-//! The records of a share group in `__consumer_offsets`. Every value has version 0.
+//! The records of a share group in `__consumer_offsets`. Every value has version 0, except a state with parked records:
+//! that has version 1, and begins with them.
 //!
 //! | Key type | Key after the group id | Value |
 //! |---|---|---|
@@ -22,7 +23,7 @@ use crate::groups::consumer::Assignment;
 use crate::groups::consumer::records::{
     EpochValue, put_nullable, put_strings, put_target, read, strings, target,
 };
-use crate::runtime::wire::{Reader, put_compact, put_string, put_varint};
+use crate::runtime::wire::{Reader, put_bytes, put_compact, put_string, put_varint};
 
 const MEMBER: i16 = 10;
 const EPOCH: i16 = 11;
@@ -31,6 +32,8 @@ const ORIGIN: i16 = 19_000;
 const STATE: i16 = 19_001;
 pub(in crate::groups) const KEYS: [i16; 5] = [MEMBER, EPOCH, CURRENT, ORIGIN, STATE];
 
+/// The version of a state with parked records.
+const WITH_PARKED: i16 = 1;
 /// The longest encoding of a range.
 const RANGE_BYTES_MAX: usize = 39;
 /// A larger assignment is stored as an empty one, so that it fits a write. A new coordinator assigns again.
@@ -135,7 +138,9 @@ impl Piece {
     pub(super) fn weight(&self) -> usize {
         96 + match self {
             Self::Origin(name, _) => name.len(),
-            Self::State(_, _, Some(state)) => RANGE_BYTES_MAX * state.0.unfinished.len(),
+            Self::State(_, _, Some(state)) => {
+                RANGE_BYTES_MAX * state.0.unfinished.len() + state.0.parked.len()
+            }
             Self::Member(id, value) => id.len() + value.as_ref().map_or(0, Subscription::weight),
             Self::Current(id, value) => id.len() + value.as_ref().map_or(0, Current::weight),
             Self::State(_, _, None) | Self::Epoch(_) => 0,
@@ -167,7 +172,13 @@ impl Piece {
 
     fn encode_value(&self) -> Option<Bytes> {
         let mut to = BytesMut::with_capacity(128);
-        to.put_i16(0);
+        match self {
+            Self::State(_, _, Some(StateValue(state))) if !state.parked.is_empty() => {
+                to.put_i16(WITH_PARKED);
+                put_bytes(&mut to, &state.parked);
+            }
+            _ => to.put_i16(0),
+        }
         match self {
             Self::Origin(_, value) => {
                 let value = value.as_ref()?;
@@ -211,7 +222,17 @@ impl Piece {
         let group = key.string(false)?;
         let piece = match kind {
             ORIGIN => Self::Origin(key.string(false)?, read(value, origin)?),
-            STATE => Self::State(key.uuid()?, key.i32()?, read(value, state)?),
+            STATE => {
+                let state = match value.and_then(|it| it.strip_prefix(&WITH_PARKED.to_be_bytes())) {
+                    Some(rest) => {
+                        let mut from = Reader(rest);
+                        let parked = from.bytes(false)?.to_vec();
+                        Some(state(&mut from, parked)?)
+                    }
+                    None => read(value, |from| state(from, Vec::new()))?,
+                };
+                Self::State(key.uuid()?, key.i32()?, state)
+            }
             MEMBER => Self::Member(key.string(false)?, read(value, subscription)?),
             CURRENT => Self::Current(key.string(false)?, read(value, current)?),
             EPOCH => Self::Epoch(read(value, epoch)?),
@@ -251,7 +272,7 @@ fn put_state(to: &mut BytesMut, state: &State) {
     }
 }
 
-fn state(from: &mut Reader<'_>) -> Option<StateValue> {
+fn state(from: &mut Reader<'_>, parked: Vec<u8>) -> Option<StateValue> {
     let (owner, sequence) = (from.i64()?.cast_unsigned(), from.zigzag()?.cast_unsigned());
     let (leader_epoch, next) = (from.zigzag()?.try_into().ok()?, from.zigzag()?);
     let written_epoch = from.zigzag()?.try_into().ok()?;
@@ -285,6 +306,7 @@ fn state(from: &mut Reader<'_>) -> Option<StateValue> {
         written_epoch,
         overtaken,
         requeued,
+        parked,
     })))
 }
 

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::group::ATOMIC_BYTES;
 use super::records::{Origin, StateValue};
-use super::{DEAD_LETTERS_WAIT, Group, Key, Piece};
+use super::{DEAD_LETTERS_WAIT, Group, Key, Parked, Piece, parked};
 use crate::groups::consumer::{Catalog, Refusal};
 
 /// More than a partition can have record locks, and few enough for the smallest write limit.
@@ -191,10 +191,14 @@ impl Group {
             let known = self.data.states.get(&(topic, index));
             let (leader_epoch, overtaken) =
                 known.map_or((0, 0), |it| (it.0.leader_epoch, it.0.overtaken));
+            // The group receives the others again.
+            let mut parked = known.map(|it| Parked::decode(&it.0.parked)).unwrap_or_default();
+            parked.keep(0..next);
+            let parked = parked.encode();
             match next {
                 0.. => self.set_state(
                     (topic, index),
-                    State { next, leader_epoch, overtaken, ..State::default() },
+                    State { next, leader_epoch, overtaken, parked, ..State::default() },
                 ),
                 // Kafka's "not initialized".
                 _ => self.change(Piece::State(topic, index, None)),
@@ -261,5 +265,7 @@ fn is_well_formed(state: &State) -> bool {
         let is_known = range.archiving.is_none_or(|cause| Cause::try_from(cause).is_ok());
         (is_known && previous < range.first && range.first <= range.last).then_some(range.last)
     });
-    state.unfinished.len() <= RANGES_MAX && last.is_some_and(|last| last < state.next)
+    state.unfinished.len() <= RANGES_MAX
+        && state.parked.len() <= parked::BYTES_MAX
+        && last.is_some_and(|last| last < state.next)
 }

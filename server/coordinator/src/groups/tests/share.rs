@@ -319,6 +319,20 @@ fn a_state_is_compact_and_bounded() {
 }
 
 #[test]
+fn parked_records_survive_a_failover_and_a_reset_that_does_not_repeat_them() {
+    let (mut world, mut parked) = (loaded(), crate::groups::share::Parked::default());
+    parked.add(3..9);
+    world.ask_write(State { parked: parked.encode(), ..state(1, 1, 20) }).unwrap();
+    world.store_all();
+    world.fail_over();
+    assert_eq!(world.committed_state().unwrap().parked, parked.encode());
+    world.ask_reset(5).unwrap();
+    world.store_all();
+    parked.keep(0..5);
+    assert_eq!(world.committed_state().unwrap().parked, parked.encode());
+}
+
+#[test]
 fn a_large_reset_is_stored_whole_or_not_at_all_also_when_it_is_retried() {
     let mut world = with_topic(30_000);
     let offsets: Vec<_> = (0..30_000).map(|index| (world.t(), index, 7)).collect();

@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::length;
+use crate::groups::share::Parked;
 use crate::share::chunk::is_deliverable;
 use crate::share::lazy_cache;
 use crate::share::persist::start_offset;
@@ -111,6 +112,7 @@ impl Measurer {
             start: first.unwrap_or(state.next.max(log_start)),
             lag: count.saturating_add((end - undelivered.offset).max(0)),
             oldest_ms: oldest.timestamp.filter(|timestamp| *timestamp >= 0),
+            parked: Parked::count_in(&state.parked, log_start),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Finds the share partitions that retention overtakes, or could overtake unnoticed, while no consumer fetches from them.
 //!
-//! Their leader then opens them. That counts the overtaken records, or stores the start offset from which they are counted.
+//! Their leader then opens them. That counts the overtaken records and removes the parked ones, or stores the start offset from which they are counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,7 @@ use jangbu_base::protocol::proto::share::Key;
 use uuid::Uuid;
 
 use super::{Store, key_of};
+use crate::groups::share::Parked;
 use crate::runtime::log_of;
 
 /// Of one sweep. Each takes a place among its leader's open share partitions for a few seconds.
@@ -38,11 +39,13 @@ impl Store {
         keys
     }
 
-    /// Visits the first undelivered offset of each state, and `None` for each partition that will be read from its log start.
+    /// Visits the first undelivered or parked offset of each state, and `None` for each partition that will be read from its log start.
     fn each_start(&self, mut visit: impl FnMut(&str, Uuid, i32, Option<i64>)) {
         self.groups.each_share_state(|group, topic, index, state| {
             let waiting = state.unfinished.iter().find(|range| range.archiving.is_none());
-            visit(group, topic, index, Some(waiting.map_or(state.next, |range| range.first)));
+            let start = waiting.map_or(state.next, |range| range.first);
+            let parked = Parked::first_in(&state.parked).unwrap_or(start);
+            visit(group, topic, index, Some(start.min(parked)));
         });
         for (group, unstarted) in self.groups.all_share_unstarted() {
             let reset = self.broker.controller.image().share_settings(&group).offset_reset;

@@ -3,6 +3,7 @@
 use jangbu_base::protocol::proto::share::{Range, State};
 
 use super::{Rules, Span, Status, Window, length};
+use crate::groups::share::Parked;
 use crate::share::stats::Stats;
 
 impl Window {
@@ -31,6 +32,8 @@ impl Window {
         // A new or reset state is written once, so that it has an epoch by which lost records can be told.
         let version = u64::from(next != state.next || state.written_epoch == 0);
         let (overtaken, requeued) = (state.overtaken, state.requeued.clone());
+        let mut parked = Parked::decode(&state.parked);
+        parked.keep(0..next);
         Self {
             rules,
             spans,
@@ -38,6 +41,7 @@ impl Window {
             unfinished,
             overtaken,
             requeued,
+            parked,
             version,
             stats: Stats::default(),
         }
@@ -58,6 +62,7 @@ impl Window {
             unfinished,
             overtaken: self.overtaken,
             requeued: self.requeued.clone(),
+            parked: self.parked.encode(),
             ..State::default()
         }
     }
@@ -80,7 +85,7 @@ fn stored(span: &Span) -> Range {
         Status::Delayed { until } => range.not_before_ms = until,
         Status::Acquired { .. } => range.delivery_count -= 1,
         Status::Archiving(cause) => range.set_archiving(cause),
-        Status::Available | Status::Finished => {}
+        Status::Available | Status::Finished | Status::Parked => {}
     }
     range
 }

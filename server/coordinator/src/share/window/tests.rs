@@ -45,6 +45,7 @@ type Record = (u16, Status);
 struct Model {
     rules: Rules,
     records: BTreeMap<i64, Record>,
+    parked: BTreeSet<i64>,
     next: i64,
     now: i64,
     claims: u64,
@@ -68,12 +69,10 @@ impl Model {
         let changed = |(&at, record): (&i64, &Record)| {
             (at, change(self, at, record).unwrap_or_else(|| record.clone()))
         };
-        self.records = self
-            .records
-            .iter()
-            .map(changed)
-            .filter(|(_, record)| record.1 != Status::Finished)
-            .collect();
+        self.records = self.records.iter().map(changed).collect();
+        let parked = self.records.iter().filter(|(_, record)| record.1 == Status::Parked);
+        self.parked.extend(parked.map(|(at, _)| *at));
+        self.records.retain(|_, record| !matches!(record.1, Status::Finished | Status::Parked));
     }
 
     fn first_available(&self) -> Option<(i64, u16)> {
@@ -123,6 +122,7 @@ impl Model {
 
     fn reload(&mut self, window: &mut Window, lost: i64) {
         self.next = (self.next - lost).max(0);
+        self.parked.retain(|at| *at < self.next);
         *window = Window::load(&window.state(), self.next, self.rules, self.now);
         self.change(|model, at, (count, status)| match status {
             _ if at >= model.next => Some((0, Status::Finished)),
@@ -209,19 +209,29 @@ fn agrees(steps: &[Step], has_backoff: bool, has_dead_letters: bool) {
         backoff_ms,
         backoff_max_ms: 5,
         has_dead_letters,
+        may_park: true,
     };
-    let mut model = Model { rules, records: BTreeMap::new(), next: 0, now: 1, claims: 0 };
+    let mut model = Model {
+        rules,
+        records: BTreeMap::new(),
+        parked: BTreeSet::new(),
+        next: 0,
+        now: 1,
+        claims: 0,
+    };
     let mut window = Window::load(&State::default(), 0, rules, 1);
     let mut stored = (window.version(), window.state());
     for step in steps {
         model.step(&mut window, step);
         assert_eq!(records(&window), Vec::from_iter(model.records.clone()));
         assert_eq!((window.next, window.unfinished), (model.next, model.records.len() as u64));
+        assert_eq!(window.parked.ranges().flatten().collect::<BTreeSet<_>>(), model.parked);
         assert!(window.spans.is_sorted_by(|one, next| !one.is_continued_by(next)));
 
         if window.version() != stored.0 || matches!(step, Step::Reload { .. }) {
             stored = (window.version(), window.state());
         }
+        assert_eq!(stored.1.parked, window.state().parked, "parked records were not stored");
         let after_failover = |state: &State| {
             let mut all = records(&Window::load(state, model.next, rules, model.now));
             all.extend((state.next..model.next).map(|at| (at, (0, Status::Available))));
@@ -246,6 +256,7 @@ fn a_locked_record_cannot_be_acquired_again() {
         backoff_ms: 0,
         backoff_max_ms: 0,
         has_dead_letters: false,
+        may_park: true,
     };
     let mut window = Window::load(&State::default(), 0, rules, 1);
     for (claim, member) in (1..).zip(MEMBERS) {

@@ -14,7 +14,7 @@ use crate::v1::error::ApiError;
 use crate::v1::extract::Json;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::security::acl::{Operation, Resource};
-use jangbu_broker::survey::Observer;
+use jangbu_broker::survey::{Observer, hide_denied_groups};
 
 /// How long a request waits for one of the node's concurrent surveys to end.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ pub(super) async fn get_health(context: Context) -> Result<Json<Health>, ApiErro
         addresses: BTreeMap::new(),
         view,
     };
-    let snapshot = observer.survey().await;
+    let snapshot = hide_denied_groups(observer.survey().await, &context.access);
     let verdict = spawn_blocking(move || {
         let json = evaluate(&snapshot.encode_to_vec())?;
         serde_json::from_str::<Health>(&json).map_err(|error| error.to_string())

@@ -22,7 +22,7 @@ const WITHHELD: &str = "the reasons why letters wait need Describe on the cluste
 /// The dead letters of a share group.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct DeadLetters {
-    /// Null if the group has none.
+    /// Null if the group has none, and so parks the records that fail.
     #[schema(required)]
     topic: Option<String>,
     obstacles: Vec<Obstacle>,

@@ -100,6 +100,9 @@ pub(crate) struct GroupOffset {
     /// Only in a share group: records that are not yet written to the dead-letter topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_dead_letters: Option<i64>,
+    /// Only in a share group: records that failed without a dead-letter topic, and that a redrive can return.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parked_records: Option<u64>,
     /// Only in a share group: offsets that were deleted before the group finished them.
     #[serde(skip_serializing_if = "Option::is_none")]
     overtaken_records: Option<u64>,
@@ -253,6 +256,7 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
                     lag: None,
                     oldest_age_ms: None,
                     waiting_dead_letters: None,
+                    parked_records: None,
                     overtaken_records: None,
                     member_id: owner.map(|id| (*id).to_owned()),
                     trend: Vec::new(),
@@ -275,6 +279,7 @@ impl GroupOffset {
             lag: backlog.and_then(|backlog| backlog.lag),
             oldest_age_ms: backlog.and_then(|backlog| backlog.age_ms(now_ms())),
             waiting_dead_letters: Some(backlog.map_or(0, |backlog| backlog.dead_letters)),
+            parked_records: Some(backlog.map_or(0, |backlog| backlog.parked)),
             overtaken_records: Some(backlog.map_or(0, |backlog| backlog.overtaken)),
             member_id: None,
             ..self

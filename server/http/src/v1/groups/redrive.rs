@@ -47,7 +47,7 @@ impl Default for Turns {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Redrive {
-    /// The dead-letter topic; by default the group's.
+    /// The dead-letter topic; by default the group's. If it is set, parked records stay.
     pub from: Option<String>,
     /// Stops after this many records.
     #[schema(minimum = 1)]
@@ -60,11 +60,19 @@ pub struct Redrive {
     pub dry_run: bool,
 }
 
-/// What a redrive did with the letters.
+/// What a redrive did.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(super) struct Redriven {
-    dead_letter_topic: String,
+    /// Null if the group has none.
+    #[schema(required)]
+    dead_letter_topic: Option<String>,
     redriven: u64,
+    /// Those of `redriven` that were parked. Only this group receives them.
+    #[serde(default)]
+    parked: u64,
+    /// Those of `redriven` that had not failed, but lay between parked records that were too many to keep apart.
+    #[serde(default)]
+    finished: u64,
     partitions: Vec<RedrivenPartition>,
     duplicates: u64,
     /// Records that are not dead letters of this group.
@@ -90,7 +98,7 @@ struct RedrivenPartition {
     records: u64,
 }
 
-/// Send a share group's dead letters back.
+/// Send a share group's parked records and dead letters back.
 ///
 /// Needs the ACLs of `jangbu group redrive`, and shares its progress.
 #[utoipa::path(post, path = "/groups/{group}/redrive", operation_id = "redrive", tag = "groups",

@@ -3,6 +3,7 @@
 //! A large response refers to its batches without copying them.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use jangbu_wire::varint::put_varint;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DescribeShareGroupOffsetsResponse;
 use kafka_protocol::messages::share_fetch_response::{AcquiredRecords, NodeEndpoint};
@@ -172,7 +173,12 @@ pub fn encode_offsets_v1(
                 out.put_i64(lags.next().unwrap_or(-1));
                 out.put_i16(partition.error_code);
                 put_compact_string(out, partition.error_message.as_deref())?;
-                end_structure(out);
+                put_varint(out, partition.unknown_tagged_fields.len() as u64);
+                for (tag, value) in &partition.unknown_tagged_fields {
+                    put_varint(out, tag.unsigned_abs().into());
+                    put_varint(out, value.len() as u64);
+                    out.put_slice(value);
+                }
                 Ok(())
             })?;
             end_structure(out);
