@@ -203,6 +203,7 @@ pub const REQUEUE_PARKED: i8 = 3;
 /// A `mode` of RequeueRecords: requeues nothing, and checks that the caller could append to the topic.
 pub const REQUEUE_APPEND: i8 = 4;
 /// jangbu's tagged field of a partition in a DescribeShareGroupOffsets response: its parked records as a UINT64, unless 0.
+/// The request asks for it with an empty field of the same tag.
 pub const PARKED_TAG: i32 = 10_000;
 
 messages! {

@@ -45,7 +45,9 @@ impl Client {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareOffset>> {
         let all = DescribedGroup::default().with_group_id(group_id(group)).with_topics(None);
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![all]);
+        let request = DescribeShareGroupOffsetsRequest::default()
+            .with_groups(vec![all])
+            .with_unknown_tagged_field(PARKED_TAG, bytes::Bytes::new());
         let about = || about("describe", group);
         self.retry(about, async || {
             let (_, connection) = self.coordinator(group).await?;

@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets (90), versions 0 and 1: the start offsets of share groups (KIP-932) and their lag (KIP-1226).
 //!
 //! Needs Describe on each group and topic. As in Kafka, an unknown group, topic or partition has the offset -1 and no error.
-//! A tagged field, which other clients skip, counts the parked records.
+//! A tagged field counts the parked records, if the request has that tag.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,6 +38,7 @@ const UNKNOWN: i64 = -1;
 /// [`Refused`] when the request does not decode.
 pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
     let request = call.decode_by(|body| DescribeShareGroupOffsetsRequest::decode(body, 0))?;
+    let wants_parked = request.unknown_tagged_fields.contains_key(&PARKED_TAG);
     // Repeating a group must multiply neither the work nor a response with all its partitions.
     let key = |(at, group): &(usize, RequestGroup)| {
         (group.group_id.clone(), group.topics.is_some().then_some(*at))
@@ -58,6 +59,10 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
                 group.with_topics(topics.into_iter().map(named).collect())
             }
         });
+    }
+    if !wants_parked {
+        let topics = groups.iter_mut().flat_map(|group| &mut group.topics);
+        topics.flat_map(|it| &mut it.partitions).for_each(|it| it.unknown_tagged_fields.clear());
     }
     let response = DescribeShareGroupOffsetsResponse::default().with_groups(groups);
     if call.version == 0 {

@@ -32,7 +32,7 @@ static ROWS: &[ConfigDef] = rows! {
     "consumer.heartbeat.interval.ms" Int "5000" (min 1) rw "Interval between heartbeats of a member, in ms." => "group.consumer.heartbeat.interval.ms";
     "consumer.session.timeout.ms" Int "45000" (min 1) rw "Session timeout of group members, in ms." => "group.consumer.session.timeout.ms";
     "errors.deadletterqueue.copy.record.enable" Boolean "false" () rw "Whether a dead letter has the key and value of the original record.";
-    "errors.deadletterqueue.topic.name" String "" () rw "Topic for the records that a share group rejects or that reach the delivery count limit; if empty, they are skipped.";
+    "errors.deadletterqueue.topic.name" String "" () rw "Topic for the records that a share group rejects or that reach the delivery count limit; if empty, they are parked.";
     "jangbu.share.redelivery.backoff.max.ms" Int "300000" (min 0) rw "Maximum delay before a record is delivered again, in ms.";
     "jangbu.share.redelivery.backoff.ms" Int "0" (min 0) rw "Delay before the first redelivery of a record, in ms; it doubles with each delivery. 0 disables the delay.";
     "share.assignment.interval.ms" Int "0" (min 0) rw "Minimum interval between assignments of a share group, in ms." => "group.share.assignment.interval.ms";

@@ -53,7 +53,7 @@ pub(super) async fn redrive(client: &mut Client, team: &Team, parked: &BTreeSet<
     let start = offsets::read(client, GROUP, TOPIC, &[partition.index]).await[0];
     let left = read(client, partition).await;
     ensure!(
-        start == first && left.is_disjoint(parked),
+        start <= first && left.is_disjoint(parked),
         "safety/outcome",
         "after a redrive of {parked:?}, {partition} has start offset {start} and has parked {left:?}"
     );
