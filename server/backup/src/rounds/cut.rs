@@ -80,6 +80,26 @@ impl Cut {
         cut
     }
 
+    /// Asks again which replicas have records. The readings miss a topic whose restore began after them.
+    pub(super) async fn confirm_empty(&mut self, backups: &Backups, round: u64) {
+        let asked = self.nonempty.keys().filter(|(class, _)| *class == Class::Data);
+        let nodes: Vec<_> = asked.map(|(_, node)| *node).collect();
+        let read = Kind::Read(Read { class: Class::Data.into() });
+        for (node, reply) in backups.call_all(round, &nodes, read, STEP_TIMEOUT).await {
+            self.add_later(node, reply);
+        }
+    }
+
+    /// Its positions are not part of the cut.
+    fn add_later(&mut self, node: i32, reply: Result<Reply, String>) {
+        let key = (Class::Data, node);
+        if let (Some(mut known), Ok(Reply::Positions(later))) = (self.nonempty.remove(&key), reply)
+        {
+            known.extend(later.nonempty);
+            self.nonempty.insert(key, known);
+        }
+    }
+
     fn add(&mut self, node: i32, class: Option<Class>, reply: Result<Reply, String>) {
         match reply {
             Ok(Reply::Positions(positions)) => {
@@ -194,6 +214,19 @@ mod tests {
             cut.end("t", false, &TopicPartition { next_epoch: 2, ..placed() }),
             End::Unknown
         );
+    }
+
+    #[test]
+    fn a_topic_that_appeared_during_the_cut_is_empty_only_if_it_still_is() {
+        let report =
+            |nonempty| Ok(Reply::Positions(Positions { nonempty, ..Positions::default() }));
+        let mut cut = Cut::default();
+        (1..=3).for_each(|node| cut.add(node, Some(Class::Data), report(vec![])));
+        cut.add_later(1, Err("no response".to_owned()));
+        cut.add_later(2, report(vec![]));
+        assert_eq!(cut.end("t", false, &placed()), End::Empty);
+        cut.add_later(3, report(vec![7]));
+        assert_eq!(cut.end("t", false, &placed()), End::Unknown);
     }
 
     #[test]

@@ -105,7 +105,8 @@ impl<'a> Round<'a> {
             self.backups.report_damage(Damage { objects, gives_up }).await;
         }
         let nodes = self.begin(session).await?;
-        let cut = Cut::take(self.backups, self.id, nodes, pause).await;
+        let known: BTreeSet<_> = broker.controller.image().topics().map(|topic| topic.id).collect();
+        let mut cut = Cut::take(self.backups, self.id, nodes, pause).await;
         self.backups.linearize().await?;
         let (metadata, topics, is_restoring) = {
             let image = broker.controller.image();
@@ -113,6 +114,12 @@ impl<'a> Round<'a> {
             (image.encode(), topics, !image.restores.pending.is_empty())
         };
         let mut point = Point { metadata, time_ms: now_ms(), ..Point::default() };
+        let seems_empty = |topic: &Arc<Topic>| {
+            topic.partitions.iter().any(|placed| cut.end(&topic.name, false, placed) == End::Empty)
+        };
+        if topics.iter().filter(|topic| !known.contains(&topic.id)).any(seems_empty) {
+            cut.confirm_empty(self.backups, self.id).await;
+        }
         let targets = self.plan(&cut, &topics, &session.catalog);
         let floor = self.upload(targets, &session.catalog).await;
         self.omit_deleted(&mut point).await?;
