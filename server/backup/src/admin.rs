@@ -207,10 +207,7 @@ impl Backups {
             }
             left = point.gap;
         }
-        Err(format!(
-            "the backup still lacks {}; a lost page is not given up, because records that it lists may be intact. The brokers rebuild it if all of them are",
-            left.unwrap_or_default()
-        ))
+        Err(format!("the backup still lacks {}; repeat the command", left.unwrap_or_default()))
     }
 
     async fn verify(&self, job: &Job) -> Result<Outcome, Refusal> {

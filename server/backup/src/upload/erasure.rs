@@ -4,15 +4,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use jangbu_engine::{Offset, PartitionLog, at_rest, trim_batch};
+use jangbu_remote::proto::extent::Kind;
 use jangbu_remote::section::{self, Batch, SectionIndex};
-use jangbu_remote::{names, verify};
+use jangbu_remote::{names, rebuild, verify};
 use jangbu_replication::partition::Compacted;
 
 use super::jobs::whole;
 use super::objects::{Objects, Terms};
 use super::plan::Rewritten;
 use super::source::{Source, Trimmed};
-use super::{Failure, ends};
+use super::{Failure, chain, ends};
 
 /// Replaces the first segment of `range` if it stores records before `deleted_end`.
 pub(super) async fn erase(
@@ -65,22 +66,52 @@ pub(super) async fn discard(
     range: Range<i64>,
     terms: &Terms,
 ) -> Result<Rewritten, Failure> {
-    let (chain, store) = (source.stored.unwrap_or_default(), objects.store());
+    let (stored, store) = (source.stored.unwrap_or_default(), objects.store());
     let _turn = objects.turn(terms).await;
-    let mut extents = objects.index.leaves(&chain.extents, range).await?;
-    for leaf in extents.iter_mut().filter(|leaf| objects.damage.is_given_up(leaf)) {
-        match verify::check_leaf(store, *leaf, false).await {
-            Ok(()) => objects.damage.forget(leaf),
-            Err(error) if error.is_damage() => {
-                let (partition, start, end) = (source.partition.id(), leaf.start, leaf.end);
-                jangbu_log::error!(%partition, start, end, %error, "giving up lost records; consumers will skip them");
-                let (blank, object) =
-                    section::write_lost(source.key.clone(), leaf, names::new_id(terms.birth));
-                store.create(&object.name, object.payload).await?;
-                *leaf = blank;
+    let (mut stack, mut checked) =
+        (chain::overlapping(&stored.extents, &range).to_vec(), Vec::new());
+    // All are requested before one fails the job, so that the minutes of withheld objects run together.
+    while let Some(extent) = stack.pop() {
+        let is_given_up = objects.damage.is_given_up(&extent);
+        if extent.kind() == Kind::Page {
+            match objects.index.children(&extent).await {
+                Ok(children) => stack.extend(chain::overlapping(&children, &range)),
+                Err(error) if is_given_up => checked.push((extent, Some(error))),
+                Err(error) => return Err(error.into()),
             }
-            Err(error) => return Err(error.into()),
+        } else if is_given_up {
+            checked.push((extent, verify::check_leaf(store, extent, false).await.err()));
+        } else {
+            checked.push((extent, None));
         }
+        if let Some((_, Some(error))) = checked.last()
+            && error.is_outage()
+        {
+            return Err(error.clone().into());
+        }
+    }
+    if let Some(error) = checked.iter().flat_map(|one| &one.1).find(|error| !error.is_damage()) {
+        return Err(error.clone().into());
+    }
+    let (key, mut extents) = (&source.key, Vec::new());
+    for (extent, damage) in checked.into_iter().rev() {
+        let Some(error) = damage else {
+            if objects.damage.is_given_up(&extent) {
+                objects.damage.forget(&extent);
+            }
+            extents.push(extent);
+            continue;
+        };
+        if extent.kind() == Kind::Page {
+            let compacted_end = stored.compacted_end;
+            extents.extend(rebuild::salvage(store, key, extent, compacted_end, terms.birth).await?);
+            continue;
+        }
+        let (partition, start, end) = (source.partition.id(), extent.start, extent.end);
+        jangbu_log::error!(%partition, start, end, %error, "giving up lost records; consumers will skip them");
+        let (blank, object) = section::write_lost(key.clone(), &extent, names::new_id(terms.birth));
+        store.create(&object.name, object.payload).await?;
+        extents.push(blank);
     }
     Ok(Rewritten { extents, ..Rewritten::default() })
 }

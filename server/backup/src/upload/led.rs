@@ -205,8 +205,11 @@ impl Led {
         let finding = objects.damage.find(&objects.index, &self.chain.extents, self.chain.start);
         let mut remote = Box::pin(finding).await?;
         let found = remote.split_off(chain::below(&remote, local_start).len());
-        let is_discarded =
-            |one: &Extent| one.kind() != Kind::Page && objects.damage.is_given_up(one);
+        // A page is given up only after it could not be rebuilt.
+        let is_discarded = |one: &Extent| {
+            objects.damage.is_given_up(one)
+                && (one.kind() != Kind::Page || objects.damage.is_hopeless(one))
+        };
         let given_up = remote.split(|one| !is_discarded(one)).find(|run| !run.is_empty());
         let given_up = given_up.and_then(|run| Some(run.first()?.start..run.last()?.end));
         let is_rebuilt =
@@ -219,9 +222,10 @@ impl Led {
         if let Some(pack) = found.get(sealed.len()) {
             chain::cut_back(&mut self.chain, pack.start);
         }
-        self.is_damaged = !sealed.is_empty() || given_up.is_some();
+        self.is_damaged =
+            !sealed.is_empty() || remote.iter().any(|one| objects.damage.is_given_up(one));
         let Some((first, last)) = sealed.first().zip(sealed.last()) else {
-            // No point waits for a page, which may take long to rebuild.
+            // A page may take long to rebuild, so a point waits for it only after `accept-loss`.
             let rebuilding = page.map(|range| Job { task: Task::Rebuild, range });
             return Ok(given_up.map(|range| Job { task: Task::Discard, range }).or(rebuilding));
         };
