@@ -1,6 +1,8 @@
 //! Checks the catalog against the store, within a budget: whether its objects exist, and whether a sample of them can be read.
 //!
-//! Invariant: an object that a listing lacks counts as missing only after a request for it has said so.
+//! Invariants:
+//! - An object that a listing lacks counts as missing only after a request for it has said so.
+//! - A withheld object is neither lost nor intact, so the check fails. It first requests the others, so that their minutes run together.
 //!
 //! Not here: reading everything that all points need (`verify.rs`), older points (`audit/history.rs`).
 
@@ -148,6 +150,7 @@ impl Audit {
         let (mut lost, is_complete) =
             self.walk(chains, &mut |key, leaf| sample.offer(key, leaf)).await?;
         let (bytes, next_sample, corrupt) = sample.read(self.index.store()).await?;
+        check_none_withheld(&corrupt)?;
         for one in corrupt {
             self.known.insert(index::id(&one.extent).nonce, Err(one.error.clone()));
             self.whole_pages.clear();
@@ -193,6 +196,10 @@ impl Audit {
             self.request_sizes(&batch).await?;
             for ((key, extent), children) in batch.iter().copied().zip(self.open(&batch).await?) {
                 match children {
+                    // Reading on would only delay a restore's failure.
+                    Err(error) if error.is_withheld() && matches!(self.method, Method::Reads) => {
+                        return Err(error);
+                    }
                     Err(error) => lost.push(Lost { key, extent, error }),
                     Ok(children) if index::is_page(&extent) => {
                         pages.push((key, range_of(&extent)));
@@ -203,6 +210,7 @@ impl Audit {
             }
             tokio::task::coop::consume_budget().await;
         }
+        check_none_withheld(&lost)?;
         let is_complete = top.is_empty() && below.is_empty();
         let damaged: BTreeSet<_> = lost.iter().map(|one| one.key).collect();
         let whole = pages.into_iter().filter(|(key, _)| is_complete && !damaged.contains(key));
@@ -222,7 +230,7 @@ impl Audit {
         }
         let store = self.index.store();
         let request = move |(nonce, name): (u64, String)| async move {
-            Ok((nonce, keep_damage(store.size(&name).await)?))
+            Ok((nonce, keep_unreadable(store.size(&name).await)?))
         };
         let sizes = stream::iter(unknown).map(request).buffered(PARALLEL_REQUESTS).boxed();
         let sizes: Result<Vec<_>> = sizes.try_collect().await;
@@ -230,7 +238,7 @@ impl Audit {
         Ok(())
     }
 
-    /// For each extent its children, or its damage.
+    /// For each extent its children, or why it is unreadable.
     async fn open(&self, batch: &[(Key, Extent)]) -> Result<Vec<Result<Vec<Extent>>>> {
         let store = self.index.store();
         let open = move |extent: Extent| async move {
@@ -252,7 +260,7 @@ impl Audit {
         stream::iter(extents)
             .map(open)
             .buffered(PARALLEL_READS)
-            .map(keep_damage)
+            .map(keep_unreadable)
             .boxed()
             .try_collect()
             .await
@@ -261,6 +269,16 @@ impl Audit {
 
 fn range_of(extent: &Extent) -> (u64, i64, i64) {
     (index::id(extent).nonce, extent.start, extent.end)
+}
+
+fn check_none_withheld(unreadable: &[Lost]) -> Result<()> {
+    let withheld = unreadable.iter().find(|one| one.error.is_withheld());
+    withheld.map_or(Ok(()), |one| Err(one.error.clone()))
+}
+
+/// As [`keep_damage`], and also for a withheld object.
+fn keep_unreadable<T>(read: Result<T>) -> Result<Result<T>> {
+    if read.as_ref().is_err_and(Error::is_withheld) { Ok(read) } else { keep_damage(read) }
 }
 
 /// Makes damage a result, and passes other errors on.

@@ -6,6 +6,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub const THROTTLED: &str = "the server throttles requests";
 /// How the reason of an object begins that is intact, but cannot be read until it is moved back.
 pub(crate) const ARCHIVED: &str = "it is in an archive storage class";
+/// The same for an object that was refused for minutes. Manifests store both texts.
+pub(crate) const SINGLED_OUT: &str = "only this object is refused";
 pub(crate) const LOCKED: &str = "the bucket's lock or retention policy forbids its deletion";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +18,9 @@ pub enum Error {
     /// The operator must correct the bucket, the keys or their permissions.
     #[error("the object store refused a request for {object}: {reason}")]
     Refused { object: String, reason: String },
+    /// The store refuses this object and serves others. Try again later: it becomes [`Self::Damaged`] if that lasts for minutes.
+    #[error("cannot read object {object}, although the store serves others: {reason}")]
+    Withheld { object: String, reason: String },
     #[error("object {object} is missing")]
     Missing { object: String },
     #[error("object {object} is damaged: {reason}")]
@@ -32,6 +37,11 @@ impl Error {
     /// Whether the store works, but has lost the object's contents.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing { .. } | Self::Damaged { .. })
+    }
+
+    /// Whether the object may be intact, and requests for others are likely to succeed.
+    pub fn is_withheld(&self) -> bool {
+        matches!(self, Self::Withheld { .. })
     }
 
     /// Whether a deletion has to wait until the bucket's lock on the object ends.

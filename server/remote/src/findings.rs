@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use jangbu_boxed::boxed;
 
-use crate::error::ARCHIVED;
+use crate::error::{ARCHIVED, SINGLED_OUT};
 use crate::points::PointId;
 use crate::proto::Findings;
 use crate::proto::findings::{Object, Span};
@@ -100,14 +100,17 @@ pub async fn newest(store: &Store, points: &[PointId]) -> Result<Findings> {
     }
 }
 
-/// The names of the archived objects that can be read again. Other damage does not end by itself.
+/// The names of the archived or refused objects that can be read again. Other damage does not end by itself.
 #[boxed]
-pub async fn unarchived(store: &Store, findings: &Findings) -> Result<Vec<String>> {
+pub async fn readable_again(store: &Store, findings: &Findings) -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for object in findings.damaged.iter().filter(|object| object.reason.starts_with(ARCHIVED)) {
+    for object in &findings.damaged {
+        if !object.reason.starts_with(ARCHIVED) && !object.reason.starts_with(SINGLED_OUT) {
+            continue;
+        }
         match store.get_range(&object.name, 0..1).await {
             Ok(_) => names.push(object.name.clone()),
-            Err(error) if error.is_damage() => {}
+            Err(error) if error.is_damage() || error.is_withheld() => {}
             Err(error) => return Err(error),
         }
     }
@@ -136,13 +139,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_archived_object_is_cleared_by_being_readable() {
+    async fn only_an_archived_or_refused_object_is_cleared_by_being_readable() {
         let (store, mut findings) = (crate::testing::Memory::new().store(), Findings::default());
-        for (name, reason) in [("back", ARCHIVED), ("gone", ARCHIVED), ("corrupt", "checksum")] {
+        for (name, reason) in [
+            ("back", ARCHIVED),
+            ("served", SINGLED_OUT),
+            ("gone", ARCHIVED),
+            ("corrupt", "checksum"),
+        ] {
             store.create(name, "bytes").await.unwrap();
             add(&mut findings, object(&store, &store.damaged(name, reason), 1));
         }
         store.delete("gone").await.unwrap();
-        assert_eq!(unarchived(&store, &findings).await.unwrap(), ["back"]);
+        assert_eq!(readable_again(&store, &findings).await.unwrap(), ["back", "served"]);
     }
 }

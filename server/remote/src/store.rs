@@ -3,11 +3,12 @@
 //! Invariants:
 //! - A handle reaches nothing outside its prefix, and a read-only handle changes nothing.
 //! - An object is durable when `create` returns, and its contents never change.
-//! - An outage is never reported as a missing object or an empty listing.
+//! - An outage is never reported as a missing object or an empty listing, nor a brief refusal as damage (`store/refusals.rs`).
 //!
 //! Not here: deadlines and concurrency (`store/client.rs`), reads (`store/download.rs`), the back ends (`store/directory.rs`, `store/server.rs`).
 
 pub(crate) mod client;
+mod credentials;
 mod directory;
 mod download;
 mod keys;
@@ -15,6 +16,7 @@ mod listing;
 mod observer;
 mod probes;
 mod providers;
+mod refusals;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -32,7 +34,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutMode};
 use url::Url;
 
-use crate::{Error, Result, names, testing};
+use crate::{Error, Result, testing};
 use client::{Backend, Client};
 pub use client::{Op, Stats};
 pub use listing::Listed;
@@ -103,7 +105,7 @@ impl Store {
         Self { is_read_only: true, ..self.clone() }
     }
 
-    /// A handle that waits this long for a server that throttles, stalls or fails.
+    /// A handle that waits this long for a server that throttles, stalls or fails, and a fraction of it for a withheld object.
     #[must_use]
     pub fn patient(&self, patience: Duration) -> Self {
         Self { patience, ..self.clone() }
@@ -132,12 +134,14 @@ impl Store {
         }
     }
 
-    /// Why deleted objects may still exist, as far as the server's responses tell.
+    /// Why deleted objects still exist, as far as the server's responses tell.
     pub fn keeps_deleted(&self) -> Option<String> {
-        match &self.client.backend {
-            Backend::Server(server) => server.keeps_deleted(),
-            Backend::Directory(_) | Backend::Memory(_) => None,
-        }
+        self.server()?.keeps_deleted()
+    }
+
+    /// What may keep deleted objects, although the server's responses have not told.
+    pub fn may_keep_deleted(&self) -> Option<&'static str> {
+        self.server()?.may_keep_deleted()
     }
 
     /// The name of the object that `error` finds damaged or missing.
@@ -150,10 +154,7 @@ impl Store {
 
     /// Changes with the keys and the region.
     pub fn fingerprint(&self) -> u32 {
-        match &self.client.backend {
-            Backend::Server(server) => server.fingerprint,
-            Backend::Directory(_) | Backend::Memory(_) => 0,
-        }
+        self.server().map_or(0, |server| server.fingerprint)
     }
 
     pub fn damaged(&self, name: &str, reason: impl fmt::Display) -> Error {
@@ -205,26 +206,6 @@ impl Store {
     #[boxed]
     pub async fn ping(&self) -> Result<()> {
         self.list("probe").await.map(drop)
-    }
-
-    /// Tries every kind of request on a temporary object, after creating the directory. A read-only handle only lists.
-    #[boxed]
-    pub async fn check(&self) -> Result<()> {
-        if self.is_read_only {
-            return self.ping().await;
-        }
-        self.create_directory().await?;
-        // First, because some servers create a missing bucket on a PUT.
-        self.ping().await?;
-        let name = format!("probe-{:016x}", names::new_id(0).nonce);
-        self.create(&name, "first").await?;
-        let second = self.create(&name, "second").await;
-        let deleted = self.discard(&name).await;
-        match second {
-            Err(Error::Exists { .. }) => deleted,
-            Err(error) => Err(error),
-            Ok(()) => Err(self.refused("", server::NO_CONDITIONAL_PUT)),
-        }
     }
 
     /// The sorted names of the directories under this root that can be cluster ids.
@@ -359,8 +340,12 @@ impl Store {
     }
 
     fn provider(&self) -> Option<Provider> {
+        self.server().map(|server| server.target.provider)
+    }
+
+    fn server(&self) -> Option<&Server> {
         match &self.client.backend {
-            Backend::Server(server) => Some(server.target.provider),
+            Backend::Server(server) => Some(server.as_ref()),
             Backend::Directory(_) | Backend::Memory(_) => None,
         }
     }

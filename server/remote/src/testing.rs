@@ -26,6 +26,8 @@ pub enum Fault {
     None,
     /// It fails without effect.
     Fail,
+    /// Access is denied.
+    Refuse,
     /// It has no effect and no reply.
     Hang,
     Delay(Duration),
@@ -144,6 +146,10 @@ impl Memory {
         match hook.map_or(Fault::None, |hook| hook(op, path.as_ref())) {
             Fault::None => return work.await,
             Fault::Fail => {}
+            Fault::Refuse => {
+                let (path, source) = (path.to_string(), "injected refusal".into());
+                return Err(object_store::Error::PermissionDenied { path, source });
+            }
             Fault::Hang => std::future::pending().await,
             Fault::Delay(time) => return tokio::time::sleep(time).then(|()| work).await,
             Fault::LoseReply => drop(work.await),

@@ -42,7 +42,7 @@ pub struct Report {
 /// Verifies `points`, which are ordered oldest first.
 ///
 /// # Errors
-/// If the store is unavailable. Damage is in the report.
+/// If the store is unavailable, or withholds an object. Damage is in the report.
 #[boxed]
 pub async fn verify(store: &Store, points: &[PointId], progress: &Progress) -> Result<Report> {
     let index = &Index::new(store.clone());
@@ -55,7 +55,17 @@ pub async fn verify(store: &Store, points: &[PointId], progress: &Progress) -> R
         bytes: 0,
     };
     pass(false, &progress.total).run(points).await?;
-    pass(true, &progress.done).run(points).await
+    let report = pass(true, &progress.done).run(points).await?;
+    let (unread, damaged): (Vec<_>, Vec<_>) =
+        report.problems.iter().partition(|problem| problem.is_withheld());
+    if let Some(Error::Withheld { object, reason }) = unread.first() {
+        let mut reason = format!("{reason}; objects that were not verified: {}", unread.len());
+        if let Some(first) = damaged.first() {
+            reason = format!("{reason}; others are bad ({}), such as: {first}", damaged.len());
+        }
+        return Err(Error::Withheld { object: object.clone(), reason });
+    }
+    Ok(report)
 }
 
 struct Pass<'a> {
@@ -97,9 +107,14 @@ impl Pass<'_> {
         Ok(Report { points, objects, bytes: self.bytes, problems })
     }
 
-    /// Notes damage, and passes other errors on.
+    /// Notes damaged and withheld objects, and passes other errors on.
     fn note<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
-        if let Err(error @ (Error::Missing { object } | Error::Damaged { object, .. })) = &read {
+        if let Err(
+            error @ (Error::Missing { object }
+            | Error::Damaged { object, .. }
+            | Error::Withheld { object, .. }),
+        ) = &read
+        {
             self.problems.insert(object.clone(), error.clone());
             return Ok(None);
         }

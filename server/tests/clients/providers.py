@@ -156,7 +156,8 @@ def a_retention_policy_postpones_erasure_and_stops_no_backup(home: Path, store: 
         assert site.status()["healthy"]
         site.offline("backup", "verify")
         store.fault = lambda _: None
-        wait_until(lambda: first not in site.points() and not site.status()["erasure_delay"], "the deletion", TIMEOUT_S)
+        wait_until(lambda: first not in site.points(), "the deletion", TIMEOUT_S)
+        wait_until(lambda: site.status()["erasure_delay"].startswith("not checked"), "the report's end", TIMEOUT_S)
 
 
 def credentials(name: str) -> str:
@@ -242,7 +243,7 @@ def downloads_resume_where_they_were_cut_off(home: Path, store: Bucket) -> None:
         assert site.ask("consume", "large", "--from-beginning") == records
 
 
-def one_unreadable_object_is_damage_but_a_refused_key_is_not(home: Path, store: Bucket) -> None:
+def an_archived_object_is_damage_but_a_refusal_is_not(home: Path, store: Bucket) -> None:
     site = Site(home, "s3", store.endpoint, credentials("id"))
     with site.node("data"):
         site.fill()
@@ -255,12 +256,35 @@ def one_unreadable_object_is_damage_but_a_refused_key_is_not(home: Path, store: 
             store.fault = lambda it: error(403, code) if it.command == "GET" and keys in it.key else None
             found = site.run("backup", "verify", "--brokers", site.brokers, may_fail=True)
             store.fault = lambda _: None
-            wait_until(lambda: "no damage" in site.ask("backup", "verify") and site.status()["healthy"], "health", 60)
+            wait_until(lambda: "no damage" in site.ask("backup", "verify") and site.status()["healthy"], "health", 90)
             return found
 
         assert "archive storage class" in verify("InvalidObjectState", segment)
-        assert "only this object is refused" in verify("AccessDenied", segment)
-        assert "damaged" not in verify("AccessDenied", "/data/")
+        assert not verify("AccessDenied", "/data/")
+    refusals = [error(403, "AccessDenied")] * 3
+    store.fault = lambda it: refusals.pop() if refusals and it.command == "GET" and it.key == segment else None
+    site.offline("restore", "--data", "restored", "--object-store", site.url, "--allow-gaps")
+    assert not refusals
+    with site.node("restored"):
+        assert site.ask("consume", "tiered", "--from-beginning") == RECORDS
+
+
+def a_directory_bucket_works_without_start_after(home: Path, store: Bucket) -> None:
+    store.fault = lambda request: error(501, "NotImplemented") if "start-after" in request.query else None
+    Site(home, "s3", store.endpoint, credentials("id")).round_trip()
+
+
+def a_server_whose_listings_omit_objects_is_refused(home: Path, store: Bucket) -> None:
+    site = Site(home, "s3", store.endpoint, credentials("id"))
+    with site.node("data"):
+        site.ask("backup", "now")
+    empty = (200, b"<ListBucketResult></ListBucketResult>")
+    store.fault = lambda it: empty if "start-after" in it.query and "probe" in it.query["prefix"] else None
+    restore = ["restore", "--from", site.url, *site.access, "--data", "restored", "--object-store", site.url]
+    done = subprocess.run(
+        [sys.argv[1], *restore], cwd=home, env=ENV, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
+    assert done.returncode and "consistent listings" in done.stderr, done.stderr
 
 
 def main() -> None:
@@ -274,7 +298,9 @@ def main() -> None:
         a_gateways_404_is_no_lost_object,
         commands_wait_for_throttling_stalls_and_empty_pages,
         downloads_resume_where_they_were_cut_off,
-        one_unreadable_object_is_damage_but_a_refused_key_is_not,
+        an_archived_object_is_damage_but_a_refusal_is_not,
+        a_directory_bucket_works_without_start_after,
+        a_server_whose_listings_omit_objects_is_refused,
     ):
         with tempfile.TemporaryDirectory(prefix="jangbu-providers-") as home, bucket.running() as store:
             log = Path(home, "log")

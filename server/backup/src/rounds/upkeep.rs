@@ -15,7 +15,7 @@ use jangbu_base::protocol::proto::backup::Now;
 use jangbu_broker::backup::policy;
 use jangbu_broker::now_ms;
 use jangbu_engine::clock::monotonic_ms;
-use jangbu_remote::audit::{Audit, Budget};
+use jangbu_remote::audit::{Audit, Budget, Checked};
 use jangbu_remote::catalog::{Catalog, Update};
 use jangbu_remote::gc::Collector;
 use jangbu_remote::points::PointId;
@@ -143,24 +143,33 @@ impl Upkeep {
     /// After a commit: finds out what this version has lost. Returns whether the nodes have yet to hear of some of that.
     pub(super) async fn check(&mut self, catalog: &Catalog) -> Result<bool, Error> {
         if self.is_check_due || catalog.has_admitted_damage() {
-            let (store, findings) =
-                (catalog.store().patient(QUICK_PATIENCE), &self.losses.findings);
-            let mut audit = Audit::by_requests(&store, findings, QUICK_OBJECTS);
-            let mut checked = audit.check(catalog, findings.next_sample, QUICK_SAMPLE).await?;
-            let is_suspect =
-                !checked.lost.is_empty() || self.losses.has_gap() || catalog.has_admitted_damage();
-            if is_suspect && !checked.is_complete {
-                let mut audit = Audit::by_listing(&store, findings).await?;
-                checked = audit.check(catalog, findings.next_sample, QUICK_SAMPLE).await?;
+            match self.check_quickly(catalog).await {
+                // It stops no point. Each round checks again, until the object is served or lost.
+                Err(error) if error.is_withheld() => self.is_check_due = true,
+                checked => {
+                    self.losses.note(catalog.sequence(), checked?);
+                    self.is_check_due = false;
+                }
             }
-            self.losses.note(catalog.sequence(), checked);
-            self.is_check_due = false;
         }
         self.losses.follow(catalog).await?;
         if !self.losses.is_stored(catalog) {
             self.restart_pass();
         }
         Ok(self.losses.has_news())
+    }
+
+    async fn check_quickly(&mut self, catalog: &Catalog) -> Result<Checked, Error> {
+        let (store, findings) = (catalog.store().patient(QUICK_PATIENCE), &self.losses.findings);
+        let mut audit = Audit::by_requests(&store, findings, QUICK_OBJECTS);
+        let checked = audit.check(catalog, findings.next_sample, QUICK_SAMPLE).await?;
+        let is_suspect =
+            !checked.lost.is_empty() || self.losses.has_gap() || catalog.has_admitted_damage();
+        if !is_suspect || checked.is_complete {
+            return Ok(checked);
+        }
+        let mut audit = Audit::by_listing(&store, findings).await?;
+        audit.check(catalog, findings.next_sample, QUICK_SAMPLE).await
     }
 
     /// Between rounds, while the last one has committed. Returns whether a round is due.

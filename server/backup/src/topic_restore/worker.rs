@@ -65,7 +65,9 @@ enum Stop {
 impl From<jangbu_remote::Error> for Stop {
     fn from(error: jangbu_remote::Error) -> Self {
         match error {
-            jangbu_remote::Error::Unavailable { .. } => Self::Retry(error.to_string()),
+            jangbu_remote::Error::Unavailable { .. } | jangbu_remote::Error::Withheld { .. } => {
+                Self::Retry(error.to_string())
+            }
             _ => Self::Fail(error.to_string()),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{Lost, PARALLEL_READS, keep_damage};
+use super::{Lost, PARALLEL_READS, keep_unreadable};
 use crate::catalog::Key;
 use crate::proto::Extent;
 use crate::section::BLOCK_BYTES;
@@ -50,12 +50,12 @@ impl Sample {
         }
     }
 
-    /// The bytes read, where the next sample begins, and the sections that are corrupt.
+    /// The bytes read, where the next sample begins, and the sections that are unreadable.
     pub(super) async fn read(self, store: &Store) -> Result<(u64, u64, Vec<Lost>)> {
         let read = move |(key, extent, bytes): (Key, Extent, u64)| async move {
             let end = if bytes < extent.stored_bytes { extent.start + 1 } else { extent.end };
             let read = verify::check_leaf(store, Extent { end, ..extent }, false).await;
-            let read = keep_damage(read)?;
+            let read = keep_unreadable(read)?;
             Ok(read.err().map(|error| Lost { key, extent, error }))
         };
         let reads = stream::iter(self.chosen.into_values()).map(read).buffered(PARALLEL_READS);

@@ -6,7 +6,7 @@ use crate::gc::tests::{append, key, segments};
 use crate::points::{self, PointId};
 use crate::proto::Point;
 use crate::proto::extent::Kind;
-use crate::testing::Memory;
+use crate::testing::{Fault, Memory};
 
 const ALL: Budget = Budget { sections: 1000, bytes: 1 << 20 };
 
@@ -88,4 +88,27 @@ async fn exactly_the_points_that_need_a_lost_object_are_marked() {
         assert_eq!(is_marked, !report.problems.is_empty(), "{id:?}");
     }
     assert_eq!((history.damaged.len(), history.is_complete), (3, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_objects_fail_every_check_and_are_lost_only_after_minutes() {
+    let (memory, catalog, points, _) = backup().await;
+    let refused = [segment(&catalog, 3).await, segment(&catalog, 35).await];
+    memory.set_hook(move |_, path| {
+        if refused.iter().any(|name| name == path) { Fault::Refuse } else { Fault::None }
+    });
+    let (store, none) = (catalog.store(), &Findings::default());
+    let chains = || catalog.chains().iter().map(|(key, chain)| (*key, &**chain)).collect();
+    let mut audit = Audit::by_listing(store, none).await.unwrap();
+    for error in [
+        audit.check(&catalog, 0, ALL).await.unwrap_err(),
+        Audit::find_missing(store, chains(), 99).await.unwrap_err(),
+        Audit::read_all(store, chains(), &mut |_| {}).await.unwrap_err(),
+        verify::verify(store, &points, &Default::default()).await.unwrap_err(),
+    ] {
+        assert!(error.is_withheld(), "{error}");
+    }
+    tokio::time::sleep(std::time::Duration::from_secs(301)).await;
+    let mut audit = Audit::by_listing(store, none).await.unwrap();
+    assert_eq!(offsets(&audit.check(&catalog, 0, ALL).await.unwrap()), [3, 35]);
 }

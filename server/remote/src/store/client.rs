@@ -13,19 +13,21 @@ use jangbu_base::platform;
 use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_panics::sync::Mutex;
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::PaginatedListStore;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, RetryError};
+use object_store::{ObjectStore, RetryError};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::credentials::NoCredentials;
+use super::refusals::Refusals;
 use super::server::Server;
 use super::window::Window;
 use super::{Store, directory};
 use crate::testing::Memory;
-use crate::{Error, Result, names};
+use crate::{Error, Result};
 
 /// A request may go this long without progress.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -38,8 +40,6 @@ const WINDOW_MS: u64 = 16_000;
 const BYTES_PER_MS_MAX: u64 = 512;
 /// Smaller transfers do not wait for the window.
 const SMALL_BYTES: u64 = 16 << 10;
-/// The objects that are tried, to see whether a refusal is about one object.
-const WITNESSES_MAX: usize = 4;
 /// Signing hashes every uploaded byte, and must not take a core from produce requests.
 const NICE: i32 = 10;
 /// The pause between the attempts of a patient handle doubles from the first to the second.
@@ -80,15 +80,13 @@ pub struct Stats {
 pub(super) struct State {
     pub(super) stats: Stats,
     pub(super) outage: Option<Error>,
-    /// The last data object that was read or written.
-    witness: Option<Path>,
 }
 
 /// The library's client.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    objects: Arc<dyn ObjectStore>,
-    pages: Option<Arc<dyn PaginatedListStore>>,
+    pub(super) objects: Arc<dyn ObjectStore>,
+    pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
 }
 
 impl Connection {
@@ -115,6 +113,7 @@ pub(crate) struct Client {
     downloads: Arc<Window>,
     uploads: Arc<Window>,
     pub(super) state: Mutex<State>,
+    pub(super) refusals: Mutex<Refusals>,
 }
 
 impl Client {
@@ -131,6 +130,7 @@ impl Client {
             downloads,
             uploads,
             state: Mutex::default(),
+            refusals: Mutex::default(),
         }
     }
 
@@ -154,7 +154,7 @@ impl Client {
         }
     }
 
-    fn connection(&self) -> Connection {
+    pub(super) fn connection(&self) -> Connection {
         match &self.backend {
             Backend::Server(server) => server.connection(),
             Backend::Directory(objects) => Connection { objects: Arc::clone(objects), pages: None },
@@ -210,7 +210,7 @@ impl Client {
     }
 
     fn count(&self, op: Op, error: Option<&Error>) {
-        let State { stats, outage, .. } = &mut *self.state.lock();
+        let State { stats, outage } = &mut *self.state.lock();
         match op {
             Op::Put => stats.puts += 1,
             Op::Get => stats.gets += 1,
@@ -218,7 +218,7 @@ impl Client {
             Op::Delete => stats.deletes += 1,
         }
         *outage = error.filter(|error| error.is_outage()).cloned();
-        stats.errors += u64::from(outage.is_some());
+        stats.errors += u64::from(outage.is_some() || error.is_some_and(Error::is_withheld));
     }
 }
 
@@ -296,7 +296,7 @@ impl Store {
         bytes: u64,
         start: Box<dyn Fn(Call) -> Work<T> + Send + Sync + '_>,
     ) -> Result<T> {
-        let (mut began, mut pause, mut is_singled_out) = (Instant::now(), BACKOFF.0, false);
+        let (mut began, mut pause) = (Instant::now(), BACKOFF.0);
         loop {
             let (used, path) = (self.client.connection(), self.path(name));
             let window =
@@ -307,78 +307,56 @@ impl Store {
             let Connection { objects, pages } = used.clone();
             let work =
                 start(Call { objects, pages, path: path.clone(), progress: Arc::clone(&progress) });
-            let work = match &self.client.backend {
-                Backend::Directory(_) => {
-                    directory::guard(Arc::clone(&self.prefix), op, path, work).boxed()
+            let work = self.on_backend(op, path, work);
+            let error = match self.finish(op, name, &progress, work).await {
+                Ok(done) => {
+                    self.client.count(op, None);
+                    if matches!(op, Op::Get | Op::Put) {
+                        self.note_served(name);
+                    }
+                    return Ok(done);
                 }
-                Backend::Server(_) => work,
-                Backend::Memory(memory) => memory.clone().inject(op, path, work).boxed(),
+                Err(error) => error,
             };
-            let result = match self.finish(op, name, &progress, work).await {
-                Err(Error::Refused { object, reason }) if is_singled_out => Err(Error::Damaged {
-                    object,
-                    reason: format!("only this object is refused: {reason}"),
-                }),
-                result => result,
-            };
-            self.client.count(op, result.as_ref().err());
-            let is_data = name.starts_with(names::DATA) && matches!(op, Op::Get | Op::Put);
-            match result {
-                Err(Error::Refused { ref reason, .. })
-                    if self.client.renew(&used, reason).await => {}
-                Err(Error::Refused { .. })
-                    if is_data && op == Op::Get && self.reads_other_data(name).await =>
-                {
-                    is_singled_out = true;
-                }
+            if let Error::Refused { reason, .. } = &error
+                && self.client.renew(&used, reason).await
+            {
+                self.client.count(op, Some(&error));
+                continue;
+            }
+            let error = if op == Op::Get { self.judge(name, error).await } else { error };
+            self.client.count(op, Some(&error));
+            match error {
                 // The download resumes.
-                Err(Error::Unavailable { .. })
+                Error::Unavailable { .. }
                     if op == Op::Get && progress.steps.load(Ordering::Relaxed) > 0 =>
                 {
                     (began, pause) = (Instant::now(), BACKOFF.0);
+                    continue;
                 }
-                Err(Error::Unavailable { .. }) if self.waits(began, pause == BACKOFF.0) => {
-                    tokio::time::sleep(pause).await;
-                    pause = (2 * pause).min(BACKOFF.1);
-                }
-                Ok(done) if is_data => {
-                    self.client.state.lock().witness = Some(self.path(name));
-                    return Ok(done);
-                }
-                result => return result,
+                Error::Unavailable { .. } if self.waits(began, pause == BACKOFF.0) => {}
+                Error::Withheld { .. } if self.waits_for_withheld(began) => {}
+                _ => return Err(error),
             }
+            tokio::time::sleep(pause).await;
+            pause = (2 * pause).min(BACKOFF.1);
         }
     }
 
-    /// Whether the keys can read another data object of this cluster now, so that a refusal is about `name` alone.
-    async fn reads_other_data(&self, name: &str) -> bool {
-        let (own, dir, witness) =
-            (self.path(name), self.path(names::DATA), self.client.state.lock().witness.clone());
-        let witness = witness.filter(|path| path.prefix_matches(&dir) && *path != own);
-        let Connection { objects, pages } = self.client.connection();
-        let read = async move {
-            let mut others = Vec::from_iter(witness);
-            if let Some(pages) = pages.filter(|_| others.is_empty()) {
-                let options =
-                    PaginatedListOptions { max_keys: Some(WITNESSES_MAX), ..Default::default() };
-                let listed =
-                    pages.list_paginated(Some(&format!("{dir}/")), options).await?.result.objects;
-                others.extend(
-                    listed
-                        .into_iter()
-                        .take(WITNESSES_MAX)
-                        .map(|it| it.location)
-                        .filter(|path| *path != own),
-                );
+    /// Adds what the back end does around a request for `path`.
+    pub(super) fn on_backend<T: Send + 'static>(
+        &self,
+        op: Op,
+        path: Path,
+        work: Work<T>,
+    ) -> Work<T> {
+        match &self.client.backend {
+            Backend::Directory(_) => {
+                directory::guard(Arc::clone(&self.prefix), op, path, work).boxed()
             }
-            for path in others {
-                if objects.get_opts(&path, GetOptions::new().with_range(Some(0..1))).await.is_ok() {
-                    return Ok(());
-                }
-            }
-            Err(failure("no other object can be read"))
-        };
-        self.finish(Op::Get, name, &Arc::default(), read.boxed()).await.is_ok()
+            Backend::Server(_) => work,
+            Backend::Memory(memory) => memory.clone().inject(op, path, work).boxed(),
+        }
     }
 
     /// A server that has never responded gets only a second attempt, because the settings may be wrong.
@@ -422,13 +400,15 @@ impl Store {
     fn classify(&self, op: Op, name: &str, error: &object_store::Error) -> Error {
         let object = self.url_of(name);
         let mut cause: &(dyn std::error::Error + 'static) = error;
-        let mut response = None;
+        let (mut response, mut lacks_credentials) = (None, false);
         while let Some(source) = cause.source() {
             cause = source;
             response = response.or(source.downcast_ref::<RetryError>());
+            lacks_credentials |= source.is::<NoCredentials>();
         }
         let reason = cause.to_string();
         match (error, &self.client.backend) {
+            _ if lacks_credentials => NoCredentials::classify(object, response, &reason),
             (object_store::Error::AlreadyExists { .. }, _) if op == Op::Put => {
                 Error::Exists { object }
             }
@@ -436,6 +416,7 @@ impl Store {
             _ if reason.starts_with("Wanted range starting at") => self.damaged(name, TRUNCATED),
             (_, Backend::Server(server)) => server.classify(op, object, response, &reason),
             (object_store::Error::NotFound { .. }, _) => Error::Missing { object },
+            (object_store::Error::PermissionDenied { .. }, _) => Error::Refused { object, reason },
             _ => Error::Unavailable { object, reason },
         }
     }

@@ -1,4 +1,8 @@
 //! Lists objects. On a server each page is a request of its own, so pages without keys are progress too.
+//!
+//! Invariant: nothing depends on the order of a listing, which S3's directory buckets do not sort.
+
+use std::sync::atomic::Ordering;
 
 use futures_util::TryStreamExt;
 use jangbu_boxed::boxed;
@@ -8,8 +12,9 @@ use object_store::{ListResult, ObjectMeta};
 use tokio::sync::mpsc;
 
 use super::client::{Backend, failure};
+use super::server::UNSUPPORTED;
 use super::{Op, Store};
-use crate::Result;
+use crate::{Error, Result};
 
 const LISTED_AHEAD: usize = 1024;
 
@@ -39,7 +44,21 @@ impl Store {
             return self.file_names_after(dir, name).await;
         }
         let mut names = Vec::new();
-        self.visit(dir, Some(self.path(name)), &mut |object| names.push(object.name)).await?;
+        let lacks_offsets = self.server().map(|server| &server.lacks_offsets);
+        let is_whole = lacks_offsets.is_some_and(|flag| flag.load(Ordering::Relaxed));
+        let after = (!is_whole).then(|| self.path(name));
+        let listed = self.visit(dir, after, &mut |object| names.push(object.name)).await;
+        match (listed, lacks_offsets) {
+            // S3's directory buckets have no `start-after`.
+            (Err(Error::Refused { reason, .. }), Some(flag))
+                if !is_whole && reason.starts_with(UNSUPPORTED) =>
+            {
+                names.clear();
+                self.visit(dir, None, &mut |object| names.push(object.name)).await?;
+                flag.store(true, Ordering::Relaxed);
+            }
+            (listed, _) => listed?,
+        }
         // Emulators ignore the offset.
         names.retain(|found| found.as_str() > name);
         Ok(names)

@@ -13,6 +13,7 @@ use object_store::{Certificate, ClientOptions, RetryConfig, StaticCredentialProv
 use url::Url;
 
 use super::client::Connection;
+use super::credentials::marked;
 use super::keys::{self, Keys, invalid};
 use super::observer::Observer;
 use crate::{Error, Result};
@@ -75,23 +76,44 @@ impl Target {
         sends_checksums: bool,
         observer: &Observer,
     ) -> Result<Connection> {
-        let (options, observer) = (self.options()?, observer.clone());
-        let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
-        let built = match self.provider {
-            Provider::S3 => {
-                let builder = self.s3(keys, sends_checksums).with_http_connector(observer);
-                builder.with_client_options(options).with_retry(retry).build().map(Connection::of)
-            }
-            Provider::Google => {
-                let builder = self.google(keys).with_http_connector(observer);
-                builder.with_client_options(options).with_retry(retry).build().map(Connection::of)
-            }
-            Provider::Azure => {
-                let builder = self.azure(keys).with_http_connector(observer);
-                builder.with_client_options(options).with_retry(retry).build().map(Connection::of)
-            }
-        };
+        let built = self.build(keys, sends_checksums, self.options()?, observer.clone());
         built.map_err(|error| self.explain(&error))
+    }
+
+    /// Credentials that a service issues come from a client of their own, so that its responses do not count as the bucket's.
+    fn build(
+        &self,
+        keys: Option<&Keys>,
+        sends_checksums: bool,
+        options: ClientOptions,
+        observer: Observer,
+    ) -> object_store::Result<Connection> {
+        let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
+        let are_issued = keys.is_none_or(|keys| self.google_login(keys).is_some());
+        macro_rules! build {
+            ($builder:expr) => {{
+                let mut builder = $builder.with_client_options(options).with_retry(retry);
+                if are_issued {
+                    let source = marked(builder.clone().build()?.credentials());
+                    builder = builder.with_credentials(source);
+                }
+                builder.with_http_connector(observer).build().map(Connection::of)
+            }};
+        }
+        match self.provider {
+            Provider::S3 => build!(self.s3(keys, sends_checksums)),
+            Provider::Google => build!(self.google(keys)),
+            Provider::Azure => build!(self.azure(keys)),
+        }
+    }
+
+    /// The key file, if it is from `gcloud auth application-default login`. The library reads that kind only from a file.
+    fn google_login(&self, keys: &Keys) -> Option<&str> {
+        let is_login = self.provider == Provider::Google
+            && self.config.object_store_secret_key.is_none()
+            && keys.secret.contains("\"authorized_user\"")
+            && !keys.secret.contains("\"source_credentials\"");
+        self.config.object_store_secret_key_file.as_deref().filter(|_| is_login)?.to_str()
     }
 
     /// The library's errors about a key can quote it.
@@ -105,7 +127,10 @@ impl Target {
                     .to_owned(),
             ),
             Provider::S3 => invalid("object_store", error),
-            Provider::Google => invalid(keys::FILE, "expected a service account key in JSON"),
+            Provider::Google => invalid(
+                keys::FILE,
+                "expected a service account key in JSON, or the file of `gcloud auth application-default login` without impersonation",
+            ),
             Provider::Azure => invalid(keys::FILE, "expected an account key or a SAS token"),
         }
     }
@@ -131,9 +156,10 @@ impl Target {
             .with_bucket_name(&self.bucket)
             .with_base_url(&self.endpoint)
             .with_disable_bulk_delete(true);
-        match keys {
-            Some(keys) => builder.with_service_account_key(&keys.secret),
-            None => builder,
+        let Some(keys) = keys else { return builder };
+        match self.google_login(keys) {
+            Some(path) => builder.with_application_credentials(path),
+            None => builder.with_service_account_key(&keys.secret),
         }
     }
 

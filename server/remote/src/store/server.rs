@@ -4,6 +4,8 @@
 //! - Only the status and the code of an error response are shown. Its other fields can quote keys and tokens.
 //! - An object is missing only if the provider's own error code says so. A gateway's 404 is an outage.
 
+use std::sync::atomic::AtomicBool;
+
 use jangbu_base::config::Config;
 use jangbu_panics::sync::Mutex;
 use object_store::RetryError;
@@ -18,6 +20,8 @@ use crate::{Error, Result};
 
 pub(super) const NO_CONDITIONAL_PUT: &str =
     "the server does not support conditional PUT (If-None-Match), which backups need";
+pub(super) const UNSUPPORTED: &str =
+    "the server does not support this request; check the endpoint and the bucket name";
 const NEEDS_CHECKSUM: &str =
     "the upload is invalid; a bucket with Object Lock needs support for SHA-256 checksums";
 
@@ -26,6 +30,8 @@ pub(crate) struct Server {
     pub(super) observer: Observer,
     /// Of the region and the keys at the start.
     pub(super) fingerprint: u32,
+    /// Whether it has refused to list from a given name, and has listed without one.
+    pub(super) lacks_offsets: AtomicBool,
     current: Mutex<Current>,
 }
 
@@ -48,7 +54,7 @@ impl Server {
             texts.fold(region, |crc, text| crc32c::crc32c_append(crc, text.as_bytes()));
         let connection = target.connect(keys.as_ref(), false, &observer)?;
         let current = Mutex::new(Current { connection, keys, sends_checksums: false });
-        Ok(Self { target, observer, fingerprint, current })
+        Ok(Self { target, observer, fingerprint, lacks_offsets: false.into(), current })
     }
 
     pub(super) fn connection(&self) -> Connection {
@@ -70,7 +76,7 @@ impl Server {
         Ok(())
     }
 
-    /// Why deleted objects may still exist.
+    /// Why deleted objects still exist.
     pub(super) fn keeps_deleted(&self) -> Option<String> {
         let (sends_checksums, seen) = (self.current.lock().sends_checksums, self.observer.0.lock());
         let rest = "deleted objects stay as old versions until a lifecycle rule removes them";
@@ -80,8 +86,24 @@ impl Server {
             }
             None if sends_checksums => format!("the bucket has Object Lock, and {rest}"),
             None if seen.is_versioned => format!("the bucket is versioned, so {rest}"),
+            None if seen.deletes_softly == Some(true) => {
+                "the storage account has soft delete, which keeps deleted objects for its retention period".to_owned()
+            }
             None => return None,
         })
+    }
+
+    /// What may keep deleted objects unnoticed. Google shows it only to those who may read the bucket's settings.
+    pub(super) fn may_keep_deleted(&self) -> Option<&'static str> {
+        match self.target.provider {
+            Provider::S3 => None,
+            Provider::Google => Some(
+                "the bucket's soft delete, which is on by default, and its versioning keep deleted objects",
+            ),
+            Provider::Azure => self.observer.0.lock().deletes_softly.is_none().then_some(
+                "the next deletion shows whether the storage account's soft delete keeps deleted objects",
+            ),
+        }
     }
 
     /// `cause` is the text of the innermost error.
@@ -100,8 +122,7 @@ impl Server {
             return Error::Refused { object, reason: LOCKED.to_owned() };
         }
         let Some(status) = status else {
-            let text = cause.chars().take_while(|c| *c != '<' && !c.is_control()).take(200);
-            let reason = format!("{endpoint}: {}", text.collect::<String>());
+            let reason = format!("{endpoint}: {}", excerpt(cause));
             if cause.starts_with("invalid peer certificate") {
                 let advice = "check the endpoint's host name and --object-store-ca";
                 return Error::Refused { object, reason: format!("{reason}; {advice}") };
@@ -142,12 +163,14 @@ impl Server {
                 "access denied; check the access key and its permissions on bucket {bucket}"
             ),
             (501, _) if op == Op::Put => NO_CONDITIONAL_PUT,
+            (501, _) => UNSUPPORTED,
             (429, _) | (_, "SlowDown" | "ServerBusy") => {
                 return Error::Unavailable { object, reason: format!("{THROTTLED} ({response})") };
             }
             (408 | 500.., _) | (_, "RequestTimeout") => {
                 return Error::Unavailable { object, reason: response };
             }
+            (400, _) if op == Op::List => UNSUPPORTED,
             _ => "check the endpoint and the bucket name",
         };
         Error::Refused { object, reason: format!("{problem} ({response})") }
@@ -168,7 +191,12 @@ fn is_lock(text: &str) -> bool {
     signs.iter().any(|sign| text.contains(sign))
 }
 
-fn error_code(body: &str) -> Option<&str> {
+/// The start of an error's text, without a response's body.
+pub(super) fn excerpt(cause: &str) -> String {
+    cause.chars().take_while(|c| *c != '<' && !c.is_control()).take(200).collect()
+}
+
+pub(super) fn error_code(body: &str) -> Option<&str> {
     let code = body.split_once("<Code>")?.1.split_once("</Code>")?.0;
     (code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphanumeric() || c == '.'))
         .then_some(code)

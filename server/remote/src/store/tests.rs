@@ -98,6 +98,27 @@ async fn files_are_private_and_only_old_staging_files_are_swept() {
     assert_eq!(files.map(|file| file.exists()), [true, false, true]);
 }
 
+/// Opening a store sends no request.
+#[test]
+fn a_gcloud_login_is_accepted_and_googles_erasure_is_not_vouched_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = |kind: &str| {
+        let file = dir.path().join("key.json");
+        let fields = r#""client_id": "id", "client_secret": "hidden", "refresh_token": "hidden""#;
+        fs::write(&file, format!(r#"{{"type": "{kind}", {fields}}}"#)).unwrap();
+        Store::open(&Config {
+            object_store: Some("gs://bucket".to_owned()),
+            object_store_endpoint: Some("http://127.0.0.1:1".to_owned()),
+            object_store_secret_key_file: Some(file),
+            ..Config::default()
+        })
+    };
+    let store = open("authorized_user").unwrap().unwrap();
+    assert!(store.may_keep_deleted().unwrap().contains("soft delete"));
+    let error = open("external_account").unwrap_err().to_string();
+    assert!(error.contains("service account key") && !error.contains("hidden"), "{error}");
+}
+
 #[test]
 fn a_hung_file_takes_no_thread_of_the_node_and_does_not_block_its_shutdown() {
     let dir = tempfile::tempdir().unwrap();

@@ -39,7 +39,7 @@ pub(super) struct Verified {
     pub(super) points: Vec<PointId>,
     /// The newest point's own objects that are damaged.
     pub(super) unreadable: Option<Object>,
-    /// The names of missing or archived objects that are back.
+    /// The names of missing, archived or refused objects that are back.
     pub(super) returned: Vec<String>,
 }
 
@@ -106,7 +106,7 @@ impl Pass {
     async fn verify(&self, mut points: Vec<PointId>) -> Result<Verified, Error> {
         let (store, version) = (self.catalog.store(), self.catalog.sequence());
         points.retain(|point| point.manifest <= version);
-        let mut returned = findings::unarchived(store, &self.findings).await?;
+        let mut returned = findings::readable_again(store, &self.findings).await?;
         let mut known = self.findings.clone();
         known.damaged.retain(|object| !returned.contains(&object.name));
         let mut audit = Audit::by_listing(store, &known).await?;

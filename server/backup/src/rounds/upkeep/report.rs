@@ -39,7 +39,8 @@ impl Upkeep {
                 .or(postponed)
                 .or(flawed)
                 .or(kept)
-                .map(|why| format!("postponed {why}")),
+                .map(|why| format!("postponed {why}"))
+                .or_else(|| store.may_keep_deleted().map(|what| format!("not checked: {what}"))),
         }
     }
 
