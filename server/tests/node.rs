@@ -23,6 +23,8 @@ mod authorization_data;
 mod authorization_groups;
 #[path = "node/authorization_rules.rs"]
 mod authorization_rules;
+#[path = "node/backup_copies.rs"]
+mod backup_copies;
 #[path = "node/backup_mistakes.rs"]
 mod backup_mistakes;
 #[path = "node/backup_rounds.rs"]

@@ -149,9 +149,14 @@ impl Catalog {
     pub(super) fn load(engine: &Engine, accepts_loss: bool) -> Result<Self> {
         let reported = losses::settle(engine, accepts_loss).map_err(Error::of)?;
         let (ids, mut logs) = (engine.partitions(), BTreeMap::new());
+        let first = losses::first_offset(engine).map_err(Error::of)?;
         for id in ids.iter().copied() {
             let stored = stored(&*engine.handle.core.read().map_err(Error::of)?, id)?;
-            let is_empty = |log: PartitionLog| log.state().end_offset == Offset(0);
+            let is_empty = |log: PartitionLog| {
+                let state = log.state();
+                state.end_offset == Offset(0)
+                    || [state.log_start_offset, state.end_offset] == [first; 2]
+            };
             if stored.is_none()
                 && live(engine.open_log(id)).map_err(Error::of)?.is_some_and(is_empty)
             {
@@ -168,6 +173,7 @@ impl Catalog {
         let next = ids.last().copied().max(reported).map_or(1, |last| last.0 + 1);
         let (logs, changing) = (Mutex::new(logs), Mutex::new(next));
         let catalog = Self { engine: engine.clone(), logs, changing };
+        losses::raise_first_offset(engine).map_err(Error::of)?;
         if losses::may_lack_changes(engine).map_err(Error::of)? {
             catalog.lift_limits()?;
             engine.clear_forgotten().map_err(Error::of)?;
@@ -258,6 +264,7 @@ impl Catalog {
         let exhausted = || Error::Invalid("the store has used all log ids".to_owned());
         *next = next.checked_add(1).ok_or_else(exhausted)?;
         let created = self.engine.log(id, options.retention.class(options.is_compacted));
+        let created = created.and_then(|log| losses::begin(&self.engine, log));
         let created = created.and_then(|log| OpenLog::open(log, name, options));
         let log =
             created.and_then(|log| log.save(options).map(|()| log)).map_err(|it| self.error(it))?;

@@ -30,7 +30,7 @@ pub fn is_store(dir: impl AsRef<Path>) -> bool {
 fn other_file(dir: &Path) -> std::io::Result<Option<String>> {
     for file in std::fs::read_dir(dir)? {
         let name = file?.file_name().to_string_lossy().into_owned();
-        if !name.starts_with('.') && name != "lost+found" {
+        if !name.starts_with('.') && name != "lost+found" && name != format::CREATING {
             return Ok(Some(name));
         }
     }
@@ -101,6 +101,7 @@ impl Store {
             }
         }
         if !dir.join(format::EMBEDDED).exists() {
+            format::begin(&dir).map_err(Error::of)?;
             format::set_marker(&dir, format::EMBEDDED, true).map_err(Error::of)?;
         }
         let sizes = sizing.options(volume(&dir).map_err(failed)?.total);

@@ -552,8 +552,8 @@ fn a_store_stops_when_its_directory_is_deleted_or_replaced() {
         log.append("first").unwrap();
         if is_replaced {
             small_store(&home.path().join("other")).close().unwrap();
-            std::fs::rename(&dir, home.path().join("moved")).unwrap();
-            std::fs::rename(home.path().join("other"), &dir).unwrap();
+            std::fs::rename(dir.join("store"), home.path().join("moved")).unwrap();
+            std::fs::rename(home.path().join("other/store"), dir.join("store")).unwrap();
         } else {
             eventually("it is deleted", || std::fs::remove_dir_all(&dir).is_ok());
         }
@@ -596,7 +596,7 @@ fn closing_a_store_leaves_the_backup_that_has_replaced_it_intact() {
             std::fs::write(&other, &backup[Path::new("jangbu-watermark")]).unwrap();
             std::fs::rename(other, dir.join("jangbu-watermark")).unwrap();
         } else {
-            std::fs::rename(&dir, home.path().join("moved")).unwrap();
+            std::fs::rename(dir.join("store"), home.path().join("moved")).unwrap();
         }
         eventually("appends fail", || log.append("lost").is_err());
         eventually("it is gone", || !dir.exists() || std::fs::remove_dir_all(&dir).is_ok());

@@ -13,6 +13,7 @@ mod compression;
 mod corruption;
 mod crash;
 mod damage;
+mod directory;
 mod embedded;
 mod faults;
 mod files;

@@ -93,6 +93,7 @@ impl Backups {
             tiered_object: newest.as_ref().map(names::of),
             flags: backup::policy::flags(&self.broker),
             witnessed: seen.max(self.written.load(Ordering::Relaxed)),
+            origin: self.origin().into(),
         }
     }
 

@@ -8,6 +8,8 @@ pub(crate) mod client;
 mod filter;
 #[path = "http_api/groups.rs"]
 mod groups;
+#[path = "http_api/losses.rs"]
+mod losses;
 #[path = "http_api/memberships.rs"]
 mod memberships;
 #[path = "http_api/port.rs"]

@@ -105,10 +105,12 @@ async fn lag_follows_commits_and_ends_with_its_group_or_topic() {
     }
     commit(&nodes, "g", "t", &[1, 0]).await;
     commit(&nodes, "odd\"\n", "t", &[i64::MAX, 2, -1]).await;
-    let odd = r#"{group="odd\"\n",topic="t"} 1"#;
-    export(&nodes, LAG, &[r#"{group="g",topic="t"} 5"#, odd]).await;
+    let odd = r#"{group="odd\"\n",topic="t"} 4"#;
+    // The third partition has no committed offset, so all of it counts.
+    export(&nodes, LAG, &[r#"{group="g",topic="t"} 8"#, odd]).await;
     let largest = "jangbu_consumer_group_max_lag_records";
-    export(&nodes, largest, &[r#"{group="g",topic="t"} 3"#, odd]).await;
+    let both = [r#"{group="g",topic="t"} 3"#, r#"{group="odd\"\n",topic="t"} 3"#];
+    export(&nodes, largest, &both).await;
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![group("g")]);
     assert_eq!(client.ask(&delete, 2).await.results[0].error_code, 0);
     export(&nodes, LAG, &[odd]).await;

@@ -42,6 +42,8 @@ pub(crate) struct Offsets {
     pub(crate) committed: BTreeMap<TopicPartition, i64>,
     /// A share group's lags, which exclude the finished records after the start offset.
     pub(crate) lags: BTreeMap<TopicPartition, i64>,
+    /// A share group's parked records.
+    pub(crate) parked: BTreeMap<TopicPartition, u64>,
 }
 
 impl Offsets {
@@ -53,6 +55,7 @@ impl Offsets {
         if group.is_share() {
             for (at, offset) in client.share_offsets(&group.id).await? {
                 offsets.lags.extend(offset.lag.map(|lag| (at.clone(), lag)));
+                offsets.parked.insert(at.clone(), offset.parked);
                 offsets.committed.insert(at, offset.start);
             }
         } else {

@@ -41,7 +41,7 @@ Examples:
     /// Show the newest restore point, its last verification and the last error. Exits with 1 unless the backup is on and healthy.
     #[command(after_help = "Examples:\n  jangbu backup status\n  jangbu backup status --json")]
     Status(Brokers),
-    /// Read and check every object that a restore point needs. Exits with 1 if one is damaged or missing.
+    /// Read and check every object that a restore point needs. Exits with 1 if one is damaged, is missing or cannot be read.
     #[command(after_help = "\
 Examples:
   jangbu backup verify

@@ -15,15 +15,6 @@ pub fn irreversible(action: &str, refusal: &'static str, json: bool) -> anyhow::
     if json || !io::stdin().is_terminal() {
         bail!(BadUsage(refusal));
     }
-    ask(action)
-}
-
-/// Asks a person at a terminal to agree to `action`. A script is not asked, and proceeds.
-pub fn at_terminal(action: &str) -> anyhow::Result<()> {
-    if io::stdin().is_terminal() { ask(action) } else { Ok(()) }
-}
-
-fn ask(action: &str) -> anyhow::Result<()> {
     output::note(&format!("This cannot be undone. Type \"yes\" to {action}:"));
     let mut reply = String::new();
     io::stdin().lock().take(REPLY_BYTES_MAX).read_line(&mut reply)?;

@@ -135,8 +135,13 @@ fn a_broker_is_not_drained_by_a_user_who_cannot_see_all_its_topics() {
     let drain = run_as(&node, ops, "cluster drain 1", "");
     let errors = String::from_utf8_lossy(&drain.stderr);
     assert!(!drain.status.success() && errors.contains("holds 2 replicas of topics"), "{drain:?}");
-    let status = stdout(run_as(&node, ops, "cluster status --json", ""));
-    let broker = &serde_json::from_str::<Value>(&status).unwrap()["brokers"][0];
+    for line in ["cluster add 1", "cluster rebalance", "cluster status"] {
+        let output = run_as(&node, ops, line, "");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && errors.contains("not describe"), "{output:?}");
+    }
+    let status = run_as(&node, ops, "cluster status --json", "").stdout;
+    let broker = &serde_json::from_slice::<Value>(&status).unwrap()["brokers"][0];
     assert_eq!((&broker["replicas"], &broker["draining"]), (&json!(2), &json!(false)));
 }
 
@@ -157,7 +162,9 @@ async fn a_transaction_whose_id_is_hidden_is_not_taken_for_a_hanging_one() {
         let aborted = run(abort);
         let errors = String::from_utf8_lossy(&aborted.stderr);
         assert!(errors.contains("every transactional id"), "{ids}: {aborted:?}");
-        assert!(stdout(run("txn list --topic t")).contains("(unknown)"), "{ids}");
+        let listed = run("txn list --topic t");
+        assert!(String::from_utf8_lossy(&listed.stdout).contains("(unknown)"), "{ids}");
+        assert_eq!(listed.status.code(), Some(1), "{ids}");
         stdout(run(&format!("acl remove {acl} {ids}")));
     }
     stdout(run(&format!("acl add {acl} bank")));

@@ -193,7 +193,7 @@ fn a_topic_restore_shows_and_sets_positions_and_outlasts_a_lowered_default() {
     assert_exit(&run(&cluster, "group reset g --topic t --to-offset 1"), 0, "");
     let point = back_up(&cluster, "two");
     assert_exit(&run(&cluster, "group reset g --topic t --to-offset 2"), 0, "");
-    assert_exit(&run(&cluster, "config set broker every log.retention.bytes=1"), 0, "");
+    assert_exit(&run(&cluster, "config set broker every log.retention.bytes=1 --yes"), 0, "");
     let restore = |rest: &str| run(&cluster, &format!("topic restore t --to {point} {rest}"));
     let committed = |topic: &str| {
         let group: Value =

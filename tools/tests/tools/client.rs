@@ -12,6 +12,7 @@ mod examples;
 mod failover;
 mod fixture;
 mod groups;
+mod no_skips;
 mod processing;
 mod produce;
 mod share;

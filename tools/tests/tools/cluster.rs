@@ -2,6 +2,7 @@
 
 mod balance;
 mod health;
+mod premise;
 mod share;
 mod start;
 

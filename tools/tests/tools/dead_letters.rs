@@ -103,7 +103,7 @@ impl Queue {
 
     /// Deletes the records of `jobs-0`, which end at `end`.
     fn expire(&self, end: i64) {
-        self.ok("config set topic jobs retention.ms=1");
+        self.ok("config set topic jobs retention.ms=1 --yes");
         let start = || self.runtime.block_on(self.client.offset("jobs", 0, Position::Earliest));
         until("retention", || (start().unwrap() == end).then_some(()));
         self.ok("config delete topic jobs retention.ms");

@@ -14,12 +14,15 @@ mod groups;
 mod habits;
 mod import_files;
 mod json_files;
+mod key_delete;
+mod losses;
 mod quotas;
 mod records;
 mod settings;
 mod share;
 mod topics;
 mod transactions;
+mod whole_reads;
 
 use std::process::Output;
 

@@ -52,7 +52,7 @@ fn a_node_exits_when_its_data_directory_is_gone() {
     let mut node = start(&data, &[]);
     node.ok(&["cluster", "health", "--wait", "1m"]);
     // An idle node creates no file, which would also fail.
-    std::fs::rename(&data, home.path().join("moved")).unwrap();
+    std::fs::rename(data.join("store"), home.path().join("moved")).unwrap();
     assert_eq!(node.await_exit().code(), Some(1));
     node.await_log("disk failure");
 }

@@ -235,7 +235,9 @@ impl Consumer {
     pub fn lag(&self, topic: &str, partition: i32) -> Option<i64> {
         let place = TopicPartition::new(topic, partition);
         let assigned = self.assigned.get(&place)?;
-        Some((assigned.readable_end? - self.position_of(&place, assigned)).max(0))
+        // A fetch below the log start moves the position, so the start is not needed.
+        let log = 0..assigned.readable_end?;
+        Some(jangbu_wire::lag::remaining(Some(self.position_of(&place, assigned)), &log))
     }
 
     /// The offsets that were passed over since the last call because they were out of range, usually after retention has

@@ -214,8 +214,10 @@ pub(crate) fn set_aside(node: i32) -> BTreeSet<Value> {
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     loop {
         let Ok(before) = listing(from) else { continue };
-        if to.exists() {
-            fs::remove_dir_all(to)?;
+        // The directory keeps its inode, as when a disk is rolled back to a snapshot.
+        for entry in fs::read_dir(to).into_iter().flatten() {
+            let path = entry?.path();
+            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
         }
         let copied = before.iter().try_for_each(|(path, _)| {
             let target = to.join(path.strip_prefix(from).map_err(io::Error::other)?);

@@ -92,7 +92,7 @@ def prepare(kafka, jangbu):
     fill(kafka)
     for topic in ("thinned", "table"):
         clean(kafka, topic)
-    kafka.run("config set topic thinned cleanup.policy=delete")
+    kafka.run("config set topic thinned cleanup.policy=delete --yes")
     kafka.control("stop")
     kafka.control("restart")
     fill(kafka)

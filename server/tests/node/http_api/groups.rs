@@ -160,7 +160,7 @@ async fn members_of_both_protocols_are_shown_and_block_a_reset() {
     join_classic(&node, "classic").await;
     heard(&node, &joins("consumer", "m")).await;
     for (name, partitions, lag) in
-        [("classic", json!([0]), json!(3)), ("consumer", json!([0, 1]), json!(null))]
+        [("classic", json!([0]), json!(3)), ("consumer", json!([0, 1]), json!(4))]
     {
         let path = format!("{GROUPS}/{name}");
         let described = http.get(&path).await.expect(200);

@@ -22,6 +22,8 @@ struct Row<'a> {
     /// The last stable offset.
     stable: Option<i64>,
     lag: Option<i64>,
+    /// Only in a share group.
+    parked: Option<u64>,
     /// Several only in a share group.
     members: Vec<&'a GroupMember>,
 }
@@ -101,9 +103,14 @@ async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Resul
         lag: offsets.lag(group, &at, log(&at)),
         end: ends.get(&at).copied(),
         members: readers.get(&at).cloned().unwrap_or_default(),
+        parked: offsets.parked.get(&at).copied(),
         at,
     };
     Ok(all.into_iter().map(row).collect())
+}
+
+fn parked(rows: &[Row<'_>]) -> u64 {
+    rows.iter().filter_map(|row| row.parked).fold(0, u64::saturating_add)
 }
 
 fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Result<()> {
@@ -130,6 +137,7 @@ fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
                 "end": row.end,
                 "last_stable": row.stable,
                 "lag": row.lag,
+                "parked": row.parked,
                 "member": row.members.last().map(|member| &member.id),
                 "members": Vec::from_iter(row.members.iter().map(|member| &member.id)),
             })
@@ -143,6 +151,7 @@ fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
         "epoch": group.epoch,
         "coordinator": group.coordinator.0,
         "lag": lag,
+        "parked": group.is_share().then(|| parked(rows)),
         "members": members,
         "partitions": partitions,
     }))?;
@@ -176,6 +185,7 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
             ];
             if group.is_share() {
                 cells.push(row.members.len().to_string());
+                cells.push(row.parked.unwrap_or(0).to_string());
             } else {
                 cells.push(cell(row.members.last().map(|member| &*member.id)));
                 cells.push(cell(row.members.last().map(|member| &*member.host)));
@@ -185,7 +195,7 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
         .collect();
     if !table.is_empty() {
         let header: &[&str] = if group.is_share() {
-            &["TOPIC", "PARTITION", "START", "END", "LAG", "MEMBERS"]
+            &["TOPIC", "PARTITION", "START", "END", "LAG", "MEMBERS", "PARKED"]
         } else {
             &["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"]
         };
@@ -198,6 +208,11 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
                 "{place}: an open transaction holds read-committed consumers at offset {stable}"
             ))?;
         }
+    }
+    if let count @ 1.. = parked(rows) {
+        let records = output::plural(output::grouped(count), "parked record");
+        let id = output::visible(&group.id);
+        output::line(&format!("{records}; `jangbu group redrive {id}` delivers them again"))?;
     }
     show_members(group)
 }

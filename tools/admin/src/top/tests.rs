@@ -72,6 +72,7 @@ fn look(at: Instant, quiet: i64, busy: i64) -> Look {
             offsets: crate::group::Offsets {
                 committed: BTreeMap::from([(busy_0, 10)]),
                 lags: BTreeMap::new(),
+                parked: BTreeMap::new(),
             },
         }],
         syncs: vec![("node1:9600".into(), Err("not reachable".into()))],

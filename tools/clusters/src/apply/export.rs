@@ -282,6 +282,9 @@ impl Export {
 
     async fn schemas(&mut self, registry: &Registry) -> anyhow::Result<Vec<Value>> {
         let (snapshot, mut entries) = (Snapshot::fetch(registry).await?, Vec::new());
+        for name in &snapshot.hidden {
+            self.omit(&format!("subject {name}"), "the versions that its alias hides".to_owned());
+        }
         let global = self.settings("the registry", &snapshot.global, json!({}));
         self.sections.insert("registry".to_owned(), without_nulls(global));
         for schemas::Subject { name, scope, versions } in &snapshot.subjects {

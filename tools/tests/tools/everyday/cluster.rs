@@ -42,6 +42,7 @@ fn a_broker_that_is_not_there_gets_nothing() {
     for command in ["add", "drain"] {
         assert_ended(&broker.run(&["cluster", command, "77"]), 5, "broker 77 does not exist");
     }
+    assert_ended(&broker.run(&["cluster", "remove", "77"]), 5, "broker 77 does not exist");
 }
 
 #[test]

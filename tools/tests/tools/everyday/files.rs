@@ -147,9 +147,9 @@ fn records_that_were_deleted_before_they_were_read_are_told_and_hold_nobody_up()
     broker.ok_with(&["produce", topic], "b\nc\nd\n");
     broker.ok(&["topic", "trim", topic, "--before-offset", "3"]);
     let output = broker.run(&resume);
-    assert!(output.status.success(), "{}", error(&output));
-    assert!(error(&output).contains("records from offset 1 up to 3"), "{}", error(&output));
+    assert_ended(&output, 1, "records from offset 1 up to 3");
     assert_eq!(values(&to), ["a", "d"]);
+    broker.ok(&resume);
     // Whoever names an offset is told that it is not there.
     let named = broker.run(&["consume", topic, "--offset", "0"]);
     assert_ended(&named, 1, &format!("offset 0 is out of range for {topic}-0"));

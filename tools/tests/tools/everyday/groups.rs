@@ -27,10 +27,10 @@ fn listed(broker: &Broker) -> Option<Value> {
     all.into_iter().find(|group| group["group"] == *broker.name)
 }
 
-/// Committed and lag of each partition.
+/// The committed offset, or -1, and the lag of each partition.
 fn described(broker: &Broker) -> Vec<(i64, i64)> {
     let group = &lines(&broker.ok(&["group", "describe", &broker.name, "--json"]))[0];
-    let of = |row: &Value| (row["committed"].as_i64().unwrap(), row["lag"].as_i64().unwrap());
+    let of = |row: &Value| (row["committed"].as_i64().unwrap_or(-1), row["lag"].as_i64().unwrap());
     group["partitions"].as_array().unwrap().iter().map(of).collect()
 }
 
@@ -43,6 +43,16 @@ fn reset(broker: &Broker, to: &[&str]) -> String {
 fn reset_again(broker: &Broker, to: &[&str]) -> Vec<i64> {
     broker.ok(&[&["group", "reset", &broker.name, "--all-topics"], to].concat());
     described(broker).into_iter().map(|(committed, _)| committed).collect()
+}
+
+#[test]
+fn lag_counts_a_partition_without_a_commit_and_no_deleted_records() {
+    let broker = broker();
+    let name = &*broker.name;
+    broker.ok(&["group", "reset", name, "--topic", &format!("{name}:0"), "--to-offset", "1"]);
+    assert_eq!(described(&broker), [(1, 9), (-1, 4)]);
+    broker.ok(&["topic", "trim", name, "--before-offset", "3"]);
+    assert_eq!(described(&broker), [(1, 7), (-1, 1)]);
 }
 
 #[test]
@@ -67,7 +77,7 @@ fn a_group_is_made_listed_described_and_deleted() {
     assert_eq!(cells[1], [name, "0", "3", "10", "7", "-", "-"]);
 
     broker.ok(&["group", "delete", name, "--topic", &format!("{name}:1")]);
-    assert_eq!(described(&broker), [(3, 7)]);
+    assert_eq!(described(&broker), [(3, 7), (-1, 4)]);
     broker.ok(&["group", "delete", name]);
     assert_eq!(listed(&broker), None);
     for command in ["describe", "delete"] {

@@ -21,13 +21,13 @@ fn the_last_records_are_counted_per_partition_without_markers_and_aborted_record
     broker.ok_with(&["produce", topic, "--partition", "1"], "x\ny\nz\n");
     let load = ["produce", topic, "--partition", "0", "--transactional"];
     for input in ["a\nb\n", "c\n", "d\n"] {
-        broker.ok_with(&load, input);
+        broker.ok_with(&[&load[..], &["--", "cat"]].concat(), input);
     }
-    let id = ["--transactional-id", topic];
+    let id = ["--transactional-id", topic, "--", "cat"];
     let mut open = broker.spawn(&[&load[..], &id].concat());
     writeln!(open.stdin.as_mut().unwrap(), "e").unwrap();
     until_within(PATIENCE, "the record is stored", || {
-        (consume(&broker, "-p 0 --last 1") == "e").then_some(())
+        (consume(&broker, "-p 0 --last 1 --isolation read-uncommitted") == "e").then_some(())
     });
     assert_eq!(consume(&broker, "--last 2 --read-committed"), "c d y z");
     broker.ok(&["txn", "abort", topic]);
@@ -35,9 +35,9 @@ fn the_last_records_are_counted_per_partition_without_markers_and_aborted_record
     open.wait().unwrap();
 
     assert_eq!(consume(&broker, "--last 2 --read-committed"), "c d y z");
-    assert_eq!(consume(&broker, "-o -2 -e"), "d e y z");
+    assert_eq!(consume(&broker, "-o -2 -e --isolation read-uncommitted"), "d e y z");
     assert_eq!(consume(&broker, "--last 100 -p 1,2"), "x y z");
-    assert_eq!(consume(&broker, "--last 4 -p 0 -n 2 --follow"), "b c");
+    assert_eq!(consume(&broker, "--last 3 -p 0 -n 2 --follow"), "b c");
     assert_eq!(consume(&broker, "--last 0"), "");
 }
 

@@ -23,7 +23,7 @@ fn committed(broker: &Broker) -> String {
 }
 
 fn load(broker: &Broker, input: &str) {
-    broker.ok_with(&["produce", &broker.name, "--transactional"], input);
+    broker.ok_with(&["produce", &broker.name, "--transactional", "--", "cat"], input);
 }
 
 /// The transactions that are open in the test's topic.
@@ -38,8 +38,16 @@ fn await_open(broker: &Broker) {
 /// A load that has written the record `open` and waits for more input. Its transactional id is the topic's name.
 fn stalled_load(broker: &Broker) -> Child {
     let name = &broker.name;
-    let mut child =
-        broker.spawn(&["produce", name, "--transactional", "--transactional-id", name, "--json"]);
+    let mut child = broker.spawn(&[
+        "produce",
+        name,
+        "--transactional",
+        "--transactional-id",
+        name,
+        "--json",
+        "--",
+        "cat",
+    ]);
     writeln!(child.stdin.as_mut().unwrap(), "open").unwrap();
     await_open(broker);
     child
@@ -134,13 +142,17 @@ fn repeating_a_killed_load_aborts_what_it_left() {
 fn a_load_that_outlasts_its_timeout_says_how_to_raise_it() {
     let broker = Broker::get();
     let args = ["produce", broker.topic(1), "--transactional", "--json", "--transaction-timeout"];
-    let mut child = broker.spawn(&[&args[..], &["1s"]].concat());
+    let mut child = broker.spawn(&[&args[..], &["1s", "--", "cat"]].concat());
     writeln!(child.stdin.as_mut().unwrap(), "slow").unwrap();
     let (code, summary, error) = outcome(child);
     assert_eq!((code, &summary["records"]), (Some(6), &json!(0)), "{error}");
     assert!(error.contains("longer --transaction-timeout"), "{error}");
     assert_eq!(committed(&broker), "");
-    assert_ended(&broker.run(&[&args[..], &["7d"]].concat()), 1, "transaction.max.timeout.ms");
+    assert_ended(
+        &broker.run(&[&args[..], &["7d", "--", "cat"]].concat()),
+        1,
+        "transaction.max.timeout.ms",
+    );
 }
 
 #[test]

@@ -27,6 +27,14 @@ pub(crate) fn jangbu() -> Command {
     isolated(JANGBU)
 }
 
+/// A client command with `--brokers`, which precedes the words that `--` passes to another program.
+pub(super) fn jangbu_at(brokers: &str, args: &[&str]) -> Command {
+    let (own, others) = args.split_at(args.iter().position(|it| *it == "--").unwrap_or(args.len()));
+    let mut command = jangbu();
+    command.args(own).args(["--brokers", brokers]).args(others);
+    command
+}
+
 /// An external program, with empty standard input. Panics with its name if it is not installed.
 #[track_caller]
 pub(crate) fn program(name: &str) -> Command {
@@ -70,9 +78,7 @@ pub(crate) trait Cli {
 
     /// A command that has not been started, for a test to add to.
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = jangbu();
-        command.args(args).args(["--brokers", &self.brokers()]);
-        command
+        jangbu_at(&self.brokers(), args)
     }
 
     /// Starts a command with pipes for all three streams.

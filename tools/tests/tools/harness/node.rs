@@ -207,8 +207,7 @@ impl Cli for Node {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = jangbu();
-        command.args(args).args(["--brokers", self.kafka()]);
+        let mut command = super::commands::jangbu_at(self.kafka(), args);
         command.env("JANGBU_REGISTRY", format!("http://{}/registry", self.http()));
         command
     }

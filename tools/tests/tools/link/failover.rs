@@ -534,7 +534,7 @@ fn the_minimum_retention_outlasts_a_mistake_on_the_source_and_the_failover() {
     old.put("produce orders", "a\nb\n");
     new.ok(&format!("link create old --min-retention 1h --source {}", old.0.brokers()));
     new.shows("orders", "a\nb\n");
-    old.ok("config set topic orders retention.ms=1 retention.bytes=1");
+    old.ok("config set topic orders retention.ms=1 retention.bytes=1 --yes");
     old.shows("orders", "");
     until("the configs are copied", || {
         new.ok("config describe topic orders").contains("retention.bytes").then_some(())
@@ -547,7 +547,7 @@ fn the_minimum_retention_outlasts_a_mistake_on_the_source_and_the_failover() {
     assert_eq!(new.read("orders"), "a\nb\n");
     new.ok("link reverse old");
     old.lists("records", "orders-0 lacks the source's offsets 0 to 1");
-    new.ok("config set topic orders retention.ms=2");
+    new.ok("config set topic orders retention.ms=2 --yes");
     new.shows("orders", "");
 }
 
@@ -564,7 +564,7 @@ fn a_failback_is_refused_while_only_the_standby_has_the_records_that_it_has_resc
     new.ok(&format!("link create old --min-retention 1h --source {}", old.0.brokers()));
     for topic in topics {
         new.shows(topic, "a\nb\n");
-        old.ok(&format!("config set topic {topic} retention.ms=1"));
+        old.ok(&format!("config set topic {topic} retention.ms=1 --yes"));
         old.shows(topic, "");
     }
     new.ok("link promote old");
@@ -591,7 +591,7 @@ fn a_promoted_topic_keeps_the_records_that_a_group_has_not_read() {
     old.commit("billing", "orders", 1);
     new.link_to(&old);
     new.shows("orders", "a\nb\nc\n");
-    old.ok("config set topic orders retention.ms=1");
+    old.ok("config set topic orders retention.ms=1 --yes");
     new.ok("link promote old");
     new.shows("orders", "b\nc\n");
 }

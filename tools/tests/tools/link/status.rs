@@ -205,9 +205,11 @@ fn records_that_only_the_former_source_has_compacted_are_listed_or_copied_again(
     new.ok(&format!("link create old --min-retention 24h --source {}", old.0.brokers()));
     for topic in topics {
         new.shows(topic, "1\n2\n");
-        old.ok(&format!("config set topic {topic} cleanup.policy=compact max.compaction.lag.ms=1"));
+        old.ok(&format!(
+            "config set topic {topic} cleanup.policy=compact max.compaction.lag.ms=1 --yes"
+        ));
         old.shows(topic, "2\n");
-        old.ok(&format!("config set topic {topic} cleanup.policy=delete"));
+        old.ok(&format!("config set topic {topic} cleanup.policy=delete --yes"));
         until("the policy is copied", || {
             let described = new.ok(&format!("topic describe {topic}"));
             described.contains("cleanup.policy = delete").then_some(())

@@ -45,7 +45,10 @@ impl Site {
             ]);
         }
         node.ok(&["consume", "t", "--group", "g", "--from-beginning", "--count", "2"]);
-        node.ok_with(&["produce", "t", "--transactional", "--transactional-id", "id"], "c\n");
+        node.ok_with(
+            &["produce", "t", "--transactional", "--transactional-id", "id", "--", "cat"],
+            "c\n",
+        );
         let join = |_| {
             Serve::new()
                 .flags(&common)

@@ -31,7 +31,7 @@ fn names_are_escaped_in_results_and_errors() {
         "config set group % consumer.session.timeout.ms=50000",
         "config describe group %",
         "config set topic t %=%",
-        "produce t --transactional --transactional-id %",
+        "produce t /dev/null --transactional --transactional-id %",
         "txn list",
         "txn describe %",
         "txn abort %x",

@@ -14,7 +14,8 @@ function Destination({ group, letters }: { group: string; letters: DeadLetters }
   if (letters.topic === null) {
     return (
       <p className="muted">
-        A record that fails too often is dropped. To keep it, set{' '}
+        A record that fails is parked, and a redrive returns it until retention deletes it. To keep
+        it longer, set{' '}
         <code>errors.deadletterqueue.topic.name</code> in the{' '}
         <Link to={`${links.groupConfigs(group)}?q=deadletter`}>group&apos;s configs</Link>.
       </p>
@@ -42,15 +43,19 @@ function Destination({ group, letters }: { group: string; letters: DeadLetters }
 export function DeadLettersCard({ group }: { group: string }) {
   const query = useApi<DeadLetters>(path`/groups/${group}/dead-letters`);
   const [redriving, setRedriving] = useState(false);
-  const topic = currentData(query)?.topic;
-  const action = !useSession().read_only && topic && (
-    <GuardedButton needs={['read', 'topic', topic]} small onClick={() => setRedriving(true)}>
+  const letters = currentData(query);
+  const action = !useSession().read_only && letters && (
+    <GuardedButton
+      needs={letters.topic ? ['read', 'topic', letters.topic] : ['read', 'group', group]}
+      small
+      onClick={() => setRedriving(true)}
+    >
       Redrive
     </GuardedButton>
   );
   return (
     <Card title="Dead letters" actions={action}>
-      <Loaded query={query}>{(letters) => <Destination group={group} letters={letters} />}</Loaded>
+      <Loaded query={query}>{(found) => <Destination group={group} letters={found} />}</Loaded>
       {redriving && <RedriveDialog group={group} onClose={() => setRedriving(false)} />}
     </Card>
   );

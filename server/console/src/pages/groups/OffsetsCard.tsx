@@ -33,6 +33,14 @@ const SHARE_COLUMNS: Column<GroupOffset>[] = [
     cell: (row) => formatNumber(row.waiting_dead_letters),
   },
   {
+    header: 'Parked',
+    sort: 'parked',
+    numeric: true,
+    optional: true,
+    value: (row) => row.parked_records ?? null,
+    cell: (row) => formatNumber(row.parked_records),
+  },
+  {
     header: 'Deleted unfinished',
     sort: 'overtaken',
     numeric: true,

@@ -61,7 +61,7 @@ export function RedriveDialog({ group, onClose }: { group: string; onClose: () =
       <p className="muted">
         {onlyGroup
           ? 'The group receives the original records again. Nothing is appended.'
-          : 'The records are appended to their topics, so every group that reads them receives them again.'}
+          : 'Dead letters are appended to their topics, so every group that reads them receives them again. Parked records go to this group only.'}
       </p>
       <Field label="Limit" hint="The most records to redrive. By default, all.">
         <input
@@ -74,8 +74,7 @@ export function RedriveDialog({ group, onClose }: { group: string; onClose: () =
       <Loaded query={preview}>{(plan) => <Preview plan={plan} />}</Loaded>
       {mirrors.length > 0 && (
         <Alert tone="warning">
-          Records cannot be appended to a mirror: {mirrors.join(', ')}. Deliver them to this group
-          only, or promote the link first.
+          Records cannot be appended to a mirror: {mirrors.join(', ')}. Promote the link first.
         </Alert>
       )}
     </FormDialog>

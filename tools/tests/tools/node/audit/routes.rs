@@ -104,6 +104,8 @@ impl Walk {
             "--transactional",
             "--transactional-id",
             "open",
+            "--",
+            "cat",
         ]);
         producer.stdin.as_mut().unwrap().write_all(b"a\n").unwrap();
         let list = || send(&self.site, "GET /api/v1/transactions", "", &Value::Null).1.to_string();
