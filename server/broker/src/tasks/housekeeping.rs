@@ -12,7 +12,7 @@ use jangbu_boxed::boxed;
 use jangbu_controller::Topic;
 use jangbu_engine::clock::monotonic_ms;
 use jangbu_engine::rules::schedule::Schedule;
-use jangbu_engine::{Engine, Gaps, Index, Offset, PartitionId, ReclaimRules};
+use jangbu_engine::{Engine, Index, Offset, PartitionId, ReclaimRules};
 use jangbu_panics::sync::Mutex;
 use tokio::task::JoinSet;
 

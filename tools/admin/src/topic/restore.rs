@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use jangbu_cli::backup::TopicRestoreArgs;
 use jangbu_client::{
-    AclFilter, AclPermission, AclResource, BackupProgress, Client, Error, ErrorCode, RestoreOptions,
+    AclFilter, AclPermission, AclResource, BackupProgress, Client, Error, ErrorCode,
+    RestoreOptions, RestoredTopic,
 };
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::meter::Meter;
@@ -52,6 +53,17 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
     options.skips_positions = args.no_positions || !args.groups.is_empty();
     let restored = client.restore_topic_with(source, name, to, pause, options, show).await;
     let restored = restored.map_err(|error| explain(error, name))?;
+    report(&client, args, &restored, (sets_positions, json)).await
+}
+
+/// Says what was restored, and sets the positions unless the cluster has.
+async fn report(
+    client: &Client,
+    args: &TopicRestoreArgs,
+    restored: &RestoredTopic,
+    (sets_positions, json): (bool, bool),
+) -> anyhow::Result<()> {
+    let (source, name) = (&args.name, args.new_name.as_ref().unwrap_or(&args.name));
     let (time, partitions) = (Timestamp(restored.point.time_ms), restored.partitions);
     let mut result = json!({
         "restored": name,
@@ -68,16 +80,16 @@ pub(super) async fn run(args: &TopicRestoreArgs, json: bool) -> anyhow::Result<(
     if !json {
         // Reading the positions can take long.
         output::line(&std::mem::take(&mut text))?;
-        note_denials(&client, name).await;
+        note_denials(client, name).await;
     }
-    let set = match Positions::read(&client, args, Some(time.0)).await {
+    let set = match Positions::read(client, args, Some(time.0)).await {
         Ok(mut positions) => {
             let set = match (restored.has_positions, sets_positions) {
                 (true, _) => {
                     positions.mark_restored();
                     Ok(())
                 }
-                (false, true) => positions.restore(&client, args).await,
+                (false, true) => positions.restore(client, args).await,
                 (false, false) => Ok(()),
             };
             (result["positions"], text) =

@@ -4,7 +4,7 @@ use jangbu_client::Acknowledgement::{Accept, Reject, Release};
 use serde_json::Value;
 
 use super::{Queue, job};
-use crate::harness::{Cli, until};
+use crate::harness::until;
 
 fn start(nodes: usize) -> Queue {
     let queue = Queue::start(nodes, &[]);
