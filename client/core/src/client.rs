@@ -1,12 +1,15 @@
 //! The handle applications hold: admin calls, and the way to producers and consumers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
+use jangbu_wire::gaps::{Gaps, LIST_OFFSETS_TAG};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest, TopicName,
 };
@@ -234,6 +237,17 @@ impl Client {
         self.offset_for(&TopicPartition::new(topic, partition), at, Isolation::Uncommitted).await
     }
 
+    /// The end offset of a partition, and the ranges of offsets that it has skipped, such as after a restore. Apache Kafka
+    /// reports none.
+    ///
+    /// # Errors
+    /// As [`Client::offset`].
+    pub async fn end_with_gaps(&self, topic: &str, partition: i32) -> Result<(i64, Gaps)> {
+        let place = TopicPartition::new(topic, partition);
+        let ask = || self.offset_once(&place, Position::Latest, Isolation::Uncommitted);
+        self.retry(|| offsets_of(&place), ask).await
+    }
+
     /// The last stable offset of a partition: where its oldest open transaction begins, or else its end. Consumers with
     /// [`Isolation::Committed`] read up to there.
     ///
@@ -254,7 +268,9 @@ impl Client {
         Box::pin(async move {
             let ask = async |at| {
                 let about = || offsets_of(place);
-                self.retry(about, async || self.offset_once(place, at, isolation).await).await
+                let found =
+                    self.retry(about, async || self.offset_once(place, at, isolation).await);
+                found.await.map(|(offset, _)| offset)
             };
             if !matches!(at, Position::Timestamp(_)) {
                 return ask(at).await;
@@ -271,14 +287,14 @@ impl Client {
         place: &TopicPartition,
         at: Position,
         isolation: Isolation,
-    ) -> Result<i64> {
+    ) -> Result<(i64, Gaps)> {
         let (topic, partition) = (&place.topic, place.partition);
         self.cluster.topic_with(topic, partition).await?;
         let leader = self
             .cluster
             .leader(topic, partition)
             .ok_or_else(|| Error::refused(offsets_of(place), ErrorCode::LeaderNotAvailable))?;
-        let request = offsets_request(topic, partition, at, isolation);
+        let request = list_request(&[place], at.timestamp()).with_isolation_level(isolation.code());
         let asking = async { self.cluster.connection(leader).await?.call(&request).await };
         let watched = std::iter::once((place, false));
         let answer = tokio::select! {
@@ -290,7 +306,7 @@ impl Client {
         let found = found
             .ok_or_else(|| Error::malformed("a response", format!("no offsets for {place}")))?;
         Error::check(found.error_code, None, || offsets_of(place))?;
-        Ok(found.offset)
+        Ok((found.offset, gaps_in(found)))
     }
 
     /// Tries until it works, a refusal is final, or the request timeout has passed. An error says what it is about.
@@ -346,6 +362,30 @@ fn offsets_of(place: &TopicPartition) -> About {
     About::of("list offsets for", &place.topic, Some(place.partition))
 }
 
+/// The gaps that jangbu lists with the latest offset of a partition.
+pub(crate) fn gaps_in(response: &ListOffsetsPartitionResponse) -> Gaps {
+    let field = response.unknown_tagged_fields.get(&LIST_OFFSETS_TAG);
+    field.map_or(Gaps::NONE, |bytes| Gaps::decode(bytes))
+}
+
+/// `timestamp` is that of a [`Position`], or another of the protocol's special values.
+pub(crate) fn list_request(wanted: &[&TopicPartition], timestamp: i64) -> ListOffsetsRequest {
+    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for wanted in wanted {
+        let partition = ListOffsetsPartition::default()
+            .with_partition_index(wanted.partition)
+            .with_current_leader_epoch(-1)
+            .with_timestamp(timestamp);
+        topics.entry(&wanted.topic).or_default().push(partition);
+    }
+    let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
+        ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
+    };
+    ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(topics.into_iter().map(topic).collect())
+}
+
 pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
@@ -371,22 +411,4 @@ pub(crate) fn create_request(topics: &[&NewTopic], timeout: Duration) -> CreateT
     CreateTopicsRequest::default()
         .with_topics(topics.iter().map(creatable).collect())
         .with_timeout_ms(millis(timeout))
-}
-
-fn offsets_request(
-    topic: &str,
-    partition: i32,
-    at: Position,
-    isolation: Isolation,
-) -> ListOffsetsRequest {
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(partition)
-        .with_current_leader_epoch(-1)
-        .with_timestamp(at.timestamp());
-    let topic =
-        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-    ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_isolation_level(isolation.code())
-        .with_topics(vec![topic])
 }

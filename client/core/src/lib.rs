@@ -97,7 +97,7 @@ pub use admin::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource
 #[cfg(feature = "admin")]
 pub use admin::groups::{GroupDescription, GroupListing, GroupMember};
 #[cfg(feature = "admin")]
-pub use admin::offsets::Committed;
+pub use admin::offsets::{Committed, PartitionGaps};
 #[cfg(feature = "admin")]
 pub use admin::producers::{OpenTransaction, ProducerState};
 #[cfg(feature = "admin")]
@@ -131,6 +131,7 @@ pub use health::{
 #[doc(inline)]
 pub use jangbu_wire::acl::{AclOperation, AclPattern, AclPermission, AclResourceType};
 #[doc(inline)]
+pub use jangbu_wire::gaps::Gaps;
 pub use jangbu_wire::partitioner::{murmur2, partition_for_key};
 #[cfg(feature = "key-lookup")]
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};

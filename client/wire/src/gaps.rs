@@ -70,6 +70,11 @@ impl Gaps {
         range.end.saturating_sub(range.start).max(0) - self.iter().map(overlap).sum::<i64>()
     }
 
+    /// [`Self::count`], which is never negative.
+    pub fn records(&self, range: Range<i64>) -> u64 {
+        self.count(range).unsigned_abs()
+    }
+
     /// `offset`, or the end of the gap that it is in. A consumer reads the same records from both.
     pub fn skip(&self, offset: i64) -> i64 {
         self.iter().find(|gap| gap.contains(&offset)).map_or(offset, |gap| gap.end)

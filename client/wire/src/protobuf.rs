@@ -35,7 +35,12 @@ pub fn links_lag(partition: &links::PartitionStatus) -> Option<u64> {
     let cut = partition.cut.as_ref();
     let source_end = partition.source_end.or(cut.and_then(|cut| cut.source_end))?;
     let end = cut.map(|cut| cut.offset).or(partition.end)?;
-    Some(u64::try_from(source_end.saturating_sub(end)).unwrap_or(0))
+    Some(links_records(partition, end..source_end))
+}
+
+/// How many of these offsets of a link's source are in no gap.
+pub fn links_records(partition: &links::PartitionStatus, offsets: std::ops::Range<i64>) -> u64 {
+    crate::gaps::Gaps::from_bounds(&partition.source_gaps).records(offsets)
 }
 
 /// How many fields there are at a path; `None` when the bytes are no message.

@@ -4,20 +4,17 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_commit_request as commit;
 use kafka_protocol::messages::offset_delete_request as delete;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{
-    ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::groups::group_id;
-use crate::client::topic_name;
+use crate::client::{gaps_in, list_request, topic_name};
 use crate::cluster::{BrokerId, Scope};
 use crate::error::About;
-use crate::{Client, Error, ErrorCode, Isolation, Position, Result, TopicPartition};
+use crate::{Client, Error, ErrorCode, Gaps, Isolation, Position, Result, TopicPartition};
 
 /// What a group has committed of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +23,18 @@ pub struct Committed {
     pub offset: i64,
     /// What the member that committed wanted kept beside it.
     pub metadata: String,
+}
+
+/// The gaps of many partitions; see [`Client::ends_with_gaps`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartitionGaps(BTreeMap<TopicPartition, Gaps>);
+
+impl PartitionGaps {
+    /// The gaps of a partition; none if it is unknown.
+    pub fn of(&self, partition: &TopicPartition) -> &Gaps {
+        static NONE: Gaps = Gaps::NONE;
+        self.0.get(partition).unwrap_or(&NONE)
+    }
 }
 
 /// The generation of a commit from outside the group, which is taken only while nobody is in it.
@@ -176,8 +185,9 @@ impl Client {
         let about = || About::all("list offsets for", of.iter());
         let ask = async |at: Position| {
             let at = at.timestamp();
-            self.retry(about, async || self.offsets_once(of, at, Isolation::Uncommitted).await)
-                .await
+            let found =
+                self.retry(about, async || self.offsets_once(of, at, Isolation::Uncommitted).await);
+            found.await.map(|(offsets, _)| offsets)
         };
         if !matches!(at, Position::Timestamp(_)) {
             return ask(at).await;
@@ -199,9 +209,22 @@ impl Client {
         &self,
         of: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>> {
+        Ok(self.ends_with_gaps(of, Isolation::Committed).await?.0)
+    }
+
+    /// Where many partitions end for a reader of that isolation, and their gaps; see [`Client::end_with_gaps`] and
+    /// [`Client::offsets`]. Count records with [`Gaps::count`] instead of subtracting offsets.
+    ///
+    /// # Errors
+    /// As [`Client::offsets`].
+    pub async fn ends_with_gaps(
+        &self,
+        of: &[TopicPartition],
+        isolation: Isolation,
+    ) -> Result<(BTreeMap<TopicPartition, i64>, PartitionGaps)> {
         let about = || About::all("list offsets for", of.iter());
         let latest = Position::Latest.timestamp();
-        self.retry(about, || self.offsets_once(of, latest, Isolation::Committed)).await
+        self.retry(about, || self.offsets_once(of, latest, isolation)).await
     }
 
     /// The first offsets on the leaders' disks. In a tiered topic, earlier records are only in the object store (KIP-405).
@@ -213,7 +236,8 @@ impl Client {
         of: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         let about = || About::all("list offsets for", of.iter());
-        self.retry(about, || self.offsets_once(of, EARLIEST_LOCAL, Isolation::Uncommitted)).await
+        let ask = || self.offsets_once(of, EARLIEST_LOCAL, Isolation::Uncommitted);
+        Ok(self.retry(about, ask).await?.0)
     }
 
     async fn offsets_once(
@@ -221,7 +245,7 @@ impl Client {
         of: &[TopicPartition],
         at: i64,
         isolation: Isolation,
-    ) -> Result<BTreeMap<TopicPartition, i64>> {
+    ) -> Result<(BTreeMap<TopicPartition, i64>, PartitionGaps)> {
         self.cluster().refresh(Scope::All).await?;
         let mut by_leader: BTreeMap<BrokerId, Vec<&TopicPartition>> = BTreeMap::new();
         for wanted in of {
@@ -229,7 +253,7 @@ impl Client {
                 by_leader.entry(leader).or_default().push(wanted);
             }
         }
-        let mut found = BTreeMap::new();
+        let (mut found, mut gaps) = (BTreeMap::new(), BTreeMap::new());
         for (leader, wanted) in by_leader {
             let connection = self.cluster().connection(leader).await?;
             let request = list_request(&wanted, at).with_isolation_level(isolation.code());
@@ -244,34 +268,19 @@ impl Client {
                             let what =
                                 || About::of("list offsets for", &at.topic, Some(at.partition));
                             Error::check(partition.error_code, None, what)?;
+                            let listed = Some(gaps_in(partition)).filter(|it| !it.is_empty());
+                            gaps.extend(listed.map(|listed| (at.clone(), listed)));
                             found.insert(at, partition.offset);
                         }
                     }
                 }
             }
         }
-        Ok(found)
+        Ok((found, PartitionGaps(gaps)))
     }
 }
 
 fn commit_of(group: &str, topic: &str, partition: i32) -> About {
     let what = format!("committed offset of group {group} for {topic}-{partition}");
     About::from(what).place(topic, partition).group(group)
-}
-
-fn list_request(wanted: &[&TopicPartition], timestamp: i64) -> ListOffsetsRequest {
-    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for wanted in wanted {
-        let partition = ListOffsetsPartition::default()
-            .with_partition_index(wanted.partition)
-            .with_current_leader_epoch(UNKNOWN_EPOCH)
-            .with_timestamp(timestamp);
-        topics.entry(&wanted.topic).or_default().push(partition);
-    }
-    let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
-        ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-    };
-    ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(topics.into_iter().map(topic).collect())
 }

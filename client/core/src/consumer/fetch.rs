@@ -151,6 +151,7 @@ impl Consumer {
                     },
                     offset: assigned.next,
                     last_epoch: assigned.last_epoch,
+                    gaps_until: assigned.gaps_until,
                     is_follower: assigned.follower.is_some(),
                 });
             }

@@ -11,7 +11,7 @@ use super::progress::Tracker;
 use super::streams::Inlet;
 use super::{NO_EPOCH, RecordBatch, TopicPartition};
 use crate::cluster::BrokerId;
-use crate::{Client, Consumer, Error, Isolation, Position, Result};
+use crate::{Client, Consumer, Error, Gaps, Isolation, Position, Result};
 
 /// Whether the offset to fetch is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +70,9 @@ pub(super) struct Assigned {
     pub(super) committed: Option<i64>,
     /// The end of what may be read, as of the last response.
     pub(super) readable_end: Option<i64>,
+    /// The gaps below `gaps_until`, unless no fetch has been far enough from the end to ask for them.
+    pub(super) gaps: Gaps,
+    pub(super) gaps_until: i64,
     /// The offset of the Fetch in flight.
     pub(super) in_flight: Option<i64>,
     /// A replica that the leader named, and until when it is read.
@@ -102,6 +105,8 @@ impl Assigned {
             held: Vec::new(),
             committed: None,
             readable_end: None,
+            gaps: Gaps::NONE,
+            gaps_until: 0,
             in_flight: None,
             follower: None,
             failures: 0,
@@ -231,13 +236,14 @@ impl Consumer {
         (assigned.start == Start::At).then(|| self.position_of(&place, assigned))
     }
 
-    /// How far the position is behind the end of the partition, as of the last fetch.
+    /// How far the position is behind the end of the partition, as of the last fetch. [`Gaps`] do not count.
     pub fn lag(&self, topic: &str, partition: i32) -> Option<i64> {
         let place = TopicPartition::new(topic, partition);
         let assigned = self.assigned.get(&place)?;
         // A fetch below the log start moves the position, so the start is not needed.
         let log = 0..assigned.readable_end?;
-        Some(jangbu_wire::lag::remaining(Some(self.position_of(&place, assigned)), &log))
+        let position = self.position_of(&place, assigned);
+        Some(jangbu_wire::lag::remaining(Some(position), &log, &assigned.gaps))
     }
 
     /// The offsets that were passed over since the last call because they were out of range, usually after retention has

@@ -379,6 +379,9 @@ pub struct PartitionStatus {
     pub has_caught_up: bool,
     #[prost(bool, tag = "11")]
     pub has_open_transaction: bool,
+    /// The start and the end of each gap in the source's offsets.
+    #[prost(int64, repeated, tag = "12")]
+    pub source_gaps: ::prost::alloc::vec::Vec<i64>,
 }
 /// One link as one node sees it, for health and metrics. Lag covers the partitions that the node leads.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,24 +1,28 @@
-//! One Fetch: sends it, and splits the response into checked batches.
+//! One Fetch: sends it, and splits the response into checked batches. Asks for the gaps where one may lie ahead.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use jangbu_wire::gaps::LENGTH_MIN;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use uuid::Uuid;
 
+use crate::api::GET_KEYS;
 use crate::batch::{Batch, next_batch};
-use crate::client::{millis, topic_name};
+use crate::client::{gaps_in, list_request, millis, topic_name};
 use crate::cluster::{BrokerId, Cluster, Dedicated};
 use crate::connection::Connection;
 use crate::consumer::NO_EPOCH;
 use crate::consumer::isolation::Aborted;
-use crate::{Isolation, Result, TopicPartition};
+use crate::{ErrorCode, Gaps, Isolation, Position, Result, TopicPartition};
 
 /// The first versions with the epoch of the last fetched record, and with topic ids instead of names.
 const VERSION_LAST_EPOCH: i16 = 12;
 const VERSION_TOPIC_IDS: i16 = 13;
+/// How long fetched records may wait for the gaps.
+const GAPS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A partition in a request.
 #[derive(Debug)]
@@ -28,6 +32,8 @@ pub(super) struct Asked {
     pub(super) topic_id: Uuid,
     pub(super) offset: i64,
     pub(super) last_epoch: i32,
+    /// The gaps below this offset are known.
+    pub(super) gaps_until: i64,
     pub(super) is_follower: bool,
 }
 
@@ -63,6 +69,8 @@ pub(super) struct Part {
     pub(super) batches: Vec<Batch>,
     /// What is wrong with the bytes after the batches.
     pub(super) corrupt: Option<String>,
+    /// Set if the leader was asked for them.
+    pub(super) gaps: Option<Gaps>,
 }
 
 /// The outcome of a Fetch.
@@ -83,7 +91,8 @@ impl Fetch {
                 Some(open) => open,
                 None => cluster.dedicated(broker).await?,
             };
-            Ok((self.call(&dedicated.connection).await?, dedicated))
+            let (version, response) = self.call(&dedicated.connection).await?;
+            Ok((version, response, dedicated))
         };
         let moved = cluster.until_moved(broker, self.asked.iter().map(Asked::watched), self.wait);
         let outcome = tokio::select! {
@@ -92,11 +101,13 @@ impl Fetch {
             error = moved => Err(error),
         };
         let (result, connection) = match outcome {
-            Ok(((version, response), dedicated)) => {
+            Ok((version, response, dedicated)) => {
                 if version < VERSION_TOPIC_IDS {
                     self.asked.iter_mut().for_each(|asked| asked.topic_id = Uuid::nil());
                 }
-                (Ok(self.read(response)), Some(dedicated))
+                let mut parts = self.read(response);
+                self.add_gaps(&dedicated.connection, &mut parts).await;
+                (Ok(parts), Some(dedicated))
             }
             Err(error) => (Err(error), None),
         };
@@ -112,6 +123,37 @@ impl Fetch {
         let timeout = connection.request_timeout().saturating_add(self.wait);
         let pending = connection.submit_version(&self.request(version), version, timeout)?;
         Ok((version, pending.answer().await?))
+    }
+
+    /// Asks a jangbu leader for the gaps of the partitions that are out of range, or far enough from their end to have an unknown one.
+    /// After a failure, the next fetch asks again.
+    async fn add_gaps(&self, connection: &Connection, parts: &mut [Part]) {
+        let mut due = HashMap::new();
+        for (at, part) in parts.iter().enumerate() {
+            let asked = &self.asked[part.index];
+            let unknown = part.readable_end.saturating_sub(asked.gaps_until.max(asked.offset));
+            let is_out = part.code == ErrorCode::OffsetOutOfRange.code();
+            if !asked.is_follower && (is_out || unknown >= LENGTH_MIN) {
+                due.insert(&asked.place, at);
+            }
+        }
+        if due.is_empty() || !connection.lists(GET_KEYS) {
+            return;
+        }
+        let places: Vec<_> = due.keys().copied().collect();
+        let request = list_request(&places, Position::Latest.timestamp());
+        let Ok(Ok(response)) = tokio::time::timeout(GAPS_TIMEOUT, connection.call(&request)).await
+        else {
+            return;
+        };
+        for topic in &response.topics {
+            for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
+                let place = TopicPartition::new(topic.name.to_string(), found.partition_index);
+                if let Some(&at) = due.get(&place) {
+                    parts[at].gaps = Some(gaps_in(found));
+                }
+            }
+        }
     }
 
     fn request(&self, version: i16) -> FetchRequest {
@@ -185,6 +227,7 @@ pub(super) fn read_part(
         cut_at: Some(data.diverging_epoch.end_offset).filter(|end| *end >= 0),
         batches: Vec::new(),
         corrupt: None,
+        gaps: None,
     };
     let mut bytes = data.records.unwrap_or_default();
     let mut next = offset;

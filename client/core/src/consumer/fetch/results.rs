@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Batches of a partition enter the buffer in offset order, each once: a response counts only for the next offset to fetch.
-//! - A position jumps only with a warning or an error, and only after the buffered records before it have been returned.
+//! - A position jumps only over a gap, or with a warning or an error, and only after the buffered records before it have been returned.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -68,10 +68,15 @@ impl Consumer {
                 return;
             }
         };
-        for part in parts {
+        for mut part in parts {
             let asked = &asked[part.index];
             if !self.wants(asked) {
                 continue;
+            }
+            if let Some(gaps) = part.gaps.take()
+                && let Some(assigned) = self.assigned.get_mut(&asked.place)
+            {
+                (assigned.gaps, assigned.gaps_until) = (gaps, part.readable_end);
             }
             match (ErrorCode::try_from_code(part.code), part.cut_at) {
                 (None, None) => self.file(asked, part, broker, sent),
@@ -129,7 +134,7 @@ impl Consumer {
         self.buffer(&asked.place, batches);
     }
 
-    /// The reset policy in effect. Without a group, `Auto` leaves every reset to the application.
+    /// The reset policy in effect. Without a group, `Auto` leaves an offset that is out of range to the application.
     fn reset_policy(&self) -> OffsetReset {
         match self.config.offset_reset {
             OffsetReset::Auto if self.group.is_none() => OffsetReset::Error,
@@ -140,7 +145,7 @@ impl Consumer {
     /// Continues where the log was truncated, if records after that were returned; others are fetched again.
     fn cut(&mut self, place: &TopicPartition, end: i64) {
         self.forget(place);
-        let policy = self.reset_policy();
+        let policy = self.config.offset_reset;
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         let offset = assigned.position;
         if offset > end && policy == OffsetReset::Error {
@@ -156,7 +161,12 @@ impl Consumer {
         let place = &asked.place;
         let (is_drained, policy) = (self.is_drained(place), self.reset_policy());
         let Some(assigned) = self.assigned.get_mut(place) else { return };
+        let after_gap = assigned.gaps.skip(asked.offset);
         let reset = match (code, policy) {
+            // The log start has passed the position, but perhaps no record.
+            (ErrorCode::OffsetOutOfRange, _) if after_gap > asked.offset => {
+                return if is_drained { assigned.seek(after_gap) } else { self.try_later(place) };
+            }
             // Kafka also says so of an epoch that it does not know, such as one committed on another cluster.
             (ErrorCode::OffsetOutOfRange, _)
                 if assigned.readable_end.is_none() && assigned.last_epoch != NO_EPOCH =>

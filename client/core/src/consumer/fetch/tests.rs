@@ -32,7 +32,8 @@ fn ends(from: i64, bytes: BytesMut) -> (Vec<i64>, bool) {
 
 fn fetched(partition: i32, offset: i64, result: Result<Vec<Part>>) -> Fetched {
     let (place, topic_id) = (TopicPartition::new("t", partition), Uuid::nil());
-    let asked = vec![Asked { place, topic_id, offset, last_epoch: -1, is_follower: false }];
+    let asked =
+        vec![Asked { place, topic_id, offset, last_epoch: -1, gaps_until: 0, is_follower: false }];
     Fetched {
         broker: BrokerId(1),
         connection: None,
@@ -117,7 +118,9 @@ async fn a_reader_goes_on_where_the_log_was_cut_or_is_told_of_it() {
         PartitionData::default().with_diverging_epoch(end)
     };
     let place = TopicPartition::new("t", 0);
-    for (reset, next) in [(OffsetReset::Error, None), (OffsetReset::Latest, Some(6))] {
+    for (reset, next) in
+        [(OffsetReset::Error, None), (OffsetReset::Auto, Some(6)), (OffsetReset::Latest, Some(6))]
+    {
         let mut consumer = consumer();
         consumer.config.offset_reset = reset;
         consumer.fetched(answer(0, 5, records(5)));
@@ -137,6 +140,22 @@ async fn a_reader_goes_on_where_the_log_was_cut_or_is_told_of_it() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn a_gap_is_no_lag_and_no_loss() {
+    const END: i64 = 1 << 40;
+    let with_gap = |partition, start, data| {
+        let mut part = read_part(0, 5, data, Isolation::Uncommitted);
+        part.gaps = Some(crate::Gaps::from_bounds(&[start, END]));
+        fetched(partition, 5, Ok(vec![part]))
+    };
+    let mut consumer = consumer();
+    consumer.fetched(with_gap(0, 8, records(5).with_high_watermark(END + 2)));
+    assert_eq!(consumer.lag("t", 0), Some(5));
+    consumer.fetched(with_gap(1, 5, out_of_range()));
+    assert_eq!(consumer.position("t", 1), Some(END));
+    assert!(consumer.errors.is_empty() && consumer.take_skipped().is_empty());
 }
 
 #[tokio::test]
