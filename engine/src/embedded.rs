@@ -18,6 +18,7 @@ mod append;
 mod catalog;
 mod cleaner;
 mod error;
+mod gaps;
 mod guard;
 mod log;
 mod losses;

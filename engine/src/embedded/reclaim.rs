@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::append::TERM;
 use super::catalog::OpenLog;
 use super::cleaner::Cleaner;
+use super::gaps;
 use super::store::Shared;
 use super::upkeep::report;
 use crate::clock::now_ms;
@@ -64,8 +65,17 @@ fn expire(log: &OpenLog) -> Result<bool> {
     let (retention, end) = (log.options.lock().retention, log.end());
     let is_empty = || log.partition.state().log_start_offset >= end;
     let Some(limits) = retention.limits(now_ms()).filter(|_| !is_empty()) else { return Ok(false) };
-    let start = limits.start(&log.partition, retention.slack_ms(), end)?;
-    start.map_or(Ok(false), |start| log.partition.set_log_start(start).map(|()| true))
+    let Some(start) = limits.start(&log.partition, retention.slack_ms(), end)? else {
+        return Ok(false);
+    };
+    // A position in a gap stays valid until a record after the gap has expired.
+    let before = log.partition.state().log_start_offset;
+    let gaps = gaps::find(&log.partition, before..start).unwrap_or_default();
+    let held = gaps.iter().find(|gap| gap.end >= start.0).map(|gap| Offset(gap.start));
+    if held.is_some_and(|held| held <= before) {
+        return Ok(false);
+    }
+    log.partition.set_log_start(held.unwrap_or(start)).map(|()| true)
 }
 
 /// Returns whether more can be done at once.
