@@ -256,6 +256,12 @@ impl Broker {
         led.map_or_else(|| placed.gaps.clone(), |replica| replica.gaps(&placed.gaps))
     }
 
+    /// [`Self::gaps`] by the id of a partition. It reads the metadata image, which the caller must not hold.
+    pub fn gaps_of(&self, id: PartitionId) -> Gaps {
+        let placed = self.controller.image().placement(id).cloned();
+        placed.map_or(Gaps::NONE, |placed| self.gaps(&placed))
+    }
+
     /// Whether enough of a partition's voters answer for this broker to lead it. Where they do not, another one may lead
     /// by now, which this one cannot know: it must neither name itself nor give out what it has as the newest.
     pub fn hears_majority(&self, partition: &Partition) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jangbu_wire::gaps::{Gaps, LIST_OFFSETS_TAG};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{ListOffsetsRequest, MetadataResponse, TopicName};
@@ -112,6 +113,17 @@ impl Layout {
         places: &[Place],
         bound: Bound,
     ) -> BTreeMap<Place, Result<i64>> {
+        let found = self.offsets_with_gaps(source, places, bound).await;
+        found.into_iter().map(|(place, found)| (place, found.map(|(offset, _)| offset))).collect()
+    }
+
+    /// As [`Self::offsets`], with the gaps that a jangbu source lists with an end.
+    pub(crate) async fn offsets_with_gaps(
+        &self,
+        source: &dyn Source,
+        places: &[Place],
+        bound: Bound,
+    ) -> BTreeMap<Place, Result<(i64, Gaps)>> {
         let (mut found, mut requests) =
             (BTreeMap::new(), BTreeMap::<_, BTreeMap<_, Vec<_>>>::new());
         for place @ (topic, index) in places {
@@ -152,7 +164,9 @@ impl Layout {
                     for topic in response.topics {
                         for it in topic.partitions {
                             let place = (topic.name.to_string(), it.partition_index);
-                            let offset = check(it.error_code, &place).map(|()| it.offset);
+                            let listed = it.unknown_tagged_fields.get(&LIST_OFFSETS_TAG);
+                            let gaps = listed.map_or(Gaps::NONE, |bytes| Gaps::decode(bytes));
+                            let offset = check(it.error_code, &place).map(|()| (it.offset, gaps));
                             found.entry(place).and_modify(|known| *known = offset);
                         }
                     }

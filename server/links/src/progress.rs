@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_engine::Gaps;
 use jangbu_panics::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +33,8 @@ pub(crate) struct Progress {
     end: i64,
     pub(crate) source_end: Option<i64>,
     pub(crate) source_start: Option<i64>,
+    /// As of the last confirmation of its end by ListOffsets.
+    pub(crate) source_gaps: Gaps,
     confirmed: Option<Instant>,
     /// Why the end could not be confirmed since.
     doubt: String,
@@ -54,6 +57,7 @@ impl Progress {
             end,
             source_end: None,
             source_start: None,
+            source_gaps: Gaps::NONE,
             confirmed: None,
             doubt: String::new(),
             caught_up: now,

@@ -70,6 +70,7 @@ impl Runner {
         if let Some(led) = self.led.lock().get(&partition.id()) {
             let progress = led.progress.lock();
             status.source_end = progress.source_end;
+            status.source_gaps = progress.source_gaps.bounds();
             // Its last records may be committed before its log start is.
             status.is_verified = progress.is_verified() && status.end == Some(progress.end());
             if topic.is_mirror() {

@@ -324,17 +324,19 @@ impl Led {
 
     /// About the stored size of the stable records that follow the chain, judging by earlier ones.
     pub(super) async fn fresh_bytes(&self, objects: &Objects) -> u64 {
+        let placed = self.topic.partition(self.number);
+        let gaps = self.partition.gaps(&placed.map(|it| it.gaps.clone()).unwrap_or_default());
         // A first extent may be trimmed, and then overstates the size of a record.
         let (bytes, offsets) = match self.chain.extents.as_slice() {
-            [_, .., last] => (last.stored_bytes, last.end - last.start),
+            [_, .., last] => (last.stored_bytes, gaps.records(last.start..last.end)),
             _ => {
                 let size = |log: &PartitionLog| Ok(log.compressed_size()?.live_bytes);
                 let bytes = objects.work(&self.partition, size).await.unwrap_or(0);
-                (bytes, self.partition.end().0 - self.partition.local_start().0)
+                (bytes, gaps.records(self.partition.local_start().0..self.partition.end().0))
             }
         };
-        let fresh = u64::try_from(self.facts.stable - self.chain.end).unwrap_or(0);
-        bytes.div_ceil(offsets.max(1).unsigned_abs()).saturating_mul(fresh)
+        let fresh = gaps.records(self.chain.end..self.facts.stable);
+        bytes.div_ceil(offsets.max(1)).saturating_mul(fresh)
     }
 
     /// Extends the chain.

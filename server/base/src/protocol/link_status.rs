@@ -1,6 +1,6 @@
 //! The states and lags of cluster links, and the list of what they do not protect, which every view of a link shows.
 
-use jangbu_wire::protobuf::links_lag;
+use jangbu_wire::protobuf::{links_lag, links_records};
 
 use super::proto::links::finding::{Kind, Severity};
 use super::proto::links::{Cut, Finding, Part, PartitionStatus, State, Status, TopicStatus};
@@ -84,7 +84,7 @@ pub fn stranded_records(topic: &TopicStatus) -> u64 {
     let grown = |it: &PartitionStatus| {
         let cut = it.cut.as_ref()?;
         let known = cut.source_end.filter(|_| topic.is_failover).unwrap_or(0).max(cut.offset);
-        u64::try_from(it.source_end?.saturating_sub(known)).ok()
+        Some(links_records(it, known..it.source_end?))
     };
     let partitions = topic.partitions.iter().filter(|_| topic.state() == State::Promoted);
     partitions.filter_map(grown).fold(0, u64::saturating_add)
@@ -154,10 +154,11 @@ fn topic_findings(link: &Status, topic: &TopicStatus, is_selected: bool) -> Vec<
         if let Some(detail) = stranded_detail(topic).filter(|_| is_selected) {
             add(Kind::Writes, Severity::Warning, detail);
         }
-        let missed =
-            |cut: &Cut| cut.source_end.map_or(0, |end| end.saturating_sub(cut.offset).max(0));
-        let count =
-            topic.partitions.iter().flat_map(|it| &it.cut).map(missed).fold(0, i64::saturating_add);
+        let missed = |it: &PartitionStatus| {
+            let cut: &Cut = it.cut.as_ref()?;
+            Some(links_records(it, cut.offset..cut.source_end?))
+        };
+        let count = topic.partitions.iter().filter_map(missed).fold(0, u64::saturating_add);
         if count > 0 && topic.is_failover && is_selected {
             let detail =
                 format!("the source had {count} more records of topic {name} at the failover");

@@ -90,18 +90,20 @@ impl TopicOffsets {
     /// The lag in each partition of the topic, with or without a committed offset; `None` where `logs` lacks the partition.
     pub fn lags(
         &self,
+        broker: &Broker,
         logs: &HashMap<PartitionId, Range<i64>>,
     ) -> impl Iterator<Item = (PartitionId, Option<i64>)> {
-        (0_i32..).zip(self.partitions()).map(move |(index, id)| {
+        (0_i32..).zip(&self.topic.partitions).map(move |(index, placed)| {
             let found = self.committed.binary_search_by_key(&index, |one| one.index);
             let position = found.ok().map(|at| self.committed[at].offset);
-            (id, logs.get(&id).map(|log| jangbu_wire::lag::remaining(position, log)))
+            let lag = |log| jangbu_wire::lag::remaining(position, log, &broker.gaps(placed));
+            (placed.group, logs.get(&placed.group).map(lag))
         })
     }
 
     /// The sum of [`Self::lags`]; `None` if one is unknown.
-    pub fn lag(&self, logs: &HashMap<PartitionId, Range<i64>>) -> Option<i64> {
-        self.lags(logs).try_fold(0_i64, |sum, (_, lag)| Some(sum.saturating_add(lag?)))
+    pub fn lag(&self, broker: &Broker, logs: &HashMap<PartitionId, Range<i64>>) -> Option<i64> {
+        self.lags(broker, logs).try_fold(0_i64, |sum, (_, lag)| Some(sum.saturating_add(lag?)))
     }
 }
 

@@ -43,7 +43,7 @@ pub struct GroupLag {
 #[derive(Debug)]
 pub struct TopicLag {
     pub topic: String,
-    /// The sum of the committed offsets.
+    /// The sum of the committed offsets, less the gaps below them.
     pub committed: i64,
     /// Over all partitions whose range is known; `None` if there is none.
     pub lag: Option<i64>,
@@ -62,7 +62,7 @@ impl Coordinator {
             distinct.into_values().flat_map(TopicOffsets::partitions).collect();
         let found = broker.known_ranges(&partitions).await;
         let groups = copies.into_iter().map(|(group, offsets)| GroupLag {
-            topics: offsets.iter().map(|it| TopicLag::new(it, &found.logs)).collect(),
+            topics: offsets.iter().map(|it| TopicLag::new(broker, it, &found.logs)).collect(),
             ..group
         });
         LagReport { groups: groups.collect(), omitted, stale_partitions: found.stale }
@@ -114,11 +114,18 @@ impl GroupLag {
 }
 
 impl TopicLag {
-    fn new(offsets: &TopicOffsets, logs: &HashMap<PartitionId, Range<i64>>) -> Self {
-        let lags: Vec<i64> = offsets.lags(logs).filter_map(|(_, lag)| lag).collect();
+    fn new(
+        broker: &Broker,
+        offsets: &TopicOffsets,
+        logs: &HashMap<PartitionId, Range<i64>>,
+    ) -> Self {
+        let lags: Vec<i64> = offsets.lags(broker, logs).filter_map(|(_, lag)| lag).collect();
+        let passed = offsets.committed.iter().filter_map(|one| {
+            Some(broker.gaps(offsets.topic.partition(one.index)?).count(0..one.offset))
+        });
         Self {
             topic: offsets.topic.name.clone(),
-            committed: offsets.committed.iter().map(|one| one.offset).fold(0, i64::saturating_add),
+            committed: passed.fold(0, i64::saturating_add),
             lag: lags.iter().copied().reduce(i64::saturating_add),
             lag_max: lags.iter().copied().max(),
         }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::{Coordinator, TopicOffsets};
 use crate::share::backlog::{Backlog, by_topic};
 use crate::share::store::Store;
-use jangbu_broker::now_ms;
+use jangbu_broker::{Broker, now_ms};
 
 const INTERVAL: Duration = Duration::from_secs(15);
 const SAMPLES_MAX: usize = 60;
@@ -114,11 +114,15 @@ impl Trends {
 }
 
 impl Lag {
-    fn new(offsets: &TopicOffsets, logs: &HashMap<PartitionId, Range<i64>>) -> Self {
-        let known = offsets.lags(logs).filter_map(|(id, lag)| Some((id, lag?)));
+    fn new(
+        broker: &Broker,
+        offsets: &TopicOffsets,
+        logs: &HashMap<PartitionId, Range<i64>>,
+    ) -> Self {
+        let known = offsets.lags(broker, logs).filter_map(|(id, lag)| Some((id, lag?)));
         // One more than the limit is enough for `record` to drop them all.
         Self {
-            total: offsets.lag(logs),
+            total: offsets.lag(broker, logs),
             partitions: known.take(GROUP_PARTITIONS_MAX + 1).collect(),
         }
     }
@@ -161,7 +165,8 @@ impl Coordinator {
         let partitions = topics.flat_map(TopicOffsets::partitions).collect();
         let logs = self.broker().reported_ranges(&partitions).await;
         let samples = groups.into_iter().map(|group| {
-            let lags = group.topics.iter().map(|one| (one.topic.id, Lag::new(one, &logs)));
+            let lags =
+                group.topics.iter().map(|one| (one.topic.id, Lag::new(self.broker(), one, &logs)));
             (group.id, lags.collect())
         });
         samples.collect()

@@ -14,7 +14,7 @@ use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::protocol::proto::share::Key;
 use jangbu_boxed::boxed;
 use jangbu_broker::isolation::Isolation;
-use jangbu_engine::clock;
+use jangbu_engine::{Gaps, clock};
 use jangbu_panics::sync::Mutex;
 use jangbu_replication::mutation::{self, Mutation};
 use jangbu_replication::partition::Partition;
@@ -105,6 +105,8 @@ pub struct SharePartition {
     topic_name: String,
     pub(super) log: Arc<Partition>,
     pub(super) epoch: i32,
+    /// As of its opening. The log knows of later ones.
+    gaps: Gaps,
     pub(super) inner: Mutex<Inner>,
     /// Held during a read, so that fetches do not read the same batches at once. Acknowledgements do not need it.
     pub(super) chunks: tokio::sync::Mutex<Chunks>,
@@ -128,6 +130,7 @@ impl SharePartition {
     ) -> Self {
         let (topic, partition, group) = name.clone();
         let metadata = Mutex::new(node.broker.controller.changes());
+        let gaps = node.broker.gaps_of(log.id());
         let inner = Inner {
             window: None,
             stored: Ticket { owner: 0, version: 0 },
@@ -157,6 +160,7 @@ impl SharePartition {
             inner: Mutex::new(inner),
             chunks: tokio::sync::Mutex::default(),
             metadata,
+            gaps,
             store_due: Notify::new(),
             upkeep_due: Arc::default(),
             progress: Notify::new(),
@@ -269,7 +273,10 @@ impl SharePartition {
 
     /// Finishes the records that are no longer in the log, and reports them as lost.
     pub(super) fn follow_log_start(&self, inner: &mut Inner, log_start: i64) {
-        if let Some(records @ 1..) = self.update(inner, |window, _| window.overtake(log_start)) {
+        let gaps = self.log.gaps(&self.gaps);
+        if let Some(records @ 1..) =
+            self.update(inner, |window, _| window.overtake(log_start, &gaps))
+        {
             let (group, partition) = (self.key.group.as_str(), self.key.partition);
             let topic = self.topic_name.as_str();
             jangbu_log::warn!(

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use jangbu_base::protocol::proto::share::Cause;
 use jangbu_base::protocol::proto::share::Requeued;
+use jangbu_wire::gaps::Gaps;
 use jangbu_wire::messages::RequeuedRecord;
 use kafka_protocol::ResponseError;
 
@@ -258,11 +259,11 @@ impl Window {
     }
 
     /// Skips the offsets below `log_start`, and returns how many of them were still to be delivered.
-    pub(super) fn overtake(&mut self, log_start: i64) -> u64 {
+    pub(super) fn overtake(&mut self, log_start: i64, gaps: &Gaps) -> u64 {
         let (next, unfinished) = (self.next, self.unfinished);
         self.skip(0..log_start);
         self.version += u64::from(self.parked.keep(log_start..i64::MAX));
-        let count = self.next.abs_diff(next) + (unfinished - self.unfinished);
+        let count = gaps.records(next..self.next) + (unfinished - self.unfinished);
         self.overtaken = self.overtaken.saturating_add(count);
         count
     }

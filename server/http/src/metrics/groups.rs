@@ -23,7 +23,7 @@ pub(super) static FAMILIES: &[Family] = &[
     .labels(&["group", "topic"]),
     gauge(
         "jangbu_consumer_group_committed_offsets",
-        "Sum of the committed offsets, by group and topic; its slope is the consumption rate.",
+        "Sum of the committed offsets less gaps, by group and topic; its slope is the consumption rate.",
         |from, page| each(from, page, |topic| Some(topic.committed)),
     )
     .labels(&["group", "topic"]),

@@ -103,7 +103,8 @@ fn rows(broker: &Broker) -> Vec<Row> {
             let open = partition.open_transactions();
             let Some(oldest) = open.first() else { continue };
             let stable = partition.last_stable().0;
-            let lag = partition.bounds().high_watermark.0 - stable;
+            let lag =
+                partition.gaps(&placed.gaps).count(stable..partition.bounds().high_watermark.0);
             let (topic, count, timestamp) = (topic.name.clone(), open.len(), oldest.timestamp);
             rows.push(Row { topic, index, count, timestamp, stable, lag });
         }

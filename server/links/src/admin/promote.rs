@@ -19,6 +19,7 @@ use jangbu_broker::topics::Refusal;
 use jangbu_controller::Topic;
 use jangbu_controller::links::{Hold, Mirror, Step};
 use jangbu_coordinator::schemas;
+use jangbu_wire::protobuf::links_records;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -309,7 +310,7 @@ impl Runner {
                     let Some(end) = ends.get(&place) else { continue };
                     // One that is further is caught by the next look at the source.
                     if !partition.is_verified || partition.end < Some(*end) {
-                        lag += end.saturating_sub(partition.end.unwrap_or(0)).max(0);
+                        lag += links_records(&partition, partition.end.unwrap_or(0)..*end);
                         first = first
                             .filter(|(_, error): &(_, String)| !error.is_empty())
                             .or(Some((place, partition.error)));

@@ -89,7 +89,8 @@ impl Copier {
         let ((name, index), start) = (&self.place, cursor.tail.next());
         // A new mirror begins wherever its source does.
         let has_caught_up = topic.mirror.as_ref().is_some_and(|mirror| mirror.has_caught_up);
-        if start > Offset(0) || has_caught_up || self.progress.lock().has_caught_up {
+        let is_gap = self.progress.lock().source_gaps.skip(start.0) >= cursor.position.0;
+        if !is_gap && (start > Offset(0) || has_caught_up || self.progress.lock().has_caught_up) {
             let last = cursor.position.0 - 1;
             self.warn(format!("the source deleted offsets {start} to {last} of {name}-{index} before they were copied")).await?;
         }

@@ -87,7 +87,7 @@ impl Runner {
         }
         let (source, at) = (self.source().await?, Instant::now());
         let places: Vec<_> = known.iter().map(|one| place(one)).collect();
-        let mut ends = layout.offsets(&*source, &places, Bound::End).await;
+        let mut ends = layout.offsets_with_gaps(&*source, &places, Bound::End).await;
         for one in led {
             let missing = || {
                 Err(format!(
@@ -96,7 +96,11 @@ impl Runner {
                 ))
             };
             match ends.remove(&place(one)).unwrap_or_else(missing) {
-                Ok(end) => one.progress.lock().observe(end, at),
+                Ok((end, gaps)) => {
+                    let mut progress = one.progress.lock();
+                    progress.source_gaps = gaps;
+                    progress.observe(end, at);
+                }
                 Err(reason) => one.progress.lock().doubt(reason),
             }
         }

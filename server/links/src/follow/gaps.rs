@@ -88,8 +88,9 @@ impl Runner {
 
 fn missing_start(led: &Led) -> Option<Gap<'_>> {
     let own = led.partition.bounds().log_start.0;
-    let start = led.progress.lock().source_start.filter(|start| (0..own).contains(start))?;
-    Some((led, start..own))
+    let progress = led.progress.lock();
+    let start = progress.source_start.filter(|start| (0..own).contains(start))?;
+    (progress.source_gaps.count(start..own) > 0).then_some((led, start..own))
 }
 
 /// Whether `retention.bytes` explains a gap. Half of it counts, because brokers measure sizes differently.

@@ -46,8 +46,10 @@ pub struct PartitionReport {
     pub surviving: Vec<i32>,
     /// The survivors whose replica is unreadable, and is discarded.
     pub unreadable: Vec<i32>,
-    /// The offset after the last surviving record. Unless nothing is lost, a gap follows it.
+    /// The offset after the last surviving record.
     pub end_offset: i64,
+    /// The offset of the next new record, if a gap precedes it.
+    pub continues_at: Option<i64>,
     /// What may be lost.
     pub loss: Loss,
 }
@@ -82,6 +84,7 @@ impl PartitionReport {
             surviving: plan.holders.clone(),
             unreadable: plan.unreadable.clone(),
             end_offset: plan.end_offset,
+            continues_at: plan.continues_at.map(|offset| offset.0),
             loss: plan.loss,
         }
     }

@@ -31,10 +31,10 @@ const INPUTS = {
   shift: { label: 'Shift by', type: 'number', placeholder: '-100' },
 };
 
-function effect({ current, target }: OffsetChange): string {
-  if (current === null) return NONE;
-  if (current === target) return 'No change';
-  return `${target < current ? 'Rewinds' : 'Skips'} ${formatNumber(Math.abs(target - current))}`;
+function effect({ shift }: OffsetChange): string {
+  if (shift === null) return NONE;
+  if (shift === 0) return 'No change';
+  return `${shift < 0 ? 'Rewinds' : 'Skips'} ${formatNumber(Math.abs(shift))}`;
 }
 
 const COLUMNS: Column<OffsetChange>[] = [
@@ -49,7 +49,7 @@ const COLUMNS: Column<OffsetChange>[] = [
     header: 'Lag after',
     numeric: true,
     optional: true,
-    cell: (row) => formatNumber(row.end_offset - row.target),
+    cell: (row) => formatNumber(row.lag),
   },
 ];
 

@@ -17,12 +17,14 @@ function Notice({ count, from }: { count: number; from: string }) {
   );
 }
 
-function InPartition({ topic, partition }: { topic: string; partition: string }) {
-  const url = path`/topics/${topic}/partitions`;
+function InPartition({ topic, partition }: { topic: TopicSummary; partition: string }) {
+  const url = path`/topics/${topic.name}/partitions`;
   const found = useApi<Page<PartitionSummary>>(url, { cursor: partition, limit: 1 }).data?.items[0];
   const [stable, end] = [found?.last_stable_offset, found?.end_offset];
   if (stable == null || end == null || stable >= end) return null;
-  return <Notice count={end - stable} from={`offset ${stable}`} />;
+  // The difference may include a gap, which the total of the topic does not.
+  const count = Math.min(end - stable, topic.unstable_records);
+  return <Notice count={count} from={`offset ${stable}`} />;
 }
 
 export function HiddenRecords({
@@ -33,6 +35,6 @@ export function HiddenRecords({
   partition: string | null;
 }) {
   if (!topic.unstable_records) return null;
-  if (partition) return <InPartition key={partition} topic={topic.name} partition={partition} />;
+  if (partition) return <InPartition key={partition} topic={topic} partition={partition} />;
   return <Notice count={topic.unstable_records} from="its first offset" />;
 }

@@ -1,7 +1,7 @@
 //! Compares a share group's stored state with the log, on the partition leader.
 //!
 //! Markers, compacted offsets and, under `read_committed`, aborted batches before the first undelivered record are no
-//! backlog. After it they count, as in consumer lag, because finding them would mean reading the whole backlog.
+//! backlog. After it they count, as in consumer lag, because finding them would mean reading the whole backlog. Gaps never count.
 //!
 //! Invariant: the log is read for at most [`READ_TIME`]. An unfinished search continues with the next measurement.
 
@@ -96,8 +96,9 @@ impl Measurer {
                 _ => return failed(ResponseError::OffsetNotAvailable),
             },
         };
+        let gaps = self.broker.gaps_of(partition.id());
         let find = |from: i64| {
-            let (epoch, from) = (partition.epoch(), from.max(log_start));
+            let (epoch, from) = (partition.epoch(), gaps.skip(from.max(log_start)));
             let search = Search { partition: partition.id(), epoch, from, read_committed };
             self.find(&partition, search, end, deadline)
         };
@@ -110,7 +111,7 @@ impl Measurer {
         Backlog {
             error_code: 0,
             start: first.unwrap_or(state.next.max(log_start)),
-            lag: count.saturating_add((end - undelivered.offset).max(0)),
+            lag: count.saturating_add(gaps.count(undelivered.offset..end)),
             oldest_ms: oldest.timestamp.filter(|timestamp| *timestamp >= 0),
             parked: Parked::count_in(&state.parked, log_start),
         }

@@ -114,7 +114,7 @@ mod tests {
         let mut window = Window::load(&window.state(), 6, rules(), 1);
         assert_eq!(parked(&window), 5);
         let version = window.version();
-        assert_eq!((window.overtake(1), parked(&window)), (0, 4));
+        assert_eq!((window.overtake(1, &jangbu_wire::gaps::Gaps::NONE), parked(&window)), (0, 4));
         assert!(window.version() > version);
 
         let plan = window.plan_unpark(3).unwrap();

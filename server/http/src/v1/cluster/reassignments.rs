@@ -56,10 +56,14 @@ pub(super) async fn list_reassignments(
     let (groups, mut items): (Vec<u32>, Vec<Reassignment>) = items.into_iter().unzip();
     let (responses, warnings) = match groups.is_empty() {
         true => (Vec::new(), Vec::new()),
-        false => context.call_all(ReadExtents { groups }, TIMEOUT).await,
+        false => context.call_all(ReadExtents { groups: groups.clone() }, TIMEOUT).await,
     };
     for (at, item) in items.iter_mut().enumerate() {
-        let extents = responses.iter().filter_map(|(id, extents)| Some((*id, *extents.get(at)?)));
+        let gaps = context.broker.gaps_of(PartitionId(groups[at]));
+        let without_gaps = |(start, end): (i64, i64)| (gaps.count(0..start), gaps.count(0..end));
+        let extents = responses
+            .iter()
+            .filter_map(|(id, extents)| Some((*id, extents.get(at)?.map(without_gaps))));
         item.progress = progress(&item.adding, &extents.collect());
     }
     Ok(Json(Page { items, total, next_cursor, warnings }))

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use bytes::Bytes;
-use jangbu_engine::PartitionId;
+use jangbu_engine::{Gaps, PartitionId};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -194,7 +194,8 @@ impl Operation for DescribeGroup {
         let mut trend = groups.trends.of(&id, topics);
         let complete = |(id, row): (PartitionId, GroupOffset)| {
             let trend = trend.partitions.remove(&id).unwrap_or_default();
-            let row = GroupOffset { trend, ..row.with_log(logs.get(&id)) };
+            let row =
+                GroupOffset { trend, ..row.with_log(logs.get(&id), &context.broker.gaps_of(id)) };
             match protocol {
                 GroupProtocol::Share => row.with_backlog(backlogs.get(&id)),
                 _ => row,
@@ -272,8 +273,8 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
 }
 
 impl GroupOffset {
-    fn with_log(self, log: Option<&Range<i64>>) -> Self {
-        let lag = log.map(|log| jangbu_wire::lag::remaining(self.committed, log));
+    fn with_log(self, log: Option<&Range<i64>>, gaps: &Gaps) -> Self {
+        let lag = log.map(|log| jangbu_wire::lag::remaining(self.committed, log, gaps));
         Self { end_offset: log.map(|log| log.end), lag, ..self }
     }
 

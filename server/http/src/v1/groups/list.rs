@@ -181,7 +181,8 @@ impl Operation for ListGroups {
         };
         let (mut summaries, mut is_partial) = (Vec::new(), logs.len() < partitions.len());
         for group in groups {
-            let lag = total(self.counted(&group).map(|offsets| offsets.lag(&logs)));
+            let lag =
+                total(self.counted(&group).map(|offsets| offsets.lag(&context.broker, &logs)));
             let protocol = GroupProtocol::of(&group);
             summaries.push(summary(group, protocol, lag));
         }

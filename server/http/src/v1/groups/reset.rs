@@ -79,6 +79,11 @@ pub(crate) struct OffsetChange {
     current: Option<i64>,
     target: i64,
     end_offset: i64,
+    /// The records that it skips, or rewinds if negative. Null without a committed offset.
+    #[schema(required)]
+    shift: Option<i64>,
+    /// The lag after the reset.
+    lag: i64,
 }
 
 /// A validated target.
@@ -180,18 +185,23 @@ async fn plan(
         let no_leader =
             || ApiError::unavailable(format!("the leader of {} did not respond", name()));
         let bounds = bounds.ok_or_else(no_leader)?;
+        let topic = context.broker.topic(&key.0);
+        let placed = topic.as_ref().and_then(|topic| topic.partition(key.1));
+        let gaps = placed.map(|placed| context.broker.gaps(placed)).unwrap_or_default();
         let wanted = match (&target, current) {
             (Target::Offset(offset), _) => *offset,
             (Target::Each(offsets), _) => offsets[&key],
             (Target::Timestamp(_), _) => at_time.ok_or_else(no_leader)?,
-            (Target::Shift(records), Some(current)) => current.saturating_add(*records),
+            (Target::Shift(records), Some(current)) => gaps.shift(current, *records),
             (Target::Shift(_), None) => {
                 return Err(ApiError::conflict(format!("{} has no offset to shift", name())));
             }
         };
         let target = wanted.min(bounds.end).max(bounds.start);
         let (topic, partition) = key;
-        changes.push(OffsetChange { topic, partition, current, target, end_offset: bounds.end });
+        let shift = current.map(|from| gaps.count(from..target) - gaps.count(target..from));
+        let (end_offset, lag) = (bounds.end, gaps.count(target..bounds.end));
+        changes.push(OffsetChange { topic, partition, current, target, end_offset, shift, lag });
     }
     Ok(changes)
 }

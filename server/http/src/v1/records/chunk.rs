@@ -1,14 +1,14 @@
 //! Reads the next bounded piece of a partition in either direction, from the log or through the key index.
 //!
 //! The log can only be read forwards and the index only backwards, so the other direction searches for a window of offsets
-//! that fits one read.
+//! that fits one read. A gap is one chunk, which needs no read.
 //!
 //! Invariant: a chunk's range is not empty, adjoins the position, and has no visible record that the chunk lacks.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use jangbu_engine::{Aborted, Entry, KeyRecord, Offset};
+use jangbu_engine::{Aborted, Entry, Gaps, KeyRecord, Offset};
 
 use super::cursor::Direction;
 use jangbu_broker::isolation::Isolation;
@@ -42,6 +42,7 @@ pub(super) struct Chunks {
     direction: Direction,
     /// Set if the key index is used.
     key: Option<Bytes>,
+    gaps: Gaps,
     bytes: usize,
     /// The offsets that the next read against the natural direction tries to cover.
     window: i64,
@@ -54,9 +55,10 @@ impl Chunks {
         direction: Direction,
         key: Option<Bytes>,
         expected: usize,
+        gaps: Gaps,
     ) -> Self {
         let window = i64::try_from(expected).unwrap_or(i64::MAX).max(1);
-        Self { isolation, direction, key, bytes: BYTES_MIN, window }
+        Self { isolation, direction, key, gaps, bytes: BYTES_MIN, window }
     }
 
     /// The next chunk of the non-empty range `left`, of about `bytes_max` at most. `None` if compaction kept overtaking the read.
@@ -66,6 +68,11 @@ impl Chunks {
         left: Range<i64>,
         bytes_max: usize,
     ) -> Result<Option<Chunk>, Error> {
+        let left = adjoining(&self.gaps, self.direction, left);
+        if self.gaps.count(left.clone()) == 0 {
+            let content = Content::Batches(Vec::new(), Vec::new());
+            return Ok(Some(Chunk { range: left, content }));
+        }
         let bytes_max = self.bytes.min(bytes_max);
         self.bytes = (self.bytes * 2).min(BYTES_MAX);
         match (self.key.clone(), self.direction) {
@@ -144,6 +151,15 @@ impl Chunks {
     }
 }
 
+/// The part of `left` from the position to the nearest edge of a gap. It is within one gap, or has none.
+fn adjoining(gaps: &Gaps, direction: Direction, left: Range<i64>) -> Range<i64> {
+    let edges = gaps.bounds().into_iter().filter(|edge| left.start < *edge && *edge < left.end);
+    match direction {
+        Direction::Forward => left.start..edges.min().unwrap_or(left.end),
+        Direction::Backward => edges.max().unwrap_or(left.start)..left.end,
+    }
+}
+
 async fn index_backward(replica: &Partition, key: Bytes, left: Range<i64>) -> Result<Chunk, Error> {
     let wanted = Wanted { below: Offset(left.end), count_max: INDEXED_MAX, bytes_max: BYTES_MAX };
     let records = replica.history(key.clone(), wanted).await?;
@@ -157,4 +173,19 @@ async fn index_backward(replica: &Partition, key: Bytes, left: Range<i64>) -> Re
         }
     }
     Ok(Chunk { range: start..left.end, content: Content::Indexed(records) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_chunk_ends_at_the_edge_of_a_gap() {
+        const END: i64 = 1 << 40;
+        let gaps = Gaps::from_bounds(&[5, END]);
+        let forward = [0, 5, 9, END].map(|at| adjoining(&gaps, Direction::Forward, at..END + 3));
+        assert_eq!(forward, [0..5, 5..END, 9..END, END..END + 3]);
+        let backward = [END + 3, END, 9, 5].map(|at| adjoining(&gaps, Direction::Backward, 0..at));
+        assert_eq!(backward, [END..END + 3, 5..END, 5..9, 0..5]);
+    }
 }

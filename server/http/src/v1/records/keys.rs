@@ -24,7 +24,9 @@ pub(in crate::v1) async fn read(
     if replica.last_stable().0 < left.end {
         return None;
     }
-    let mut chunks = Chunks::new(Isolation::ReadCommitted, Direction::Forward, None, usize::MAX);
+    let gaps = context.broker.gaps_of(replica.id());
+    let mut chunks =
+        Chunks::new(Isolation::ReadCommitted, Direction::Forward, None, usize::MAX, gaps);
     let mut keys = Keys::default();
     while !left.is_empty() {
         let Chunk { range, content } =

@@ -119,7 +119,7 @@ impl Reader {
             for (span, opened) in spans.iter().zip(join_all(opening).await) {
                 match opened {
                     Ok(opened) => {
-                        self.warn_if_overtaken(span, opened.reached.start);
+                        self.warn_if_overtaken(span, &opened);
                         all.push(opened);
                     }
                     Err(reason) => self.failures.push((span.partition, reason)),
@@ -129,9 +129,11 @@ impl Reader {
         all
     }
 
-    fn warn_if_overtaken(&mut self, span: &Span, start: i64) {
+    fn warn_if_overtaken(&mut self, span: &Span, opened: &Opened) {
+        let start = opened.reached.start;
         if let (Position::Offset(from), Direction::Forward) = (span.from, self.direction)
             && from < start
+            && self.context.broker.gaps_of(opened.replica.id()).count(from..start) > 0
         {
             let (partition, last) = (span.partition, start - 1);
             self.tally
@@ -165,10 +167,11 @@ impl Reader {
             return Err("the key index is still being built".to_owned());
         }
         let key = self.key.clone().filter(|_| is_indexed);
+        let gaps = broker.gaps_of(replica.id());
         Ok(Opened {
             replica,
             reached: Reached { partition: span.partition, from, next, start, end },
-            chunks: Chunks::new(self.isolation, self.direction, key, expected),
+            chunks: Chunks::new(self.isolation, self.direction, key, expected, gaps),
             is_indexed,
             has_failed: false,
             resolved: None,

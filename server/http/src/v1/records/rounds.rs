@@ -26,6 +26,7 @@ use crate::v1::context::Context;
 use crate::v1::error::ApiError;
 use jangbu_base::security::acl::Operation;
 use jangbu_controller::Topic;
+use jangbu_engine::Gaps;
 use jangbu_panics::contained;
 
 /// Up to this many partitions, every record has an id.
@@ -71,6 +72,14 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
+    /// The gaps of one of the topic's partitions.
+    pub(super) fn gaps(&self, partition: i32) -> Gaps {
+        let broker = &self.context.broker;
+        let topic = broker.topic_by_id(self.cursor.topic_id);
+        let placed = topic.as_ref().and_then(|topic| topic.partition(partition));
+        placed.map_or(Gaps::NONE, |placed| broker.gaps(placed))
+    }
+
     /// Resolves the positions of the available partitions, which fixes "latest" before the response begins.
     pub(super) async fn start(
         context: Context,

@@ -49,7 +49,7 @@ pub(super) struct SearchParams {
 /// The data of a `progress` event. A resumed search counts from zero over what is left.
 #[derive(Debug, Clone, Default, Serialize, ToSchema)]
 pub(super) struct SearchProgress {
-    /// The offsets that have been passed, including markers and gaps.
+    /// The offsets that have been passed, including markers and compacted records, but not the gap after a restore.
     scanned_records: u64,
     scanned_bytes: u64,
     /// The offsets between the start and the end of the search.
@@ -222,8 +222,9 @@ impl Search {
             if let (Some(origin), Position::Offset(from), Some(Position::Offset(until))) =
                 (origins.get(&span.partition), span.from, span.until)
             {
-                progress.total_records += u64::try_from(until - origin).unwrap_or(0);
-                progress.scanned_records += u64::try_from(from.min(until) - origin).unwrap_or(0);
+                let gaps = self.rounds.gaps(span.partition);
+                progress.total_records += gaps.records(*origin..until);
+                progress.scanned_records += gaps.records(*origin..from.min(until));
             }
         }
         progress

@@ -4,7 +4,6 @@
 //! - Leaders authorize: counts need Describe on the topic, and reading its keys needs Read.
 //! - A fact that a leader cannot give stays unknown.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,11 +49,6 @@ pub(super) async fn read(
     found.values.into_iter().map(decode).collect()
 }
 
-/// The records of a led partition between two of its offsets.
-fn records_between(_replica: &Partition, offsets: Range<i64>) -> u64 {
-    u64::try_from(offsets.end.saturating_sub(offsets.start)).unwrap_or(0)
-}
-
 /// Asks a leader for the contents of its partitions. The other fields are those of [`Needs`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ReadContents {
@@ -97,15 +91,15 @@ impl ReadContents {
         replica: &Arc<Partition>,
         budget: &mut Budget,
     ) -> Contents {
-        let bounds = replica.bounds();
+        let (bounds, gaps) = (replica.bounds(), context.broker.gaps_of(replica.id()));
         let (start, end) = (bounds.log_start.0, bounds.high_watermark.0);
-        let records = records_between(replica, start..end);
-        let remote = Some(records_between(replica, start..replica.local_start().0));
+        let records = gaps.records(start..end);
+        let remote = Some(gaps.records(start..replica.local_start().0));
         let mut contents = Contents { records: Some(records), remote, ..Contents::default() };
         if let Some(before_ms) = self.before_ms.filter(|_| records > 0) {
             // Negative timestamps have special meanings in a lookup.
             let kept = find_time(Some(Arc::clone(replica)), before_ms.max(0)).await.ok().flatten();
-            contents.expired = kept.map(|kept| records_between(replica, start..kept));
+            contents.expired = kept.map(|kept| gaps.records(start..kept));
         }
         if self.keys && may_read(context, replica) && budget.admit(records) {
             let keys = keys::read(context, replica, start..end, budget).await;

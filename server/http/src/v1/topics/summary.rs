@@ -35,8 +35,8 @@ pub(crate) struct TopicSummary {
     /// The size of its remote tier, which `size_bytes` does not include. Null in the same cases.
     #[schema(required)]
     remote_bytes: Option<u64>,
-    /// End offsets minus start offsets, which includes compacted records and transaction markers. Null if a leader is
-    /// unavailable.
+    /// End offsets minus start offsets and gaps, which includes compacted records and transaction markers. Null if a
+    /// leader is unavailable.
     #[schema(required)]
     pub(super) records: Option<u64>,
     /// The offsets that open transactions hide from `read_committed` readers, in the available partitions.
@@ -136,7 +136,11 @@ fn summarize(
         (false, true) => "delete",
         (false, false) => "",
     };
-    let records = |usage: Usage| usage.0.end.abs_diff(usage.0.start);
+    let counts = topic.partitions.iter().zip(usage).map(|(placed, usage)| {
+        let (gaps, (bounds, _)) = (context.broker.gaps(placed), (*usage)?);
+        Some([bounds.start, bounds.stable].map(|from| gaps.records(from..bounds.end)))
+    });
+    let counts: Vec<_> = counts.collect();
     TopicSummary {
         name: topic.name.clone(),
         id: topic_id(topic.id),
@@ -146,8 +150,8 @@ fn summarize(
         cleanup_policy: shows_configs.then(|| policy.to_owned()),
         size_bytes: usage.iter().map(|usage| usage.and_then(|(_, size)| size)).sum(),
         remote_bytes: usage.iter().map(|usage| usage.and_then(|(it, _)| it.remote_bytes)).sum(),
-        records: usage.iter().map(|usage| usage.map(records)).sum(),
-        unstable_records: usage.iter().flatten().map(|(it, _)| it.end.abs_diff(it.stable)).sum(),
+        records: counts.iter().map(|counts| counts.map(|[retained, _]| retained)).sum(),
+        unstable_records: counts.iter().flatten().map(|[_, unstable]| unstable).sum(),
         offline_partitions,
         under_replicated_partitions,
         key_index: topic.settings.keyed() && (shows_configs || allows(Operation::Read)),
