@@ -91,6 +91,9 @@ fn row(partition: &PartitionReport) -> Vec<String> {
         Loss::Tail => format!("records from offset {} on", partition.end_offset),
         Loss::All => "all records: no replica survives, restarts empty".to_owned(),
     };
+    if let Some(offset) = partition.continues_at {
+        loss += &format!("; continues at offset {offset}");
+    }
     if !partition.unreadable.is_empty() {
         loss += &format!(" (discards the unreadable replica on {})", ids(&partition.unreadable));
     }
@@ -174,6 +177,7 @@ fn to_json(report: &Report, status: &str) -> Value {
             "surviving": p.surviving,
             "unreadable": p.unreadable,
             "end_offset": p.end_offset,
+            "continues_at": p.continues_at,
             "may_lose": loss,
         })
     };

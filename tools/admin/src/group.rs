@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::Brokers;
 use jangbu_cli::group::{DeleteArgs, GroupCommand, Partitions};
-use jangbu_client::{Client, ErrorCode, GroupDescription, GroupMember, TopicPartition};
+use jangbu_client::{Client, ErrorCode, Gaps, GroupDescription, GroupMember, TopicPartition};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{self, BadUsage, NotFound, ensure_share};
 use jangbu_terminal::output;
@@ -90,10 +90,11 @@ impl Offsets {
         group: &GroupDescription,
         at: &TopicPartition,
         log: Option<Range<i64>>,
+        gaps: &Gaps,
     ) -> Option<i64> {
         let position = self.committed.get(at).copied();
         let log = log.filter(|_| position.is_some() || !group.is_share());
-        let remaining = log.map(|log| jangbu_wire::lag::remaining(position, &log));
+        let remaining = log.map(|log| jangbu_wire::lag::remaining(position, &log, gaps));
         self.lags.get(at).copied().or(remaining)
     }
 }

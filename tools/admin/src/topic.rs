@@ -8,8 +8,8 @@ pub(crate) mod warning;
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::{Brokers, ListArgs, TopicCommand};
 use jangbu_client::{
-    BrokerId, Client, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Partition, Position,
-    TopicPartition, TopicStorage,
+    BrokerId, Client, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Gaps, Isolation,
+    Partition, Position, TopicPartition, TopicStorage,
 };
 use jangbu_connection::connect;
 use jangbu_terminal::incomplete;
@@ -105,6 +105,14 @@ struct Extent<'a> {
     /// Known only in a tiered topic, whose earlier records are in the object store.
     local_start: Option<i64>,
     end: Option<i64>,
+    gaps: &'a Gaps,
+}
+
+impl Extent<'_> {
+    /// The retained offsets below `end` that are in no gap.
+    fn count_below(&self, end: Option<i64>) -> Option<i64> {
+        Some(self.gaps.count(self.earliest?..end?))
+    }
 }
 
 async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()> {
@@ -112,7 +120,7 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
     let place = |partition: &Partition| TopicPartition::new(name, partition.number);
     let places: Vec<TopicPartition> = topic.partitions.iter().map(place).collect();
     let earliest = client.offsets(&places, Position::Earliest).await?;
-    let end = client.offsets(&places, Position::Latest).await?;
+    let (end, gaps) = client.ends_with_gaps(&places, Isolation::Uncommitted).await?;
     let mut configs = match client.configs(&ConfigResource::Topic(name.to_owned())).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             incomplete::report(
@@ -133,6 +141,7 @@ async fn describe(client: &Client, name: &str, json: bool) -> anyhow::Result<()>
         earliest: earliest.get(place).copied(),
         local_start: local.as_ref().and_then(|local| local.get(place).copied()),
         end: end.get(place).copied(),
+        gaps: gaps.of(place),
     });
     let extents: Vec<Extent> = extents.collect();
     configs.retain(|config| config.source == ConfigSource::Own);
@@ -169,6 +178,11 @@ fn describe_json(
             if let Some(offset) = extent.local_start {
                 partition["local_start"] = offset.into();
             }
+            if !extent.gaps.is_empty() {
+                let gaps =
+                    extent.gaps.iter().map(|gap| json!({ "start": gap.start, "end": gap.end }));
+                partition["gaps"] = gaps.collect();
+            }
             partition
         })
         .collect();
@@ -191,8 +205,7 @@ fn describe_text(
     configs: &[ConfigEntry],
     storage: Option<TopicStorage>,
 ) -> anyhow::Result<()> {
-    let records: i64 =
-        extents.iter().filter_map(|extent| Some(extent.end? - extent.earliest?)).sum();
+    let records: i64 = extents.iter().filter_map(|extent| extent.count_below(extent.end)).sum();
     let records = output::grouped(u64::try_from(records).unwrap_or(0));
     let partitions = plural(extents.len(), "partition");
     output::line(&format!("{name}: {partitions}, {} retained", plural(records, "offset")))?;
@@ -204,13 +217,19 @@ fn describe_text(
             "  size: {logical}, {compressed} compressed at rest (compression ratio {ratio:.2})"
         ))?;
     }
-    let remote = extents.iter().filter_map(|extent| Some(extent.local_start? - extent.earliest?));
+    let remote = extents.iter().filter_map(|extent| extent.count_below(extent.local_start));
     let remote = remote.reduce(i64::saturating_add);
     if let Some(remote) = remote {
         let remote = output::grouped(u64::try_from(remote).unwrap_or(0));
         let verb = if remote == "1" { "is" } else { "are" };
         let remote = plural(remote, "offset");
         output::line(&format!("  tiered: {remote} {verb} only in the object store"))?;
+    }
+    for Extent { partition, gaps, earliest, .. } in extents {
+        for gap in gaps.iter().filter(|gap| Some(gap.end) > *earliest) {
+            let (number, start, end) = (partition.number, gap.start, gap.end);
+            output::line(&format!("  gap: partition {number} skips from offset {start} to {end}"))?;
+        }
     }
     for config in configs {
         let value = config.value.as_deref().unwrap_or("(hidden)");

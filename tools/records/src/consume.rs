@@ -24,7 +24,7 @@ use jangbu_terminal::{incomplete, output, stop};
 use decode::Decoder;
 use export::Export;
 use print::Printer;
-use spans::{Spans, spans};
+use spans::{AllGaps, Spans, spans};
 
 /// How long one look for new records takes; the loop goes on anyway.
 const POLL: Duration = Duration::from_secs(1);
@@ -48,11 +48,12 @@ impl Out {
         json: bool,
         decoder: &mut Decoder,
         spans: &mut Spans,
+        gaps: &AllGaps,
     ) -> anyhow::Result<Self> {
         Ok(match &args.to {
             Some(to) => {
                 decoder.never_hint();
-                let mut export = Export::open(args, topic, to, json, spans)?;
+                let mut export = Export::open(args, topic, to, json, spans, gaps)?;
                 export.prepare(decoder).await;
                 Self::File(Box::new(export))
             }
@@ -119,10 +120,10 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         return search::run(&client, args, filter, decoder, json).await;
     }
     let topic = client.topic(&args.topic).await?;
-    let mut spans = spans(&client, args, &topic, json).await?;
-    let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans).await?;
-    let ahead = |span: &Range<i64>| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0);
-    let left: u64 = spans.values().map(ahead).sum();
+    let (mut spans, gaps) = spans(&client, args, &topic, json).await?;
+    let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans, &gaps).await?;
+    let ahead = |(partition, span): (&i32, &Range<i64>)| gaps[partition].records(span.clone());
+    let left: u64 = spans.iter().map(ahead).sum();
     if left == 0 && !args.follow {
         out.finish()?;
         note(args, nothing_to_read(args));
@@ -130,7 +131,7 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     }
     let mut consumer = reader(&client, args, ConsumerConfig::default());
     for (partition, span) in &spans {
-        if args.follow || !span.is_empty() {
+        if args.follow || ahead((partition, span)) > 0 {
             consumer.assign(&args.topic, *partition, span.start);
         }
     }

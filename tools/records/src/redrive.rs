@@ -24,7 +24,7 @@ use anyhow::Context;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::{
-    Client, ConfigResource, Isolation, Position, Received, ShareOffset, TopicPartition,
+    Client, ConfigResource, Gaps, Isolation, Position, Received, ShareOffset, TopicPartition,
 };
 use jangbu_connection::connect;
 use jangbu_terminal::explain::NotFound;
@@ -90,7 +90,7 @@ async fn redrive(
     // Before the progress is read, because it ends the transaction of an interrupted run.
     let writer = Writer::new(client, &id, args).await?;
     let spans = pending(client, &target, &id).await?;
-    let total = spans.iter().map(|(_, span)| span.end.abs_diff(span.start)).sum();
+    let total = spans.iter().map(|(_, span, gaps)| gaps.records(span.clone())).sum();
     let mut redrive = Redrive {
         args,
         letters: Reader::new(client, Isolation::Committed),
@@ -104,9 +104,9 @@ async fn redrive(
         stopped: if is_command { stop::noted() } else { stopped },
     };
     let mut result = Ok(());
-    for (place, span) in spans {
+    for (place, span, gaps) in spans {
         if result.is_ok() && !redrive.is_over() {
-            result = redrive.partition(&place, span).await;
+            result = redrive.partition(&place, span, &gaps).await;
         }
     }
     if let Some(progress) = redrive.progress.take() {
@@ -173,17 +173,17 @@ async fn target(client: &Client, args: &RedriveArgs) -> anyhow::Result<Option<St
     Ok(name.filter(|name| !name.is_empty()))
 }
 
-/// The offsets of `target` that group `id` has not passed.
+/// The offsets of `target` that group `id` has not passed, with the gaps of their partitions.
 async fn pending(
     client: &Client,
     target: &jangbu_client::Topic,
     id: &str,
-) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
+) -> anyhow::Result<Vec<(TopicPartition, Range<i64>, Gaps)>> {
     let places: Vec<_> =
         target.partitions.iter().map(|it| TopicPartition::new(&*target.name, it.number)).collect();
     let committed = client.committed(id).await?;
     let starts = client.offsets(&places, Position::Earliest).await?;
-    let ends = client.stable_offsets(&places).await?;
+    let (ends, gaps) = client.ends_with_gaps(&places, Isolation::Committed).await?;
     if let Some(place) =
         places.iter().find(|it| !starts.contains_key(*it) || !ends.contains_key(*it))
     {
@@ -193,7 +193,8 @@ async fn pending(
     }
     let spans = ends.into_iter().filter_map(|(place, end)| {
         let start = committed.get(&place).map(|it| it.offset).max(starts.get(&place).copied())?;
-        (start < end).then_some((place, start..end))
+        let gaps = gaps.of(&place).clone();
+        (gaps.count(start..end) > 0).then_some((place, start..end, gaps))
     });
     Ok(spans.collect())
 }
@@ -218,9 +219,15 @@ impl Redrive<'_> {
     }
 
     /// Also reads the letters before `span`, because an earlier run may have ended between a letter and its duplicate.
-    async fn partition(&mut self, place: &TopicPartition, span: Range<i64>) -> anyhow::Result<()> {
+    async fn partition(
+        &mut self,
+        place: &TopicPartition,
+        span: Range<i64>,
+        gaps: &Gaps,
+    ) -> anyhow::Result<()> {
         let mut seen = Seen::default();
-        let (mut next, mut done) = ((span.start - i64::from(SEEN_MAX)).max(0), span.start);
+        let (mut next, mut done) =
+            (gaps.shift(span.start, -i64::from(SEEN_MAX)).max(0), span.start);
         while next < span.end && !self.is_over() {
             let records;
             (records, next) = self.letters.read(place, next..span.end).await?;

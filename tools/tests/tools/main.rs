@@ -26,6 +26,7 @@ mod dead_letters;
 mod embedded;
 mod everyday;
 mod fail_closed;
+mod gaps;
 mod healing;
 mod init;
 mod link;

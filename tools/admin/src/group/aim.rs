@@ -1,7 +1,7 @@
 //! Where a reset goes: pure.
 
 use jangbu_cli::group::ResetArgs;
-use jangbu_client::Position;
+use jangbu_client::{Gaps, Position};
 
 /// Where offsets are to go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,9 +14,10 @@ pub(super) enum Aim {
     Shift(i64),
 }
 
-/// What a partition holds: `[earliest, end)`.
+/// What a partition holds: `[earliest, end)` without the gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Extent {
+pub(super) struct Extent<'a> {
+    pub(super) gaps: &'a Gaps,
     pub(super) earliest: i64,
     pub(super) end: i64,
 }
@@ -38,11 +39,16 @@ impl Aim {
 
     /// The offset to commit. `found` is that of the position, if this is one; `None` when nothing is committed that could
     /// be shifted.
-    pub(super) fn offset(self, committed: Option<i64>, found: i64, extent: Extent) -> Option<i64> {
+    pub(super) fn offset(
+        self,
+        committed: Option<i64>,
+        found: i64,
+        extent: Extent<'_>,
+    ) -> Option<i64> {
         let wanted = match self {
             Self::Position(_) => found,
             Self::Offset(offset) => offset,
-            Self::Shift(records) => committed?.saturating_add(records),
+            Self::Shift(records) => extent.gaps.shift(committed?, records),
         };
         Some(wanted.min(extent.end).max(extent.earliest))
     }
@@ -51,9 +57,17 @@ impl Aim {
 #[cfg(test)]
 mod tests {
     use super::{Aim, Extent};
-    use jangbu_client::Position;
+    use jangbu_client::{Gaps, Position};
 
-    const EXTENT: Extent = Extent { earliest: 10, end: 20 };
+    const EXTENT: Extent<'static> = Extent { gaps: &Gaps::NONE, earliest: 10, end: 20 };
+
+    #[test]
+    fn a_shift_counts_no_offset_of_a_gap() {
+        let (after, gaps) = (1 << 40, Gaps::from_bounds(&[20, 1 << 40]));
+        let extent = Extent { gaps: &gaps, end: after + 5, ..EXTENT };
+        assert_eq!(Aim::Shift(3).offset(Some(18), 0, extent), Some(after + 1));
+        assert_eq!(Aim::Shift(-3).offset(Some(after + 1), 0, extent), Some(18));
+    }
 
     #[test]
     fn an_offset_outside_of_what_is_there_becomes_the_nearer_end() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_cli::group::DescribeArgs;
-use jangbu_client::{Client, GroupDescription, GroupMember, Position, TopicPartition};
+use jangbu_client::{Client, GroupDescription, GroupMember, Isolation, Position, TopicPartition};
 use jangbu_connection::connect;
 use jangbu_terminal::{explain, incomplete, output};
 use serde_json::{Value, json};
@@ -91,7 +91,7 @@ async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Resul
     let count = |topic: &str| counts.get(topic).copied().unwrap_or(0);
     let all = Vec::from_iter(offsets.partitions(group, count));
     let starts = client.offsets(&all, Position::Earliest).await?;
-    let ends = client.offsets(&all, Position::Latest).await?;
+    let (ends, gaps) = client.ends_with_gaps(&all, Isolation::Uncommitted).await?;
     // Second, so that it is below the end only because of an open transaction.
     let stables = client.stable_offsets(&all).await?;
     let log =
@@ -100,7 +100,7 @@ async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Resul
         is_unknown: log(&at).is_none() && count(&at.topic) > 0,
         stable: stables.get(&at).zip(ends.get(&at)).map(|(stable, end)| *stable.min(end)),
         committed: offsets.committed.get(&at).copied(),
-        lag: offsets.lag(group, &at, log(&at)),
+        lag: offsets.lag(group, &at, log(&at), gaps.of(&at)),
         end: ends.get(&at).copied(),
         members: readers.get(&at).cloned().unwrap_or_default(),
         parked: offsets.parked.get(&at).copied(),

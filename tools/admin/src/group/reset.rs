@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use jangbu_cli::group::ResetArgs;
-use jangbu_client::{Client, Position, TopicPartition};
+use jangbu_client::{Client, Isolation, Position, TopicPartition};
 use jangbu_connection::connect;
 use jangbu_terminal::output;
 use serde_json::json;
@@ -20,6 +20,8 @@ struct Change {
     at: TopicPartition,
     before: Option<i64>,
     after: i64,
+    /// The records that are skipped, or read again if it is negative.
+    shift: Option<i64>,
 }
 
 pub(super) async fn run(args: &ResetArgs, json: bool) -> anyhow::Result<()> {
@@ -72,7 +74,7 @@ async fn plan(
         .context("the system clock is set before 1970")?;
     let aim = Aim::of(args, i64::try_from(now.as_millis())?);
     let earliest = client.offsets(&partitions, Position::Earliest).await?;
-    let end = client.offsets(&partitions, Position::Latest).await?;
+    let (end, gaps) = client.ends_with_gaps(&partitions, Isolation::Uncommitted).await?;
     let found = match aim {
         Aim::Position(position @ Position::Timestamp(_)) => {
             client.offsets(&partitions, position).await?
@@ -86,12 +88,13 @@ async fn plan(
     };
     let mut changes = Vec::with_capacity(partitions.len());
     for at in partitions {
-        let before = committed.get(&at).copied();
-        let extent = Extent { earliest: offset(&earliest, &at)?, end: offset(&end, &at)? };
+        let (before, gaps) = (committed.get(&at).copied(), gaps.of(&at));
+        let extent = Extent { gaps, earliest: offset(&earliest, &at)?, end: offset(&end, &at)? };
         let after = aim.offset(before, offset(&found, &at)?, extent).with_context(|| {
             format!("group {} has no committed offset for {at} to reset from", args.group)
         })?;
-        changes.push(Change { at, before, after });
+        let shift = before.map(|before| gaps.count(before..after) - gaps.count(after..before));
+        changes.push(Change { at, before, after, shift });
     }
     Ok(changes)
 }
@@ -112,7 +115,7 @@ fn show(args: &ResetArgs, changes: &[Change], json: bool) -> anyhow::Result<()> 
     }
     let row = |change: &Change| {
         let before = change.before.map_or("-".into(), |offset| offset.to_string());
-        let by = change.before.map_or("-".into(), |before| format!("{:+}", change.after - before));
+        let by = change.shift.map_or("-".into(), |shift| format!("{shift:+}"));
         let (topic, number) = (change.at.topic.to_string(), change.at.partition.to_string());
         vec![topic, number, before, change.after.to_string(), by]
     };

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::LocalBoxFuture;
-use jangbu_client::{Client, ConsumerConfig, Isolation, Position, Topic, TopicPartition};
+use jangbu_client::{
+    Client, ConsumerConfig, Isolation, PartitionGaps, Position, Topic, TopicPartition,
+};
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_wire::loss::{Budget, Cause, Change, Contents, Keys, Loss, Needs, assess};
 use tokio::time::Instant;
@@ -36,6 +38,7 @@ struct Subject<'a> {
 struct Facts {
     starts: Offsets,
     ends: Offsets,
+    gaps: PartitionGaps,
     local_starts: Offsets,
     unexpired: Offsets,
     bytes: BTreeMap<TopicPartition, u64>,
@@ -109,11 +112,6 @@ fn places(subjects: &[Subject<'_>], wanted: impl Fn(&Subject<'_>) -> bool) -> Ve
     subjects.iter().filter(|it| wanted(it)).flat_map(|it| it.places.iter().cloned()).collect()
 }
 
-/// The records of a partition between two of its offsets.
-fn records_between(_place: &TopicPartition, offsets: Range<i64>) -> u64 {
-    u64::try_from(offsets.end.saturating_sub(offsets.start)).unwrap_or(0)
-}
-
 impl Facts {
     async fn read(client: &Client, subjects: &[Subject<'_>], topics: &[Arc<Topic>]) -> Self {
         let (all, mut facts) = (places(subjects, |_| true), Self::default());
@@ -128,7 +126,7 @@ impl Facts {
         if facts.starts.is_empty() {
             return facts;
         }
-        facts.ends = known(client.offsets(&all, Position::Latest)).await;
+        (facts.ends, facts.gaps) = known(client.ends_with_gaps(&all, Isolation::Uncommitted)).await;
         let tiered = places(subjects, |it| it.is_tiered);
         if !tiered.is_empty() {
             facts.local_starts = known(client.local_start_offsets(&tiered)).await;
@@ -164,10 +162,11 @@ impl Facts {
 
     fn contents(&self, place: &TopicPartition, is_tiered: bool) -> Contents {
         let Some(Range { start, end }) = self.offsets(place) else { return Contents::default() };
-        let below = |offsets: &Offsets| Some(records_between(place, start..*offsets.get(place)?));
+        let gaps = self.gaps.of(place);
+        let below = |offsets: &Offsets| Some(gaps.records(start..*offsets.get(place)?));
         let remote = if is_tiered { below(&self.local_starts) } else { Some(0) };
         Contents {
-            records: Some(records_between(place, start..end)),
+            records: Some(gaps.records(start..end)),
             expired: below(&self.unexpired),
             // Brokers report only the local size.
             bytes: self.bytes.get(place).copied().filter(|_| remote == Some(0)),

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use futures_util::stream::{self, StreamExt};
 use jangbu_client::{
-    BrokerId, Client, ClusterDescription, Error, GroupDescription, Partition, Position,
-    TopicPartition,
+    BrokerId, Client, ClusterDescription, Error, GroupDescription, Isolation, Partition,
+    PartitionGaps, Position, TopicPartition,
 };
 
 use super::syncs::{Endpoint, Syncs};
@@ -33,6 +33,7 @@ pub(super) struct Look {
     pub(super) starts: BTreeMap<TopicPartition, i64>,
     /// The offset after the last record; a partition without a leader has none.
     pub(super) ends: BTreeMap<TopicPartition, i64>,
+    pub(super) gaps: PartitionGaps,
     /// Bytes of all replicas on each broker that told.
     pub(super) bytes: BTreeMap<BrokerId, u64>,
     pub(super) groups: Vec<Group>,
@@ -57,7 +58,7 @@ impl Look {
         let all: Vec<TopicPartition> =
             topics.iter().flat_map(|(topic, partitions)| led(topic, partitions)).collect();
         let starts = client.offsets(&all, Position::Earliest).await?;
-        let ends = client.offsets(&all, Position::Latest).await?;
+        let (ends, gaps) = client.ends_with_gaps(&all, Isolation::Uncommitted).await?;
         let at = Instant::now();
         let names: BTreeSet<String> = topics.keys().cloned().collect();
         let mut bytes = BTreeMap::new();
@@ -76,7 +77,7 @@ impl Look {
         for endpoint in http {
             told.push((endpoint.name.clone(), endpoint.ask().await.map_err(|e| e.to_string())));
         }
-        Ok(Self { at, cluster, topics, starts, ends, bytes, groups, syncs: told })
+        Ok(Self { at, cluster, topics, starts, ends, gaps, bytes, groups, syncs: told })
     }
 }
 

@@ -103,7 +103,7 @@ impl Seen {
     fn rates_since(&self, earlier: &Look) -> BTreeMap<TopicPartition, f64> {
         let seconds = self.seconds_since(earlier);
         let rate = |(at, end): (&TopicPartition, &i64)| {
-            let added = end.saturating_sub(*earlier.ends.get(at)?).max(0);
+            let added = self.look.gaps.of(at).count(*earlier.ends.get(at)?..*end);
             #[expect(clippy::cast_precision_loss, reason = "a rate")]
             Some((at.clone(), added as f64 / seconds))
         };
@@ -166,7 +166,8 @@ impl Seen {
     /// Records of a partition that a group has not read.
     pub(super) fn partition_lag(&self, at: &TopicPartition, group: &Group) -> Option<i64> {
         let log = self.look.starts.get(at).zip(self.look.ends.get(at));
-        group.offsets.lag(&group.described, at, log.map(|(start, end)| *start..*end))
+        let log = log.map(|(start, end)| *start..*end);
+        group.offsets.lag(&group.described, at, log, self.look.gaps.of(at))
     }
 
     /// Records that a group has not read; `None` when that is unknown for all its partitions.

@@ -66,6 +66,7 @@ fn look(at: Instant, quiet: i64, busy: i64) -> Look {
         topics,
         starts: ends.keys().map(|at| (at.clone(), 0)).collect(),
         ends,
+        gaps: jangbu_client::PartitionGaps::default(),
         bytes: BTreeMap::from([(BrokerId(1), 2_500_000)]),
         groups: vec![Group {
             described,

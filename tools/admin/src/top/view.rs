@@ -223,7 +223,10 @@ fn brokers(seen: &Seen) -> Vec<Row> {
 
 fn topics(seen: &Seen) -> Vec<Row> {
     let row = |(topic, partitions): (&String, &Vec<Partition>)| {
-        let ends = partitions.iter().filter_map(|of| seen.look.ends.get(&place(topic, of)));
+        let written = partitions.iter().filter_map(|of| {
+            let at = place(topic, of);
+            Some(seen.look.gaps.of(&at).count(0..*seen.look.ends.get(&at)?))
+        });
         let behind = partitions.iter().filter(|partition| why(partition).is_some());
         Row {
             key: topic.clone(),
@@ -231,7 +234,7 @@ fn topics(seen: &Seen) -> Vec<Row> {
                 Cell::Text(topic.clone()),
                 Cell::count(partitions.len()),
                 Cell::count(partitions.first().map_or(0, |partition| partition.replicas.len())),
-                Cell::Count(ends.sum()),
+                Cell::Count(written.sum()),
                 Cell::count(behind.count()),
                 Cell::rate(seen.topic_rate(topic)),
                 Cell::History(seen.topic_rates(topic)),

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use jangbu_client::{Client, Consumer, ConsumerConfig, Isolation, Received, TopicPartition};
+use jangbu_client::{Client, Consumer, ConsumerConfig, Gaps, Isolation, Received, TopicPartition};
 
 const PREFETCH_BYTES_MAX: usize = 2 << 20;
 const POLL: Duration = Duration::from_millis(200);
@@ -28,6 +28,7 @@ pub(super) struct Reader<'a> {
     batch: std::vec::IntoIter<Received>,
     /// The furthest position of any pass. `progress` grows with it.
     reached: i64,
+    gaps: Gaps,
     progress: &'a Cell<u64>,
 }
 
@@ -36,7 +37,7 @@ impl<'a> Reader<'a> {
         side: &'static str,
         client: &Client,
         place: &'a TopicPartition,
-        offsets: Range<i64>,
+        (offsets, gaps): (Range<i64>, Gaps),
         progress: &'a Cell<u64>,
     ) -> Self {
         // A fetch that waited at the end of one partition would delay the others on its connection.
@@ -45,7 +46,16 @@ impl<'a> Reader<'a> {
             .with_isolation(Isolation::Committed)
             .with_prefetch_bytes_max(PREFETCH_BYTES_MAX);
         let (consumer, reached) = (client.consumer(config), offsets.start);
-        Self { side, consumer, place, offsets, batch: Vec::new().into_iter(), reached, progress }
+        Self {
+            side,
+            consumer,
+            place,
+            offsets,
+            batch: Vec::new().into_iter(),
+            reached,
+            gaps,
+            progress,
+        }
     }
 
     fn position(&self) -> i64 {
@@ -62,7 +72,7 @@ impl<'a> Reader<'a> {
             }
             if self.position() > from {
                 let reached = self.reached.max(self.position());
-                self.progress.set(self.progress.get() + reached.abs_diff(self.reached));
+                self.progress.set(self.progress.get() + self.gaps.records(self.reached..reached));
                 self.reached = reached;
                 return Ok(());
             }

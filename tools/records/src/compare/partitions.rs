@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
-use jangbu_client::{Client, Position, TopicPartition};
+use jangbu_client::{Client, Gaps, Isolation, PartitionGaps, Position, TopicPartition};
 use jangbu_terminal::output::counted;
 use jangbu_terminal::progress::{Progress, Unit};
 
@@ -34,6 +34,7 @@ struct Bounds {
     start: Offsets,
     stable: Offsets,
     end: Offsets,
+    gaps: PartitionGaps,
 }
 
 impl Bounds {
@@ -41,19 +42,19 @@ impl Bounds {
         let mut ticks = 0;
         loop {
             // In this order, only a transaction can leave the stable offset below the end.
-            let end = client.offsets(places, Position::Latest).await?;
+            let (end, gaps) = client.ends_with_gaps(places, Isolation::Uncommitted).await?;
             let stable = client.stable_offsets(places).await?;
             if (stable == end && end.len() == places.len()) || ticks == SETTLE_TICKS {
                 let start = client.offsets(places, Position::Earliest).await?;
-                return Ok(Self { start, stable, end });
+                return Ok(Self { start, stable, end, gaps });
             }
             ticks += 1;
             tokio::time::sleep(TICK).await;
         }
     }
 
-    fn committed(&self, place: &TopicPartition) -> Option<Range<i64>> {
-        Some(*self.start.get(place)?..*self.stable.get(place)?)
+    fn committed(&self, place: &TopicPartition) -> Option<(Range<i64>, Gaps)> {
+        Some((*self.start.get(place)?..*self.stable.get(place)?, self.gaps.of(place).clone()))
     }
 
     /// Why there may be records beyond those that were compared. `now` has the current end offsets.
@@ -117,7 +118,7 @@ impl Comparison<'_> {
         };
         let ranges =
             bounds.iter().flat_map(|side| partitions.keys().filter_map(|it| side.committed(it)));
-        let total = ranges.map(|range| range.end.abs_diff(range.start)).sum();
+        let total = ranges.map(|(range, gaps)| gaps.records(range)).sum();
         let mut progress = Progress::new(total, Unit::Items("offsets read"));
         let each = stream::iter(partitions.keys()).map(async |it| (it.clone(), compare(it).await));
         let mut all = std::pin::pin!(each.buffer_unordered(CONCURRENCY).collect());

@@ -54,7 +54,8 @@ async fn is_heartbeats(client: &Client, topic: &Topic) -> bool {
         let (place, progress) = (TopicPartition::new(topic.name.as_str(), 0), Cell::new(0));
         let offsets = client.offset(&topic.name, 0, Position::Earliest).await?
             ..client.stable_offset(&topic.name, 0).await?;
-        let mut reader = Reader::new("", client, &place, offsets, &progress);
+        let mut reader =
+            Reader::new("", client, &place, (offsets, jangbu_client::Gaps::NONE), &progress);
         reader.rewind();
         reader.next().await
     };

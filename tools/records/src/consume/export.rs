@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Spans;
 use super::decode::Decoder;
+use super::spans::AllGaps;
 
 /// Time between two ends that are kept, while records come.
 const KEEP: Duration = Duration::from_secs(5);
@@ -37,7 +38,7 @@ const KEEP_PART: Duration = Duration::from_secs(60);
 #[serde(deny_unknown_fields)]
 struct Kept {
     topic: String,
-    /// The topic's id: another one of its name has other records.
+    /// The topic's id: another one of its name has other records, unless it was restored.
     #[serde(default)]
     id: Option<String>,
     /// Bytes of a text file, or files of a directory of Parquet.
@@ -113,12 +114,22 @@ impl Kept {
     ///
     /// # Errors
     /// When it has records of another topic.
-    fn check(&self, args: &ConsumeArgs, topic: &Topic, to: &Path) -> anyhow::Result<()> {
+    fn check(
+        &self,
+        args: &ConsumeArgs,
+        topic: &Topic,
+        to: &Path,
+        gaps: &AllGaps,
+    ) -> anyhow::Result<()> {
         let (to, known) = (to.display(), &self.topic);
         if *known != args.topic {
             bail!("{to} contains records from topic {known}; export to another file");
         }
-        if self.id.is_some() && self.id != topic.id() {
+        // A restored topic has a new id, and continues above every offset that it had.
+        let is_restored = gaps
+            .iter()
+            .all(|(partition, gaps)| self.next.get(partition).copied().unwrap_or(0) < gaps.end());
+        if self.id.is_some() && self.id != topic.id() && (gaps.is_empty() || !is_restored) {
             bail!(
                 "{to} contains records from a deleted topic named {known}; export the new topic to another file"
             );
@@ -193,6 +204,7 @@ impl Export {
         to: &Path,
         json: bool,
         spans: &mut Spans,
+        gaps: &AllGaps,
     ) -> anyhow::Result<Self> {
         let style = style(to)?;
         if !args.resume && is_there(to)? {
@@ -211,8 +223,8 @@ impl Export {
         let read_committed = Some(args.isolation == IsolationLevel::ReadCommitted);
         let mut kept = match kept {
             Some(kept) => {
-                kept.check(args, topic, to)?;
-                Kept { read_committed, ..kept }
+                kept.check(args, topic, to, gaps)?;
+                Kept { id: topic.id(), read_committed, ..kept }
             }
             None if !is_empty(to, &beside)? => {
                 bail!(

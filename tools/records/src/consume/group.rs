@@ -41,7 +41,7 @@ pub(super) async fn run(
     if args.from_beginning && !args.quiet {
         note_committed(client, group, &args.topic, json).await;
     }
-    let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic, json).await? };
+    let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic, json).await?.0 };
     let reset = if args.from_beginning { OffsetReset::Earliest } else { OffsetReset::Auto };
     let protocol = match args.group_protocol {
         MemberProtocol::Classic => GroupProtocol::Classic,

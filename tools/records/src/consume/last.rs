@@ -2,14 +2,16 @@
 //!
 //! Offsets do not count records: compaction leaves gaps, and transaction markers and aborted records have offsets too. So
 //! this reads windows of offsets backwards from the end, at the command's isolation level, until they hold enough records.
+//! The width of a window leaves out the gaps that the leader lists.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
 use jangbu_cli::ConsumeArgs;
-use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Position};
+use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Gaps, Position};
 
+use super::spans::AllGaps;
 use super::{POLL_TO_END, Spans, reader};
 
 /// Most offsets that are remembered for a partition.
@@ -50,22 +52,23 @@ impl Scan {
     }
 
     /// Ends the window. Returns the start if it is known, and otherwise moves to the preceding window.
-    fn advance(&mut self) -> Option<i64> {
+    fn advance(&mut self, gaps: &Gaps) -> Option<i64> {
         let Range { start, end } = self.window;
         if self.seen >= self.missing {
             return Some(self.offsets.front().copied().unwrap_or(start));
         }
         self.missing -= std::mem::take(&mut self.seen);
         self.offsets.clear();
-        if start.saturating_sub_unsigned(self.missing) <= self.earliest {
+        if gaps.records(self.earliest..start) <= self.missing {
             return Some(self.earliest);
         }
         // A window of `missing` offsets cannot hold too many records, so its offsets need not be remembered.
         let width = match self.missing {
-            ..=REMEMBERED_MAX => self.missing.max(end.abs_diff(start).saturating_mul(4)),
+            ..=REMEMBERED_MAX => self.missing.max(gaps.records(start..end).saturating_mul(4)),
             _ => self.missing,
         };
-        self.window = start.saturating_sub_unsigned(width).max(self.earliest)..start;
+        self.window =
+            gaps.shift(start, 0_i64.saturating_sub_unsigned(width)).max(self.earliest)..start;
         None
     }
 }
@@ -76,6 +79,7 @@ pub(super) async fn narrow(
     args: &ConsumeArgs,
     count: u64,
     spans: &mut Spans,
+    gaps: &AllGaps,
 ) -> anyhow::Result<()> {
     let topic = &args.topic;
     let mut consumer = reader(client, args, ConsumerConfig::default().with_wait_max(FETCH_WAIT));
@@ -87,7 +91,7 @@ pub(super) async fn narrow(
             if position < scan.window.end {
                 return true;
             }
-            let Some(start) = scan.advance() else {
+            let Some(start) = scan.advance(&gaps[&partition]) else {
                 consumer.assign(topic, partition, scan.window.start);
                 return true;
             };
@@ -131,7 +135,18 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::{ProptestConfig, prop_oneof, proptest};
 
-    use super::Scan;
+    use super::{Gaps, Scan};
+
+    #[test]
+    fn one_window_crosses_a_gap_whatever_the_count() {
+        let (after, gaps) = (1 << 40, Gaps::from_bounds(&[9000, 1 << 40]));
+        for (count, expected) in [(2, after + 1), (5, 8998), (5003, 4000)] {
+            let mut scan = Scan::new(&(0..after + 3), count);
+            assert_eq!(scan.advance(&gaps), None);
+            (0..9000).chain(after..after + 3).for_each(|offset| scan.see(offset));
+            assert_eq!(scan.advance(&gaps), Some(expected));
+        }
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
@@ -146,7 +161,7 @@ mod tests {
             let log: Vec<i64> = gaps.iter().map(|gap| { last += gap; last }).collect();
             let mut scan = Scan::new(&(7..last + trailing), count as u64);
             let start = loop {
-                if let Some(start) = scan.advance() {
+                if let Some(start) = scan.advance(&Gaps::NONE) {
                     break start;
                 }
                 let from = log.partition_point(|offset| *offset < scan.window.start);

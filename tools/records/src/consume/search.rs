@@ -24,7 +24,7 @@ use serde::Deserialize;
 use self::events::{Event, Parser};
 use self::port::{Fault, Port};
 use super::decode::Decoder;
-use super::spans::ends;
+use super::spans::{AllGaps, ends};
 use super::{NOTHING_AFTER_START, Out, Spans, interrupted, note, output_is_file, spans};
 
 /// How long a search retries without getting an event. A tail retries for ever.
@@ -119,7 +119,8 @@ pub(super) async fn run(
         Some(Start::End | Start::Last(_)) | None => LATEST.to_owned(),
     };
     let is_last = matches!(args.start(), Some(Start::Last(_)));
-    let out = Out::open(args, &topic, json, &mut decoder, &mut Spans::new()).await?;
+    let out =
+        Out::open(args, &topic, json, &mut decoder, &mut Spans::new(), &AllGaps::new()).await?;
     let mut search = Search {
         args,
         topic: args.topic.as_str().into(),
@@ -201,7 +202,7 @@ impl Search<'_> {
         let args = self.args;
         self.read(port, &path(args, filter, "search", LATEST, &args.partitions)).await?;
         let end = self.cursor.take();
-        for (partition, span) in spans(client, args, topic, self.json).await? {
+        for (partition, span) in spans(client, args, topic, self.json).await?.0 {
             self.last.insert(partition, span.start - 1);
             if !span.is_empty() {
                 let start = format!("offset={}", span.start);

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use jangbu_cli::{ConsumeArgs, IsolationLevel, Start};
-use jangbu_client::{Client, Position, Topic};
+use jangbu_client::{Client, Gaps, Position, Topic};
 use jangbu_terminal::{incomplete, output};
 
 use super::last;
@@ -20,15 +20,18 @@ const TRANSACTION_PAUSE: Duration = Duration::from_millis(50);
 /// The offsets that are to be read, by partition.
 pub(super) type Spans = BTreeMap<i32, Range<i64>>;
 
+/// The gaps of each selected partition.
+pub(super) type AllGaps = BTreeMap<i32, Gaps>;
+
 /// Each selected partition, from where the flags say to its end.
 pub(super) async fn spans(
     client: &Client,
     args: &ConsumeArgs,
     topic: &Topic,
     json: bool,
-) -> anyhow::Result<Spans> {
-    let mut spans = Spans::new();
-    for (partition, end) in ends(client, args, topic, json).await? {
+) -> anyhow::Result<(Spans, AllGaps)> {
+    let (mut spans, (ends, gaps)) = (Spans::new(), ends(client, args, topic, json).await?);
+    for (partition, end) in ends {
         let find = |at| client.offset(&args.topic, partition, at);
         let start = match args.start() {
             Some(Start::Offset(offset)) => offset,
@@ -41,27 +44,29 @@ pub(super) async fn spans(
         spans.insert(partition, start..end);
     }
     if let Some(Start::Last(count)) = args.start() {
-        last::narrow(client, args, count, &mut spans).await?;
+        last::narrow(client, args, count, &mut spans, &gaps).await?;
     }
-    Ok(spans)
+    Ok((spans, gaps))
 }
 
-/// Where each selected partition ends now, for the command's isolation level.
+/// Where each selected partition ends now, for the command's isolation level, and its gaps.
 pub(super) async fn ends(
     client: &Client,
     args: &ConsumeArgs,
     topic: &Topic,
     json: bool,
-) -> anyhow::Result<BTreeMap<i32, i64>> {
+) -> anyhow::Result<(BTreeMap<i32, i64>, AllGaps)> {
     let all = topic.partitions.iter().map(|partition| partition.number);
     let partitions: Vec<i32> =
         if args.partitions.is_empty() { all.collect() } else { args.partitions.clone() };
-    let mut ends = BTreeMap::new();
+    let (mut ends, mut gaps) = (BTreeMap::new(), AllGaps::new());
     for partition in partitions {
-        ends.insert(partition, client.offset(&args.topic, partition, Position::Latest).await?);
+        let (end, found) = client.end_with_gaps(&args.topic, partition).await?;
+        ends.insert(partition, end);
+        gaps.insert(partition, found);
     }
     if args.isolation == IsolationLevel::ReadUncommitted {
-        return Ok(ends);
+        return Ok((ends, gaps));
     }
     let deadline = Instant::now() + if args.follow { Duration::ZERO } else { TRANSACTION_WAIT };
     let mut held = Vec::new();
@@ -79,7 +84,7 @@ pub(super) async fn ends(
     if !args.follow {
         report_held(args, &held, json);
     }
-    Ok(ends)
+    Ok((ends, gaps))
 }
 
 /// Names the first offset at which an open transaction ends the read. A single export then lacks records for good, whereas

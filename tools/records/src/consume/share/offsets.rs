@@ -10,7 +10,7 @@ use jangbu_terminal::explain::{Late, ensure_share};
 use jangbu_terminal::output;
 use tokio::time::timeout;
 
-use crate::consume::spans;
+use crate::consume::spans::{AllGaps, spans};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 /// How long a slow coordinator may hold up a member that still gets records.
@@ -26,6 +26,7 @@ pub(super) struct Ends<'a> {
     group: &'a str,
     topic: &'a str,
     offsets: BTreeMap<TopicPartition, i64>,
+    gaps: AllGaps,
     /// The lowest lag while it was idle, and since when.
     waiting: Option<(i64, Instant)>,
 }
@@ -40,7 +41,8 @@ pub(super) async fn prepare<'a>(
     let topic = client.topic(&args.topic).await?;
     ensure_share(&client.describe_group(group).await?)?;
     let (mut starts, mut offsets) = (BTreeMap::new(), BTreeMap::new());
-    for (partition, span) in spans(client, args, &topic, json).await? {
+    let (spans, gaps) = spans(client, args, &topic, json).await?;
+    for (partition, span) in spans {
         let at = TopicPartition::new(&*args.topic, partition);
         starts.insert(at.clone(), span.start);
         offsets.insert(at, span.end);
@@ -48,7 +50,14 @@ pub(super) async fn prepare<'a>(
     if args.from_beginning {
         start_at(client, group, starts).await?;
     }
-    Ok((!args.follow).then_some(Ends { client, group, topic: &args.topic, offsets, waiting: None }))
+    Ok((!args.follow).then_some(Ends {
+        client,
+        group,
+        topic: &args.topic,
+        offsets,
+        gaps,
+        waiting: None,
+    }))
 }
 
 /// Sets the start offsets that the group lacks. Unlike the group config, this needs only the right to consume, and does
@@ -88,7 +97,8 @@ impl Ends<'_> {
         idle: Duration,
         printed: u64,
     ) -> anyhow::Result<bool> {
-        let (Self { client, group, topic, offsets, waiting }, is_idle) = (self, idle >= QUIET);
+        let (Self { client, group, topic, offsets, gaps, waiting }, is_idle) =
+            (self, idle >= QUIET);
         let known = if is_idle {
             client.share_offsets(group).await?
         } else {
@@ -99,8 +109,9 @@ impl Ends<'_> {
         };
         let (mut is_finished, mut lag) = (true, 0);
         for (at, end) in offsets.iter() {
+            let ahead = |start| gaps[&at.partition].count(start..*end);
             let left =
-                known.get(at).map(|it| (end - it.start).min(it.lag.unwrap_or(i64::MAX)).max(0));
+                known.get(at).map(|it| ahead(it.start).min(it.lag.unwrap_or(i64::MAX)).max(0));
             is_finished &= left == Some(0);
             lag += left.unwrap_or(0);
         }
