@@ -56,6 +56,8 @@ pub enum Mutation {
     DialFormerAddresses,
     /// A link copies a group's position as soon as that partition's own mirror has reached it.
     HastyPositions,
+    /// A log continues at its end after a restore, a recovery or the loss of its only replica.
+    NoGap,
 }
 
 static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
@@ -74,6 +76,7 @@ static SELECTED: LazyLock<Option<Mutation>> = LazyLock::new(|| {
         "no-divergence-guard" => Mutation::NoDivergenceGuard,
         "hasty-balancer" => Mutation::HastyBalancer,
         "hasty-positions" => Mutation::HastyPositions,
+        "no-gap" => Mutation::NoGap,
         "dial-former-addresses" => Mutation::DialFormerAddresses,
         "ignore-outdated" => Mutation::IgnoreOutdated,
         "renewal-needs-all-nodes" => Mutation::RenewalNeedsAllNodes,

@@ -1,6 +1,7 @@
 //! Oracles judge what clients observe. They do no I/O, and report a violation as soon as the history proves it.
 
 pub(crate) mod log;
+pub(crate) mod offsets;
 pub(crate) mod point;
 pub(crate) mod queue;
 pub(crate) mod quorums;

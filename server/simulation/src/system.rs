@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
-/// The wall clock when a run starts: 2030-01-01.
-const EPOCH_MS: i64 = 1_893_456_000_000;
+/// The wall clock when a run starts: 2027-02-01. Each later year would add 1,880 batches to every gap.
+const EPOCH_MS: i64 = 1_801_440_000_000;
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -35,6 +35,11 @@ pub(crate) fn is_simulated() -> bool {
 /// Simulated time since the start of the run.
 pub(crate) fn now_ms() -> u64 {
     NOW_MS.get().unwrap_or(0)
+}
+
+/// The wall clock without skew.
+pub(crate) fn wall_ms() -> i64 {
+    EPOCH_MS + now_ms().cast_signed()
 }
 
 pub(crate) fn set_now_ms(now: u64) {

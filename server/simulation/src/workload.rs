@@ -27,6 +27,7 @@ mod run;
 mod schemas;
 mod sessions;
 mod streams;
+mod succession;
 mod topics;
 mod transactions;
 
@@ -133,6 +134,7 @@ async fn phases(run: &Rc<Run>) -> Checked {
     if scenario != Scenario::Intact {
         stage(run, "liveness/repair", repair::check(run, scenario)).await??;
     }
+    run.context.nodes.iter().try_for_each(|node| succession::check_internal(node.id))?;
     racks::check(run).await?;
     match history {
         Some(history) => backup::check(run, &history).await,

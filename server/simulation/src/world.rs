@@ -31,7 +31,7 @@ use crate::{system, workload};
 
 const STARTUP_MAX: Duration = Duration::from_secs(60);
 /// The workload has shorter deadlines of its own.
-const RUN_MS_MAX: u64 = 900_000;
+const RUN_MS_MAX: u64 = 1_800_000;
 const SIGNALS_MAX: usize = 1024;
 
 /// The first panic. tokio catches those of tasks.
@@ -148,7 +148,7 @@ impl World {
     }
 
     fn replace_cluster(&mut self, restore: &Restore) {
-        self.machines.drain(..).for_each(Machine::destroy);
+        self.operate(&Operation::Destroy);
         let plan = &mut self.nemesis.plan;
         (plan.nodes, plan.round_trip_ms) =
             (i32::try_from(restore.nodes).expect("there are few nodes"), 0);

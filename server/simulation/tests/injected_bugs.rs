@@ -25,6 +25,7 @@ fn backup_seeds_restore_every_point_and_reach_the_hard_cases() {
         "resumed clusters",
         "store faults",
         "topic restores under faults",
+        "topics restored twice under their name",
     ];
     for seed in backup_seeds() {
         let (code, runs) = simulate(&[&seed]);
@@ -109,6 +110,23 @@ fn careless_seeds_pass_and_fail_without_the_fence_or_the_findings() {
     for seed in seeds() {
         let (code, runs) = simulate(&[&seed]);
         assert_eq!(code, Some(0), "{runs:?}");
+    }
+}
+
+#[test]
+fn every_cause_of_a_loss_reuses_an_offset_if_no_gap_follows() {
+    for (cause, first, step) in [
+        ("after a topic restore", 2007, 8),
+        ("after a cluster restore", 5086, 32),
+        ("after a recovery", 8157, 128),
+        ("after a lost disk", 4003, 32),
+    ] {
+        let is_caught = (first..).step_by(step).take(30).any(|seed: u64| {
+            let (_, runs) = simulate_mutant("no-gap", &[&seed.to_string()]);
+            let failure = runs[0]["failure"].as_str().unwrap_or_default();
+            failure.starts_with("safety/offset-reused") && failure.contains(cause)
+        });
+        assert!(is_caught, "no seed finds a reused offset {cause}");
     }
 }
 

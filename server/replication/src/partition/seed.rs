@@ -23,6 +23,7 @@ use prost::Message;
 use super::machine::{PartitionMachine, Progress};
 use crate::consensus::seed::{self, Seeded, Writer};
 use crate::consensus::{ReplicaId, force};
+use crate::mutation::{self, Mutation};
 use crate::producers::{MarkerTime, OpenTransaction, Producers};
 use jangbu_base::protocol::proto::partition as proto;
 
@@ -157,7 +158,11 @@ impl Seed {
         let ends = !self.plan.is_mirror;
         let markers = self.markers(point.time_ms, |open| ends.then(|| commits(open.producer_id)));
         let how = proto::ForgetProducers { keeps_batches: self.plan.keeps_producers };
-        let continues_at = self.plan.continues_at.unwrap_or_default();
+        let continues_at = self
+            .plan
+            .continues_at
+            .filter(|_| !mutation::is_on(Mutation::NoGap))
+            .unwrap_or_default();
         let writer = self.writer(end)?;
         if log.state().end_offset.0 != end {
             return Err(missing(log.state().end_offset.0));

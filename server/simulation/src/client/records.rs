@@ -5,9 +5,12 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use bytes::BytesMut;
+use jangbu_wire::batch::Header;
+use jangbu_wire::gaps::{Gaps, LIST_OFFSETS_TAG};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, ProduceResponse};
 use kafka_protocol::records::{
@@ -166,6 +169,8 @@ pub(crate) enum Entry {
 
 pub(crate) struct Fetched {
     pub offset: i64,
+    /// The leader epoch of its batch.
+    pub epoch: i32,
     pub entry: Entry,
     /// The response lists the record's transaction as aborted, so a consumer would skip it.
     pub aborted: bool,
@@ -185,6 +190,24 @@ impl Client {
         partition: &Partition,
         bound: Bound,
     ) -> Result<i64, Error> {
+        Ok(self.list_offset(partition, bound).await?.offset)
+    }
+
+    /// The high watermark, and the gaps below it.
+    pub(crate) async fn end_and_gaps(
+        &mut self,
+        partition: &Partition,
+    ) -> Result<(i64, Gaps), Error> {
+        let end = self.list_offset(partition, Bound::End).await?;
+        let gaps = end.unknown_tagged_fields.get(&LIST_OFFSETS_TAG);
+        Ok((end.offset, gaps.map(|bytes| Gaps::decode(bytes)).unwrap_or_default()))
+    }
+
+    async fn list_offset(
+        &mut self,
+        partition: &Partition,
+        bound: Bound,
+    ) -> Result<ListOffsetsPartitionResponse, Error> {
         let wanted = ListOffsetsPartition::default()
             .with_partition_index(partition.index)
             .with_timestamp(bound as i64);
@@ -193,17 +216,27 @@ impl Client {
             .with_partitions(vec![wanted]);
         let request =
             ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-        Ok(self.call(&partition.leader(), &request).await?.topics[0].partitions[0].offset)
+        Ok(self.call(&partition.leader(), &request).await?.topics.remove(0).partitions.remove(0))
     }
 
     /// The entries from `offset` on, including markers and aborted records.
     pub(crate) async fn fetch(
         &mut self,
         partition: &Partition,
-        offset: i64,
+        mut offset: i64,
         isolation: Isolation,
     ) -> Result<Vec<Fetched>, Error> {
-        let route = partition.leader();
+        self.poll(partition, &mut offset, isolation).await
+    }
+
+    /// As [`Client::fetch`], and moves `position` past the last batch as a consumer does, even if that batch is empty.
+    pub(crate) async fn poll(
+        &mut self,
+        partition: &Partition,
+        position: &mut i64,
+        isolation: Isolation,
+    ) -> Result<Vec<Fetched>, Error> {
+        let (route, offset) = (partition.leader(), *position);
         let wanted = FetchPartition::default()
             .with_partition(partition.index)
             .with_current_leader_epoch(self.leader_epoch(&route).await?)
@@ -217,7 +250,14 @@ impl Client {
             .with_isolation_level((isolation == Isolation::Committed).into())
             .with_topics(vec![topic]);
         let mut response = self.call(&route, &request).await?;
-        let mut entries = entries(response.responses.remove(0).partitions.remove(0));
+        let data = response.responses.remove(0).partitions.remove(0);
+        let mut batches = data.records.as_deref().unwrap_or_default();
+        while let Some(header) = Header::parse_fetched(batches).expect("brokers send valid batches")
+        {
+            *position = offset.max(header.last_offset().0 + 1);
+            batches = &batches[header.batch_bytes..];
+        }
+        let mut entries = entries(data);
         entries.retain(|entry| entry.offset >= offset);
         Ok(entries)
     }
@@ -242,7 +282,12 @@ fn entries(data: PartitionData) -> Vec<Fetched> {
             let value = record.value.or_else(|| record.headers.into_values().next().flatten());
             Entry::Record(Value::parse(&value.unwrap_or_default()))
         };
-        Fetched { offset: record.offset, entry, aborted: aborting.contains(&producer) }
+        Fetched {
+            offset: record.offset,
+            epoch: record.partition_leader_epoch,
+            entry,
+            aborted: aborting.contains(&producer),
+        }
     };
     batches.into_iter().flat_map(|batch| batch.records).map(entry).collect()
 }

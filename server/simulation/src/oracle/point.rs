@@ -23,8 +23,19 @@ impl Contents {
         })
     }
 
-    pub(crate) fn has_gaps(&self) -> bool {
-        !self.entries.iter().map(|fetched| fetched.offset).eq(self.start..self.end)
+    /// Where the gap of a restore begins: after the backup's `cut` and the markers that follow it.
+    pub(crate) fn gap_start(&self, cut: i64) -> i64 {
+        self.entries.last().map_or(cut, |last| cut.max(last.offset + 1))
+    }
+
+    /// Whether an offset before that gap has no entry.
+    pub(crate) fn has_holes(&self, cut: i64) -> bool {
+        !self.entries.iter().map(|fetched| fetched.offset).eq(self.start..self.gap_start(cut))
+    }
+
+    /// A group's position as it was stored. Brokers report the gap's end for its start.
+    pub(crate) fn before_gap(&self, position: i64, cut: i64) -> i64 {
+        if position == self.end { self.gap_start(cut) } else { position }
     }
 
     /// Below `cut` the entries are the original's. Only markers follow.
@@ -111,12 +122,27 @@ mod tests {
     #[test]
     fn a_copy_that_disagrees_with_its_offset_is_rejected() {
         let entry = Entry::Record(Value { writer: 1, number: 0 });
-        let entries = (0..3).map(|offset| Fetched { offset, entry, aborted: offset == 1 });
+        let entries =
+            (0..3).map(|offset| Fetched { offset, epoch: 1, entry, aborted: offset == 1 });
         let input = Contents { start: 0, end: 3, entries: entries.collect() };
         check_copy(&input, &[0, 2], 3).unwrap();
         for (copied, committed) in [(&[0][..], 3), (&[0, 2], 2), (&[0, 1, 2], 3), (&[0, 2], 4)] {
             assert!(check_copy(&input, copied, committed).is_err());
         }
+    }
+
+    #[test]
+    fn only_the_offsets_after_the_cut_and_its_markers_may_be_a_gap() {
+        let entry = Entry::Marker { producer: 1, commit: false };
+        let log = |offsets: &[i64]| {
+            let fetched = |&offset: &i64| Fetched { offset, epoch: 1, entry, aborted: false };
+            Contents { start: 0, end: 1 << 38, entries: offsets.iter().map(fetched).collect() }
+        };
+        assert!(!log(&[0, 1]).has_holes(2) && !log(&[0, 1, 2]).has_holes(2));
+        for offsets in [&[0][..], &[1], &[0, 1, 3]] {
+            assert!(log(offsets).has_holes(2));
+        }
+        assert_eq!([1, 1 << 38].map(|position| log(&[0, 1]).before_gap(position, 2)), [1, 2]);
     }
 
     #[test]

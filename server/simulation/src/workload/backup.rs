@@ -4,6 +4,7 @@ mod bank;
 mod objects;
 mod queue;
 mod restore;
+mod same_name;
 mod tiers;
 mod topic_restore;
 
@@ -147,6 +148,7 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked<Rc<History>> {
 
 /// Checks the healed cluster and its store, and then replaces it with a restore of each point.
 pub(super) async fn check(run: &Rc<Run>, history: &History) -> Checked {
+    stage(run, "liveness/topic-restore", same_name::check(run)).await??;
     let mut actor = Actor::new(run, "liveness/backup", "last backup".to_owned(), []);
     let client = &mut actor.client;
     stage(run, "liveness/backup", async { while !back_up(run, history, client).await {} }).await?;

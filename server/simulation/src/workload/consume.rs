@@ -79,9 +79,10 @@ impl Consumer {
         }
     }
 
-    fn receive(&mut self, &Fetched { offset, entry, aborted }: &Fetched) -> Checked {
+    fn receive(&mut self, &Fetched { offset, epoch, entry, aborted }: &Fetched) -> Checked {
         let (run, partition) = (&self.actor.run, &self.partition);
         run.log(partition).fetched(self.position, offset, entry)?;
+        run.offsets.borrow_mut().fetched(partition, offset, epoch);
         self.position += 1;
         if let (Entry::Record(value), Isolation::Committed) = (entry, self.isolation) {
             let witness = format_args!("offset {offset} of {partition}");

@@ -13,9 +13,9 @@ mod membership;
 mod old_copy;
 mod power_cuts;
 mod snapshots;
+mod sole_replica;
 mod thin_link;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -185,14 +185,14 @@ async fn missing_from(
     partition: &Partition,
     acknowledged: &[Value],
 ) -> Vec<Value> {
-    let ((end, _), mut served) = (write(actor, partition).await, BTreeMap::new());
-    while served.last_key_value().is_none_or(|(last, _)| *last < end) {
-        let position = served.last_key_value().map_or(0, |(last, _)| last + 1);
-        let fetched = actor.client.fetch(partition, position, Isolation::Uncommitted).await;
-        served.extend(fetched.into_iter().flatten().map(|found| (found.offset, found.entry)));
+    let (last, _) = write(actor, partition).await;
+    let (mut position, mut missing) = (0, acknowledged.to_vec());
+    while position <= last {
+        let fetched = actor.client.poll(partition, &mut position, Isolation::Uncommitted).await;
+        for found in fetched.unwrap_or_default() {
+            missing.retain(|value| found.entry != Entry::Record(*value));
+        }
     }
-    let mut missing = acknowledged.to_vec();
-    missing.retain(|value| !served.values().any(|entry| *entry == Entry::Record(*value)));
     missing
 }
 

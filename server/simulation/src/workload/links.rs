@@ -31,6 +31,7 @@ use super::run::Run;
 use crate::client::records::{Bound, Entry, Fetched, Isolation, Producer, Value, base_offset};
 use crate::client::{Client, Error, Partition, Trail};
 use crate::context::Phase;
+use crate::oracle::offsets::has_gap_between;
 use crate::oracle::{Checked, ensure};
 use crate::scenario::{self, Incident};
 
@@ -274,7 +275,7 @@ impl Link {
             .unwrap_or_default();
         let written = write_locally(client, partition).await;
         ensure!(
-            written.as_ref().is_ok_and(|at| *at >= cut.offset),
+            written.as_ref().is_ok_and(|at| *at >= cut.offset && !has_gap_between(cut.offset, *at)),
             "safety/mirror",
             "a write to {partition}, cut at {cut:?}, got {written:?}"
         );

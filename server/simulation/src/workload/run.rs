@@ -19,6 +19,7 @@ use crate::client::records::Value;
 use crate::context::{Context, Failure, NodeInfo, Phase, Summary};
 use crate::oracle::Checked;
 use crate::oracle::log::Log;
+use crate::oracle::offsets::Offsets;
 use crate::oracle::quorums::Group;
 use crate::oracle::transactions::Transactions;
 
@@ -29,6 +30,8 @@ pub(super) struct Run {
     pub context: Context,
     pub summary: RefCell<Summary>,
     pub transactions: RefCell<Transactions>,
+    /// Shared with every successor.
+    pub offsets: Rc<RefCell<Offsets>>,
     /// The replicas of the partitions that were never reassigned.
     pub assignments: RefCell<BTreeMap<Group, BTreeSet<i32>>>,
     logs: RefCell<BTreeMap<Partition, Log>>,
@@ -46,6 +49,7 @@ impl Run {
             context,
             summary: RefCell::default(),
             transactions: RefCell::default(),
+            offsets: Rc::default(),
             assignments: RefCell::default(),
             logs: RefCell::default(),
             goals: RefCell::default(),
@@ -55,11 +59,16 @@ impl Run {
         }
     }
 
-    /// A run on a cluster that replaces this one, with its first `nodes` addresses and with empty oracles.
+    /// A run on a cluster that replaces this one, with its first `nodes` addresses and with empty oracles except that of offsets.
     pub(super) fn successor(&self, nodes: usize) -> Self {
         let context = Context { nodes: self.context.nodes[..nodes].into(), ..self.context.clone() };
         let random = StdRng::seed_from_u64(self.draw(0..u64::MAX)).into();
-        Self { random, last_id: self.last_id.clone(), ..Self::new(context) }
+        Self {
+            random,
+            last_id: self.last_id.clone(),
+            offsets: Rc::clone(&self.offsets),
+            ..Self::new(context)
+        }
     }
 
     pub(super) fn draw<T: SampleUniform + PartialOrd>(&self, range: Range<T>) -> T {

@@ -46,6 +46,8 @@ pub(crate) enum Operation {
     RecoverCopy(i32),
     /// The node next starts with this backup window, or without an object store.
     SetRetention(i32, Option<u64>),
+    /// Removes every machine with its disk.
+    Destroy,
 }
 
 impl World {
@@ -108,10 +110,10 @@ impl World {
                 self.machines.push(copy);
             }
             Operation::RecoverCopy(node) => {
-                let copy = self.machine(copy_host(node));
-                copy.kill();
-                copy.recovers = true;
+                self.machine(copy_host(node)).kill();
+                self.machine(copy_host(node)).recovers = true;
             }
+            Operation::Destroy => self.machines.drain(..).for_each(Machine::destroy),
             Operation::SetRetention(node, retention_ms) => {
                 let url = retention_ms.map(|_| self.store.url_for(node));
                 let store = &mut self.machine(node).settings;

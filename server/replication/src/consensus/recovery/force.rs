@@ -23,6 +23,7 @@ use crate::consensus::shared::codec::{self, Checkpoint};
 use crate::consensus::shared::entries::to_engine;
 use crate::consensus::shared::log::to_io;
 use crate::consensus::shared::types::{Entry, LogId, Membership, StoredMembership, Vote, log_id};
+use crate::mutation::{self, Mutation};
 
 /// The term of a stored vote.
 ///
@@ -141,7 +142,7 @@ pub fn skip_to(log: &PartitionLog, next: Offset, term: Term) -> io::Result<()> {
     let entry = |(index, payload)| NewEntry { index, term, kind: EntryKind::Batch, payload };
     let entries: Vec<_> =
         indexes.zip(succession::gap_batches(end_offset, next)).map(entry).collect();
-    if entries.is_empty() {
+    if entries.is_empty() || mutation::is_on(Mutation::NoGap) {
         return Ok(());
     }
     log.append(entries, Box::new(|_| {})).map_err(to_io)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jangbu_remote::catalog::{Catalog, Key};
 use jangbu_remote::findings;
@@ -23,9 +24,14 @@ use crate::oracle::{Checked, ensure};
 use crate::scenario::STREAMS_FROM;
 use crate::workload::actor::Actor;
 use crate::workload::run::Run;
+use crate::workload::succession::{self, Succession};
 use crate::workload::transactions::Session;
 use crate::workload::{schemas, stage};
+use crate::world::Operation;
 use crate::{store, world};
+
+/// Between two restores. The line of epochs then passes the elections of the first.
+const DOWNTIME: Duration = Duration::from_secs(5);
 
 /// What a restored cluster holds.
 #[derive(Default)]
@@ -48,7 +54,15 @@ pub(super) async fn check_all(run: &Run, history: &History) -> Checked {
         let exists = points.keys().any(|point| point.time_ms == *time_ms);
         ensure!(exists, "restore/lost", "backup now returned {time_ms}, which is no point's time");
     }
-    for (point, objects) in points {
+    for partition in run.partitions() {
+        run.offsets.borrow_mut().acknowledged(&partition, run.log(&partition).end() - 1);
+    }
+    // An older point follows the newest, and then follows itself.
+    let (older, objects) = points.iter().nth(points.len() / 2).expect("backup now has succeeded");
+    let again = [(*older, objects.fork()), (*older, objects.fork())];
+    for (point, objects) in points.into_iter().chain(again) {
+        run.context.operate(Operation::Destroy);
+        tokio::time::sleep(DOWNTIME).await;
         let successor = Rc::new(run.successor(if run.chance(10) { 3 } else { 1 }));
         let checked = check(run, history, &successor, point, &objects);
         let outcome = stage(&successor, "liveness/restore", checked).await.and_then(|ended| ended);
@@ -78,10 +92,13 @@ async fn check(
         "backup/status",
         "its manifest has the wrong mark"
     );
+    let all = points::list(&source).await.map_err(unreadable)?;
+    let succession = Succession::new(run, "a cluster restore");
     start(successor, point, objects, !is_complete).await;
 
     let mut actor = Actor::new(successor, "liveness/restore", "reader".to_owned(), []);
     let mut image = Image::read(&mut actor, &catalog).await?;
+    image.check_succession(&succession, &mut actor).await?;
     if !is_complete {
         let is_promised = history.promises.borrow().contains_key(&point.time_ms);
         ensure!(!is_promised, "backup/status", "backup now has accepted an incomplete point");
@@ -89,8 +106,8 @@ async fn check(
         return image.check_logs(run, history);
     }
     if run.context.seed >= STREAMS_FROM {
-        let start = queue::start_offset(&mut actor.client).await;
-        let end = history.queue_sent.get().min(image.log(&first(EVENTS)).end);
+        let start = image.before_gap(EVENTS, queue::start_offset(&mut actor.client).await);
+        let end = history.queue_sent.get().min(image.cut(&first(EVENTS)));
         ensure!(start <= end, "restore/dangling", "a share group starts at {start}, after {end}");
         image.queue_start = start.max(0);
         run.count(if start > 0 { "points with accepted jobs" } else { "points without jobs" });
@@ -99,6 +116,7 @@ async fn check(
     image.check_later_trims(run, history)?;
     image.check_transactions(run)?;
     image.check_references(&mut actor).await?;
+    image.check_known_group(history, &all)?;
     image.check_restored_topics(history, point)?;
     if let Some(promise) = history.promises.borrow().get(&point.time_ms) {
         image.check_promise(promise)?;
@@ -163,7 +181,11 @@ async fn resume(run: &Rc<Run>, image: &Image) -> Checked {
     let mut actor = Actor::new(run, "liveness/restore", "consumer".to_owned(), []);
     for (account, written) in written {
         let tail = tiers::read_from(&mut actor.client, &account, image.logs[&account].end).await?;
-        let read: Vec<_> = tail.committed().map(|(_, value)| value).collect();
+        for one in &tail.entries {
+            run.offsets.borrow_mut().fetched(&account, one.offset, one.epoch);
+        }
+        let mut read: Vec<_> = tail.committed().map(|(_, value)| value).collect();
+        read.retain(|value| value.writer != succession::WRITER);
         ensure!(
             read == written,
             "restore/lost",
@@ -187,9 +209,42 @@ impl Image {
                 image.logs.insert(partition.clone(), tiers::read_all(client, &partition).await?);
             }
         }
-        image.copier_offset = bank::copier_offset().read(client).await;
-        image.events_offset = bank::events_offset().read(client).await;
+        image.copier_offset = image.before_gap(ACCOUNTS, bank::copier_offset().read(client).await);
+        image.events_offset = image.before_gap(EVENTS, bank::events_offset().read(client).await);
         Ok(image)
+    }
+
+    fn cut(&self, partition: &Partition) -> i64 {
+        self.cuts.get(partition).copied().unwrap_or(0)
+    }
+
+    fn before_gap(&self, topic: &str, position: i64) -> i64 {
+        self.log(&first(topic)).before_gap(position, self.cut(&first(topic)))
+    }
+
+    /// Every log that clients know continues above what they have seen.
+    async fn check_succession(&self, succession: &Succession, actor: &mut Actor) -> Checked {
+        let Actor { run, client, .. } = actor;
+        for (partition, cut) in &self.cuts {
+            let is_known = run.offsets.borrow().contains(partition);
+            if is_known {
+                succession.check(run, client, partition, *cut).await?;
+            }
+        }
+        run.context.nodes.iter().try_for_each(|node| succession::check_internal(node.id))
+    }
+
+    /// A group has a position if any of the store's points knows it, even a later one than the restored.
+    fn check_known_group(&self, history: &History, points: &[PointId]) -> Checked {
+        let promises = history.promises.borrow();
+        let mut promised = points.iter().filter_map(|point| promises.get(&point.time_ms));
+        let is_known = promised.any(|promise| promise.events_offset > 0);
+        ensure!(
+            self.events_offset >= 0 || !is_known || !self.logs.contains_key(&first(EVENTS)),
+            "restore/position",
+            "the backup knows a group of {EVENTS} that has no position"
+        );
+        Ok(())
     }
 
     /// Empty if the point is older than the topic.
@@ -210,8 +265,8 @@ impl Image {
             let log = self.log(&partition);
             history.check_start(&partition, log.start)?;
             log.check_prefix(&mut run.log(&partition), cut)?;
-            if log.has_gaps() {
-                ensure!(partition.topic == TABLE, "restore/lost", "{partition} has a gap");
+            if log.has_holes(cut) {
+                ensure!(partition.topic == TABLE, "restore/lost", "{partition} has a hole");
                 run.count("compacted points");
             }
             for fetched in log.entries.iter().filter(|fetched| fetched.offset >= cut) {
@@ -255,7 +310,7 @@ impl Image {
         for writer in &writers {
             run.transactions.borrow_mut().ended(*writer, true, "the restored cluster")?;
         }
-        let (original, cut) = (run.log(&table), self.cuts.get(&table).copied().unwrap_or(0));
+        let (original, cut) = (run.log(&table), self.cut(&table));
         let expected = original.records().filter(|(offset, value)| {
             if value.writer >= TABLE_WRITERS {
                 *offset < cut
@@ -268,12 +323,8 @@ impl Image {
 
     async fn check_references(&self, actor: &mut Actor) -> Checked {
         let (events, offset) = (self.log(&first(EVENTS)), self.events_offset);
-        ensure!(
-            offset <= events.end,
-            "restore/dangling",
-            "a group is at offset {offset} of {}",
-            events.end
-        );
+        let end = self.cut(&first(EVENTS));
+        ensure!(offset <= end, "restore/dangling", "a group is at offset {offset} of {end}");
         let registry = actor.run.nodes()[0].http;
         // The audit's record has no schema.
         for (offset, value) in events.committed().filter(|(_, value)| value.number > 0) {
@@ -310,8 +361,8 @@ impl Image {
     }
 
     fn check_promise(&self, promise: &Promise) -> Checked {
-        let cut = |partition| self.cuts.get(partition).copied().unwrap_or(0);
-        let ends = promise.ends.iter().map(|(of, end)| (format!("the end of {of}"), cut(of), *end));
+        let ends =
+            promise.ends.iter().map(|(of, end)| (format!("the end of {of}"), self.cut(of), *end));
         let others = [
             ("the log start".to_owned(), self.log(&first(TRIMMED)).start, promise.trimmed),
             ("the group's offset".to_owned(), self.events_offset.max(0), promise.events_offset),

@@ -69,8 +69,9 @@ pub(super) async fn read_remote(
         if matches!(fetched, Err(Error::Broker(ResponseError::OffsetOutOfRange))) {
             return history.check_start(partition, position + 1).map(|()| false);
         }
-        for Fetched { offset, entry, aborted } in fetched.unwrap_or_default() {
+        for Fetched { offset, epoch, entry, aborted } in fetched.unwrap_or_default() {
             run.log(partition).fetched(position, offset, entry)?;
+            run.offsets.borrow_mut().fetched(partition, offset, epoch);
             position += 1;
             if let (Entry::Record(value), Isolation::Committed) = (entry, isolation) {
                 let witness = format_args!("offset {offset} of {partition}");
@@ -99,11 +100,10 @@ pub(super) async fn read_from(
     let mut read = Contents { start, end: start, entries: Vec::new() };
     while read.end < end {
         client.trail.state(format!("is at offset {} of {end} in {partition}", read.end));
-        let fetched = client.fetch(partition, read.end, Isolation::Committed).await;
+        let fetched = client.poll(partition, &mut read.end, Isolation::Committed).await;
         let is_lost = matches!(fetched, Err(Error::Broker(ResponseError::OffsetOutOfRange)));
         ensure!(!is_lost, "restore/lost", "out of range: {}", client.trail);
         read.entries.extend(fetched.unwrap_or_default());
-        read.end = read.entries.last().map_or(start, |last| last.offset + 1);
     }
     Ok(read)
 }

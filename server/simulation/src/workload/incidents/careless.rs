@@ -17,7 +17,7 @@ use jangbu_base::protocol::proto::admin::{BackupRequest, Outcome};
 use tokio::time::sleep;
 
 use super::{serves, until_all_serve, write, writer};
-use crate::client::records::{Bound, Entry, Isolation, Value};
+use crate::client::records::{Entry, Isolation, Value};
 use crate::client::{Client, Partition, Route, Trail};
 use crate::context::Restore;
 use crate::oracle::{Checked, ensure};
@@ -25,6 +25,7 @@ use crate::scenario::CARELESS_RETENTION_MS;
 use crate::store;
 use crate::system::now_ms;
 use crate::workload::run::Run;
+use crate::workload::succession::{self, Succession};
 use crate::workload::topics;
 
 const PLAIN: &str = "plain";
@@ -91,6 +92,7 @@ impl Operator {
             for _ in 0..2 {
                 let (offset, value) = write(&mut actor, &partition).await;
                 self.acknowledged.insert((topic, offset), value);
+                self.run.offsets.borrow_mut().acknowledged(&partition, offset);
             }
         }
         for _ in 0..2 {
@@ -149,7 +151,7 @@ impl Operator {
         let newest = self.run.context.store.points().pop();
         self.run.count(if is_healthy { "healthy backups" } else { "degraded backups" });
 
-        let served = read(self.client()).await;
+        let served = read(&mut self.client()).await;
         let is_whole = !self.has_lost_objects && !self.is_misconfigured;
         self.compare("safety/served", &served, |topic| topic == PLAIN || is_whole)?;
         ensure!(is_healthy || !is_whole, "backup/status", "an intact backup is degraded");
@@ -159,6 +161,10 @@ impl Operator {
         }
         ensure!(newest.is_some() && newest != before, "liveness/backup", "points have stopped");
 
+        // No point in `objects` has this record.
+        let plain = Partition::new(PLAIN, 0);
+        succession::advance(&self.run, &mut self.client(), &plain).await?;
+        let succession = Succession::new(&self.run, "a cluster restore");
         let successor = Rc::new(self.run.successor(1));
         successor.context.restore(Restore {
             url: objects.register(),
@@ -171,13 +177,14 @@ impl Operator {
         successor.pause(10..20).await;
         until_all_serve(&successor).await?;
         let bootstrap = vec![successor.context.nodes[0].kafka];
-        let restored = read(Client::new(bootstrap, Trail::new("reader".to_owned()))).await;
+        let mut client = Client::new(bootstrap, Trail::new("reader".to_owned()));
+        let restored = read(&mut client).await;
         self.compare("restore/lost", &restored, |topic| topic == PLAIN)?;
         let lost: Vec<_> = served.keys().filter(|at| !restored.contains_key(at)).collect();
         // A cached record can outlive its object.
         let is_exact = lost.iter().all(|(topic, _)| *topic == TIERED && self.has_lost_objects);
         ensure!(is_exact, "restore/lost", "the newest point lacks {lost:?}");
-        Ok(())
+        succession.check(&self.run, &mut client, &plain, 0).await.map(drop)
     }
 
     fn compare(
@@ -197,25 +204,25 @@ impl Operator {
 }
 
 /// The records of both topics, without those that do not arrive.
-async fn read(mut client: Client) -> Records {
+async fn read(client: &mut Client) -> Records {
     let mut records = Records::new();
     for topic in [PLAIN, TIERED] {
         let partition = Partition::new(topic, 0);
-        let end = loop {
-            if let Ok(end) = client.bound(&partition, Bound::End).await {
-                break end;
+        let (end, gaps) = loop {
+            if let Ok(found) = client.end_and_gaps(&partition).await {
+                break found;
             }
         };
         let mut position = 0;
         while position < end {
-            let mut fetched = Vec::new();
+            let (from, mut fetched) = (position, Vec::new());
             for _ in 0..2 {
-                if fetched.is_empty() {
-                    let fetch = client.fetch(&partition, position, Isolation::Uncommitted);
+                if position == from {
+                    let fetch = client.poll(&partition, &mut position, Isolation::Uncommitted);
                     fetched = fetch.await.unwrap_or_default();
                 }
             }
-            position = fetched.last().map_or(position, |last| last.offset) + 1;
+            position = position.max(gaps.skip(from + 1));
             for found in fetched {
                 if let Entry::Record(value) = found.entry {
                     records.insert((topic, found.offset), value);

@@ -15,6 +15,7 @@ use crate::network::address;
 use crate::oracle::{Checked, ensure};
 use crate::workload::actor::Actor;
 use crate::workload::run::Run;
+use crate::workload::succession::{self, Succession};
 use crate::world::{Operation, Power, copy_host, has_process};
 
 /// The records of the partition, by where they belong.
@@ -44,6 +45,7 @@ pub(super) async fn rehearsal(run: &Rc<Run>) -> Checked {
     let (mut records, node) = (snapshot(run).await, others(run, &[])[0]);
     // The mistake of keeping the original's addresses must not stop it either.
     let has_own_list = run.chance(60);
+    let succession = Succession::new(run, "a recovery");
     let start = async {
         run.pause(0..4000).await;
         // A copy that has run under its new addresses is recovered as well as a fresh one.
@@ -56,10 +58,27 @@ pub(super) async fn rehearsal(run: &Rc<Run>) -> Checked {
     };
     tokio::join!(start, disturb(run, &mut records));
     if has_own_list {
+        check_succession(run, &succession, &records.partition, copy_host(node)).await?;
         return check(run, &records, &[node]).await;
     }
     run.count(if has_process(copy_host(node)) { "copies ignored" } else { "copies refused" });
     check_original(run, &records, &[]).await
+}
+
+/// The recovered copy lacks the original's last records, and continues above them.
+async fn check_succession(
+    run: &Run,
+    succession: &Succession,
+    partition: &Partition,
+    host: i32,
+) -> Checked {
+    let client = |bootstrap| Client::new(bootstrap, Trail::new("old consumer".to_owned()));
+    let mut original = client(run.context.nodes.iter().map(|node| node.kafka).collect());
+    succession::advance(run, &mut original, partition).await?;
+    wait_until("liveness/copy", "the copy serves", || serves(host)).await?;
+    succession.check(run, &mut client(vec![address(host, 9092)]), partition, 0).await?;
+    run.count("recoveries with a loss");
+    succession::check_internal(host)
 }
 
 /// Snapshots all disks at one moment, and lets the original go further.

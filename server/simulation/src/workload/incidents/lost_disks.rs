@@ -3,13 +3,13 @@
 
 use std::rc::Rc;
 
-use super::{create, create_busy, failure, impose, isolation, others, replica, try_write, writer};
+use super::{create_busy, failure, impose, isolation, others, sole_replica};
 use crate::client::{Client, Partition, Route, Trail};
 use crate::context::Phase;
+use crate::oracle::Checked;
 use crate::oracle::quorums::Group;
-use crate::oracle::{Checked, ensure};
-use crate::workload::reassign;
 use crate::workload::run::Run;
+use crate::workload::{reassign, topics};
 use crate::world::Operation;
 
 pub(super) async fn start(run: &Rc<Run>) -> Checked {
@@ -24,8 +24,13 @@ pub(super) async fn start(run: &Rc<Run>) -> Checked {
     let stay = others(run, &[&lost[..], &[last]].concat());
     let moving = create_busy(run, "moves", &[stay[0], lost[0], stay[1]]).await;
     let target = vec![stay[0], if run.chance(70) { lost[0] } else { stay[1] }, last];
-    let sole = create(run, "sole", &lost[..1]).await;
-    run.spawn(write_to_sole(Rc::clone(run), sole.clone(), stay[0]));
+    // The first partition moves, and the second stays for every loss.
+    let soles = topics::create(run, topics::assigned("sole", &lost[..1], 2)).await;
+    let sole = Partition::new("sole", 0);
+    run.spawn(sole_replica::keep_copied(Rc::clone(run), sole.clone(), stay[0]));
+    for partition in soles {
+        run.spawn(sole_replica::follow(Rc::clone(run), partition));
+    }
     run.spawn(lose(Rc::clone(run), lost, [(moving, target), (sole, vec![stay[0]])], last));
     Ok(())
 }
@@ -54,32 +59,12 @@ async fn lose(
         run.pause(0..1500).await;
         let down = impose(&run, failure(&run, &lost));
         lost.iter().for_each(|node| run.context.operate(Operation::Wipe(*node)));
-        run.count("lost disks");
+        run.count(sole_replica::LOSSES);
         run.pause(10..3000).await;
         drop(down);
         run.pause(0..4000).await;
         drop(lagging);
         run.pause(3000..20_000).await;
-    }
-    Ok(())
-}
-
-/// The sole replica's records are lost with its disk, but not those that its heir has.
-async fn write_to_sole(run: Rc<Run>, sole: Partition, heir: i32) -> Checked {
-    let (mut actor, mut copied) = (writer(&run, &sole).through(heir), 0);
-    for _ in 0..3 {
-        super::write(&mut actor, &sole).await;
-    }
-    while matches!(run.phase(), Phase::Setup | Phase::Faults) {
-        copied = copied.max(replica(heir, Some(&sole)).map_or(0, |replica| replica.end_offset));
-        run.pause(100..200).await;
-    }
-    while !run.is_healed() {
-        actor.restart_in_core().await;
-        if let Some((offset, _)) = try_write(&mut actor, &sole).await {
-            ensure!(offset >= copied, "safety/lost", "{sole} had {copied} records, not {offset}");
-        }
-        run.pause(500..1500).await;
     }
     Ok(())
 }
