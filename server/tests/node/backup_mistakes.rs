@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use jangbu_client::{BackupChange, BackupStatus, ClusterHealth};
-use jangbu_engine::batch::Header;
 use jangbu_remote::Store;
 use jangbu_remote::catalog::{Catalog, Update};
 use jangbu_remote::testing::Memory;
@@ -21,12 +20,10 @@ use crate::harness::{Client, NO_SEQUENCE, Sequence, batch, config, noise, start_
 use crate::replication::until;
 use crate::restore::{backed_up, produce, restore, store};
 use crate::retention::{create_with, delete_records};
-use crate::tiering::{EARLIEST_LOCAL, reaches};
-use crate::transaction_client::{
-    Producer, Protocol, READ_COMMITTED, fetch_at, stable_end, visible_values,
-};
+use crate::tiering::{EARLIEST_LOCAL, offset, reaches};
+use crate::transaction_client::{Producer, Protocol, consume, stable_end};
 
-const TIERED: [(&str, &str); 2] =
+pub(crate) const TIERED: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("local.retention.bytes", "0")];
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -87,24 +84,6 @@ fn copy(dir: &TempDir) -> TempDir {
         std::process::Command::new("cp").arg("-aT").args([dir.path(), copy.path()]).status();
     assert!(copied.unwrap().success());
     copy
-}
-
-/// What a `read_committed` consumer gets, which skips batches without records.
-async fn consume(nodes: &[Node], name: &str, mut from: i64) -> Vec<String> {
-    let (end, mut values) = (stable_end(nodes, name, 0).await, Vec::new());
-    until("the end of the log", async || {
-        let data = fetch_at(nodes, name, 0, from, READ_COMMITTED).await;
-        values.extend(visible_values(&data));
-        let mut batches = data.records?;
-        while let Some(length) = batches.get(8..12) {
-            let batch =
-                batches.split_to(12 + u32::from_be_bytes(length.try_into().unwrap()) as usize);
-            from = Header::parse_stored(&batch).unwrap().last_offset().0 + 1;
-        }
-        (from >= end).then_some(())
-    })
-    .await;
-    values
 }
 
 /// The records of `t` in the newest point.
@@ -390,7 +369,9 @@ async fn a_deleted_record_leaves_a_tiered_batch_whose_rest_stays_tiered_in_a_res
     restore(&request).await.unwrap();
     for dir in [dir, new] {
         let nodes = start(dir.path(), &objects).await;
-        reaches(&nodes, EARLIEST_LOCAL, 2).await;
+        // In the restored log, it goes on to the end of the gap.
+        let is_remote = async || (offset(&nodes, "t", EARLIEST_LOCAL).await >= 2).then_some(());
+        until("the batch is remote", is_remote).await;
         assert_eq!(consume(&nodes, "t", 1).await, ["kept"]);
         stop_all(nodes).await;
     }

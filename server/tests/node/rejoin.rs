@@ -20,7 +20,8 @@ use super::ports::free_addresses;
 use super::replication::{
     create, described, leader, moving, produce, reassign, topic, until, values,
 };
-use super::transaction_client::{Producer, Protocol, committed, stable_end};
+use super::restore::GAP_END_MIN;
+use super::transaction_client::{Producer, Protocol, committed, consume, stable_end};
 
 const RECOVER: &str = "jangbu cluster recover";
 
@@ -110,7 +111,11 @@ async fn every_disk_is_lost_in_turn_and_only_a_sole_replica_loses_records() {
     }
     assert_eq!(values(&nodes, "three").await[0], "three");
     assert_eq!(values(&nodes, "two").await[0], "two");
-    assert_eq!(produce(&nodes, "one", "new").await, 0);
+    assert!(produce(&nodes, "one", "new").await >= GAP_END_MIN);
+    assert_eq!(consume(&nodes, "one", 0).await, ["new"]);
+    for name in ["three", "two"] {
+        assert!(produce(&nodes, name, "new").await < GAP_END_MIN, "{name} has lost nothing");
+    }
     assert!(described(&nodes[0], "one").await[0].leader_epoch > epoch);
     stop_all(nodes).await;
 }
@@ -175,9 +180,9 @@ async fn a_sole_replica_that_is_lost_during_a_reassignment_continues_from_its_co
     plan.replace_disk(1);
     nodes.push(started(plan.start(3)).await);
     nodes.insert(0, started(plan.start(1)).await);
-    assert_eq!(produce(&nodes, "t", "after").await, 2);
+    assert!(produce(&nodes, "t", "after").await >= GAP_END_MIN, "the copy may lack the end");
     until("it has moved", async || (moving(&nodes[1]).await == 0).then_some(())).await;
-    assert_eq!(values(&nodes, "t").await[0], "t");
+    assert_eq!(consume(&nodes, "t", 0).await[..3], ["t", &noise(0, 10_000), "after"]);
     stop_all(nodes).await;
 }
 

@@ -23,11 +23,13 @@ use crate::replication::until;
 use crate::retention::{create_with, earliest};
 use crate::sasl_client::{login, set_password};
 use crate::schema_registry::{Api, ints};
-use crate::transaction_client::{Producer, Protocol, committed, leader_node, settled};
+use crate::transaction_client::{Producer, Protocol, consume, leader_node, settled};
 use crate::{acls, groups, quotas};
 
 const PRODUCER_FENCED: i16 = 90;
 const GROUP: i8 = 32;
+/// A log that may have lost its end continues at or above this offset.
+pub(crate) const GAP_END_MIN: i64 = 1 << 38;
 
 pub(crate) fn store(objects: &Memory) -> Config {
     backed_up(Config::default(), objects)
@@ -72,6 +74,16 @@ pub(crate) async fn produce(nodes: &[Node], topic: &str, batch: bytes::Bytes) {
     assert_eq!(settled("a produce", attempt).await, 0);
 }
 
+/// Waits for a whole pass of retention, which ends before the last of three new topics has expired.
+pub(crate) async fn retention_passes(nodes: &[Node]) {
+    let mut client = Client::connect(&nodes[0]).await;
+    for name in ["u", "v", "w"] {
+        create_with(&mut client, name, &[]).await;
+        produce(nodes, name, batch(&["old"], NO_SEQUENCE)).await;
+        until("expiry", async || (earliest(&mut client, name).await > 0).then_some(())).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_are_ahead_of_the_point_cannot_corrupt_the_restored_cluster() {
     let (objects, dir) = (Memory::new(), tempdir().unwrap());
@@ -101,7 +113,7 @@ async fn clients_that_are_ahead_of_the_point_cannot_corrupt_the_restored_cluster
     let mut successor = Producer::init(&nodes, "x", Protocol::V2).await;
     successor.send(&nodes, "t", 0, "new").await;
     successor.commit(&nodes).await;
-    assert_eq!(committed(&nodes, "t", 0).await, ["before", "after", "new"]);
+    assert_eq!(consume(&nodes, "t", 0).await, ["before", "after", "new"]);
     assert_eq!(groups::committed(&nodes[0], "g").await.0, 1);
     assert_eq!(Api::of(&nodes[0]).register("kept", ints("a")).await, kept_id);
     assert!(Api::of(&nodes[0]).register("new", ints("c")).await > lost_id);
@@ -159,7 +171,7 @@ async fn a_restore_that_met_damage_is_not_served_and_resumes_at_the_same_point()
     restore(&request).await.unwrap();
     assert!(matches!(restore(&request).await, Err(Error::NotEmpty(_))));
     let nodes = vec![start(dir.path()).await];
-    assert_eq!(committed(&nodes, "t", 0).await, ["one"]);
+    assert_eq!(consume(&nodes, "t", 0).await, ["one"]);
     stop_all(nodes).await;
 }
 
@@ -183,7 +195,7 @@ async fn a_node_can_be_restored_after_the_others_have_written_a_point() {
     back_up(&objects).await;
     restore(&request(2, Some(&plan))).await.unwrap();
     nodes.insert(1, start(2).await);
-    assert_eq!(committed(&nodes, "t", 0).await, ["one"]);
+    assert_eq!(consume(&nodes, "t", 0).await, ["one"]);
     stop_all(nodes).await;
 
     std::fs::remove_dir_all(cluster.config(2).data).unwrap();
@@ -213,7 +225,7 @@ async fn a_plan_makes_one_cluster_and_fits_no_other_arguments() {
         restore(&request(node, &objects)).await.unwrap();
     }
     let nodes = cluster.start_all([1, 2, 3]).await;
-    assert_eq!(committed(&nodes, "t", 0).await, ["one"]);
+    assert_eq!(consume(&nodes, "t", 0).await, ["one"]);
     stop_all(nodes).await;
 }
 
@@ -227,17 +239,12 @@ async fn old_records_stay_until_the_retention_of_their_topic_is_changed() {
     let config = Config { retention_check_ms: 200, ..config(dir.path()) };
     let nodes = vec![start_node(config).await.unwrap()];
     let mut client = Client::connect(&nodes[0]).await;
-    let old = timed_batch(&[(1000, "old")], NO_SEQUENCE, Compression::None);
-    produce(&nodes, "t", old.clone()).await;
-    // A whole pass of retention ends before the last of these has expired.
-    for name in ["u", "v", "w"] {
-        create_with(&mut client, name, &[]).await;
-        produce(&nodes, name, old.clone()).await;
-        until("expiry", async || (earliest(&mut client, name).await > 0).then_some(())).await;
-    }
+    produce(&nodes, "t", timed_batch(&[(1000, "old")], NO_SEQUENCE, Compression::None)).await;
+    retention_passes(&nodes).await;
     assert_eq!(earliest(&mut client, "t").await, 0);
     assert_eq!(edit(&mut client, TOPIC, "t", &[("retention.ms", SET, "60000")]).await.0, 0);
-    until("expiry", async || (earliest(&mut client, "t").await > 0).then_some(())).await;
+    let expired = async || (earliest(&mut client, "t").await > GAP_END_MIN).then_some(());
+    until("expiry", expired).await;
     stop_all(nodes).await;
 }
 
@@ -307,7 +314,7 @@ async fn a_disk_is_replaced_during_an_outage_and_the_three_nodes_are_restored_as
     restore(&Request::new(config(dir.path()), store(&objects))).await.unwrap();
     let nodes = vec![start(dir.path()).await];
     produce(&nodes, "t", batch(&["after"], NO_SEQUENCE)).await;
-    let values = committed(&nodes, "t", 0).await;
+    let values = consume(&nodes, "t", 0).await;
     assert!(values[0] == "t" && values[values.len() - 1] == "after", "{values:?}");
     stop_all(nodes).await;
 }

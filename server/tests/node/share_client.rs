@@ -187,6 +187,7 @@ pub(crate) fn rows(response: &ShareFetchResponse) -> Vec<&PartitionData> {
 pub(crate) fn acquired(response: &ShareFetchResponse) -> Vec<(i64, i16)> {
     let mut offsets = Vec::new();
     for range in rows(response).into_iter().flat_map(|row| &row.acquired_records) {
+        assert!(range.last_offset - range.first_offset < 1 << 24, "a gap is acquired: {range:?}");
         offsets
             .extend((range.first_offset..=range.last_offset).map(|at| (at, range.delivery_count)));
     }

@@ -23,14 +23,14 @@ use crate::forming::{Plan, stop_all, tells};
 use crate::harness::{Client, NO_SEQUENCE, config, start, timed_batch, topic_name};
 use crate::rejoin::lose_disk;
 use crate::replication::{create, topic};
-use crate::restore::{back_up, original, restore, store};
+use crate::restore::{GAP_END_MIN, back_up, original, restore, store};
 use crate::share_client::{ACCEPT, REJECT, RELEASE, Worker};
 use crate::share_delivery::{
     EARLIEST, LONG_BACKOFF, assert_gets_nothing, configure, coordinator, counted, produce, single,
     worker,
 };
 use crate::tiering;
-use crate::transaction_client::leader_node;
+use crate::transaction_client::{leader_node, stable_end};
 
 /// Leaves offsets 0 and 3 finished, 1 released, 2 in a backoff, and 4 new.
 async fn acknowledge_some(nodes: &[Node]) {
@@ -181,13 +181,15 @@ async fn an_outage_of_the_object_store_skips_no_tiered_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_reuse_the_offsets_of_a_lost_disk_are_delivered() {
+async fn the_records_after_a_lost_disk_are_delivered() {
     let mut plan = Plan::new();
     let mut nodes = cluster(&plan, 1).await;
     acknowledge_some(&nodes).await;
     let leader = leader_node(&nodes, "t", 0).await.id();
     lose_disk(&mut plan, &mut nodes, leader.try_into().unwrap()).await;
     produce(&nodes, &[8]).await;
-    assert_eq!(worker(&nodes, "b").await.take(500).await, counted(0..8, 1));
+    let end = stable_end(&nodes, "t", 0).await;
+    assert!(end - 8 >= GAP_END_MIN, "{end}");
+    assert_eq!(worker(&nodes, "b").await.take(500).await, counted(end - 8..end, 1));
     stop_all(nodes).await;
 }

@@ -19,8 +19,8 @@ use crate::backup_rounds::back_up;
 use crate::configs::{SET, TOPIC, edit};
 use crate::forming::{Plan, started, stop_all, tells};
 use crate::harness::{
-    Client, FETCH_VERSION, NO_SEQUENCE, config, decoded, fetch_request, http_get, noise,
-    start_node, timed_batch, topic_name,
+    Client, FETCH_VERSION, NO_SEQUENCE, config, fetch_request, http_get, noise, start_node,
+    timed_batch, topic_name,
 };
 use crate::http_api::client::Http;
 use crate::metrics::whole_samples;
@@ -30,11 +30,11 @@ use crate::salvage::remove;
 use crate::scrub::offline;
 use crate::transaction_client::{
     Producer, Protocol, READ_COMMITTED, READ_UNCOMMITTED, is_retriable, isolated_fetch,
-    leader_node, stable_end, visible,
+    leader_node, next_offset, stable_end, visible,
 };
 
 const BOTH: [&str; 2] = ["t", "twin"];
-const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
@@ -110,7 +110,7 @@ async fn produce(nodes: &[Node], records: &[(i64, &str)]) -> i64 {
     offset(nodes, "t", -1).await
 }
 
-async fn offset(nodes: &[Node], name: &str, timestamp: i64) -> i64 {
+pub(crate) async fn offset(nodes: &[Node], name: &str, timestamp: i64) -> i64 {
     until("an offset", async || {
         let found = connect(nodes, name).await.list_offset(name, 0, timestamp, 0).await;
         (found.error_code == 0).then_some(found.offset)
@@ -138,10 +138,10 @@ async fn consume(
             let data =
                 client.ask(&request, FETCH_VERSION).await.responses.remove(0).partitions.remove(0);
             assert!(data.error_code == 0 || is_retriable(data.error_code), "{data:?}");
-            let last = decoded(data.records.clone()?).last()?.offset;
+            let next = next_offset(&data)?;
             let new = visible(&data).into_iter().filter(|record| record.offset >= from);
             all.extend(new.map(|record| (record.offset, record.value)));
-            from = last + 1;
+            from = next;
         }
         Some(())
     })
@@ -383,7 +383,10 @@ async fn a_salvaged_sole_replica_keeps_its_remote_tier() {
     remove(plan.dir(id), "namemeta");
     nodes.extend(start([plan.config(id)], Some(&url)).await);
     reaches(&nodes, EARLIEST_LOCAL, produce(&nodes, &[(2, "after")]).await).await;
-    assert_same_records(&nodes, 0, (READ_COMMITTED, 1)).await;
+    // The twin may be on another node, and then has no gap.
+    let end = stable_end(&nodes, "t", 0).await;
+    let expected = [(0, Some(Bytes::from("before"))), (end - 1, Some(Bytes::from("after")))];
+    assert_eq!(consume(&nodes, "t", 0, (READ_COMMITTED, 1)).await, expected);
     stop_all(nodes).await;
 }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use jangbu_engine::batch::Header;
 use jangbu_server::Node;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -330,4 +331,29 @@ pub(crate) async fn stable_end(nodes: &[Node], topic: &str, partition: i32) -> i
 pub(crate) async fn committed(nodes: &[Node], topic: &str, partition: i32) -> Vec<String> {
     stable_end(nodes, topic, partition).await;
     visible_values(&fetch_at(nodes, topic, partition, 0, READ_COMMITTED).await)
+}
+
+/// As [`committed`], from the batch with offset `from` and in as many fetches as it takes.
+pub(crate) async fn consume(nodes: &[Node], topic: &str, mut from: i64) -> Vec<String> {
+    let (end, mut values) = (stable_end(nodes, topic, 0).await, Vec::new());
+    until("the end of the log", async || {
+        while from < end {
+            let data = fetch_at(nodes, topic, 0, from, READ_COMMITTED).await;
+            values.extend(visible_values(&data));
+            from = next_offset(&data)?;
+        }
+        Some(())
+    })
+    .await;
+    values
+}
+
+/// Where a consumer continues after a response, whose last batch may have no records.
+pub(crate) fn next_offset(data: &PartitionData) -> Option<i64> {
+    let (mut batches, mut next) = (data.records.clone()?, None);
+    while let Some(length) = batches.get(8..12) {
+        let batch = batches.split_to(12 + u32::from_be_bytes(length.try_into().unwrap()) as usize);
+        next = Some(Header::parse_stored(&batch).unwrap().last_offset().0 + 1);
+    }
+    next
 }

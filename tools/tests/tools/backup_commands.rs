@@ -215,6 +215,24 @@ fn a_topic_restore_shows_and_sets_positions_and_outlasts_a_lowered_default() {
 }
 
 #[test]
+fn a_topic_restore_sets_positions_under_the_same_name_unless_it_is_told_not_to() {
+    let store = TempDir::new().unwrap();
+    let (cluster, _) = start(1, &store);
+    back_up(&cluster, "one");
+    assert_exit(&run(&cluster, "group reset g --topic t --to-offset 1"), 0, "");
+    let restore = format!("topic restore t --to {}", back_up(&cluster, "two"));
+    cluster.ok(&["topic", "delete", "t"]);
+    assert_exit(&run(&cluster, &restore), 0, "group g was at partition:offset 0:1; restored");
+    assert_eq!(cluster.ok(&["consume", "t", "--group", "g", "--count", "1"]), "two\n");
+    cluster.ok(&["topic", "delete", "t"]);
+    assert_exit(&run(&cluster, &format!("{restore} --no-positions")), 0, "--only-positions");
+    assert_eq!(
+        cluster.ok(&["consume", "t", "--group", "g", "--from-beginning", "--count", "1"]),
+        "one\n"
+    );
+}
+
+#[test]
 fn a_restored_cluster_keeps_the_window_but_not_the_store() {
     let (store, other, home) =
         (TempDir::new().unwrap(), TempDir::new().unwrap(), TempDir::new().unwrap());

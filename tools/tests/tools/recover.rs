@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use site::{Site, files};
 
 use crate::harness::{stdout, until};
+use crate::rows::GAP_END_MIN;
 
 const SUPERSEDED: &str = "the cluster was recovered from a lost majority without this node";
 
@@ -32,6 +33,12 @@ fn outlook(plan: &Value, topic: &str) -> Value {
     let found = plan["partitions"].as_array().unwrap().iter().find(|p| p["topic"] == topic);
     let found = found.unwrap();
     json!([found["surviving"], found["end_offset"], found["may_lose"]])
+}
+
+/// The end offset of a topic's first partition.
+fn end(site: &Site, topic: &str) -> i64 {
+    let describe = format!("topic describe {topic}");
+    until("the end offset", || site.json(&describe)?["partitions"][0]["end"].as_i64())
 }
 
 /// Three stopped brokers. Broker 1 has 100 rows of each replicated topic; the other two have 150 of `t`.
@@ -89,6 +96,10 @@ fn one_survivor_of_three_continues_keeps_the_others_out_and_regains_its_replicas
     site.ok("topic alter lowered --replication-factor 1");
     site.produce("t", 100..200);
     site.produce("gone", 0..5);
+    for (topic, new) in [("t", 100), ("gone", 5)] {
+        assert!(end(&site, topic) - new >= GAP_END_MIN, "{topic} continues after a gap");
+    }
+    assert_eq!(site.ok("consume t --offset 150 --count 1"), "100\n");
     // A consumer that read offset 149 from a lost leader learns that the log diverges at 100.
     let (error, epoch, end_offset) = site.epoch_end(1, "t", 999_999);
     assert_eq!((error, end_offset), (0, 100));
@@ -142,14 +153,17 @@ fn two_survivors_of_five_continue_each_partition_from_the_longer_log() {
     site.produce("b", 70..90);
     site.assert_holds("a", 120);
     site.assert_holds("b", 90);
+    assert_eq!(["a", "b"].map(|topic| end(&site, topic)), [120, 90], "nothing was lost");
     site.kill(&[1, 2]);
     for topic in ["a", "b"] {
         let batches = |machine| {
             let dump = site.inspect(machine, &format!("dump --topic {topic}"));
             dump.lines().filter(|line| line.contains(" batch ")).collect::<Vec<_>>().join("\n")
         };
-        assert!(batches(1).contains(" term 1000"), "{}", batches(1));
-        assert_eq!(batches(1), batches(2));
+        let dump = batches(1);
+        let last_term = dump.rsplit(" term ").next().unwrap().split(' ').next().unwrap();
+        assert!(last_term.parse::<u64>().unwrap() >= 1 << 24, "{dump}");
+        assert_eq!(dump, batches(2));
     }
 }
 
@@ -174,7 +188,8 @@ fn an_observer_completes_an_interrupted_recovery_and_stops_an_old_majority_that_
     site.produce("t", 0..100);
     site.kill(&[1, 2, 3, 4]);
     stdout(site.recover(4, "--export 4.survey"));
-    let plan = parsed(site.recover(4, "--yes --json"));
+    // A plan depends on the time of its surveys.
+    let plan = parsed(site.recover(4, "--survey 4.survey --yes --json"));
     assert_eq!((&plan["lost"], &plan["resumed"]), (&json!([1, 2, 3]), &json!(false)));
     interrupt(&site, 4, "4.survey");
     site.assert_refuse_to_serve(&[4], "was interrupted");

@@ -5,6 +5,8 @@ use std::io::Write;
 use std::ops::Range;
 
 const KEYS: u64 = 50;
+/// A log that may have lost its end continues at or above this offset.
+pub(crate) const GAP_END_MIN: i64 = 1 << 38;
 
 /// Writes these rows into `to`, and tells `after` each one that is written.
 pub(crate) fn write(mut to: impl Write, rows: Range<u64>, after: impl Fn(u64)) {

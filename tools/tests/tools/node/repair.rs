@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::start;
 use crate::harness::{Cli, jangbu};
+use crate::rows::GAP_END_MIN;
 
 #[test]
 fn a_repair_names_the_topic_partition_and_offsets_that_are_lost() {
@@ -67,6 +68,8 @@ fn offsets_that_were_lost_at_the_end_are_not_assigned_again_and_health_remembers
         node.ok_with(&["produce", "t"], "newer\n");
         assert_eq!(node.ok(&["consume", "t", "--offset", "3"]), "new\nnewer\n", "{repairs}");
         assert_eq!(node.ok(&["consume", "t", "--offset", "0"]), "first\nnew\nnewer\n");
+        let new = node.ok(&["consume", "t", "--offset", "1", "--count", "1", "--json"]);
+        assert!(new.parse::<Value>().unwrap()["offset"].as_i64() >= Some(GAP_END_MIN), "{new}");
         let health = node.run(&["cluster", "health"]).stdout;
         assert!(String::from_utf8(health).unwrap().contains("t-0 from offset 1"));
     }

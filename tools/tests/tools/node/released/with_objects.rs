@@ -12,6 +12,7 @@ use super::{
     assert_verifies, covers, json_lines,
 };
 use crate::harness::{Cli, Node, until};
+use crate::rows::GAP_END_MIN;
 
 const DATA: &str = "release-0.3.0";
 const OBJECTS: &str = "release-0.3.0-objects";
@@ -27,6 +28,28 @@ fn back_up(node: &Node) -> Value {
     until("a restore point", || {
         serde_json::from_slice(&node.run(&["backup", "now", "--json"]).stdout).ok()
     })
+}
+
+/// After a restore, the partitions of each group end after a gap. Their positions and their lag stay.
+fn assert_prints_the_same_but_for_gaps(node: &Node, expected: &str) {
+    let mut lines = json_lines(expected);
+    for line in &mut lines {
+        if !line["command"].as_str().unwrap().starts_with("group describe") {
+            continue;
+        }
+        for partition in line["output"][0]["partitions"].as_array_mut().unwrap() {
+            let describe = format!("topic describe {}", partition["topic"].as_str().unwrap());
+            let end = ask(node, &describe)[0]["partitions"][0]["end"].clone();
+            assert!(end.as_i64() >= Some(GAP_END_MIN), "{describe}: {end}");
+            for field in ["end", "last_stable"] {
+                if let Some(offset) = partition.get_mut(field) {
+                    offset.clone_from(&end);
+                }
+            }
+        }
+    }
+    let lines: Vec<_> = lines.iter().map(Value::to_string).collect();
+    assert_prints_the_same(node, &lines.join("\n"));
 }
 
 /// Each share group receives its unfinished records and no others, with the next delivery count.
@@ -130,7 +153,7 @@ fn the_backup_of_0_3_0_continues_and_outlives_its_old_points() {
     drop(node);
     fixture.ok(&["backup", "verify"]);
     // This includes a record that the release had not uploaded.
-    assert_prints_the_same(&fixture.restore(&[]), &expected);
+    assert_prints_the_same_but_for_gaps(&fixture.restore(&[]), &expected);
 }
 
 #[test]
@@ -150,7 +173,7 @@ fn the_object_store_of_0_5_0_alone_restores_the_cluster() {
 
 fn assert_restores_whole(fixture: &Fixture) {
     let node = fixture.restore(&[]);
-    assert_prints_the_same(&node, &fixture.read("restored.jsonl"));
+    assert_prints_the_same_but_for_gaps(&node, &fixture.read("restored.jsonl"));
     assert_eq!(node.ok(&["consume", "tail", "--from-beginning"]), "backed up\n");
     assert_share_groups_continue(&node);
     assert_is_upgraded(&node, &fixture.path("restored"));
