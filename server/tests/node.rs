@@ -107,6 +107,10 @@ mod replication_factor;
 mod restart;
 #[path = "node/restore.rs"]
 mod restore;
+#[path = "node/restore_gaps.rs"]
+mod restore_gaps;
+#[path = "node/restore_positions.rs"]
+mod restore_positions;
 #[path = "node/retention.rs"]
 mod retention;
 #[path = "node/salvage.rs"]

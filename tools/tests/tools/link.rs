@@ -1,6 +1,7 @@
 //! `jangbu link` between two nodes. `server/tests/clients/links` has Kafka as the source, and the simulation has the faults.
 
 mod failover;
+mod gaps;
 mod ownership;
 mod status;
 
