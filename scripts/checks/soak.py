@@ -69,6 +69,7 @@ def with_assertions() -> list[Step]:
         plan.script("damage to one node", "cluster.sh", "damage"),
         plan.script("an application fails over to a standby", "standby.sh", "--seed", "177", "--steps", "4"),
         plan.script("backup and tiered storage on S3", "s3.sh"),
+        plan.script("positions from before a restore", "gaps.sh"),
         plan.script("object store providers", "providers.sh"),
     ]
     return [replace(step, resource="cargo") for step in steps]
