@@ -39,12 +39,7 @@ Examples:
   jangbu cluster drain 2 --cancel")]
     Drain(DrainArgs),
     /// Permanently remove a stopped broker. Any replicas it still holds are first re-replicated to other brokers.
-    #[command(after_help = "\
-It asks for confirmation unless the broker was drained, because a dead broker cannot report records that it has set aside.
-
-Examples:
-  jangbu cluster remove 2           (after `jangbu cluster drain 2`)
-  jangbu cluster remove 2 --yes     (a broker that is gone for good)")]
+    #[command(after_help = "Examples:\n  jangbu cluster remove 2")]
     Remove(BrokerArgs),
     /// Spread replicas over racks and off full disks, even out topics, bytes and replicas, and elect preferred leaders.
     #[command(after_help = "\
@@ -107,15 +102,12 @@ pub struct ClusterImportArgs {
     pub registry: Option<String>,
 }
 
-/// A broker to be removed.
+/// A broker of the cluster.
 #[derive(Debug, Args)]
 pub struct BrokerArgs {
     /// Broker id
     #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     pub broker: i32,
-    /// Do not ask for confirmation if the broker was not drained
-    #[arg(long)]
-    pub yes: bool,
     #[command(flatten)]
     pub brokers: Brokers,
 }
@@ -151,9 +143,6 @@ pub struct DrainArgs {
     /// Cancel the drain: the broker can hold replicas and lead again, and keeps those that have not moved yet
     #[arg(long, conflicts_with = "dry_run")]
     pub cancel: bool,
-    /// Do not ask for confirmation if a broker is dead, and so cannot report records that it has set aside
-    #[arg(long)]
-    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

@@ -48,7 +48,7 @@ class Moves:
             self.command("drain", node)
             self.hold_nothing(node)
             node.terminate()
-        self.command("remove", node, *(["--yes"] if dead else []))
+        self.command("remove", node)
         self.cluster.forget(node)
 
     def everything(self):
@@ -269,7 +269,7 @@ class Moves:
             for broker in self.status()["brokers"]:
                 if broker["draining"] and broker["id"] != node.number:
                     self.command("drain", next(n for n in self.cluster.nodes if n.number == broker["id"]), "--cancel")
-            self.command("drain", node, "--yes")
+            self.command("drain", node)
             node.terminate()
             self.command("remove", node)
             self.cluster.forget(node)

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A command that cannot be completed is refused before anything changes.
-//! - A broker leaves only after it was asked for records that it has set aside, or their loss was confirmed.
+//! - A drain is refused while only the leaving brokers report the records of a conflict.
 //! - A command reports what the cluster shows at its end. It fails if that falls short of its plan.
 //!
 //! Not here: planning (`plan.rs`), making the moves (`mover.rs`), printing a plan (`report.rs`).
@@ -15,7 +15,7 @@ use jangbu_cli::{AddArgs, BrokerArgs, Brokers, DrainArgs, MoveArgs};
 use jangbu_client::{BrokerId, Client, ClusterHealth, Error, ErrorCode, Moving};
 use jangbu_connection::connect;
 use jangbu_planner::{Scope, State};
-use jangbu_terminal::{confirm, output};
+use jangbu_terminal::output;
 use serde_json::json;
 
 use super::LOOK;
@@ -151,10 +151,6 @@ pub(super) async fn drain(args: &DrainArgs, json: bool) -> anyhow::Result<()> {
     if args.moves.dry_run {
         return report::dry_run(&planned, json);
     }
-    let unasked =
-        view.cluster.brokers.iter().filter(|it| is_leaving(&it.id) && !it.alive && !it.draining);
-    let unasked: Vec<i32> = unasked.map(|it| it.id.0).collect();
-    confirm_unasked(&client, &unasked, args.yes, json).await?;
     empty(&client, flags, &view, &args.ids, &mut planned).await?;
     await_dispensable(&client, flags, &args.ids).await?;
     let next = match args.ids[..] {
@@ -212,25 +208,6 @@ fn ensure_no_sole_copy(
         );
     }
     Ok(())
-}
-
-/// Has the user confirm that the `dead` brokers leave without being asked for records that they have set aside. Kafka sets none aside.
-async fn confirm_unasked(
-    client: &Client,
-    dead: &[i32],
-    yes: bool,
-    json: bool,
-) -> anyhow::Result<()> {
-    if dead.is_empty() || yes || !client.is_jangbu().await? {
-        return Ok(());
-    }
-    let risk = format!(
-        "cannot ask {} for records that were set aside after a broker was restored from an older copy",
-        named(dead)
-    );
-    output::labelled("note", &risk, json);
-    let refusal = "nothing was changed; start the broker and drain it, or confirm with --yes that it is gone for good";
-    confirm::irreversible("give up any such records", refusal, json)
 }
 
 async fn plan_drain(
@@ -400,19 +377,12 @@ pub(super) async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> 
         Ok(broker) if broker.alive => {
             bail!("broker {id} is still alive; run `jangbu cluster drain {id}`, then stop it")
         }
-        Ok(broker) => {
-            let planned = match held {
-                0 => None,
-                _ => Some(plan_drain(&client, &args.brokers, &view, &[id]).await?),
-            };
-            // Only a drain that has finished has asked the broker for its conflicts.
-            let is_drained = broker.draining && held == 0;
-            confirm_unasked(&client, &[id], args.yes || is_drained, json).await?;
-            if let Some(mut planned) = planned {
-                empty(&client, &args.brokers, &view, &[id], &mut planned).await?;
-                let moved = planned.plan.relocations();
-                rebuilt = format!("; re-replicated {moved} of its partitions to other brokers");
-            }
+        Ok(_) if held == 0 => {}
+        Ok(_) => {
+            let mut planned = plan_drain(&client, &args.brokers, &view, &[id]).await?;
+            empty(&client, &args.brokers, &view, &[id], &mut planned).await?;
+            let moved = planned.plan.relocations();
+            rebuilt = format!("; re-replicated {moved} of its partitions to other brokers");
         }
         Err(unknown) => {
             // Kafka before 4.0 does not list a broker that has stopped.

@@ -136,9 +136,7 @@ impl Cluster {
     }
 
     pub(super) async fn drain(&self, brokers: &[i32]) -> anyhow::Result<()> {
-        // Lowering the number of pods is the confirmation, also for those that are gone already.
-        let (ids, moves) = (brokers.to_vec(), MoveArgs::default());
-        let args = DrainArgs { ids, moves, cancel: false, yes: true };
+        let args = DrainArgs { ids: brokers.to_vec(), moves: MoveArgs::default(), cancel: false };
         run(&ClusterCommand::Drain(args)).await.map(drop)
     }
 

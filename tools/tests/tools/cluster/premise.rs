@@ -58,7 +58,7 @@ fn a_drain_skips_a_deleted_topic_and_leaves_a_recreated_one_its_replication_fact
 }
 
 #[test]
-fn a_dead_broker_fails_balancing_and_leaves_only_once_and_after_confirmation() {
+fn a_dead_broker_fails_balancing_and_is_removed_only_once() {
     let mut cluster = cluster();
     ok(&cluster, "topic create t --partitions=1 --replication-factor=3");
     cluster.kill(2);
@@ -70,12 +70,8 @@ fn a_dead_broker_fails_balancing_and_leaves_only_once_and_after_confirmation() {
     }
     assert_fails(&cluster, "cluster conflicts", 1, "broker 3 did not respond");
     ok(&cluster, "topic delete t");
-    for line in ["cluster remove 3", "cluster drain 3"] {
-        assert_fails(&cluster, line, 2, "confirm with --yes");
-    }
-    assert_eq!(json(&cluster, "cluster status")["brokers"][2]["draining"], false);
     until("the removal", || {
-        cluster.node(0).run(&["cluster", "remove", "3", "--yes"]).status.success().then_some(())
+        cluster.node(0).run(&["cluster", "remove", "3"]).status.success().then_some(())
     });
-    assert_fails(&cluster, "cluster remove 3 --yes", 5, "broker 3 does not exist");
+    assert_fails(&cluster, "cluster remove 3", 5, "broker 3 does not exist");
 }
