@@ -24,9 +24,9 @@ JANGBU = rust.JANGBU
 
 # The first tier runs the Rust tests in these folders, and the second tier the others.
 CORE_FOLDERS = ("engine", "server")
-# One of each kind: links, elections, racks, metadata, damage, backups, share and streams groups, a second history
-# and a careless operator.
-QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086"]
+# One of each kind: links, elections, racks, metadata, damage, backups, share and streams groups, a second history,
+# a careless operator, lost disks and a recovery.
+QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086", "4003", "8157"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
 # The Rust tests that run in the soak instead, because each takes at least ten times the average.
 LONG_TESTS = Path(__file__).with_name("long-tests.txt").read_text("utf-8").split()
@@ -106,7 +106,7 @@ def test() -> list[Step]:
         script("kill -9", "crash.sh", "--kills", "3"),
         script("failover in a cluster", "coordinator.sh", "1"),
         *rust_tests("the engine and the server", folders(is_core=True)),
-        simulation("cluster simulation, twelve seeds", *QUICK_SEEDS),
+        simulation("cluster simulation, fourteen seeds", *QUICK_SEEDS),
     ]
 
 

@@ -114,9 +114,7 @@ fn repair(dir: &Path, json: bool) -> anyhow::Result<()> {
     }
     if may_lack_logs {
         output::line(match terms.is_embedded {
-            true => {
-                "whole logs may be missing, and would start again at offset 0: check `jangbu inspect partitions`"
-            }
+            true => "whole logs may be missing: check `jangbu inspect partitions`",
             false => {
                 "a tiered partition without other replicas may have lost its remote records: check \
                  `jangbu topic describe`, and get them back with `jangbu topic restore --to`"

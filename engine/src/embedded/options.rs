@@ -68,7 +68,7 @@ impl StoreOptions {
     /// Whether to open a store that has lost synced records, instead of failing with [`Error::Damaged`]. Default false.
     ///
     /// Run `jangbu inspect repair` first, which saves what this would discard. Records that are known to be unreadable become gaps. A log
-    /// that may have lost its end continues a billion offsets later, so that no offset is used twice.
+    /// that may have lost its end continues after a gap of offsets, so that no offset is used twice.
     ///
     /// If changes of options may be lost too, all logs lose their retention and compaction until [`Store::log_with`](super::Store::log_with) sets them again.
     pub fn accept_loss(self, accept_loss: bool) -> Self {

@@ -16,8 +16,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use jangbu_boxed::boxed;
+use jangbu_engine::rules::succession;
 use jangbu_engine::{Engine, Index, RetentionClass};
 
 use self::plan::Plan;
@@ -325,6 +327,9 @@ impl Restore {
         // After a failed write, this has the cause.
         spawn_blocking(close).await.map_err(failed)?.map_err(failed)?;
         written?;
+        // The next restore, however soon, then gets higher leader epochs.
+        let wait_ms = succession::same_term_ms(self.started_ms, jangbu_broker::now_ms());
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         marker::remove(&self.request.node.data)
     }
 

@@ -23,6 +23,8 @@ const OFFSETS_PER_MS: i64 = 128;
 /// The start of the line of terms, above those that release 0.5.0 gave to restored clusters.
 const TERM_BASE: i64 = 1 << 24;
 const MS_PER_TERM: i64 = 1000;
+/// The least that a term skips if it is ahead of the line.
+const RECENT_TERMS: i64 = 16;
 
 /// Terms that may have been used since a restore point, or by a lost majority.
 pub const LOST_TERMS: u32 = 1_000_000;
@@ -57,8 +59,20 @@ pub fn offset_after(end: Offset, now_ms: i64) -> Offset {
 pub fn term_after(last: Term, unknown: u32, now_ms: i64) -> Term {
     let line = TERM_BASE + elapsed_ms(now_ms).div_euclid(MS_PER_TERM);
     let last = i64::try_from(last.0).unwrap_or(i64::MAX);
-    let least = last.saturating_add(1).max(TERM_BASE);
-    Term(if line >= least { line } else { ahead(last, line, unknown.into()) }.unsigned_abs())
+    let step = match last.saturating_sub(line) {
+        _ if line < TERM_BASE => unknown.into(),
+        ..0 => return Term(line.unsigned_abs()),
+        // A term that is only just ahead is seconds old, so few are unknown, and the line soon passes the result too.
+        lead => lead.saturating_add(RECENT_TERMS).min(unknown.into()),
+    };
+    Term(ahead(last, line, step).unsigned_abs())
+}
+
+/// How long after `now_ms` a successor of the same state still gets the term of one at `started_ms`; at most a second.
+#[must_use]
+pub fn same_term_ms(started_ms: i64, now_ms: i64) -> u64 {
+    let next_ms = started_ms.saturating_add(MS_PER_TERM - started_ms.rem_euclid(MS_PER_TERM));
+    next_ms.saturating_sub(now_ms).clamp(0, MS_PER_TERM).unsigned_abs()
 }
 
 /// The empty batches that take the offsets from `end` to `next`. One spans less than 2^31.
@@ -109,12 +123,21 @@ mod tests {
         for now_ms in [i64::MIN, 0, ORIGIN_MS - 1, NOW_MS - 60_000, NOW_MS] {
             assert!(offset_after(Offset(7), now_ms).0 >= OFFSET_BASE);
             assert!(offset_after(end, now_ms).0 >= end.0 + OFFSET_BASE);
-            assert!(term_after(last, LOST_TERMS, now_ms).0 >= last.0 + u64::from(LOST_TERMS));
+            assert!(term_after(last, LOST_TERMS, now_ms).0 >= last.0 + 16);
             let later = offset_after(end, now_ms.saturating_add(10));
             assert!(now_ms == i64::MIN || later != offset_after(end, now_ms));
         }
         assert!(offset_after(end, i64::MAX).0 < 1 << 48);
         assert!(i32::try_from(term_after(last, 1, i64::MAX).0 + 100 * MIRROR_TERMS).is_ok());
+    }
+
+    #[test]
+    fn successors_within_a_second_do_not_leave_the_line_for_long() {
+        let next = |last| term_after(last, LOST_TERMS, NOW_MS);
+        let third = next(next(next(Term(0))));
+        assert!(term_after(Term(0), LOST_TERMS, NOW_MS + 180_000) > third);
+        let wait_ms = same_term_ms(NOW_MS + 400, NOW_MS + 500);
+        assert_eq!((wait_ms, same_term_ms(NOW_MS, NOW_MS + 1000)), (500, 0));
     }
 
     #[test]
