@@ -256,7 +256,7 @@ export interface paths {
         head?: never;
         /**
          * Sets or removes the defaults of all brokers.
-         * @description Needs AlterConfigs on the cluster.
+         * @description Needs AlterConfigs on the cluster. A change that would delete existing records needs `accept_loss`.
          */
         patch: operations["alter_cluster_configs"];
         trace?: never;
@@ -489,7 +489,7 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Send a share group's dead letters back.
+         * Send a share group's parked records and dead letters back.
          * @description Needs the ACLs of `jangbu group redrive`, and shares its progress.
          */
         post: operations["redrive"];
@@ -734,7 +734,7 @@ export interface paths {
         head?: never;
         /**
          * Sets or removes overrides of a topic.
-         * @description Needs AlterConfigs on the topic.
+         * @description Needs AlterConfigs on the topic. A change that would delete existing records needs `accept_loss`.
          */
         patch: operations["alter_topic_configs"];
         trace?: never;
@@ -771,7 +771,7 @@ export interface paths {
         put?: never;
         /**
          * Adds partitions to a topic, which changes the partition of existing keys.
-         * @description Needs Alter on the topic.
+         * @description Needs Alter on the topic. A compacted or key-indexed topic with records needs `accept_loss`.
          */
         post: operations["add_partitions"];
         delete?: never;
@@ -1203,10 +1203,14 @@ export interface components {
         };
         /** @description Changes that are applied together or not at all. */
         ConfigChanges: {
+            /** @description Make the change even if it deletes existing records. */
+            accept_loss?: boolean;
             /** @description New values by name; null removes the override. */
             configs: {
                 [key: string]: string | null;
             };
+            /** @description Only validate the change and report its losses. */
+            dry_run?: boolean;
         };
         /** @description One config and where its value comes from. */
         ConfigEntry: {
@@ -1230,11 +1234,13 @@ export interface components {
         /** @description The configs of one resource, by name. */
         Configs: {
             configs: components["schemas"]["ConfigEntry"][];
+            /** @description Only after a dry run: the records that the change would delete. */
+            losses?: components["schemas"]["RecordLoss"][] | null;
         };
         /** @description The dead letters of a share group. */
         DeadLetters: {
             obstacles: components["schemas"]["Obstacle"][];
-            /** @description Null if the group has none. */
+            /** @description Null if the group has none, and so parks the records that fail. */
             topic: string | null;
             /** @description Why `obstacles` may be incomplete. */
             warnings: string[];
@@ -1242,6 +1248,8 @@ export interface components {
         /** @description The body of every failed request. */
         ErrorBody: {
             error: components["schemas"]["ErrorDetail"];
+            /** @description With the code `confirmation_required`: the records that the change would lose. */
+            losses?: components["schemas"]["RecordLoss"][];
         };
         /** @description What went wrong. */
         ErrorDetail: {
@@ -1266,11 +1274,14 @@ export interface components {
             id: string;
             /**
              * Format: int64
-             * @description Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+             * @description The sum over `offsets`; null if there is none, or if a leader did not respond.
              */
             lag: number | null;
             members: components["schemas"]["Member"][];
-            /** @description The partitions that are assigned or have a committed offset, by topic and number. */
+            /**
+             * @description All partitions of the topics that it consumes or has committed offsets for, by topic and number. In a share group, only
+             *     those that are assigned or have a start offset.
+             */
             offsets: components["schemas"]["GroupOffset"][];
             protocol: components["schemas"]["GroupProtocol"];
             /** @description Kafka's name of the state, such as `Stable` or `Empty`. */
@@ -1294,7 +1305,8 @@ export interface components {
             end_offset: number | null;
             /**
              * Format: int64
-             * @description In a share group the backlog: records that are undelivered, unacknowledged or waiting for the dead-letter topic.
+             * @description The retained records from `committed` on, or all of them without one.
+             *     In a share group the backlog: records that are undelivered, unacknowledged or waiting for the dead-letter topic.
              */
             lag: number | null;
             /** @description The member that the partition is assigned to. Null in a share group, where there can be several. */
@@ -1309,6 +1321,11 @@ export interface components {
              * @description Only in a share group: offsets that were deleted before the group finished them.
              */
             overtaken_records?: number | null;
+            /**
+             * Format: int64
+             * @description Only in a share group: records that failed without a dead-letter topic, and that a redrive can return.
+             */
+            parked_records?: number | null;
             /** Format: int32 */
             partition: number;
             topic: string;
@@ -1335,7 +1352,7 @@ export interface components {
             id: string;
             /**
              * Format: int64
-             * @description Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+             * @description Over all partitions of those topics; null if there is none, or if a leader did not respond.
              */
             lag: number | null;
             members: number;
@@ -1344,6 +1361,11 @@ export interface components {
             state: string;
             /** @description The topics that it consumes or has committed offsets for. */
             topics: string[];
+        };
+        /** @description A topic after it has grown, or as it is after a dry run. */
+        GrownTopic: components["schemas"]["TopicSummary"] & {
+            /** @description Only after a dry run: the records that would be stranded. */
+            losses?: components["schemas"]["RecordLoss"][] | null;
         };
         /** @description A record header. */
         HeaderView: {
@@ -1534,6 +1556,8 @@ export interface components {
             allow_gaps?: boolean;
             /** @description A name that no topic has. By default, the original one. */
             new_name?: string | null;
+            /** @description Leaves the groups without their positions in a topic that keeps its name. */
+            no_positions?: boolean;
             /**
              * Format: int64
              * @description How long retention and compaction are paused; by default a day.
@@ -1579,8 +1603,18 @@ export interface components {
             current: number | null;
             /** Format: int64 */
             end_offset: number;
+            /**
+             * Format: int64
+             * @description The lag after the reset.
+             */
+            lag: number;
             /** Format: int32 */
             partition: number;
+            /**
+             * Format: int64
+             * @description The records that it skips, or rewinds if negative. Null without a committed offset.
+             */
+            shift: number | null;
             /** Format: int64 */
             target: number;
             topic: string;
@@ -1670,7 +1704,7 @@ export interface components {
                 id: string;
                 /**
                  * Format: int64
-                 * @description Over the partitions with a committed offset; null if there is none, or if a leader did not respond.
+                 * @description Over all partitions of those topics; null if there is none, or if a leader did not respond.
                  */
                 lag: number | null;
                 members: number;
@@ -1802,8 +1836,8 @@ export interface components {
                 partitions: number;
                 /**
                  * Format: int64
-                 * @description End offsets minus start offsets, which includes compacted records and transaction markers. Null if a leader is
-                 *     unavailable.
+                 * @description End offsets minus start offsets and gaps, which includes compacted records and transaction markers. Null if a
+                 *     leader is unavailable.
                  */
                 records: number | null;
                 /**
@@ -1887,8 +1921,12 @@ export interface components {
         };
         /** @description A topic's new number of partitions, including the existing ones. */
         PartitionCount: {
+            /** @description Grow a compacted or key-indexed topic although that strands its records. */
+            accept_loss?: boolean;
             /** Format: int32 */
             count: number;
+            /** @description Only validate the change and report its losses. */
+            dry_run?: boolean;
         };
         /** @description One partition. Offsets and size are null while it has no available leader. */
         PartitionSummary: {
@@ -2025,6 +2063,27 @@ export interface components {
             replicas: number[];
             topic: string;
         };
+        /** @description Records of one topic that a change would delete or strand. */
+        RecordLoss: {
+            /** @description `retention_time`, `retention_size`, `compaction`, `tombstones`, `tiering` or `growth`. */
+            cause: string;
+            /** @description The same for people; its wording may change. */
+            description: string;
+            /** @description `exact`, `estimate`, `at_most`, or `unknown` if a partition could not be counted. */
+            precision: string;
+            /**
+             * Format: int64
+             * @description How many would be lost.
+             */
+            records: number;
+            /** @description Null for topics that the caller may not describe. */
+            topic: string | null;
+            /**
+             * Format: int64
+             * @description How many the topic has.
+             */
+            total: number;
+        };
         /** @description A record. */
         RecordView: {
             headers: components["schemas"]["HeaderView"][];
@@ -2056,7 +2115,7 @@ export interface components {
         Redrive: {
             /** @description Counts, and changes nothing. */
             dry_run?: boolean;
-            /** @description The dead-letter topic; by default the group's. */
+            /** @description The dead-letter topic; by default the group's. If it is set, parked records stay. */
             from?: string | null;
             /**
              * Format: int64
@@ -2066,13 +2125,19 @@ export interface components {
             /** @description Delivers the original records to this group alone, instead of appending them for every group. */
             only_group?: boolean;
         };
-        /** @description What a redrive did with the letters. */
+        /** @description What a redrive did. */
         Redriven: {
             /** @description False if the run ended after 20 s. Another one continues from there. */
             complete?: boolean;
-            dead_letter_topic: string;
+            /** @description Null if the group has none. */
+            dead_letter_topic: string | null;
             /** Format: int64 */
             duplicates: number;
+            /**
+             * Format: int64
+             * @description Those of `redriven` that had not failed, but lay between parked records that were too many to keep apart.
+             */
+            finished?: number;
             /**
              * Format: int64
              * @description Letters that were skipped because they differ from their original, or name a topic that the group does not read.
@@ -2083,6 +2148,11 @@ export interface components {
              * @description Records that are not dead letters of this group.
              */
             other_records: number;
+            /**
+             * Format: int64
+             * @description Those of `redriven` that were parked. Only this group receives them.
+             */
+            parked?: number;
             partitions: components["schemas"]["RedrivenPartition"][];
             /** Format: int64 */
             redriven: number;
@@ -2167,7 +2237,7 @@ export interface components {
             scanned_bytes: number;
             /**
              * Format: int64
-             * @description The offsets that have been passed, including markers and gaps.
+             * @description The offsets that have been passed, including markers and compacted records, but not the gap after a restore.
              */
             scanned_records: number;
             /**
@@ -2294,8 +2364,8 @@ export interface components {
             partitions: number;
             /**
              * Format: int64
-             * @description End offsets minus start offsets, which includes compacted records and transaction markers. Null if a leader is
-             *     unavailable.
+             * @description End offsets minus start offsets and gaps, which includes compacted records and transaction markers. Null if a
+             *     leader is unavailable.
              */
             records: number | null;
             /**
@@ -2411,6 +2481,7 @@ export type Group = components['schemas']['Group'];
 export type GroupOffset = components['schemas']['GroupOffset'];
 export type GroupProtocol = components['schemas']['GroupProtocol'];
 export type GroupSummary = components['schemas']['GroupSummary'];
+export type GrownTopic = components['schemas']['GrownTopic'];
 export type HeaderView = components['schemas']['HeaderView'];
 export type Health = components['schemas']['Health'];
 export type HealthCheck = components['schemas']['HealthCheck'];
@@ -2463,6 +2534,7 @@ export type Produced = components['schemas']['Produced'];
 export type ProducedRecord = components['schemas']['ProducedRecord'];
 export type Quota = components['schemas']['Quota'];
 export type Reassignment = components['schemas']['Reassignment'];
+export type RecordLoss = components['schemas']['RecordLoss'];
 export type RecordView = components['schemas']['RecordView'];
 export type Records = components['schemas']['Records'];
 export type Redrive = components['schemas']['Redrive'];
@@ -3904,7 +3976,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["TopicSummary"];
+                    "application/json": components["schemas"]["GrownTopic"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
