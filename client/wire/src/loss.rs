@@ -34,9 +34,15 @@ pub enum Cause {
         kept_bytes: u64,
     },
     /// Compaction starts, or starts sooner.
-    Compaction,
+    Compaction {
+        /// If set, only records with an earlier timestamp can go yet.
+        before_ms: Option<i64>,
+    },
     /// Tombstones are removed sooner.
-    Tombstones,
+    Tombstones {
+        /// If set, only those with an earlier timestamp can go yet.
+        before_ms: Option<i64>,
+    },
     /// Tiering is turned off, and they are only in the object store.
     Tiering,
     /// Partitions are added, so later values, tombstones and lookups of their keys go to other partitions.
@@ -49,8 +55,8 @@ impl Cause {
         match self {
             Self::Age { .. } => "retention_time",
             Self::Size { .. } => "retention_size",
-            Self::Compaction => "compaction",
-            Self::Tombstones => "tombstones",
+            Self::Compaction { .. } => "compaction",
+            Self::Tombstones { .. } => "tombstones",
             Self::Tiering => "tiering",
             Self::Growth => "growth",
         }
@@ -84,12 +90,19 @@ impl Change {
         let is_sooner = after.compacts && after.compaction_lag_ms < before.compaction_lag_ms;
         let forgets = after.compacts && !starts && after.tombstone_ms < before.tombstone_ms;
         let is_keyed = before.compacts || after.compacts || after.is_indexed;
+        // Without a delay even future timestamps can go, and the largest delay stands for an unknown one.
+        let older_than = |ms: u64| {
+            let before_ms = now_ms.saturating_add(GRACE_MS).saturating_sub_unsigned(ms);
+            (1..u64::MAX).contains(&ms).then_some(before_ms)
+        };
         let all = [
             shorter.or(resumed).map(|before_ms| Cause::Age { before_ms }),
             lower(before.retention_bytes, after.retention_bytes)
                 .map(|kept_bytes| Cause::Size { kept_bytes }),
-            (starts || is_sooner).then_some(Cause::Compaction),
-            (forgets && !is_sooner).then_some(Cause::Tombstones),
+            (starts || is_sooner)
+                .then_some(Cause::Compaction { before_ms: older_than(after.compaction_lag_ms) }),
+            (forgets && !is_sooner)
+                .then_some(Cause::Tombstones { before_ms: older_than(after.tombstone_ms) }),
             (before.is_tiered && !after.is_tiered).then_some(Cause::Tiering),
             (grows && is_keyed).then_some(Cause::Growth),
         ];
@@ -116,7 +129,9 @@ impl Needs {
             match *cause {
                 Cause::Age { before_ms } => needs.before_ms = Some(before_ms),
                 Cause::Size { .. } => needs.bytes = true,
-                Cause::Compaction | Cause::Tombstones => needs.keys = true,
+                Cause::Compaction { before_ms } | Cause::Tombstones { before_ms } => {
+                    (needs.keys, needs.before_ms) = (true, needs.before_ms.or(before_ms));
+                }
                 Cause::Tiering | Cause::Growth => {}
             }
         }
@@ -129,7 +144,7 @@ impl Needs {
 pub struct Contents {
     /// All its records.
     pub records: Option<u64>,
-    /// For [`Cause::Age`]: the records before the first one that is not older than `before_ms`.
+    /// The records before the first one that is not older than [`Needs::before_ms`].
     pub expired: Option<u64>,
     /// For [`Cause::Size`]: its size, as retention measures it.
     pub bytes: Option<u64>,
@@ -183,9 +198,10 @@ pub struct Loss {
 /// What `causes` would take from a topic with these partitions. Empty if no record would go.
 pub fn assess(causes: &[Cause], partitions: &[Contents]) -> Vec<Loss> {
     let total = partitions.iter().filter_map(|it| it.records).fold(0, u64::saturating_add);
+    let counted_ms = Needs::of(causes).before_ms;
     let loss = |cause: &Cause| {
         let mut loss = Loss { cause: *cause, records: 0, total, precision: Precision::Exact };
-        for (records, precision) in partitions.iter().map(|it| it.lost_to(*cause)) {
+        for (records, precision) in partitions.iter().map(|it| it.lost_to(*cause, counted_ms)) {
             loss.records = loss.records.saturating_add(records);
             loss.precision = loss.precision.max(precision);
         }
@@ -205,7 +221,22 @@ impl Contents {
         }
     }
 
-    fn lost_to(&self, cause: Cause) -> (u64, Precision) {
+    /// `expired` was counted for `counted_ms`, so it bounds what compaction takes of the records before any time up to that.
+    fn lost_to(&self, cause: Cause, counted_ms: Option<i64>) -> (u64, Precision) {
+        let found = self.lost_at_any_age(cause);
+        let (Cause::Compaction { before_ms } | Cause::Tombstones { before_ms }) = cause else {
+            return found;
+        };
+        match self.expired.filter(|_| before_ms.is_some() && before_ms <= counted_ms) {
+            Some(0) => (0, Precision::Exact),
+            Some(old) if found.0 > 0 && self.records.is_some_and(|all| old < all) => {
+                (found.0.min(old), Precision::AtMost)
+            }
+            _ => found,
+        }
+    }
+
+    fn lost_at_any_age(&self, cause: Cause) -> (u64, Precision) {
         let Some(records) = self.records else { return (0, Precision::Unknown) };
         let counted = match cause {
             _ if records == 0 => Some(0),
@@ -217,8 +248,8 @@ impl Contents {
                 }
                 bytes => bytes.map(|_| 0),
             },
-            Cause::Compaction => self.removable,
-            Cause::Tombstones => self.tombstones,
+            Cause::Compaction { .. } => self.removable,
+            Cause::Tombstones { .. } => self.tombstones,
             Cause::Tiering => self.remote,
             Cause::Growth => Some(records),
         };
@@ -240,8 +271,8 @@ impl fmt::Display for Loss {
         f.write_str(match cause {
             Cause::Age { .. } => " (older than the retention time)",
             Cause::Size { .. } => " (beyond the retention size)",
-            Cause::Compaction => " (compaction removes older values, tombstones and records without a key)",
-            Cause::Tombstones => " (tombstones are removed sooner)",
+            Cause::Compaction { .. } => " (compaction removes older values, tombstones and records without a key)",
+            Cause::Tombstones { .. } => " (tombstones are removed sooner)",
             Cause::Tiering => " (stored only in the object store)",
             Cause::Growth => " (keys move to other partitions, so new values and tombstones no longer replace them)",
         })

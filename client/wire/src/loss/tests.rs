@@ -33,9 +33,21 @@ fn only_a_change_that_keeps_less_has_a_cause() {
         ("cleanup.policy=compact retention.ms=9", "cleanup.policy=compact,delete", age(9)),
         ("cleanup.policy=compact retention.ms=9", "cleanup.policy=delete retention.ms=-1", None),
         ("retention.bytes=-1", "retention.bytes=0", Some(Cause::Size { kept_bytes: 0 })),
-        ("cleanup.policy=delete", "cleanup.policy=compact", Some(Cause::Compaction)),
-        ("cleanup.policy=compact", "min.compaction.lag.ms=0", Some(Cause::Compaction)),
-        ("cleanup.policy=compact", "delete.retention.ms=0", Some(Cause::Tombstones)),
+        (
+            "cleanup.policy=delete",
+            "cleanup.policy=compact",
+            Some(Cause::Compaction { before_ms: None }),
+        ),
+        (
+            "cleanup.policy=compact",
+            "min.compaction.lag.ms=0",
+            Some(Cause::Compaction { before_ms: None }),
+        ),
+        (
+            "cleanup.policy=compact",
+            "delete.retention.ms=0",
+            Some(Cause::Tombstones { before_ms: None }),
+        ),
         ("cleanup.policy=delete", "delete.retention.ms=0", None),
         ("remote.storage.enable=true", "remote.storage.enable=false", Some(Cause::Tiering)),
     ] {
@@ -125,4 +137,21 @@ fn a_lower_limit_another_way_to_delete_or_an_unknown_value_shortens() {
         assert_eq!(shortens(name, Some(from), Some(to)), expected, "{name}: {from} to {to}");
     }
     assert!(shortens("retention.ms", Some("1"), None));
+}
+
+#[test]
+fn a_shorter_delay_of_compaction_takes_only_records_that_are_older() {
+    for edit in ["min.compaction.lag.ms=100000", "delete.retention.ms=100000"] {
+        let before = "cleanup.policy=compact";
+        let causes = change(before, &format!("{before} {edit}")).causes(NOW);
+        assert_eq!(super::Needs::of(&causes).before_ms, Some(NOW + GRACE_MS - 100_000));
+        let lost = |expired| {
+            let contents =
+                Contents { expired, removable: Some(4), tombstones: Some(4), ..holding(10) };
+            assess(&causes, &[contents]).pop().map(|it| (it.records, it.precision))
+        };
+        assert_eq!(lost(Some(0)), None, "{edit}");
+        assert_eq!(lost(Some(3)), Some((3, Precision::AtMost)), "{edit}");
+        assert_eq!([Some(10), None].map(lost), [Some((4, Precision::Exact)); 2], "{edit}");
+    }
 }

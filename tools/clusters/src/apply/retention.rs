@@ -71,8 +71,8 @@ fn explains(config: &str, cause: Cause) -> bool {
     match cause {
         Cause::Age { .. } => ["retention.ms", "cleanup.policy"].contains(&config),
         Cause::Size { .. } => ["retention.bytes", "cleanup.policy"].contains(&config),
-        Cause::Compaction => ["min.compaction.lag.ms", "cleanup.policy"].contains(&config),
-        Cause::Tombstones => config == "delete.retention.ms",
+        Cause::Compaction { .. } => ["min.compaction.lag.ms", "cleanup.policy"].contains(&config),
+        Cause::Tombstones { .. } => config == "delete.retention.ms",
         Cause::Tiering => config == TIERING,
         Cause::Growth => false,
     }
