@@ -56,7 +56,8 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
 /// Produce records
 ///
 /// Writes records to an existing topic, and responds once a majority of replicas has them. The request fails if no record
-/// was acknowledged; otherwise each result must be checked. Needs Write on the topic.
+/// was acknowledged; otherwise each result must be checked. Needs Write on the topic. Timestamps that are past the
+/// topic's retention need `accept_loss`.
 #[utoipa::path(
     post,
     path = "/topics/{topic}/records",
@@ -75,6 +76,7 @@ async fn produce_records(
     let (producer, ()) = Producer::accept(&shared, context, topic, request, require_json).await?;
     let given = producer.with_body(false, NewRecords::parse).await??;
     let topic = producer.topic(false).await?;
+    given.check_retention(&producer.context, &topic)?;
     let schemas = given.find_schemas(&producer).await?;
     let uses_schemas = !schemas.is_empty();
     let encode = move |body: &[u8]| given.encode(&schemas, body.len());

@@ -51,3 +51,19 @@ async fn a_change_that_loses_records_must_be_accepted() {
     assert_eq!(grown["partitions"], 2);
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_are_past_the_retention_must_be_accepted() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let (http, path) = (Http::new(&node), "/api/v1/topics/t/records");
+    let topic = json!({"name": "t", "partitions": 1, "configs": {"retention.ms": "3600000"}});
+    http.post("/api/v1/topics", &topic).await.expect(201);
+    let mut body = json!({"records": [{}, {"timestamp": 1234}]});
+    let refused = http.post(path, &body).await.expect(409);
+    assert_eq!(refused["error"]["code"], "confirmation_required");
+    assert_eq!(counts(&refused), json!([["t", "retention_time", 1, 2]]));
+    body["accept_loss"] = true.into();
+    assert_eq!(http.post(path, &body).await.expect(200)["results"][0]["offset"], 0);
+    node.shutdown().await;
+}

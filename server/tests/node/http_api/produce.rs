@@ -184,7 +184,8 @@ async fn the_api_writes_timestamps_headers_tombstones_and_schema_payloads() {
     http.post(path, &typed("3")).await.expect(200);
     let key = json!({"format": "base64", "data": "AP8="});
     let record = json!({"key": key, "timestamp": 1234, "headers": [{"key": "h", "value": "v"}]});
-    let produced = http.post(path, &json!({"records": [record]})).await.expect(200);
+    let body = json!({"records": [record], "accept_loss": true});
+    let produced = http.post(path, &body).await.expect(200);
     assert_eq!(produced, json!({"results": [{"partition": 0, "offset": 1, "error": null}]}));
     let [framed, tombstone]: [Record; 2] = read(&nodes, "t", 0).await.try_into().unwrap();
     assert_eq!(framed.value.unwrap()[..], [0, 0, 0, 0, 1, 6]);

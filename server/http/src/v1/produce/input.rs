@@ -12,7 +12,10 @@ use super::batches::{Entry, Span, Staged};
 use super::encoder::{Encoder, Notation, refusal};
 use super::json::{self, BASE64};
 use super::producer::Producer;
+use crate::v1::context::Context;
 use crate::v1::error::{ApiError, Kind};
+use crate::v1::topics::guard;
+use jangbu_controller::Topic;
 
 /// Distinct subject versions in one request.
 const SCHEMAS_MAX: usize = 16;
@@ -24,6 +27,9 @@ pub(super) struct NewRecords {
     #[serde(deserialize_with = "json::records")]
     #[schema(min_items = 1, max_items = 50_000)]
     records: Vec<NewRecord>,
+    /// Write records even if their timestamps are past the topic's retention, which deletes them at once.
+    #[serde(default)]
+    accept_loss: bool,
 }
 
 /// A record. An absent or null value is a tombstone.
@@ -97,6 +103,14 @@ impl NewRecords {
             record.check().map_err(|reason| ApiError::invalid(format!("record {at}: {reason}")))?;
         }
         Ok(given)
+    }
+
+    /// Refuses records that retention would delete at once, unless the request accepts that.
+    pub(super) fn check_retention(&self, context: &Context, topic: &Topic) -> Result<(), ApiError> {
+        if self.accept_loss || self.records.iter().all(|record| record.timestamp.is_none()) {
+            return Ok(());
+        }
+        guard::check_load(context, topic, self.records.iter().map(|record| record.timestamp))
     }
 
     pub(super) async fn find_schemas(&self, producer: &Producer) -> Result<Schemas, ApiError> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use jangbu_wire::loss::{self, CONFIGS, Cause, Change, Loss, Needs, Policy};
+use jangbu_wire::loss::{self, CONFIGS, Cause, Change, Load, Loss, Needs, Policy};
 
 use super::contents;
 use crate::v1::context::Context;
@@ -120,6 +120,28 @@ pub(in crate::v1) async fn check(
         (false, true) => Ok(None),
         (false, false) => Err(ApiError::unconfirmed(losses)),
     }
+}
+
+/// Checks records with these timestamps, for a caller that may write to `topic`.
+///
+/// # Errors
+/// 409 with the count, if any are past the topic's retention.
+pub(in crate::v1) fn check_load(
+    context: &Context,
+    topic: &Topic,
+    timestamps: impl Iterator<Item = Option<i64>>,
+) -> Result<(), ApiError> {
+    let broker = context.broker.controller.image().own_configs().clone();
+    let Some(mut load) = Load::new(&policy(&topic.configs, &broker), now_ms()) else {
+        return Ok(());
+    };
+    for timestamp in timestamps {
+        load.add(timestamp);
+    }
+    let Some(loss) = load.loss() else { return Ok(()) };
+    let description = format!("topic {}: retention {loss}", topic.name);
+    let counted = RecordLoss { description, ..entry(Some(topic.name.as_str()), loss) };
+    Err(ApiError::unconfirmed(vec![counted]))
 }
 
 async fn losses(context: &Context, changes: Changes) -> Vec<RecordLoss> {
