@@ -55,7 +55,7 @@ pub struct ApplyOptions {
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND,...")]
     pub prune: Vec<Kind>,
     /// Do not ask before changes that delete records or offsets sooner, or that strand the keys of a topic
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     /// As --yes, but only for config changes
     #[arg(long)]

@@ -157,7 +157,7 @@ pub struct DiscardArgs {
     #[arg(long, conflicts_with = "yes")]
     pub dry_run: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     #[command(flatten)]
     pub brokers: Brokers,
@@ -175,7 +175,7 @@ pub struct ConflictsArgs {
     #[arg(long, value_name = "ID", group = "action")]
     pub discard: Option<String>,
     /// Do not ask for confirmation
-    #[arg(long, requires = "discard")]
+    #[arg(long, short = 'y', requires = "discard")]
     pub yes: bool,
     #[command(flatten)]
     pub brokers: Brokers,

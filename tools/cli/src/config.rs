@@ -54,7 +54,7 @@ pub struct Of {
 #[derive(Debug, Args)]
 pub struct Consent {
     /// Do not ask, even if existing records would be deleted or stranded
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     /// Check the change and print which records would be lost, but change nothing
     #[arg(long)]

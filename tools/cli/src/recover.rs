@@ -33,6 +33,6 @@ pub struct RecoverArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     pub yes: bool,
 }

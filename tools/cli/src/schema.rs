@@ -174,7 +174,7 @@ pub struct DeleteArgs {
     #[arg(long)]
     pub permanent: bool,
     /// Do not ask for confirmation of --permanent
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     #[command(flatten)]
     pub target: Target,

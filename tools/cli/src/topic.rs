@@ -124,7 +124,7 @@ pub struct DeleteArgs {
     #[arg(long)]
     pub if_exists: bool,
     /// Do not ask before deleting an internal topic
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     #[command(flatten)]
     pub brokers: Brokers,
