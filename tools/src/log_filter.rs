@@ -9,6 +9,8 @@ pub(crate) fn log_to_stderr(command: &Command) {
     let (style, filter) = match command {
         Command::Serve(args) => (args.log, args.log_filter.as_str()),
         Command::Kubernetes(_) => (LogStyle::Human, "error,jangbu_deploy=info"),
+        // It reports deleted records itself.
+        Command::Consume(_) => (LogStyle::Human, "warn,jangbu_client::consumer::skipped=off"),
         _ => (LogStyle::Human, "warn"),
     };
     let filter = EnvFilter::builder().parse(filter).unwrap_or_else(|error| {

@@ -21,6 +21,7 @@ mod group;
 mod isolation;
 mod position;
 mod progress;
+mod skipped;
 mod streams;
 
 use std::collections::BTreeMap;

@@ -97,12 +97,13 @@ pub struct ConsumeArgs {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     pub partitions: Vec<i32>,
     /// Consume as a member of this group and commit the offsets of printed records. Assigned partitions start at the
-    /// committed offset; without one, at the end or as --from-beginning specifies
+    /// committed offset; without one, at the earliest offset. A group that is new to the topic starts at the end, unless
+    /// --from-beginning is given
     #[arg(long, short = 'g', short_alias = 'G', value_name = "GROUP")]
     #[arg(conflicts_with_all = ["offset", "last", "timestamp", "partitions"])]
     pub group: Option<String>,
     /// Join --group as a share group, whose members take records from the same partitions as from a queue. The
-    /// isolation level is the group config share.isolation.level
+    /// isolation level is the group config share.isolation.level, which by default includes aborted records
     #[arg(
         long,
         requires = "group",

@@ -34,7 +34,8 @@ pub struct ConsumerConfig {
 /// `auto.offset.reset`: where a partition is read when it has no valid offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// Never skips a record that is still there. A partition without a commit starts at its end. A consumer with a group
+    /// Never skips a record that is still there. A group without a commit in a topic starts at its end; otherwise a partition
+    /// without a commit starts at its log start. A consumer with a group
     /// continues at the log start if retention has passed its position. Every consumer continues at the truncation point
     /// if the log was truncated, and after a gap.
     /// Any other offset that is out of range is an error, as with [`OffsetReset::Error`].

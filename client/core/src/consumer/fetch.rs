@@ -215,15 +215,16 @@ async fn look_up(
     isolation: Isolation,
     wants_new: bool,
 ) -> Event {
-    let result = match at {
-        Position::Timestamp(_) if wants_new => new_since(&client, &place, at, isolation).await,
-        _ => client.offset_for(&place, at, isolation).await,
+    let result = if wants_new {
+        new_since(&client, &place, at, isolation).await
+    } else {
+        client.offset_for(&place, at, isolation).await
     };
     Event::Found { place, at, result }
 }
 
-/// The first record since a subscription at the time `at`, or the end if timestamps from the future hide which records are new.
-async fn new_since(
+/// Where the records since a subscription begin. For a time, that is the end if timestamps from the future hide which are new.
+pub(super) async fn new_since(
     client: &Client,
     place: &TopicPartition,
     at: Position,
@@ -231,6 +232,9 @@ async fn new_since(
 ) -> Result<i64> {
     /// How far the clock of a producer may be ahead.
     const SKEW_MS: i64 = 1000;
+    if !matches!(at, Position::Timestamp(_)) {
+        return client.offset_for(place, at, isolation).await;
+    }
     let end = client.offset_for(place, Position::Latest, isolation).await?;
     let future = Position::Timestamp(crate::record::now_ms() + SKEW_MS);
     if client.offset_for(place, future, isolation).await? < end {

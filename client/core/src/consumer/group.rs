@@ -29,6 +29,7 @@ mod protocol;
 mod rebalance;
 mod recreated;
 mod resolve;
+mod starts;
 mod steps;
 mod topics;
 

@@ -1,7 +1,6 @@
 //! Which partitions a consumer reads, from where, and how far it is.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Instant;
 
 use futures_util::future::join_all;
@@ -244,12 +243,6 @@ impl Consumer {
         let log = 0..assigned.readable_end?;
         let position = self.position_of(&place, assigned);
         Some(jangbu_wire::lag::remaining(Some(position), &log, &assigned.gaps))
-    }
-
-    /// The offsets that were passed over since the last call because they were out of range, usually after retention has
-    /// deleted them. If that has happened repeatedly in a partition, its range spans all of them.
-    pub fn take_skipped(&mut self) -> BTreeMap<TopicPartition, Range<i64>> {
-        std::mem::take(&mut self.skipped)
     }
 
     /// Continues at `offset`. Does nothing if the partition is not assigned; to seek when a group assigns it, use

@@ -65,6 +65,7 @@ pub(super) async fn ends(
         ends.insert(partition, end);
         gaps.insert(partition, found);
     }
+    check_offset(args, &ends)?;
     if args.isolation == IsolationLevel::ReadUncommitted {
         return Ok((ends, gaps));
     }
@@ -85,6 +86,20 @@ pub(super) async fn ends(
         report_held(args, &held, json);
     }
     Ok((ends, gaps))
+}
+
+/// Refuses an `--offset` that no selected partition has reached. One offset for all partitions is usually beyond some.
+fn check_offset(args: &ConsumeArgs, ends: &BTreeMap<i32, i64>) -> anyhow::Result<()> {
+    if let Some(Start::Offset(offset)) = args.start()
+        && let Some((partition, end)) = ends.iter().max_by_key(|(_, end)| **end)
+    {
+        anyhow::ensure!(
+            offset <= *end,
+            "offset {offset} is out of range for {}-{partition}, which ends at {end}; give a lower --offset, or --last N",
+            args.topic
+        );
+    }
+    Ok(())
 }
 
 /// Names the first offset at which an open transaction ends the read. A single export then lacks records for good, whereas

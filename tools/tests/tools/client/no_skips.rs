@@ -83,3 +83,22 @@ async fn a_new_group_commits_its_start_before_it_reads() {
     .await;
     assert_eq!(committed(&client, &topic).await, 3);
 }
+
+#[tokio::test]
+async fn the_members_of_a_new_group_replay_no_partition() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(2).await;
+    fill(&client, &topic, 0, 0..3).await;
+    fill(&client, &topic, 1, 3..6).await;
+    let mut members = [(); 2].map(|()| member(&broker, &client, OffsetReset::default()));
+    until_async(PATIENCE, "each member is at the end of one partition", async || {
+        let mut ends = Vec::new();
+        for one in &mut members {
+            assert!(one.poll(Duration::from_millis(20)).await.unwrap().is_empty());
+            ends.push([0, 1].map(|partition| one.position(&topic, partition)));
+        }
+        ends.sort_unstable();
+        ends == [[None, Some(3)], [Some(3), None]]
+    })
+    .await;
+}

@@ -45,7 +45,31 @@ fn an_overtaken_group_prints_what_is_retained_and_fails_once() {
     let output = broker.run(&consume);
     assert_eq!((output.status.code(), &*output.stdout), (Some(1), &b"c\nd\n"[..]));
     assert!(error(&output).contains("records from offset 1 up to 2"), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("WARN"), "{output:?}");
     assert_eq!(broker.ok(&consume), "");
+}
+
+#[test]
+fn a_group_reads_a_partition_that_was_added_while_it_was_stopped() {
+    let broker = Broker::get();
+    let topic = broker.topic(1);
+    broker.ok_with(&["produce", topic], "old\n");
+    let consume = ["consume", topic, "--group", topic];
+    assert_eq!(broker.ok(&consume), "");
+    broker.ok(&["topic", "grow", topic, "--partitions", "2", "-y"]);
+    broker.ok_with(&["produce", topic, "--partition", "1"], "a\nb\n");
+    assert_eq!(broker.ok(&consume), "a\nb\n");
+}
+
+#[test]
+fn an_offset_beyond_the_end_of_every_selected_partition_is_refused() {
+    let broker = Broker::get();
+    let topic = broker.topic(2);
+    broker.ok_with(&["produce", topic, "--partition", "0"], "a\nb\n");
+    assert_eq!(broker.ok(&["consume", topic, "-o", "1"]), "b\n");
+    assert_eq!(broker.ok(&["consume", topic, "-o", "2"]), "");
+    assert_ended(&broker.run(&["consume", topic, "-o", "3"]), 1, "ends at 2");
+    assert_ended(&broker.run(&["consume", topic, "-p", "1", "-o", "1"]), 1, "ends at 0");
 }
 
 #[cfg(target_os = "linux")]

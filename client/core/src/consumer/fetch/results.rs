@@ -264,11 +264,11 @@ impl Consumer {
             assigned.start = Start::At;
             return self.fail(place, out_of_range(place, from));
         }
-        logging::warn!(%place, from, to, "offset is out of range; resetting");
         assigned.seek(to);
         if from < to {
-            let skipped = self.skipped.entry(place.clone()).or_insert(from..to);
-            *skipped = skipped.start.min(from)..skipped.end.max(to);
+            self.note_skipped(place, from, to);
+        } else {
+            logging::warn!(%place, from, to, "offset is out of range; resetting");
         }
     }
 

@@ -145,6 +145,15 @@ impl Committer {
         &'a self,
         partitions: &'a [TopicPartition],
     ) -> BoxFuture<'a, Result<Commits>> {
+        self.fetch_commits(partitions, true)
+    }
+
+    /// Only with `is_stable` does it wait for offsets that are pending in a transaction.
+    pub(super) fn fetch_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+        is_stable: bool,
+    ) -> BoxFuture<'a, Result<Commits>> {
         Box::pin(async move {
             if partitions.is_empty() {
                 return Ok(Commits::new());
@@ -153,7 +162,7 @@ impl Committer {
             let mut attempt = 0;
             loop {
                 attempt += 1;
-                let error = match self.commits_once(partitions).await {
+                let error = match self.commits_once(partitions, is_stable).await {
                     Err(error) if is_transient(&error) => error,
                     done => return done,
                 };
@@ -164,7 +173,11 @@ impl Committer {
         })
     }
 
-    async fn commits_once(&self, partitions: &[TopicPartition]) -> Result<Commits> {
+    async fn commits_once(
+        &self,
+        partitions: &[TopicPartition],
+        is_stable: bool,
+    ) -> Result<Commits> {
         let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for place in partitions {
             by_topic.entry(&place.topic).or_default().push(place.partition);
@@ -178,7 +191,8 @@ impl Committer {
             .with_topics(Some(topics.collect()));
         let what = "fetch committed offsets for";
         let about = || About::all(what, partitions.iter()).group(&self.coordinator.group);
-        let request = |version: i16| request.with_require_stable(version >= VERSION_STABLE);
+        let request =
+            |version: i16| request.with_require_stable(is_stable && version >= VERSION_STABLE);
         let response = self.coordinator.call_by_version(request).await;
         let response = response.map_err(|error| error.asking(about))?;
         self.coordinator.check(response.error_code, "fetch committed offsets")?;

@@ -153,17 +153,22 @@ impl Consumer {
             (group.adoptions > 0).then(|| self.client.cluster().config.backoff(group.adoptions));
         group.adoptions = group.adoptions.saturating_add(1);
         let span = logging::debug_span!("adopt", group = id, assigned = joined.assigned.len());
+        let (client, isolation) = (self.client.clone(), self.config.isolation);
+        let link = (self.config.offset_reset == OffsetReset::Auto).then(|| group.link.clone());
         let step = async move {
             if let Some(backoff) = backoff {
                 tokio::time::sleep(backoff).await;
             }
-            match listener.on_assign(&mut added).await {
-                Ok(()) => Outcome::Assigned(Box::new(joined), added),
-                Err(error) => {
-                    let reason = format!("the rebalance listener of group {id} failed: {error}");
-                    Outcome::Stopped(Err(Error::Invalid(reason)))
-                }
+            if let Err(error) = listener.on_assign(&mut added).await {
+                let reason = format!("the rebalance listener of group {id} failed: {error}");
+                return Outcome::Stopped(Err(Error::Invalid(reason)));
             }
+            if let Some(link) = &link
+                && let Err(error) = link.choose_starts(&client, isolation, &mut added).await
+            {
+                return Outcome::Stopped(Err(error));
+            }
+            Outcome::Assigned(Box::new(joined), added)
         };
         self.start_step(step.instrument(span));
     }
