@@ -165,7 +165,7 @@ async fn add_groups(
     let (point, mut readers) = (Groups::load(store, id).await?, Vec::new());
     let shards = point.shards();
     for shard in &shards {
-        readers.extend(point.replay(*shard).await?.readers(restored));
+        readers.extend(point.replay(*shard).await?.readers(&point.metadata, restored));
     }
     groups.add(readers, shards.len());
     Ok(point.metadata)

@@ -60,7 +60,7 @@ pub use lag::{LagReport, TopicLag};
 pub use machine::Machine;
 pub use member::{Member, Protocol};
 pub use offsets::Committed;
-pub use restored::Reader;
+pub use restored::{Reader, Resumed};
 pub(crate) use settings::check_interval;
 pub use shard::Shard;
 pub use share::{

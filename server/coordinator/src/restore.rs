@@ -125,15 +125,18 @@ impl Positions {
         self.0.positions(topic, id, partitions)
     }
 
-    /// Who has a position in a partition that `image` has. A mirror's positions belong to its link.
-    pub fn readers(&self, image: &Data) -> Vec<Reader> {
-        let is_own = |topic: &&Topic| topic.skips_lost_offsets();
-        let mut readers = self.0.readers(
-            |name| image.topic(name).map(AsRef::as_ref).filter(is_own),
-            |id| image.topic_by_id(id).map(AsRef::as_ref).filter(is_own),
-        );
-        readers.retain(|it| {
-            image.topic(&it.topic).is_some_and(|of| of.partition(it.partition).is_some())
+    /// What a share group has parked in a partition.
+    pub fn parked(&self, group: &str, partition: (Uuid, i32)) -> Vec<u8> {
+        self.0.parked(group, partition)
+    }
+
+    /// Who has a position, by the metadata `own`, in a partition that `restored` has under the same name. A topic that was restored
+    /// in between has another id. A mirror's positions belong to its link.
+    pub fn readers(&self, own: &Data, restored: &Data) -> Vec<Reader> {
+        let mut readers = self.0.readers(own);
+        readers.retain(|reader| {
+            let topic = restored.topic(&reader.topic).filter(|it| it.skips_lost_offsets());
+            topic.is_some_and(|topic| topic.partition(reader.partition).is_some())
         });
         readers
     }

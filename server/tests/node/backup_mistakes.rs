@@ -191,10 +191,11 @@ async fn a_chain_with_the_epoch_and_the_end_of_the_log_but_another_batch_is_repl
     stop_all(nodes).await;
     stop_all(copy).await;
 
-    // Gets the copy past the fence.
+    // The take-over then trusts the catalog, and uploads nothing again by itself.
     let mut catalog = Catalog::load(&cluster(&objects)).await.unwrap();
     catalog.commit(Update { writer, ..Update::default() }).await.unwrap();
     let copy = start(copied.path(), &objects).await;
+    admin(&copy).await.take_over_backup(|_| ()).await.unwrap();
     back_up(&copy[0]).await;
     stop_all(copy).await;
     assert_eq!(restored(&objects).await, ["copy"]);

@@ -144,7 +144,7 @@ async fn markers_and_aborted_records_leave_no_backlog() {
 
     set(&mut client, BROKER, "", "jangbu.metrics.max.series", "3").await;
     export(&nodes, BACKLOG, &[]).await;
-    export(&nodes, r#"jangbu_metrics_series_omitted{kind="group"} "#, &["5"]).await;
+    export(&nodes, r#"jangbu_metrics_series_omitted{kind="group"} "#, &["6"]).await;
     stop_all(nodes).await;
 }
 

@@ -12,6 +12,8 @@ use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{OFFSETS_TOPIC, Refusal};
 use jangbu_controller::restores::TopicRestore;
+use jangbu_coordinator::groups::Resumed;
+use jangbu_coordinator::restore::Positions;
 use jangbu_coordinator::runtime::partition_of;
 use jangbu_remote::catalog::Key;
 use jangbu_remote::points::{self, PointId};
@@ -26,8 +28,8 @@ use crate::seed::gaps;
 /// Keeps the response below about 16 MiB.
 const POSITIONS_MAX: usize = 50_000;
 
-/// Offsets by partition, for each group and whether it is a share group.
-pub(super) type ByGroup = BTreeMap<(String, bool), BTreeMap<i32, i64>>;
+/// By partition, for each group and whether it is a share group.
+pub(super) type ByGroup = BTreeMap<(String, bool), BTreeMap<i32, Resumed>>;
 
 /// The positions of the groups that the caller may describe, in the point that the same request would restore.
 #[boxed]
@@ -44,7 +46,7 @@ pub(crate) async fn positions(
     let groups = Groups::load(store, found.last).await.map_err(store_failed)?;
     let (id, mut positions) = (Uuid::from_slice(&found.topic.id).unwrap_or_default(), Vec::new());
     for shard in groups.shards() {
-        let all = read(&groups, shard, (&groups, id)).await.map_err(store_failed)?;
+        let all = within(&groups.replay(shard).await.map_err(store_failed)?, (&groups, id));
         let is_visible =
             |one: &Position| access.check(Operation::Describe, Resource::Group(&one.group)).is_ok();
         positions.extend(all.into_iter().filter(is_visible));
@@ -71,7 +73,7 @@ pub(crate) async fn positions(
 }
 
 /// The positions in `restore` for the groups of `shards`, of `count`: from its point, or else from the last point that has its
-/// topic. The `subscribers` that neither knows start at the log start.
+/// topic. Those that neither knows start at the log start: the groups of the last topic of its name, and the `subscribers`.
 #[boxed]
 pub(super) async fn for_restore(
     store: &Store,
@@ -86,20 +88,18 @@ pub(super) async fn for_restore(
     wanted.add(&restored, &mut found).await?;
     let mut later = points::list(store).await?;
     later.retain(|other| other.manifest > point.manifest);
-    if let Some(at) = last_with(store, &later, id).await? {
-        let added = match Groups::load(store, later[at]).await {
-            Ok(groups) => wanted.add(&groups, &mut found).await,
-            Err(error) => Err(error),
-        };
+    let last = last_with(store, &later, id).await?.map(|at| later[at]);
+    let name = restored.metadata.topic_by_id(id).map_or("", |topic| &topic.name);
+    let successor = source::last_named(store, &later, name).await?.filter(|it| Some(*it) != last);
+    for point in last.into_iter().chain(successor) {
+        let added = async { wanted.add(&Groups::load(store, point).await?, &mut found).await };
         // Damage is a reason to restore an older point.
-        added.or_else(|error| if error.is_damage() { Ok(()) } else { Err(error) })?;
+        added.await.or_else(|error| if error.is_damage() { Ok(()) } else { Err(error) })?;
     }
     let partitions = restore.topic.as_ref().map_or(0, |topic| topic.partitions.len());
-    for group in subscribers.into_iter().filter(|group| wanted.includes(group)) {
-        let offsets = found.entry((group, false)).or_default();
+    for group in subscribers {
         for partition in (0..).take(partitions) {
-            let chain = restored.catalog.chain(Key { topic_id: id, partition });
-            offsets.entry(partition).or_insert(chain.map_or(0, |chain| chain.start));
+            wanted.add_start((group.clone(), false), partition, &mut found);
         }
     }
     Ok(found)
@@ -125,33 +125,47 @@ impl Wanted<'_> {
             shards.retain(|shard| self.shards.contains(&shard.partition));
         }
         for shard in shards {
-            for one in read(groups, shard, (self.restored, self.id)).await? {
+            let positions = groups.replay(shard).await?;
+            for one in within(&positions, (self.restored, self.id)) {
                 if self.includes(&one.group) {
-                    let offsets = found.entry((one.group, one.is_queue)).or_default();
-                    offsets.entry(one.partition).or_insert(one.offset);
+                    let parked = positions.parked(&one.group, (self.id, one.partition));
+                    let own = found.entry((one.group, one.is_queue)).or_default();
+                    own.entry(one.partition).or_insert(Resumed { offset: one.offset, parked });
+                }
+            }
+            // Offsets in another topic of its name may be those of other records.
+            let name = self.restored.metadata.topic_by_id(self.id).map(|topic| &topic.name);
+            for reader in positions.readers(&groups.metadata, &self.restored.metadata) {
+                if Some(&reader.topic) == name {
+                    self.add_start((reader.group, reader.is_share), reader.partition, found);
                 }
             }
         }
         Ok(())
     }
+
+    /// Puts a group at the log start, unless it has a position.
+    fn add_start(&self, group: (String, bool), partition: i32, found: &mut ByGroup) {
+        if self.includes(&group.0) {
+            let chain = self.restored.catalog.chain(Key { topic_id: self.id, partition });
+            let start = Resumed { offset: chain.map_or(0, |it| it.start), ..Resumed::default() };
+            found.entry(group).or_default().entry(partition).or_insert(start);
+        }
+    }
 }
 
-/// The positions that one shard of `groups` has in a topic, within its logs as they are in the point `restored`.
-async fn read(
-    groups: &Groups,
-    shard: Key,
-    (restored, id): (&Groups, Uuid),
-) -> Result<Vec<Position>, Error> {
-    let Some(topic) = restored.metadata.topic_by_id(id) else { return Ok(Vec::new()) };
+/// The positions in a topic, within its logs as they are in the point `restored`.
+fn within(positions: &Positions, (restored, id): (&Groups, Uuid)) -> Vec<Position> {
+    let Some(topic) = restored.metadata.topic_by_id(id) else { return Vec::new() };
     let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-    let mut positions = groups.replay(shard).await?.of(&topic.name, id, partitions);
+    let mut positions = positions.of(&topic.name, id, partitions);
     positions.retain(|one| one.partition < partitions);
     for Position { partition, offset, .. } in &mut positions {
         // A point may lack the end of a partition, or hold an offset that retention has passed.
         let chain = restored.catalog.chain(Key { topic_id: id, partition: *partition });
         *offset = chain.map_or(0, |chain| (*offset).min(chain.end).max(chain.start));
     }
-    Ok(positions)
+    positions
 }
 
 /// The positions would skip records of any other topic. A restored one is known by its pause of retention, or by its gaps.

@@ -53,6 +53,21 @@ pub(super) async fn find(
     }
 }
 
+/// The last of `points` that has a topic of this name. Damaged ones count as lacking it.
+pub(super) async fn last_named(
+    store: &Store,
+    points: &[PointId],
+    name: &str,
+) -> Result<Option<PointId>, Error> {
+    if points.is_empty() {
+        return Ok(None);
+    }
+    match incarnations(store, points, name).await {
+        Err(error) if error.is_damage() => Ok(None),
+        found => Ok(found?.last().map(|newest| newest.last)),
+    }
+}
+
 /// Refuses to choose between several.
 pub(super) fn only(mut found: Vec<Incarnation>) -> Result<Incarnation, Refusal> {
     if let [Incarnation { topic, .. }, _, ..] = &found[..] {

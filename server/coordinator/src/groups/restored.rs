@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use jangbu_base::protocol::proto::share::State;
 use jangbu_boxed::boxed;
-use jangbu_controller::Topic;
+use jangbu_controller::{Data, Topic};
 use kafka_protocol::ResponseError;
 
 use super::copies::{Holdings, Mirrors, Write};
 use super::records::Record;
-use super::share::{Piece, StateValue};
+use super::share::{Parked, Piece, StateValue};
 use super::{Committed, Coordinator, Table};
 
 /// A partition in which a group has a position.
@@ -26,21 +26,32 @@ pub struct Reader {
     pub partition: i32,
 }
 
+/// Where a group continues in one partition.
+#[derive(Debug, Clone, Default)]
+pub struct Resumed {
+    pub offset: i64,
+    /// Of a share group, as in its stored state.
+    pub parked: Vec<u8>,
+}
+
 impl Table {
-    /// Who has a position in the topics that `by_name` and `by_id` find.
-    pub(crate) fn readers<'a>(
-        &self,
-        by_name: impl Fn(&str) -> Option<&'a Topic>,
-        by_id: impl Fn(uuid::Uuid) -> Option<&'a Topic>,
-    ) -> Vec<Reader> {
+    /// What a share group has parked in a partition.
+    pub(crate) fn parked(&self, group: &str, partition: (uuid::Uuid, i32)) -> Vec<u8> {
+        let mut states = self.get(group).into_iter().flat_map(|stored| stored.share_states());
+        let found = states.find(|(id, index, _)| (*id, *index) == partition);
+        found.map(|(.., state)| state.parked.clone()).unwrap_or_default()
+    }
+
+    /// Who has a position in a topic of `image`, which is the metadata of the same time.
+    pub(crate) fn readers(&self, image: &Data) -> Vec<Reader> {
         let mut readers = Vec::new();
         for (group, stored) in self.iter() {
             let offsets = stored.offsets.iter().filter_map(|(name, partition, at)| {
-                let topic = by_name(name).filter(|topic| at.is_of(topic.id) && at.offset >= 0)?;
+                let topic = image.topic(name).filter(|it| at.is_of(it.id) && at.offset >= 0)?;
                 Some((false, topic, partition))
             });
             let states = stored.share_states();
-            let states = states.filter_map(|(id, index, _)| Some((true, by_id(id)?, index)));
+            let states = states.filter_map(|(id, at, _)| Some((true, image.topic_by_id(id)?, at)));
             readers.extend(offsets.chain(states).map(|(is_share, topic, partition)| Reader {
                 group: group.to_owned(),
                 is_share,
@@ -114,14 +125,29 @@ impl Coordinator {
         &self,
         (group, is_share): (&str, bool),
         topic: &Arc<Topic>,
-        offsets: &BTreeMap<i32, i64>,
+        positions: &BTreeMap<i32, Resumed>,
     ) -> Result<(), ResponseError> {
-        let write = |(index, offset): (&i32, &i64)| {
-            ((topic.name.clone(), *index), Write::HandOver(*offset, String::new()))
+        if is_share {
+            let state = |(index, at): (&i32, &Resumed)| {
+                let mut parked = Parked::decode(&at.parked);
+                parked.keep(0..at.offset);
+                (*index, State { next: at.offset, parked: parked.encode(), ..State::default() })
+            };
+            let states = (topic.id, positions.iter().map(state).collect());
+            let asked = self.ask_share(group, |ask| {
+                ask.machine.restore_share_states(group, states, ask.token, ask.fx)
+            });
+            return match asked.await {
+                // Its name is now that of another type of group.
+                Err(refusal) if refusal.code != ResponseError::GroupIdNotFound => Err(refusal.code),
+                _ => Ok(()),
+            };
+        }
+        let write = |(index, at): (&i32, &Resumed)| {
+            ((topic.name.clone(), *index), Write::HandOver(at.offset, String::new()))
         };
-        let writes: Vec<_> = offsets.iter().map(write).collect();
+        let writes: Vec<_> = positions.iter().map(write).collect();
         let topics = Mirrors::from([(topic.name.clone(), Arc::clone(topic))]);
-        let seen = Holdings { is_share, ..Holdings::default() };
-        self.write_positions(group, &topics, &seen, &writes).await.map(drop)
+        self.write_positions(group, &topics, &Holdings::default(), &writes).await.map(drop)
     }
 }

@@ -155,6 +155,21 @@ impl Machine {
         })
     }
 
+    pub(in crate::groups) fn restore_share_states(
+        &mut self,
+        id: &str,
+        (topic, states): (Uuid, Vec<(i32, State)>),
+        token: Token,
+        fx: &mut Effects,
+    ) -> Result<(), Refusal> {
+        self.check_entries(id, [], states.iter().map(|(index, _)| (topic, *index)))?;
+        self.change_share(id, true, |group, topics| {
+            group.restore(topic, states, topics);
+            confirm(group, token, fx);
+            Ok(())
+        })
+    }
+
     pub(in crate::groups) fn delete_share_offsets(
         &mut self,
         id: &str,

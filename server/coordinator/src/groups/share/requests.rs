@@ -92,7 +92,7 @@ impl Coordinator {
     }
 
     /// Runs a request against the newest metadata and waits for its reply.
-    async fn ask_share(
+    pub(in crate::groups) async fn ask_share(
         &self,
         group: &str,
         work: impl FnOnce(Ask<'_>) -> Result<(), Refusal>,

@@ -212,6 +212,16 @@ impl Group {
         Ok(())
     }
 
+    /// Adds the states that it lacks in a topic that is about to be restored.
+    pub(super) fn restore(&mut self, topic: Uuid, states: Vec<(i32, State)>, topics: &Catalog) {
+        for (index, state) in states {
+            if !self.data.states.contains_key(&(topic, index)) {
+                self.set_state((topic, index), state);
+            }
+        }
+        self.bump_epoch(topics);
+    }
+
     /// Afterwards the group treats these topics as if it had never subscribed to them.
     pub(super) fn delete_offsets(
         &mut self,

@@ -16,6 +16,8 @@ pub(super) struct Positions {
     time: Timestamp,
     groups: Vec<Group>,
     gaps: Option<String>,
+    /// Whether the cluster has also set the groups that the point does not know.
+    has_later_groups: bool,
 }
 
 struct Group {
@@ -48,12 +50,14 @@ impl Positions {
             time: Timestamp(found.point.time_ms),
             groups: groups.collect(),
             gaps: found.gaps,
+            has_later_groups: false,
         })
     }
 
     /// Notes that the cluster has set all of them.
     pub(super) fn mark_restored(&mut self) {
         self.groups.iter_mut().for_each(|group| group.outcome = Some(Ok(())));
+        self.has_later_groups = true;
     }
 
     /// Sets every chosen position that can be set, and fails if any cannot.
@@ -141,6 +145,9 @@ impl Positions {
             text.extend(
                 self.groups.is_empty().then_some("\nthe point has no positions in this topic"),
             );
+            text.extend(self.has_later_groups.then_some(
+                "\nyounger groups that the backup or the cluster knows have positions too; see `jangbu group describe`",
+            ));
         } else if !self.groups.is_empty() {
             let _ = write!(text, "\nto restore these positions, run {}", self.command(args));
         }
