@@ -40,10 +40,11 @@ format. Subdirectories named like year=2026 add a column to their rows.
 Records whose timestamps are past the topic's retention are refused until you confirm, at a terminal or with --yes. Files
 are checked before anything is written; a pipe or a command is stopped before the first such record.
 
---tombstones without --partition fails if another partition has the key. `jangbu key delete` deletes it wherever it is.
+A tombstone without a partition fails if another partition has its key; `jangbu key delete` deletes it wherever it is. This
+applies to --tombstones, and to any null value for a topic that is compacted or has a key index.
 
 After `--`, the output of COMMAND is loaded, and the load fails unless COMMAND exits with 0. A pipe cannot report such a
-failure, so --transactional refuses it.
+failure, so --transactional refuses it, also as the input of COMMAND. Use `-- bash -o pipefail -c 'A | B'` instead.
 
 Records with the same key go to the same partition, in order and exactly once, even if brokers restart.
 

@@ -6,9 +6,9 @@
 //!
 //! Invariants:
 //! - Every regular file is opened, and its header checked, before the first record is written.
-//! - A row that would expire at once or reach the wrong partition is never sent unasked. Files that may have one are read twice.
+//! - A row that would expire at once or reach the wrong partition is never sent unasked. Files that are likely to have one are read twice.
 //! - The run succeeds only if all input was read and every record was acknowledged.
-//! - A transaction never reads a pipe, whose writer may have failed unseen.
+//! - A transaction never reads a pipe, whose writer may have failed unseen. Nor does its command.
 
 mod destination;
 mod dry_run;
@@ -93,7 +93,12 @@ struct Run<'a> {
 /// Writes all rows. A bad row ends the run, after everything before it is written, or with the transaction aborted.
 pub fn run(args: &ProduceArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
     Box::pin(async move {
-        let command = Command::new(&args.command);
+        let mut command = Command::new(&args.command);
+        if args.transactional
+            && let Some(command) = &mut command
+        {
+            command.withhold_pipe();
+        }
         let done = execute(args, command.as_ref(), json).await;
         if let Some(command) = command {
             command.stop();
@@ -118,11 +123,12 @@ async fn execute(args: &ProduceArgs, command: Option<&Command>, json: bool) -> a
     }
     let Connected { client, config, topic, has_records } =
         check_and_connect(args, &inputs, &mut options).await?;
+    let mut placement = Placement::new(Some(&client), args, &topic).await?;
     let mut destination = Destination::open(&client, args, topic, json).await;
-    let mut placement = Placement::new(Some(&client), args).await?;
     let total = inputs.iter().map(|input| input.bytes).sum::<Option<u64>>();
     let load = destination.expiry().and_then(|expiry| expiry.counter());
-    let is_surveyed = total.is_some() && (placement.has_rules() || has_records && load.is_some());
+    let is_surveyed =
+        total.is_some() && (placement.needs_survey() || has_records && load.is_some());
     if is_surveyed {
         destination.prepare(Source::survey(&inputs, &options, &mut placement, load).await?).await?;
     }

@@ -78,7 +78,7 @@ pub(super) fn stdin() -> io::Result<File> {
     Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
 }
 
-fn standard_input() -> io::Result<Input> {
+pub(super) fn standard_input() -> io::Result<Input> {
     let mut file = stdin()?;
     let mut input = Input::of_file("standard input".to_owned(), None, &file.metadata()?);
     // The rest of a file that another command has begun to read is a stream.

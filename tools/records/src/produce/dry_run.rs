@@ -37,7 +37,7 @@ pub(super) async fn run(
     let reached = tokio::time::timeout(BROKER_WAIT, find_topic(args)).await.ok().flatten();
     let (client, configs) = reached.unzip();
     let configs = configs.unwrap_or_default();
-    let mut placement = Placement::new(client.as_ref(), args).await?;
+    let mut placement = Placement::new(client.as_ref(), args, &configs).await?;
     let expiry = Expiry { topic: &args.topic, configs: &configs };
     // A topic that the load creates keeps its records.
     let mut load = expiry.counter().filter(|_| client.is_some());

@@ -1,4 +1,4 @@
-//! What the topic's configs mean for a load: the size of the largest record, and how old a record may be.
+//! What the topic's configs mean for a load: the size of the largest record, how old one may be, and what a null value does.
 
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -23,6 +23,15 @@ impl TopicConfigs {
 
     pub(super) fn message_bytes_max(&self) -> Option<usize> {
         self.0.get("max.message.bytes")?.parse().ok()
+    }
+
+    /// Whether a null value deletes its key: the topic is compacted or has a key index.
+    pub(super) fn is_keyed(&self) -> bool {
+        self.0.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+            || self
+                .0
+                .get("jangbu.key.index")
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
     }
 
     /// What a new topic would get, as far as the configs of a broker show it.

@@ -1,6 +1,9 @@
 //! Refuses rows that would go to the wrong partition: a tombstone whose key is in another one, and a row without a
 //! partition under `--keep-partitions`.
 //!
+//! A tombstone is a keyed null value under `--tombstones`, or for a topic that is compacted or has a key index.
+//! The load's own values are in the partitions of their tombstones, so they never cause a refusal.
+//!
 //! Invariant: no row is rerouted. Only `jangbu key delete` sends a tombstone to where its key is.
 
 use anyhow::{Context, bail};
@@ -13,6 +16,7 @@ use jangbu_formats::read::input::Row;
 use jangbu_terminal::explain::BadRow;
 use jangbu_terminal::output;
 
+use super::limits::TopicConfigs;
 use crate::key::holders::{Holders, listed};
 
 /// Keys that are looked up at once.
@@ -31,9 +35,12 @@ impl<'a> Placement<'a> {
     pub(super) async fn new(
         client: Option<&'a Client>,
         args: &'a ProduceArgs,
+        configs: &TopicConfigs,
     ) -> anyhow::Result<Self> {
         let mut this = Self { args, topic: None, holders: None };
-        let is_by_key = args.tombstones && args.partition.is_none_or(|partition| partition < 0);
+        let is_by_key = (args.tombstones || configs.is_keyed())
+            && !args.keep_partitions
+            && args.partition.is_none_or(|partition| partition < 0);
         if let Some(client) = client.filter(|_| is_by_key) {
             match client.topic(&args.topic).await {
                 Ok(topic) if topic.partitions.len() > 1 => {
@@ -46,9 +53,9 @@ impl<'a> Placement<'a> {
         Ok(this)
     }
 
-    /// Whether [`Placement::check`] can refuse a row.
-    pub(super) fn has_rules(&self) -> bool {
-        self.args.keep_partitions || self.topic.is_some()
+    /// Whether the flags announce rows that [`Placement::check`] may refuse. Other loads do not pay for a first pass.
+    pub(super) fn needs_survey(&self) -> bool {
+        self.args.keep_partitions || self.args.tombstones && self.topic.is_some()
     }
 
     pub(super) async fn check(&mut self, batch: &Batch) -> anyhow::Result<()> {

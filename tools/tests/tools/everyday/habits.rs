@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use super::transactions::RELAY;
 use super::{Broker, assert_ended, error, lines};
 use crate::harness::{Cli, PATIENCE, until_within};
 
@@ -21,9 +22,9 @@ fn the_last_records_are_counted_per_partition_without_markers_and_aborted_record
     broker.ok_with(&["produce", topic, "--partition", "1"], "x\ny\nz\n");
     let load = ["produce", topic, "--partition", "0", "--transactional"];
     for input in ["a\nb\n", "c\n", "d\n"] {
-        broker.ok_with(&[&load[..], &["--", "cat"]].concat(), input);
+        broker.ok(&[&load[..], &["--", "printf", input]].concat());
     }
-    let id = ["--transactional-id", topic, "--", "cat"];
+    let id = ["--transactional-id", topic, "--", "sh", "-c", RELAY];
     let mut open = broker.spawn(&[&load[..], &id].concat());
     writeln!(open.stdin.as_mut().unwrap(), "e").unwrap();
     until_within(PATIENCE, "the record is stored", || {

@@ -147,7 +147,11 @@ fn a_transaction_takes_a_command_or_a_redirected_file_but_no_pipe() {
         assert_ended(&broker.feed(&[&load[..], &[name]].concat(), "a\n"), 2, "-- COMMAND");
     }
     assert_ended(&run("echo b; exit 3"), 1, "`sh` failed");
-    assert_ended(&run("echo c"), 0, "1 record committed");
+    let fed =
+        |script: &str| broker.feed(&[&load[..], &["--", "sh", "-c", script]].concat(), "half\n");
+    assert_ended(&fed("cat"), 1, "bash -o pipefail -c");
+    assert_ended(&fed("while read -r line; do echo \"$line\"; done"), 1, "input is unread");
+    assert_ended(&fed("echo c"), 0, "1 record committed");
     let mut redirected = broker.command(&load);
     redirected.stdin(std::fs::File::open(file(&dir, "rows", "d\n")).unwrap());
     assert_ended(&redirected.output().unwrap(), 0, "1 record committed");

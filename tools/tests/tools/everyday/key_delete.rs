@@ -38,3 +38,24 @@ fn a_key_in_other_partitions_is_deleted_only_by_key_delete_with_or_without_an_in
         assert_ended(&erase(), 0, "1 record written");
     }
 }
+
+#[test]
+fn a_null_value_is_checked_like_a_tombstone_where_it_deletes_its_key() {
+    let broker = Broker::get();
+    let other = ((Partitioner::Murmur2.partition(b"ada", 4) + 1) % 4).to_string();
+    let row = |key: &str, value: Option<&str>| {
+        format!("{}\n", json!({ "key": key, "value": value, "headers": {} }))
+    };
+    for (policy, code, text) in
+        [("compact", 1, "jangbu key delete"), ("delete", 0, "1 record written")]
+    {
+        let (topic, config) =
+            (format!("{}-{policy}", broker.name), format!("cleanup.policy={policy}"));
+        broker.ok(&["topic", "create", &topic, "--partitions", "4", "--config", &config]);
+        broker.ok_with(&["produce", &topic, "-K:", "-p", &other], "ada:v\n");
+        let load = ["produce", topic.as_str(), "--format", "json"];
+        assert_ended(&broker.feed(&load, &row("ada", None)), code, text);
+        broker.ok_with(&load, &(row("bob", Some("v")).repeat(600) + &row("bob", None)));
+        broker.ok_with(&[&load[..], &["-p", other.as_str()]].concat(), &row("ada", None));
+    }
+}

@@ -13,6 +13,9 @@ use tempfile::TempDir;
 use super::{Broker, assert_ended, error, lines};
 use crate::harness::{Cli, PATIENCE, Signal, signal, until_within};
 
+/// Prints what the test writes to `produce`, which does not pass its pipe on to the command.
+pub(super) const RELAY: &str = "exec cat /proc/$PPID/fd/0";
+
 fn consume(broker: &Broker, isolation: &str, more: &[&str]) -> String {
     let args = ["consume", &broker.name, "--from-beginning", "--isolation", isolation];
     broker.ok(&[&args, more].concat())
@@ -23,7 +26,7 @@ fn committed(broker: &Broker) -> String {
 }
 
 fn load(broker: &Broker, input: &str) {
-    broker.ok_with(&["produce", &broker.name, "--transactional", "--", "cat"], input);
+    broker.ok(&["produce", &broker.name, "--transactional", "--", "printf", input]);
 }
 
 /// The transactions that are open in the test's topic.
@@ -46,7 +49,9 @@ fn stalled_load(broker: &Broker) -> Child {
         name,
         "--json",
         "--",
-        "cat",
+        "sh",
+        "-c",
+        RELAY,
     ]);
     writeln!(child.stdin.as_mut().unwrap(), "open").unwrap();
     await_open(broker);
@@ -142,14 +147,14 @@ fn repeating_a_killed_load_aborts_what_it_left() {
 fn a_load_that_outlasts_its_timeout_says_how_to_raise_it() {
     let broker = Broker::get();
     let args = ["produce", broker.topic(1), "--transactional", "--json", "--transaction-timeout"];
-    let mut child = broker.spawn(&[&args[..], &["1s", "--", "cat"]].concat());
+    let mut child = broker.spawn(&[&args[..], &["1s", "--", "sh", "-c", RELAY]].concat());
     writeln!(child.stdin.as_mut().unwrap(), "slow").unwrap();
     let (code, summary, error) = outcome(child);
     assert_eq!((code, &summary["records"]), (Some(6), &json!(0)), "{error}");
     assert!(error.contains("longer --transaction-timeout"), "{error}");
     assert_eq!(committed(&broker), "");
     assert_ended(
-        &broker.run(&[&args[..], &["7d", "--", "cat"]].concat()),
+        &broker.run(&[&args[..], &["7d", "--", "echo", "x"]].concat()),
         1,
         "transaction.max.timeout.ms",
     );

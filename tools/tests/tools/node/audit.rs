@@ -45,10 +45,16 @@ impl Site {
             ]);
         }
         node.ok(&["consume", "t", "--group", "g", "--from-beginning", "--count", "2"]);
-        node.ok_with(
-            &["produce", "t", "--transactional", "--transactional-id", "id", "--", "cat"],
-            "c\n",
-        );
+        node.ok(&[
+            "produce",
+            "t",
+            "--transactional",
+            "--transactional-id",
+            "id",
+            "--",
+            "echo",
+            "c",
+        ]);
         let join = |_| {
             Serve::new()
                 .flags(&common)

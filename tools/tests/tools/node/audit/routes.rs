@@ -105,7 +105,9 @@ impl Walk {
             "--transactional-id",
             "open",
             "--",
-            "cat",
+            "sh",
+            "-c",
+            "exec cat /proc/$PPID/fd/0",
         ]);
         producer.stdin.as_mut().unwrap().write_all(b"a\n").unwrap();
         let list = || send(&self.site, "GET /api/v1/transactions", "", &Value::Null).1.to_string();
