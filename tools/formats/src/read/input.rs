@@ -15,6 +15,7 @@ use jangbu_client::Record;
 pub(super) use jangbu_terminal::explain::BadRow;
 
 pub(super) use columns::Columns;
+pub(super) use options::FirstHeader;
 pub use options::Options;
 pub(super) use text::Text;
 

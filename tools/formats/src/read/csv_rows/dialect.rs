@@ -8,10 +8,11 @@ use std::io::{self, BufRead};
 
 use jangbu_wire::text::line_ends;
 
+use super::Source;
+use super::header::{self, Verdict};
 use super::layout::{self, Index, Layout, Preamble, Rules};
 use super::tokenizer::{Cells, Dialect, Tokenizer};
-use super::{Source, header};
-use crate::read::input::{Bad, Options};
+use crate::read::input::{Bad, FirstHeader, Options};
 
 /// In order of preference.
 const DELIMITERS: [u8; 4] = *b",;\t|";
@@ -83,7 +84,7 @@ pub(super) fn detect(
     if let Some(layout) = layout {
         check_preamble(&layout, options)?;
         if !args.has_header {
-            check_header(&rows_with(delimiter), layout.index)?;
+            check_header(&rows_with(delimiter), layout.index, options)?;
         }
         dialect.is_padded = layout.is_padded && !is_sheet && delimiter != b' ';
         header_line = layout.header_line;
@@ -172,15 +173,44 @@ fn ambiguous(one: u8, other: u8) -> String {
 }
 
 /// Refuses a first row that looks like data, which would be lost as a header.
-fn check_header(rows: &[Cells], index: Index) -> Result<(), Bad> {
+fn check_header(rows: &[Cells], index: Index, options: &Options) -> Result<(), Bad> {
     let Some((first, below)) = rows.split_first() else { return Ok(()) };
-    let Some(value) = header::value_in(first, below, index) else { return Ok(()) };
+    let verdict = header::judge(first, below, index);
+    let Verdict::Data(value) = verdict else {
+        return compare_header(first, verdict == Verdict::Header, options);
+    };
     let value: String = String::from_utf8_lossy(value).chars().take(QUOTED_CHARS_MAX).collect();
+    let value = if value.is_empty() { "an empty cell".to_owned() } else { format!("{value:?}") };
     let reason = format!(
-        "the first row looks like data ({value:?}), not like a header; name the columns with \
+        "the first row looks like data ({value}), not like a header; name the columns with \
          --columns NAME,NAME,..., or add --has-header if it is the header"
     );
     Err((first.line, reason))
+}
+
+/// Refuses a header that shares no name with that of the run's first table, unless both are clearly headers.
+fn compare_header(row: &Cells, is_clear: bool, options: &Options) -> Result<(), Bad> {
+    let names = || {
+        let filled = row.iter().map(<[u8]>::trim_ascii).filter(|name| !name.is_empty());
+        filled.map(<[u8]>::to_ascii_lowercase)
+    };
+    let first = options.first_header.get_or_init(|| FirstHeader {
+        file: options.name.clone(),
+        names: names().collect(),
+        is_clear,
+    });
+    if first.file == options.name
+        || first.is_clear && is_clear
+        || names().any(|name| first.names.contains(&name))
+    {
+        return Ok(());
+    }
+    let reason = format!(
+        "the first row has no name in common with that of {}, so one of them may be data; load files \
+         without a header separately with --columns NAME,NAME,..., or add --has-header if all have one",
+        first.file
+    );
+    Err((row.line, reason))
 }
 
 fn check_preamble(layout: &Layout, options: &Options) -> Result<(), Bad> {

@@ -1,7 +1,7 @@
 //! What a reader needs to know besides its input: the flags, the schemas, the limits and the file's name.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use jangbu_terminal::output;
 
@@ -12,6 +12,16 @@ use crate::read::limits::SizeLimit;
 
 /// Distinct warnings that one run prints.
 const WARNINGS_MAX: usize = 20;
+
+/// The header of the first table of a run, with which those of the other files are compared.
+#[derive(Debug)]
+pub(in crate::read) struct FirstHeader {
+    pub(in crate::read) file: String,
+    /// In lower case.
+    pub(in crate::read) names: HashSet<Vec<u8>>,
+    /// Whether its own file shows that it is a header.
+    pub(in crate::read) is_clear: bool,
+}
 
 /// The settings of a run, for one of its files.
 #[derive(Debug, Clone)]
@@ -30,6 +40,7 @@ pub struct Options {
     pub(in crate::read) columns: Columns,
     /// The bytes of input that have been read.
     pub counter: Counter,
+    pub(in crate::read) first_header: Arc<OnceLock<FirstHeader>>,
     warned: Arc<Mutex<HashSet<String>>>,
 }
 
@@ -46,6 +57,7 @@ impl Options {
             delimiter_hint: None,
             columns: Columns::default(),
             counter: Counter::default(),
+            first_header: Arc::default(),
             warned: Arc::default(),
         }
     }
