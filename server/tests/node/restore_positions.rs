@@ -16,7 +16,7 @@ use crate::harness::{Client, config, start, start_node};
 use crate::replication::produce;
 use crate::restore::{backed_up, restore, store};
 use crate::retention::delete_records;
-use crate::share_client::ACCEPT;
+use crate::share_client::REJECT;
 use crate::share_delivery::{self, configure, worker};
 use crate::tiering::{EARLIEST, offset};
 use crate::transaction_client::{consume, stable_end};
@@ -79,17 +79,19 @@ async fn running_members_get_the_position_of_the_point_or_else_the_log_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_share_group_with_a_member_continues_at_its_first_unfinished_record() {
+async fn a_share_group_continues_at_its_first_unfinished_record_and_keeps_its_parked_ones() {
     let objects = Memory::new();
     let (_dir, nodes) = original(&objects).await;
     configure(&nodes, share_delivery::EARLIEST).await;
     let mut a = worker(&nodes, "a").await;
     assert_eq!(a.take(1).await, [(0, 1)]);
-    assert_eq!(a.close(&[(0, 0, &[ACCEPT])]).await, 0);
+    assert_eq!(a.close(&[(0, 0, &[REJECT])]).await, 0);
     let time_ms = back_up(&nodes[0]).await;
     delete(&nodes[0]).await;
     assert!(restore_topic(&nodes[0], "t", time_ms, RestoreOptions::default()).await);
     assert_eq!(worker(&nodes, "b").await.take(1).await, [(1, 1)]);
+    let offsets = admin(&nodes[0]).await.share_offsets("g").await.unwrap();
+    assert_eq!(offsets.values().map(|it| it.parked).sum::<u64>(), 1);
     stop_all(nodes).await;
 }
 
@@ -112,6 +114,28 @@ async fn a_group_that_only_a_later_point_knows_gets_that_position_within_the_res
     for (group, offset) in [("known", 1), ("behind", 2), ("ahead", new)] {
         assert_eq!(position(node, group, "t").await, Some(offset), "{group}");
     }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_of_a_topic_that_was_restored_in_between_gets_the_log_start() {
+    let (objects, dir) = (Memory::new(), tempdir().unwrap());
+    let (_original, nodes) = original(&objects).await;
+    let (node, options) = (&nodes[0], RestoreOptions::default());
+    let time_ms = back_up(node).await;
+    delete(node).await;
+    restore_topic(node, "t", time_ms, options).await;
+    commit(node, "g", 2).await;
+    back_up(node).await;
+    delete(node).await;
+    restore_topic(node, "t", time_ms, options).await;
+    assert_eq!(position(node, "g", "t").await, Some(0));
+    stop_all(nodes).await;
+
+    let to_ms = Some(time_ms);
+    restore(&Request { to_ms, ..Request::new(config(dir.path()), store(&objects)) }).await.unwrap();
+    let nodes = vec![start(dir.path()).await];
+    assert_eq!(position(&nodes[0], "g", "t").await, Some(0));
     stop_all(nodes).await;
 }
 

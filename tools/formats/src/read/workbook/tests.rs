@@ -83,14 +83,14 @@ fn every_kind_of_workbook_gives_the_records_of_the_csv() {
         2,\"Köln, \"\"Alt\"\"\nx\",1234.75,2026-02-01,2026-02-01T08:00:00,23:59:59,FALSE\n\
         3,,7,,,,\n";
     let wanted = records(csv_rows::open(Text::of(csv), &Options::for_test(&[]))).unwrap();
-    let books: [&[u8]; 4] = [
-        include_bytes!("samples/openpyxl.xlsx"),
-        include_bytes!("samples/xlsxwriter-1904.xlsx"),
-        include_bytes!("samples/xlwt.xls"),
-        include_bytes!("samples/odfpy.ods"),
+    let books: [(&[u8], &[&str]); 4] = [
+        (include_bytes!("samples/openpyxl.xlsx"), &[]),
+        (include_bytes!("samples/xlsxwriter-1904.xlsx"), &["--skip-lines", "2"]),
+        (include_bytes!("samples/xlwt.xls"), &[]),
+        (include_bytes!("samples/odfpy.ods"), &[]),
     ];
-    for book in books {
-        assert_eq!(read(book, &[]).unwrap(), wanted);
+    for (book, flags) in books {
+        assert_eq!(read(book, flags).unwrap(), wanted);
         assert!(
             read(&book[..book.len() / 3], &[]).unwrap_err().contains("cannot read the workbook")
         );
