@@ -793,7 +793,8 @@ export interface paths {
         /**
          * Produce records
          * @description Writes records to an existing topic, and responds once a majority of replicas has them. The request fails if no record
-         *     was acknowledged; otherwise each result must be checked. Needs Write on the topic.
+         *     was acknowledged; otherwise each result must be checked. Needs Write on the topic. Timestamps that are past the
+         *     topic's retention need `accept_loss`.
          */
         post: operations["produce_records"];
         delete?: never;
@@ -1543,6 +1544,8 @@ export interface components {
         };
         /** @description Records to write. */
         NewRecords: {
+            /** @description Write records even if their timestamps are past the topic's retention, which deletes them at once. */
+            accept_loss?: boolean;
             records: components["schemas"]["NewRecord"][];
         };
         /** @description Where a partition is to be. */
