@@ -79,6 +79,19 @@ async fn running_members_get_the_position_of_the_point_or_else_the_log_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_is_younger_than_the_last_point_gets_the_log_start() {
+    let objects = Memory::new();
+    let (_dir, nodes) = original(&objects).await;
+    let node = &nodes[0];
+    let time_ms = back_up(node).await;
+    commit(node, "young", 2).await;
+    delete(node).await;
+    assert!(restore_topic(node, "t", time_ms, RestoreOptions::default()).await);
+    assert_eq!(position(node, "young", "t").await, Some(0));
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_share_group_continues_at_its_first_unfinished_record_and_keeps_its_parked_ones() {
     let objects = Memory::new();
     let (_dir, nodes) = original(&objects).await;

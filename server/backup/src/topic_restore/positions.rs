@@ -73,13 +73,13 @@ pub(crate) async fn positions(
 }
 
 /// The positions in `restore` for the groups of `shards`, of `count`: from its point, or else from the last point that has its
-/// topic. Those that neither knows start at the log start: the groups of the last topic of its name, and the `subscribers`.
+/// topic. Those that neither knows start at the log start: the groups of the last topic of its name, and the `readers`.
 #[boxed]
 pub(super) async fn for_restore(
     store: &Store,
     restore: &TopicRestore,
     (shards, count): (&BTreeSet<i32>, usize),
-    subscribers: Vec<String>,
+    readers: Vec<(String, bool)>,
 ) -> Result<ByGroup, Error> {
     let id = Uuid::from_slice(&restore.source_id).unwrap_or_default();
     let point = PointId { manifest: restore.manifest, time_ms: restore.time_ms };
@@ -97,9 +97,9 @@ pub(super) async fn for_restore(
         added.await.or_else(|error| if error.is_damage() { Ok(()) } else { Err(error) })?;
     }
     let partitions = restore.topic.as_ref().map_or(0, |topic| topic.partitions.len());
-    for group in subscribers {
+    for group in readers {
         for partition in (0..).take(partitions) {
-            wanted.add_start((group.clone(), false), partition, &mut found);
+            wanted.add_start(group.clone(), partition, &mut found);
         }
     }
     Ok(found)

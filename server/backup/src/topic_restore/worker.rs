@@ -183,8 +183,9 @@ impl Worker {
         let (restore, topic) =
             self.read(|image, r| (r.clone(), Arc::new(image.restored_topic(r))))?;
         let count = self.broker.topic(OFFSETS_TOPIC).map_or(0, |it| it.partitions.len());
-        let (store, subscribers) = (self.store()?, self.groups.subscribers(&topic.name));
-        let found = match for_restore(&store, &restore, (&shards, count), subscribers).await {
+        let source = Uuid::from_slice(&restore.source_id).unwrap_or_default();
+        let (store, readers) = (self.store()?, self.groups.known_readers(&topic.name, source));
+        let found = match for_restore(&store, &restore, (&shards, count), readers).await {
             Err(error) if error.is_damage() => {
                 return Err(Stop::Fail(format!(
                     "cannot read the groups' positions: {error}; use --no-positions, and reset the groups"

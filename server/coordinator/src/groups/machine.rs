@@ -22,6 +22,7 @@ use super::effects::{Effects, Joined, Synced, Then};
 use super::expiry::{clear_remains, tombstones, write_all};
 use super::group::{CONSUMER, Group, State};
 use super::records::Record;
+use super::restored::FormerReaders;
 use super::streams::Streams;
 use super::table::{Stored, Table};
 use super::{Caller, Join, Limits, Now, Sync, Token, share, streams};
@@ -43,6 +44,7 @@ pub struct Machine {
     timers: BTreeSet<(u64, String)>,
     /// When it began to coordinate, on the clock of [`Now::ms`].
     pub(super) loaded_ms: u64,
+    pub(super) former_readers: FormerReaders,
 }
 
 impl Machine {
@@ -99,6 +101,7 @@ impl Machine {
         if let Some(id) = record.stores_for() {
             self.know(id, &record);
         }
+        self.former_readers.note(&record, &self.topics);
         let deleted = record.deletes().map(str::to_owned);
         table.apply(record);
         if let Some(id) = deleted {

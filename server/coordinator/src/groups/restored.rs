@@ -4,7 +4,7 @@
 //!
 //! Not here: reading them from a restore point (`server/backup/src/positions.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use jangbu_base::protocol::proto::share::State;
@@ -12,10 +12,14 @@ use jangbu_boxed::boxed;
 use jangbu_controller::{Data, Topic};
 use kafka_protocol::ResponseError;
 
+use super::consumer::Catalog;
 use super::copies::{Holdings, Mirrors, Write};
 use super::records::Record;
 use super::share::{Parked, Piece, StateValue};
 use super::{Committed, Coordinator, Table};
+
+/// Entries of [`FormerReaders`].
+const FORMER_READERS_MAX: usize = 1024;
 
 /// A partition in which a group has a position.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +36,40 @@ pub struct Resumed {
     pub offset: i64,
     /// Of a share group, as in its stored state.
     pub parked: Vec<u8>,
+}
+
+/// How a group's position names its topic.
+#[derive(Debug, PartialEq, Eq)]
+enum Source {
+    Name(String),
+    /// Of a share group.
+    Id(uuid::Uuid),
+}
+
+/// The last groups of a shard whose positions were deleted with their topic. A restore point may be older than their first commit.
+#[derive(Debug, Default)]
+pub(super) struct FormerReaders(VecDeque<(String, Source)>);
+
+impl FormerReaders {
+    pub(super) fn note(&mut self, record: &Record, topics: &Catalog) {
+        let entry = match record {
+            Record::Offset { group, topic, value: None, .. } if topics.id(topic).is_none() => {
+                (group.clone(), Source::Name(topic.clone()))
+            }
+            Record::Share { group, piece: Piece::State(id, _, None) }
+                if topics.name(*id).is_none() =>
+            {
+                (group.clone(), Source::Id(*id))
+            }
+            _ => return,
+        };
+        if self.0.back() != Some(&entry) {
+            self.0.push_back(entry);
+        }
+        if self.0.len() > FORMER_READERS_MAX {
+            self.0.pop_front();
+        }
+    }
 }
 
 impl Table {
@@ -97,8 +135,9 @@ impl Table {
 }
 
 impl Coordinator {
-    /// The groups of this node, other than share groups, whose members subscribe to a topic of this name.
-    pub fn subscribers(&self, topic: &str) -> Vec<String> {
+    /// The groups of this node that subscribe to a topic of this name, or have read one or the deleted topic `source`. Each
+    /// comes with whether it is a share group, and can come twice.
+    pub fn known_readers(&self, topic: &str, source: uuid::Uuid) -> Vec<(String, bool)> {
         let of_shard = |shard: &super::Shard| {
             let found = shard.act(|ask| {
                 let machine = &*ask.machine;
@@ -109,7 +148,25 @@ impl Coordinator {
                 let consumers = machine.consumers.iter().filter(|(_, it)| it.subscribes_to(topic));
                 let streams = machine.streams.iter().filter(|(_, it)| it.reads(topic));
                 let ids = classic.map(|(id, _)| id).chain(consumers.map(|(id, _)| id));
-                ids.chain(streams.map(|(id, _)| id)).cloned().collect::<Vec<_>>()
+                let ids = ids.chain(streams.map(|(id, _)| id));
+                let mut found: Vec<_> = ids.map(|id| (id.clone(), false)).collect();
+                for (group, read) in &machine.former_readers.0 {
+                    match read {
+                        Source::Name(name) if name == topic => found.push((group.clone(), false)),
+                        Source::Id(id) if *id == source => found.push((group.clone(), true)),
+                        _ => {}
+                    }
+                }
+                // The tombstones of these positions are still to come.
+                let is_deleted = machine.topics.name(source).is_none();
+                for (group, stored) in ask.table.iter() {
+                    if stored.offsets.iter().any(|(name, ..)| name == topic) {
+                        found.push((group.to_owned(), false));
+                    } else if is_deleted && stored.share_states().any(|(id, ..)| id == source) {
+                        found.push((group.to_owned(), true));
+                    }
+                }
+                found
             });
             found.unwrap_or_default()
         };
