@@ -6,7 +6,8 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::time::{Duration, Instant};
 
-pub use parking_lot::RwLockReadGuard;
+use parking_lot::lock_api;
+pub use parking_lot::{RecursiveRwLockReadGuard, RwLockReadGuard};
 
 use crate::Critical;
 
@@ -105,38 +106,53 @@ impl<T> From<T> for Mutex<T> {
 }
 
 /// See [`parking_lot::RwLock`].
-#[derive(Debug, Default)]
-pub struct RwLock<T>(parking_lot::RwLock<T>);
+pub type RwLock<T> = SharedLock<parking_lot::RawRwLock, T>;
+/// See [`parking_lot::RecursiveRwLock`].
+pub type RecursiveRwLock<T> = SharedLock<parking_lot::RawRwLockRecursive, T>;
+
+/// A reader-writer lock with the policy `R`.
+pub struct SharedLock<R, T>(lock_api::RwLock<R, T>);
 
 #[expect(missing_docs, reason = "as in parking_lot")]
-impl<T> RwLock<T> {
+impl<R: lock_api::RawRwLockTimed<Duration = Duration>, T> SharedLock<R, T> {
     pub const fn new(value: T) -> Self {
-        Self(parking_lot::RwLock::new(value))
+        Self(lock_api::RwLock::new(value))
     }
 
     #[inline]
-    pub fn read(&self) -> RwLockReadGuard<'_, T> {
+    pub fn read(&self) -> lock_api::RwLockReadGuard<'_, R, T> {
         self.0.read()
     }
 
-    pub fn read_recursive(&self) -> RwLockReadGuard<'_, T> {
-        self.0.read_recursive()
-    }
-
-    pub fn try_read_for(&self, timeout: Duration) -> Option<RwLockReadGuard<'_, T>> {
+    pub fn try_read_for(&self, timeout: Duration) -> Option<lock_api::RwLockReadGuard<'_, R, T>> {
         self.0.try_read_for(timeout)
     }
 
-    pub fn write(&self) -> RwLockWriteGuard<'_, T> {
+    pub fn write(&self) -> Exclusive<lock_api::RwLockWriteGuard<'_, R, T>> {
         Exclusive::new(self.0.write())
     }
 
-    pub fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, T>> {
+    pub fn try_write_for(
+        &self,
+        timeout: Duration,
+    ) -> Option<Exclusive<lock_api::RwLockWriteGuard<'_, R, T>>> {
         self.0.try_write_for(timeout).map(Exclusive::new)
     }
 
     pub fn get_mut(&mut self) -> &mut T {
         self.0.get_mut()
+    }
+}
+
+impl<R: lock_api::RawRwLock, T: Default> Default for SharedLock<R, T> {
+    fn default() -> Self {
+        Self(lock_api::RwLock::default())
+    }
+}
+
+impl<R: lock_api::RawRwLock, T: fmt::Debug> fmt::Debug for SharedLock<R, T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(formatter)
     }
 }
 

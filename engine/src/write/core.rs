@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
-use jangbu_panics::sync::{Mutex, RwLock, RwLockReadGuard};
+use jangbu_panics::sync::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard, RwLock};
 
 use self::sizes::Sizes;
 use crate::error::{Error, Result};
@@ -55,12 +55,14 @@ struct Share {
 /// What handles and threads share.
 #[derive(Debug)]
 pub(crate) struct Core {
-    db: RwLock<Option<Db>>,
+    db: RecursiveRwLock<Option<Db>>,
     /// After `db`, whose paths lead through it.
     pub(crate) directory: Directory,
     contents: Option<Contents>,
     /// Threads that wait to reopen the database.
     pausing: AtomicUsize,
+    /// Held for writing by one of them, so that new reads can give way.
+    pause_gate: RwLock<()>,
     /// Held while shared SST files are copied or replaced. Taken before the locks of a partition.
     pub(crate) shared_repairs: Mutex<shared::Repairs>,
     pub(crate) shared_files_repaired: AtomicU64,
@@ -125,7 +127,7 @@ impl Drop for FailOnDrop<'_> {
 }
 
 /// RocksDB, held open for the time of one read.
-pub(crate) struct Reading<'a>(RwLockReadGuard<'a, Option<Db>>);
+pub(crate) struct Reading<'a>(RecursiveRwLockReadGuard<'a, Option<Db>>);
 
 impl std::ops::Deref for Reading<'_> {
     type Target = Db;
@@ -157,8 +159,9 @@ impl Core {
             compression: Compression::default(),
             survey: Mutex::default(),
             read_cache: ReadCache::default(),
-            db: RwLock::new(Some(db)),
+            db: RecursiveRwLock::new(Some(db)),
             pausing: AtomicUsize::new(0),
+            pause_gate: RwLock::default(),
             shared_repairs: Mutex::default(),
             shared_files_repaired: AtomicU64::new(0),
             key_indexes_dropped: AtomicU64::new(0),

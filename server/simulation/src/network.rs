@@ -17,7 +17,7 @@ use std::task::Waker;
 
 use bytes::BytesMut;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub(crate) use self::socket::{Port, Stream, connect, connect_from};
 use crate::system::now_ms;
@@ -138,7 +138,7 @@ pub(crate) struct Network {
 impl Network {
     fn new() -> Self {
         Self {
-            random: StdRng::from_os_rng(),
+            random: rand::make_rng(),
             conditions: Conditions::default(),
             ends: Vec::new(),
             ports: BTreeMap::new(),

@@ -9,7 +9,7 @@ use std::ffi::{c_int, c_uint, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 /// The wall clock when a run starts: 2027-02-01. Each later year would add 1,880 batches to every gap.
 const EPOCH_MS: i64 = 1_801_440_000_000;

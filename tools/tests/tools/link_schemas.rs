@@ -13,7 +13,7 @@ use jangbu_client::schema::{
 };
 use jangbu_links::registry::{Copied, follow};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 

@@ -83,9 +83,9 @@ fn verify(mac: Value<'_>, data: &[u8], password: &mut Password<'_>) -> Result<()
     type Derive<'a> = fn(&mut Password<'a>, Purpose, (&[u8], u32), usize) -> Result<Secret>;
     let (algorithm, derive): (_, Derive<'_>) = match asn1::typed(algorithm)?.0.as_str() {
         "1.3.14.3.2.26" => (hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, Password::pkcs12::<sha1::Sha1>),
-        "2.16.840.1.101.3.4.2.1" => (hmac::HMAC_SHA256, Password::pkcs12::<sha2_next::Sha256>),
-        "2.16.840.1.101.3.4.2.2" => (hmac::HMAC_SHA384, Password::pkcs12::<sha2_next::Sha384>),
-        "2.16.840.1.101.3.4.2.3" => (hmac::HMAC_SHA512, Password::pkcs12::<sha2_next::Sha512>),
+        "2.16.840.1.101.3.4.2.1" => (hmac::HMAC_SHA256, Password::pkcs12::<sha2::Sha256>),
+        "2.16.840.1.101.3.4.2.2" => (hmac::HMAC_SHA384, Password::pkcs12::<sha2::Sha384>),
+        "2.16.840.1.101.3.4.2.3" => (hmac::HMAC_SHA512, Password::pkcs12::<sha2::Sha512>),
         _ => return Err(UNSUPPORTED),
     };
     let (bytes, salting) = (algorithm.digest_algorithm().output_len(), (salt.value(), iterations));

@@ -21,9 +21,10 @@ const FAILED_COMPACTIONS_MAX: usize = 16;
 impl Core {
     /// The database, also while the engine is closing.
     pub(crate) fn database(&self) -> Option<Reading<'_>> {
-        let is_pausing = self.pausing.load(Ordering::Relaxed) > 0;
-        let guard = is_pausing.then(|| self.db.try_read_for(YIELD_MAX)).flatten();
-        let guard = guard.unwrap_or_else(|| self.db.read_recursive());
+        if self.pausing.load(Ordering::Relaxed) > 0 {
+            drop(self.pause_gate.try_read_for(YIELD_MAX));
+        }
+        let guard = self.db.read();
         guard.is_some().then(|| Reading(guard))
     }
 
@@ -36,7 +37,8 @@ impl Core {
     /// engine.
     pub(crate) fn pause(&self, replace: impl FnOnce(Db) -> Result<Db>) -> Result<bool> {
         self.pausing.fetch_add(1, Ordering::Relaxed);
-        let guard = self.db.try_write_for(DRAIN_MAX);
+        let gate = self.pause_gate.try_write_for(DRAIN_MAX);
+        let guard = gate.and_then(|_gate| self.db.try_write_for(DRAIN_MAX));
         self.pausing.fetch_sub(1, Ordering::Relaxed);
         let Some(mut guard) = guard else { return Ok(false) };
         let db = guard.take_if(|_| !self.is_failed()).ok_or(Error::Closed)?;

@@ -20,7 +20,7 @@ use jangbu_base::protocol::proto::links::{Cut, Request, Spec, State, Status, Top
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use self::model::{Log, Model, SLOW_PRODUCER};

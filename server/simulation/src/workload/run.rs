@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::distr::uniform::SampleUniform;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 

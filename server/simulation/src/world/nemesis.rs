@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::disk::{Damage, Harm, Target};
 use super::faults::{Fault, KINDS, Kind};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jangbu_server::Config;
 use jangbu_server::config::security::PeerAuthMode;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 
@@ -121,7 +121,7 @@ impl Plan {
         }
         self.nodes = nodes;
         // The last node stays intact, so that an incident can take it down for good.
-        self.forgetful = (1..nodes).choose_multiple(random, forgetful).into_iter().collect();
+        self.forgetful = (1..nodes).sample(random, forgetful).into_iter().collect();
         self.racks.clear();
         self.round_trip_ms = self.round_trip_ms.min(100);
         // Re-replication could give a partition a majority on the lost disks.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jangbu_client::{Acknowledgement, GroupMetadata, Record, ShareConfig, TopicPartition};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::{Side, all_text, block_on, lasting, words};

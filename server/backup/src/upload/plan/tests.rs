@@ -5,7 +5,7 @@ use jangbu_remote::index::{FANOUT, is_contiguous};
 use jangbu_remote::proto::ObjectId;
 use jangbu_remote::proto::extent::Kind;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
-use jangbu_panics::sync::{RwLock, RwLockReadGuard};
+use jangbu_panics::sync::{RecursiveRwLock, RecursiveRwLockReadGuard};
 use openraft::impls::TokioRuntime;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft::rt::watch::{self, RecvError, SendError};
@@ -50,7 +50,7 @@ pub(crate) struct Watch;
 
 #[derive(Debug)]
 struct Shared<T> {
-    value: RwLock<T>,
+    value: RecursiveRwLock<T>,
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
@@ -105,11 +105,11 @@ impl<T> Drop for Receiver<T> {
 impl watch::Watch for Watch {
     type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
-    type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
+    type Ref<'a, T: OptionalSend + 'a> = RecursiveRwLockReadGuard<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
         let shared = Arc::new(Shared {
-            value: RwLock::new(init),
+            value: RecursiveRwLock::new(init),
             version: AtomicU64::new(0),
             senders: AtomicUsize::new(1),
             receivers: AtomicUsize::new(0),
@@ -146,8 +146,8 @@ impl<T: OptionalSend + OptionalSync> watch::WatchSender<Watch, T> for Sender<T> 
         true
     }
 
-    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.0.value.read_recursive()
+    fn borrow_watched(&self) -> RecursiveRwLockReadGuard<'_, T> {
+        self.0.value.read()
     }
 
     fn subscribe(&self) -> Receiver<T> {
@@ -172,12 +172,12 @@ impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<Watch, T> for Receiver
         }
     }
 
-    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.shared.value.read_recursive()
+    fn borrow_watched(&self) -> RecursiveRwLockReadGuard<'_, T> {
+        self.shared.value.read()
     }
 
-    fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        let value = self.shared.value.read_recursive();
+    fn borrow_and_update(&mut self) -> RecursiveRwLockReadGuard<'_, T> {
+        let value = self.shared.value.read();
         self.seen = self.shared.version.load(Ordering::Acquire);
         value
     }
