@@ -1,4 +1,4 @@
-//! Bounds the work and memory of one evaluation, which the interpreter does not do itself.
+//! Bounds the work and memory of one evaluation. The interpreter's own budget counts only iterations.
 //!
 //! The compiler passes operands through the functions here. Each charges for its argument and returns it unchanged.
 //! A unit is about the work of reading one byte.
@@ -35,7 +35,7 @@ const NODE_COST: usize = 64;
 const CHECK_UNITS: usize = 1 << 20;
 
 thread_local! {
-    /// `None` once the budget is exceeded. The interpreter's functions are plain pointers, without a place for state.
+    /// `None` once the budget is exceeded. All evaluations share the interpreter's functions, so those cannot hold it.
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
     /// Cancelled once nobody waits for what this thread evaluates.
     static ABANDONED: RefCell<CancellationToken> = RefCell::default();
