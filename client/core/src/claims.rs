@@ -1,7 +1,7 @@
 //! Checks what a response claims before kafka-protocol believes it.
 //!
-//! kafka-protocol sets memory aside for as many array elements as a broker claims, so a response of twenty bytes
-//! could take gigabytes. What [`check`] lets through takes memory in proportion to its bytes.
+//! kafka-protocol reserves memory for as many array elements as a broker claims, up to one per remaining byte, before it
+//! reads any. What [`check`] lets through has every element that it claims.
 //!
 //! Not here: the layouts (`claims/layouts.rs`); what kafka-protocol checks itself: whether text is UTF-8, and
 //! in which versions a nullable field may be null.

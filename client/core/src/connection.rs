@@ -303,14 +303,6 @@ impl Connection {
         Ok(best)
     }
 
-    /// The same, including a version that kafka-protocol lacks and the caller encodes.
-    pub(crate) fn extended_version<R: Api>(&self) -> Result<i16> {
-        match self.versions.get(&R::KEY) {
-            Some((low, high)) if (*low..=*high).contains(&R::MAX) => Ok(R::MAX),
-            _ => self.version::<R>(),
-        }
-    }
-
     /// Whether the broker knows this version of a request.
     pub(crate) fn supports<R: Api>(&self, version: i16) -> bool {
         self.versions.get(&R::KEY).is_some_and(|(low, high)| (*low..=*high).contains(&version))

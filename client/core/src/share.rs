@@ -18,7 +18,6 @@ mod session;
 mod state;
 #[cfg(test)]
 mod tests;
-pub(crate) mod wire;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};

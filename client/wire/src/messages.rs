@@ -1,4 +1,4 @@
-//! The messages that kafka-protocol lacks, in their flexible versions (KIP-482).
+//! The messages that jangbu encodes without kafka-protocol, in their flexible versions (KIP-482).
 //!
 //! Unknown tagged fields are skipped. Decoding allocates only for elements that are present.
 

@@ -323,7 +323,7 @@ impl Call {
         decode(&mut self.body.clone()).map_err(|e| self.malformed(e))
     }
 
-    /// Decodes a message that kafka-protocol lacks, after the same look.
+    /// Decodes a message of `jangbu_wire::messages`, after the same look.
     ///
     /// # Errors
     /// [`Refused::Body`].
@@ -331,7 +331,7 @@ impl Call {
         self.decode_by(|body| T::take(&mut &body[..], self.version).ok_or("malformed message"))
     }
 
-    /// Responds with a message that kafka-protocol lacks.
+    /// Responds with a message of `jangbu_wire::messages`.
     ///
     /// # Errors
     /// [`Refused::Answer`].

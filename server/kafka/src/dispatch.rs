@@ -156,7 +156,7 @@ pub static APIS: &[Api] = &[
         => handlers::alter_configs::handle),
     api!(AlterReplicaLogDirs, 1..=2, Cluster(Alter) => handlers::alter_replica_log_dirs::handle),
     api!(DescribeLogDirs, 1..=5, Handler("Describe on the cluster")
-        => raw handlers::describe_log_dirs::handle),
+        => handlers::describe_log_dirs::handle),
     api!(SaslAuthenticate, 0..=2, Open => handlers::sasl_authenticate::handle),
     api!(CreatePartitions, 0..=3, Handler("Alter on each topic")
         => raw handlers::create_partitions::handle),

@@ -1,6 +1,6 @@
 //! A member of a share group that sends raw requests for one topic.
 //!
-//! kafka-protocol has only version 1 of ShareFetch and ShareAcknowledge. Version 2 is made by inserting its fields.
+//! Version 2 of ShareFetch and ShareAcknowledge is made by inserting its fields into version 1.
 
 use bytes::{Bytes, BytesMut};
 use jangbu_server::Node;

@@ -248,7 +248,7 @@ async fn members_and_partitions_are_checked() {
     let by = |member: &'static str, epoch: i32| {
         committing(&producer, 0, 5)
             .with_member_id(StrBytes::from_static_str(member))
-            .with_generation_id(epoch)
+            .with_generation_id_or_member_epoch(epoch)
     };
     assert_eq!(submit(nodes, &by("b", epoch), 5).await, UNKNOWN_MEMBER_ID);
     assert_eq!(submit(nodes, &by("a", epoch + 1), 5).await, ILLEGAL_GENERATION);

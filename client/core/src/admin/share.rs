@@ -20,7 +20,6 @@ use kafka_protocol::messages::{
 use super::groups::group_id;
 use crate::client::topic_name;
 use crate::error::About;
-use crate::share::wire;
 use crate::{Client, Error, ErrorCode, Result, TopicPartition};
 
 /// A share group's progress in one partition.
@@ -51,8 +50,8 @@ impl Client {
         let about = || about("describe", group);
         self.retry(about, async || {
             let (_, connection) = self.coordinator(group).await?;
-            let (response, lags) = wire::describe_offsets(&connection, &request).await?;
-            let (mut offsets, mut lags) = (BTreeMap::new(), lags.into_iter());
+            let response = connection.call(&request).await?;
+            let mut offsets = BTreeMap::new();
             let missing = ErrorCode::GroupIdNotFound.code();
             let found = response.groups.first().filter(|found| found.error_code != missing);
             let Some(found) = found else { return Ok(offsets) };
@@ -63,7 +62,7 @@ impl Client {
                         TopicPartition::new(topic.topic_name.as_str(), partition.partition_index);
                     let about = || about().place(&at.topic, at.partition);
                     Error::check(partition.error_code, partition.error_message.as_deref(), about)?;
-                    let lag = lags.next().filter(|lag| *lag >= 0);
+                    let lag = (partition.lag >= 0).then_some(partition.lag);
                     let parked = partition.unknown_tagged_fields.get(&PARKED_TAG);
                     let parked = parked.and_then(|bytes| bytes.first_chunk::<8>().copied());
                     let parked = parked.map_or(0, u64::from_be_bytes);

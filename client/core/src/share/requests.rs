@@ -15,6 +15,9 @@ use super::Place;
 use super::state::{Acks, Fetch, PartitionAcks};
 use crate::client::millis;
 
+/// The `ShareAcquireMode` in which `MaxRecords` is never exceeded (KIP-1206). Version 1 omits it.
+const RECORD_LIMIT: i8 = 1;
+
 /// A fetch in a session that has the partitions `known`.
 pub(super) fn fetch(step: &Fetch, known: &BTreeSet<Place>) -> ShareFetchRequest {
     let named = step.places.iter().filter(|it| !known.contains(it) || step.acks.contains_key(it));
@@ -40,6 +43,7 @@ pub(super) fn fetch(step: &Fetch, known: &BTreeSet<Place>) -> ShareFetchRequest 
         .with_min_bytes(1)
         .with_max_records(records_max)
         .with_batch_size(records_max)
+        .with_share_acquire_mode(RECORD_LIMIT)
         .with_topics(topics.collect())
         .with_forgotten_topics_data(forgotten.collect())
 }

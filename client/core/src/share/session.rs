@@ -8,13 +8,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::ShareFetchResponse;
+use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchResponse};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
 use super::acquired::{Origin, pick};
 use super::state::{Acks, Fetch, Step};
-use super::{Place, Shared, requests, routing, wire};
+use super::{Place, Shared, requests, routing};
 use crate::cluster::OVERDUE;
 use crate::connection::Connection;
 use crate::error::About;
@@ -23,6 +23,8 @@ use crate::{BrokerId, Error, ErrorCode, Result, logging};
 /// The epochs that open and close a session.
 const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
+/// The first version of ShareAcknowledge with lock renewal (KIP-1222).
+const VERSION_RENEW: i16 = 2;
 /// Assumed if a response does not state the lock duration: the longest that Kafka allows.
 const LOCK_DURATION_MAX: Duration = Duration::from_secs(3600);
 
@@ -100,7 +102,8 @@ impl Session {
             .with_share_session_epoch(self.next_epoch())
             .with_max_bytes(self.shared.config.bytes_max);
         self.places.clone_from(&fetch.places);
-        let call = wire::fetch(self.connection(), &request, fetch.wait);
+        let connection = self.connection();
+        let call = async { connection.submit(&request, fetch.wait)?.answer().await };
         let response = self.while_leading(&self.places, fetch.wait, call).await?;
         let message = response.error_message.as_deref();
         self.check(response.error_code, message, "share fetch")?;
@@ -145,18 +148,28 @@ impl Session {
         Ok(())
     }
 
+    /// Fails if the broker cannot renew locks.
+    fn check_renewal(&self) -> Result<()> {
+        let connection = self.connection();
+        if connection.version::<ShareAcknowledgeRequest>()? < VERSION_RENEW {
+            return Err(connection.unsupported("lock renewal"));
+        }
+        Ok(())
+    }
+
     async fn acknowledge(&mut self, acks: &Acks, renews: bool) -> Result<()> {
-        if renews && let Err(error) = wire::check_renewal(self.connection()) {
+        if renews && let Err(error) = self.check_renewal() {
             self.shared.update(|state| state.settle(self.broker, acks, |_| Err(error.clone())));
             return Ok(());
         }
         let request = requests::acknowledge(acks)
             .with_group_id(Some(self.shared.coordinator.group_id()))
             .with_member_id(Some(self.shared.member_id.clone()))
-            .with_share_session_epoch(self.next_epoch());
+            .with_share_session_epoch(self.next_epoch())
+            .with_is_renew_ack(renews);
         let places = self.places.iter().chain(acks.keys()).cloned().collect();
-        let call = wire::acknowledge(self.connection(), &request, renews);
-        let (response, lock_ms) = self.while_leading(&places, Duration::ZERO, call).await?;
+        let call = self.connection().call(&request);
+        let response = self.while_leading(&places, Duration::ZERO, call).await?;
         let message = response.error_message.as_deref();
         self.check(response.error_code, message, "acknowledge")?;
         let mut codes = Codes::new();
@@ -166,7 +179,7 @@ impl Session {
                 codes.insert((topic.topic_id, data.partition_index), (data.error_code, message));
             }
         }
-        let expires = Instant::now() + lock_duration(lock_ms);
+        let expires = Instant::now() + lock_duration(response.acquisition_lock_timeout_ms);
         let outcome = |place: &Place| self.outcome(&codes, place).map(|()| expires);
         self.shared.update(|state| state.settle(self.broker, acks, outcome));
         Ok(())

@@ -201,7 +201,7 @@ pub(super) fn offsets_request(
         .with_group_id(GroupId(StrBytes::from_string(group.group.clone())))
         .with_producer_id(identity.producer_id.into())
         .with_producer_epoch(identity.epoch)
-        .with_generation_id(group.generation)
+        .with_generation_id_or_member_epoch(group.generation)
         .with_member_id(StrBytes::from_string(group.member.clone()))
         .with_group_instance_id(group.instance.clone().map(StrBytes::from_string))
         .with_topics(topics.collect())

@@ -1,7 +1,7 @@
 //! Checks a message's bytes against its layout before kafka-protocol decodes them.
 //!
-//! kafka-protocol reserves memory for as many array elements as the sender claims, so a message of twenty bytes could
-//! end the process. What a [`Walker`] accepts takes memory in proportion to its bytes.
+//! kafka-protocol reserves memory for as many array elements as the sender claims, up to one per remaining byte, so a
+//! large message could end the process. What a [`Walker`] accepts has every element that it claims.
 //!
 //! Invariants: nothing is allocated; every byte is looked at once at most, those of records not at all; the
 //! stack is as deep as the layout. Bytes after the body are let through, as Kafka does.

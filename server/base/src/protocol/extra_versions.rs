@@ -1,4 +1,4 @@
-//! The request versions that kafka-protocol lacks, to and from its types of the nearest version.
+//! The request versions that jangbu encodes itself, to and from kafka-protocol's types of the nearest version.
 //!
 //! | API | version | as | differs in |
 //! |---|---|---|---|

@@ -17,13 +17,11 @@ const MANAGE_CONFLICT: i16 = 10_004;
 /// The number of [`Key::ManageLinks`].
 const MANAGE_LINKS: i16 = 10_005;
 const REQUEUE_RECORDS: i16 = 10_006;
-const STREAMS_GROUP_HEARTBEAT: i16 = 88;
-const STREAMS_GROUP_DESCRIBE: i16 = 89;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Key {
-    /// One of Kafka's.
+    /// One of Kafka's that has no variant of its own.
     Kafka(ApiKey),
     /// Asking for keys; every version is flexible.
     GetKeys,
@@ -39,7 +37,7 @@ pub enum Key {
     ManageLinks,
     /// Has a share group receive finished records again; every version is flexible.
     RequeueRecords,
-    /// Kafka's, but unknown to kafka-protocol; every version is flexible.
+    /// Kafka's, with the types of `jangbu_wire::messages`; every version is flexible.
     StreamsGroupHeartbeat,
     /// Likewise.
     StreamsGroupDescribe,
@@ -56,9 +54,7 @@ impl Key {
             MANAGE_CONFLICT => Some(Self::ManageConflict),
             MANAGE_LINKS => Some(Self::ManageLinks),
             REQUEUE_RECORDS => Some(Self::RequeueRecords),
-            STREAMS_GROUP_HEARTBEAT => Some(Self::StreamsGroupHeartbeat),
-            STREAMS_GROUP_DESCRIBE => Some(Self::StreamsGroupDescribe),
-            number => ApiKey::try_from(number).ok().map(Self::Kafka),
+            number => ApiKey::try_from(number).ok().map(Self::from),
         }
     }
 
@@ -73,8 +69,8 @@ impl Key {
             Self::ManageConflict => MANAGE_CONFLICT,
             Self::ManageLinks => MANAGE_LINKS,
             Self::RequeueRecords => REQUEUE_RECORDS,
-            Self::StreamsGroupHeartbeat => STREAMS_GROUP_HEARTBEAT,
-            Self::StreamsGroupDescribe => STREAMS_GROUP_DESCRIBE,
+            Self::StreamsGroupHeartbeat => ApiKey::StreamsGroupHeartbeat as i16,
+            Self::StreamsGroupDescribe => ApiKey::StreamsGroupDescribe as i16,
         }
     }
 
@@ -97,7 +93,11 @@ impl Key {
 
 impl From<ApiKey> for Key {
     fn from(key: ApiKey) -> Self {
-        Self::Kafka(key)
+        match key {
+            ApiKey::StreamsGroupHeartbeat => Self::StreamsGroupHeartbeat,
+            ApiKey::StreamsGroupDescribe => Self::StreamsGroupDescribe,
+            key => Self::Kafka(key),
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Checks a request's bytes against its layout before kafka-protocol decodes them.
 //!
-//! kafka-protocol reserves memory for as many array elements as the client claims, so a request of
-//! twenty bytes could end the process. What [`check`] lets through it decodes without an error, and in
-//! bounded memory.
+//! kafka-protocol reserves memory for as many array elements as the client claims, up to one per remaining
+//! byte, so a large request could end the process. What [`check`] lets through it decodes without an error,
+//! and in bounded memory.
 //!
 //! Not here: the layouts (`layouts/requests.rs`), what the values mean (the handlers), the one field that is looked for in
 //! responses (`layouts/responses.rs`).

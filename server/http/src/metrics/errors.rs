@@ -300,8 +300,8 @@ pub(super) fn by_api(from: &Sources<'_>, page: &mut Page) {
 
 /// Writes the counters by error alone.
 pub(super) fn by_error(from: &Sources<'_>, page: &mut Page) {
-    let is_known = |code: &i16| !matches!(ResponseError::try_from_code(*code), Some(Unknown(_)));
-    let known = (1..).take_while(is_known).chain([UnknownServerError.code()]);
+    // The later codes belong to features that jangbu does not have.
+    let known = (1..=ShareSessionLimitReached.code()).chain([UnknownServerError.code()]);
     let mut counts: BTreeMap<i16, u64> = known.map(|code| (code, 0)).collect();
     for ((_, code), count) in from.metrics.errors.lock().iter() {
         *counts.entry(*code).or_default() += count;

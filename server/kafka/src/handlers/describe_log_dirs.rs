@@ -9,21 +9,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 
-use crate::call::{Answer, Call, Refused};
-use jangbu_base::protocol::layouts;
+use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::{Broker, Lookup};
 use jangbu_controller::Topic;
 
-/// The last version kafka-protocol knows; the next adds one field to a directory's result.
-const VERSION_KNOWN: i16 = 4;
 /// Tagged fields came with this version.
 const VERSION_TAGS: i16 = 2;
 /// The tag of the bytes that a partition takes.
@@ -33,30 +30,15 @@ const TAG_STALLED_SECONDS: i32 = 27_235;
 /// The partition's size and the value of [`TAG_STORED_BYTES`] after compression at rest, if that has saved anything.
 const TAG_COMPRESSED_BYTES: i32 = 27_236;
 
-/// Decodes, measures and answers.
-///
-/// # Errors
-/// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
-    layouts::check(call.key, call.version, &call.body).map_err(|e| call.malformed(e))?;
-    let known = call.version.min(VERSION_KNOWN);
-    let request = DescribeLogDirsRequest::decode(&mut call.body.clone(), known)
-        .map_err(|e| call.malformed(e))?;
-    let response = match call.access().check(Operation::Describe, Resource::Cluster) {
-        Ok(()) => describe(&broker, call.version, request).await,
+pub(crate) async fn handle(
+    broker: &Broker,
+    call: &Call,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    match call.access().check(Operation::Describe, Resource::Cluster) {
+        Ok(()) => describe(broker, call.version, request).await,
         Err(denied) => DescribeLogDirsResponse::default().with_error_code(denied.code()),
-    };
-    let mut body = BytesMut::new();
-    response.encode(&mut body, known).map_err(|e| call.malformed(e))?;
-    if call.version > VERSION_KNOWN && !response.results.is_empty() {
-        // There is one directory, and it is not cordoned: the byte stands before the empty tagged fields
-        // of the directory and of the response.
-        let tags = body.split_off(body.len() - 2);
-        body.extend_from_slice(&[0]);
-        body.unsplit(tags);
     }
-    let answer = call.respond_raw([body.freeze()], call.version)?;
-    Ok(Answer::Now(Some(answer.with_errors_of(&response))))
 }
 
 async fn describe(

@@ -83,7 +83,7 @@ fn without_ids(request: messages::TxnOffsetCommitRequest) -> TxnOffsetCommitRequ
         .with_group_id(text(request.group_id).into())
         .with_producer_id(request.producer_id.into())
         .with_producer_epoch(request.producer_epoch)
-        .with_generation_id(request.generation_id_or_member_epoch)
+        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
         .with_member_id(text(request.member_id))
         .with_group_instance_id(request.group_instance_id.map(text))
         .with_topics(topics.collect())
@@ -178,7 +178,7 @@ async fn commit(
     }
     let transaction = Transactional { producer_id, producer_epoch, guard };
     let instance = request.group_instance_id.as_ref();
-    let caller = caller(&request.member_id, instance, request.generation_id);
+    let caller = caller(&request.member_id, instance, request.generation_id_or_member_epoch);
     let commit = Commit { caller, tells_epoch: true, offsets };
     let waits = shard.ask(|ask| {
         let names_member = commit.caller.generation >= 0;

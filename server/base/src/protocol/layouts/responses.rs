@@ -108,9 +108,9 @@ mod tests {
         version: i16,
         response: impl Fn(i32) -> T,
     ) -> (Bytes, Option<usize>) {
-        // `extra_versions` writes what kafka-protocol does not know: newer versions begin with it, older ones do not have it.
-        if !(T::VERSIONS.min..=T::VERSIONS.max).contains(&version) {
-            return (Bytes::from_static(&[0; 4]), (version > T::VERSIONS.max).then_some(0));
+        // `extra_versions` writes the versions that Kafka has removed, and those do not have the field.
+        if version < T::VERSIONS.min {
+            return (Bytes::from_static(&[0; 4]), None);
         }
         let encode = |ms| {
             let mut bytes = BytesMut::new();
@@ -149,7 +149,7 @@ mod tests {
                     .with_throttle_time_ms(ms)
                     .with_node_endpoints(vec![NodeEndpoint::default()])
             }),
-            ApiKey::ApiVersions => written(version.min(4), |ms| {
+            ApiKey::ApiVersions => written(version, |ms| {
                 ApiVersionsResponse::default()
                     .with_api_keys(vec![ApiVersion::default().with_api_key(3); 50])
                     .with_throttle_time_ms(ms)
@@ -231,6 +231,8 @@ mod tests {
             ShareFetch ShareFetchResponse,
             ShareGroupDescribe ShareGroupDescribeResponse,
             ShareGroupHeartbeat ShareGroupHeartbeatResponse,
+            StreamsGroupDescribe StreamsGroupDescribeResponse,
+            StreamsGroupHeartbeat StreamsGroupHeartbeatResponse,
             SyncGroup SyncGroupResponse,
             TxnOffsetCommit TxnOffsetCommitResponse,
             UnregisterBroker UnregisterBrokerResponse,
