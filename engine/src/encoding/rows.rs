@@ -483,8 +483,8 @@ fn unjoin<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
         return None;
     }
     let mut words = [0; N];
-    for (word, chunk) in words.iter_mut().zip(bytes.chunks_exact(8)) {
-        *word = u64::from_be_bytes(chunk.try_into().ok()?);
+    for (word, chunk) in words.iter_mut().zip(bytes.as_chunks().0) {
+        *word = u64::from_be_bytes(*chunk);
     }
     Some(words)
 }

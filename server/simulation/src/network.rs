@@ -16,8 +16,8 @@ use std::net::SocketAddr;
 use std::task::Waker;
 
 use bytes::BytesMut;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 
 pub(crate) use self::socket::{Port, Stream, connect, connect_from};
 use crate::system::now_ms;

@@ -118,7 +118,7 @@ pub fn go_on(after: anyhow::Result<()>, outcome: &mut anyhow::Result<()>, json: 
     if after.is_err()
         && let Err(earlier) = std::mem::replace(outcome, after)
     {
-        report(&earlier, json);
+        let _ = report(&earlier, json);
     }
 }
 

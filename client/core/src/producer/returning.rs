@@ -57,6 +57,7 @@ impl Producer {
     ///
     /// # Errors
     /// Those of [`Producer::send`].
+    #[expect(clippy::result_large_err, reason = "it returns the record")]
     pub async fn send_or_return(
         &self,
         topic: &str,
@@ -69,6 +70,7 @@ impl Producer {
     ///
     /// # Errors
     /// Those of [`Producer::send_to`].
+    #[expect(clippy::result_large_err, reason = "it returns the record")]
     pub async fn send_to_or_return(
         &self,
         topic: &str,

@@ -23,7 +23,7 @@ pub(super) fn backoff(config: &Config, failures: u32) -> Duration {
 /// Follows the assignment and the leaders until the task is aborted, which also aborts the sessions.
 pub(super) async fn run(shared: Arc<Shared>) {
     let (mut sessions, mut failures) = (JoinSet::new(), 0_u32);
-    for round in 0.. {
+    for round in 0..usize::MAX {
         if failures == 0 {
             shared.reroute.notified().await;
         }

@@ -74,7 +74,7 @@ pub async fn run(broker: Arc<Broker>) {
 async fn control(broker: &Broker) {
     let (cores, disk, flushes) = (cores() as u64, &broker.disk, FlushThreads::find());
     let (mut controller, mut before) = (Controller::new(cores), Counts::of(broker, &flushes, None));
-    for window in 0_u64.. {
+    for window in 0..u64::MAX {
         let counts = Counts::of(broker, &flushes, Some(&before));
         let (room, total) =
             (disk.free_bytes().saturating_sub(disk.reserve_bytes()), disk.total_bytes());

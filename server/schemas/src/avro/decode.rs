@@ -155,7 +155,7 @@ pub(super) fn columns(graph: &Graph, id: Id) -> Option<Vec<Column>> {
         name: String::from(&*field.name),
         kind: column_type(graph, field.id),
     });
-    Some(columns.collect()).filter(|_| !record.fields.is_empty())
+    (!record.fields.is_empty()).then(|| columns.collect())
 }
 
 fn column_type(graph: &Graph, id: Id) -> ColumnType {

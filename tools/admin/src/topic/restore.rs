@@ -160,7 +160,11 @@ fn explain(error: Error, name: &str) -> anyhow::Error {
         Error::Broker {
             code: ErrorCode::UnknownTopicOrPartition, message: Some(message), ..
         } => NotFound(output::visible(message)).into(),
-        Error::Broker { code: ErrorCode::InvalidRequest | ErrorCode::TopicAlreadyExists, message: Some(message), .. } => {
+        Error::Broker {
+            code: ErrorCode::InvalidRequest | ErrorCode::TopicAlreadyExists,
+            message: Some(message),
+            ..
+        } => {
             anyhow::anyhow!(output::visible(message))
         }
         Error::Disconnected { .. } | Error::Timeout { .. } => anyhow::Error::from(error)

@@ -103,7 +103,7 @@ impl Consumer {
         let Some(failures) = ticket.failures() else { return false };
         for (place, offset) in &ticket.offsets {
             if let Some(assigned) = self.assigned.get_mut(place) {
-                assigned.committed = Some(*offset).filter(|_| !failures.contains_key(place));
+                assigned.committed = (!failures.contains_key(place)).then_some(*offset);
             }
         }
         group.committing = None;

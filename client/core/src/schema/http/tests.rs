@@ -17,7 +17,7 @@ async fn serve(respond: impl Fn(usize) -> (u16, String) + Send + 'static) -> (St
     let (address, requests) = (listener.local_addr().unwrap().to_string(), Requests::default());
     let received = Arc::clone(&requests);
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..usize::MAX {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             let mut head = String::new();
             while stream.read_line(&mut head).await.unwrap() > 2 {}

@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Looks from time to time.
 pub(super) async fn run(broker: &Arc<Broker>) {
-    for look in 1_u64.. {
+    for look in 1..u64::MAX {
         tokio::time::sleep(LOOK).await;
         broker.scrub.forget_replaced(|id| broker.engine.replica(id));
         if broker.scrub.has_findings() {

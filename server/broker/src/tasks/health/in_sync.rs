@@ -134,7 +134,7 @@ impl Led {
 pub(super) async fn run(broker: &Arc<Broker>) {
     let mut led: HashMap<PartitionId, Led> = HashMap::new();
     let mut cursor = Cursor::default();
-    for count in 1_u64.. {
+    for count in 1..u64::MAX {
         tokio::time::sleep(LOOK).await;
         if count.is_multiple_of(SCAN_EVERY) {
             cursor = Cursor::default();

@@ -27,7 +27,7 @@ const READ_BYTES: usize = 4 << 20;
 /// Runs for as long as the node does.
 pub(super) async fn run(broker: &Broker) {
     let mut tried = BTreeSet::new();
-    for look in 1_u64.. {
+    for look in 1..u64::MAX {
         tokio::time::sleep(LOOK).await;
         if look.is_multiple_of(ADVISE_EVERY)
             && let Some(advice) = broker.recovery_advice()

@@ -143,7 +143,7 @@ impl Throttle {
             gate.give_back(bytes, rate);
         }
         let less = |sent: u64| Some(sent.saturating_sub(bytes));
-        let _ = self.sent_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = self.sent_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// What a node gets, if that is bounded.

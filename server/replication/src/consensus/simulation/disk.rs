@@ -213,9 +213,10 @@ fn clean(image: &Image, rules: &CleanRules) -> Option<(image::Settled, u64)> {
         return None;
     }
     let behind = image.entries.values().filter(|entry| entry.kind == EntryKind::Batch);
-    let new = behind.filter(|e| e.base_offset >= settled && e.next_offset() <= rules.until);
-    let upto =
-        new.last().map(|last| (LogId { term: last.term, index: last.index }, last.next_offset()));
+    let mut new = behind.filter(|e| e.base_offset >= settled && e.next_offset() <= rules.until);
+    let upto = new
+        .next_back()
+        .map(|last| (LogId { term: last.term, index: last.index }, last.next_offset()));
     let end = upto.map_or(settled, |(_, end)| end);
     let (mut newest, mut committed) = (BTreeMap::new(), BTreeSet::new());
     for record in image.records(rules.until) {

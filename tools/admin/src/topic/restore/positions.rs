@@ -34,8 +34,7 @@ impl Positions {
         args: &TopicRestoreArgs,
         to: Option<i64>,
     ) -> Result<Self, Error> {
-        let target =
-            Some(args.new_name.as_deref().unwrap_or(&args.name)).filter(|_| args.only_positions);
+        let target = args.only_positions.then(|| args.new_name.as_deref().unwrap_or(&args.name));
         let found = client.restore_point_positions(&args.name, to, target).await?;
         let kinds = [(found.groups, false), (found.queues, true)];
         let groups = kinds.into_iter().flat_map(|(groups, is_queue)| {
