@@ -122,8 +122,10 @@ def load(kafka, rate, stop):
 
 def lag(kafka, jangbu, rate, seconds):
     """Loads the source, and times how long the mirror takes to reach its ends. Returns those times, and the MB/s copied."""
-    source, mirror, times, stop = ends(kafka, "live"), ends(jangbu, "live"), [], multiprocessing.Event()
-    writer = multiprocessing.Process(target=load, args=(kafka, rate, stop), daemon=True)
+    # The other start methods pickle `kafka` and import this module, which would run the benchmark again.
+    context = multiprocessing.get_context("fork")
+    source, mirror, times, stop = ends(kafka, "live"), ends(jangbu, "live"), [], context.Event()
+    writer = context.Process(target=load, args=(kafka, rate, stop), daemon=True)
     writer.start()
     time.sleep(3)
     first, began = sum(mirror()), time.monotonic()
