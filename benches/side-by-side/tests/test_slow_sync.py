@@ -8,8 +8,14 @@ import unittest
 
 from host.slow_sync import SlowSync
 
+# A Python that was built for an old glibc has neither pwritev2 nor its flags.
 PRELUDE = """
-import mmap, os, sys
+import ctypes, mmap, os, sys
+RWF_DSYNC, RWF_SYNC = 2, 4
+def pwritev2(name, flags):
+    byte = ctypes.create_string_buffer(1)
+    iovec = (ctypes.c_size_t * 2)(ctypes.addressof(byte), 1)
+    assert ctypes.CDLL(None)[name](plain, iovec, 1, ctypes.c_int64(0), flags) == 1
 plain = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
 dsync, sync = (os.open(sys.argv[1], os.O_RDWR | flag) for flag in (os.O_DSYNC, os.O_SYNC))
 os.ftruncate(plain, 4096)
@@ -19,7 +25,7 @@ DELAYED = {
     "mmap.mmap(plain, 0).flush()": 1,
     "os.write(dsync, b'a'); os.writev(sync, [b'a'])": 2,
     "os.pwrite(dsync, b'a', 0); os.pwritev(sync, [b'a'], 0)": 2,
-    "os.pwritev(plain, [b'a'], 0, os.RWF_DSYNC); os.pwritev(plain, [b'a'], 0, os.RWF_SYNC)": 2,
+    "pwritev2('pwritev2', RWF_DSYNC); pwritev2('pwritev64v2', RWF_SYNC)": 2,
     "os.write(plain, b'a'); os.pwrite(plain, b'a', 0); os.pwritev(plain, [b'a'], 0); os.read(dsync, 1)": 0,
 }
 
