@@ -65,7 +65,7 @@ def librdkafka_flags() -> tuple[str, ...]:
 def librdkafka(work: str) -> Program:
     shell("need gcc gcc libc6-dev")
     path, sources = f"{work}/load", sorted(HERE.glob("c/*.c"))
-    subprocess.run(["gcc", "-O2", "-o", path, *sources, *librdkafka_flags(), "-lpthread"], check=True)
+    subprocess.run(["gcc", "-std=c23", "-O2", "-o", path, *sources, *librdkafka_flags(), "-lpthread"], check=True)
     return Program(path)
 
 

@@ -15,7 +15,9 @@ class SlowSync:
 
     def __init__(self, directory: str) -> None:
         library, control = Path(directory, "slow_sync.so"), Path(directory, "slow_sync.control")
-        subprocess.run(["gcc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c")], check=True)
+        subprocess.run(
+            ["gcc", "-std=c23", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c")], check=True
+        )
         control.write_bytes(bytes(16))
         with control.open("r+b") as file:
             self.control = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")

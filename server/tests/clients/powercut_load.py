@@ -46,5 +46,5 @@ class MixedWriter(Writer):
 def without_sync(kind: str, directory: str) -> list[str]:
     """A command prefix under which syncs of one kind of file do nothing."""
     library, source = Path(directory, "skip_sync.so"), Path(__file__).with_name("skip_sync.c")
-    subprocess.run(["cc", "-O1", "-Wall", "-shared", "-fPIC", source, "-o", library, "-ldl"], check=True)
+    subprocess.run(["cc", "-std=c23", "-O1", "-Wall", "-shared", "-fPIC", source, "-o", library, "-ldl"], check=True)
     return ["env", f"LD_PRELOAD={library}", f"SKIP_SYNC={SKIPPABLE[kind]}"]

@@ -27,7 +27,7 @@ class CachedDisk(Disk):
         self.lost_sectors = 0
         Path(self.device).touch()
         source = str(Path(__file__).with_name("write_cache.c"))
-        run("cc", "-O1", "-Wall", "-I/usr/include/fuse3", source, "-o", self.program, "-lfuse3")
+        run("cc", "-std=gnu23", "-O1", "-Wall", "-I/usr/include/fuse3", source, "-o", self.program, "-lfuse3")
 
     def mount(self) -> None:
         options = [str(random.choice(SECTOR_BYTES)), str(random.getrandbits(31))]

@@ -32,7 +32,7 @@ class Field(enum.IntEnum):
 
 def build_library(directory: Path) -> Path:
     library, source = directory / "device.so", Path(__file__).with_suffix(".c")
-    run("cc", "-O1", "-Wall", "-shared", "-fPIC", str(source), "-o", str(library), "-ldl")
+    run("cc", "-std=c23", "-O1", "-Wall", "-shared", "-fPIC", str(source), "-o", str(library), "-ldl")
     return library
 
 
