@@ -108,7 +108,7 @@ class Job:
             return
         try:
             os.killpg(self.process.pid, number)
-        except (ProcessLookupError, PermissionError):
+        except ProcessLookupError, PermissionError:
             pass
 
     def stop(self, reason: str) -> None:

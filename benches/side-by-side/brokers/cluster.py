@@ -4,7 +4,6 @@ import re
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Generic, TypeVar
 
 from brokers.jangbu import Jangbu
 from brokers.kafka import Kafka
@@ -12,10 +11,9 @@ from brokers.sides import Side
 from host.tools import free_address
 
 NUMBERS = (1, 2, 3)
-Node = TypeVar("Node", bound=Jangbu | Kafka)
 
 
-class ClusterSide(Side, Generic[Node]):
+class ClusterSide[Node: Jangbu | Kafka](Side):
     def __init__(self, kind: Callable[..., Node], name: str, directory: str, *arguments: str) -> None:
         """Each node is `kind(its name, its directory, *arguments)`."""
         super().__init__(name, directory)

@@ -4,15 +4,13 @@ import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from brokers.cluster import ClusterSide
 from brokers.jangbu import Jangbu
 from brokers.kafka import FSYNC, Kafka
 from brokers.sides import Side
 from host.tools import progress
-
-S = TypeVar("S", bound=Side)
 
 CONFIGURATIONS: dict[str, tuple[Callable[..., Any], list[str]]] = {
     "kafka": (Kafka, []),
@@ -32,7 +30,7 @@ def named(name: str, work: str, binary: str, clustered: bool = False) -> Side:
 
 
 @contextmanager
-def running(side: S) -> Iterator[S]:
+def running[S: Side](side: S) -> Iterator[S]:
     """Yields the side once it is ready, then kills it and deletes its directory. Shows its log after a failure."""
     try:
         side.start_until_ready()

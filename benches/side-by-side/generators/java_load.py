@@ -25,7 +25,7 @@ class JavaLoad:
             print(verb, side.address, topic, amount, file=self.process.stdin, flush=True)
             ready, _, _ = select.select([self.process.stdout], [], [], self.timeout_s)
             result = json.loads(self.process.stdout.readline() if ready else "")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self.end()
             raise RuntimeError(f"the Java client failed or took more than {self.timeout_s:g} s") from None
         return {**result, "broker_cpu_s": side.cpu() - before}

@@ -3,17 +3,15 @@
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 from brokers.sides import Side
 from host.tools import progress
 from reports.stats import Row, Sample, digits, medians, paired_ratios
 
-T = TypeVar("T")
 Loads = Mapping[str, Callable[[], Sample]]
 
 
-def in_turn(number: int, sides: Iterable[T]) -> list[T]:
+def in_turn[T](number: int, sides: Iterable[T]) -> list[T]:
     """The order in that round."""
     return list(sides)[:: -1 if number % 2 else 1]
 

@@ -41,15 +41,23 @@ need() {
 
 need_java() { need java default-jdk-headless && need javac default-jdk-headless && need mvn maven; }
 
-# venv NAME REQUIREMENTS: a virtual environment holding exactly the pinned requirements.
-venv() { cmp -s "$2" "$CLIENTS_DIR/venv-$1/requirements.txt" || locked install_venv "$@"; }
+# venv_python ARGUMENT...: the Python of .python-version if it is in PATH, or else python3.
+# It runs in the checkout, since pyenv selects the version by the working directory.
+venv_python() { env -C "$HERE" "$(command -v "python$(<"$HERE/../../../.python-version")" || echo python3)" "$@"; }
+
+# venv NAME REQUIREMENTS: a virtual environment of that Python, holding exactly the pinned requirements.
+venv() { has_venv "$@" || locked install_venv "$@"; }
+has_venv() {
+  local home="$CLIENTS_DIR/venv-$1"
+  cmp -s "$2" "$home/requirements.txt" && [ -x "$home/bin/python" ] &&
+    [ -d "$home/lib/python$(venv_python -c 'import sysconfig; print(sysconfig.get_python_version())')" ]
+}
 install_venv() {
   local home="$CLIENTS_DIR/venv-$1"
-  cmp -s "$2" "$home/requirements.txt" && return
-  need python3 python3 || return 1
-  python3 -c 'import ensurepip' 2>/dev/null || packages python3-venv || return 1
+  has_venv "$@" && return
+  venv_python -c 'import ensurepip' 2>/dev/null || packages python3-venv || return 1
   rm -rf "$home"
-  python3 -m venv "$home" && "$home/bin/pip" install -q --disable-pip-version-check -r "$2" &&
+  venv_python -m venv "$(realpath -ms "$home")" && "$home/bin/pip" install -q --disable-pip-version-check -r "$2" &&
     cp "$2" "$home/requirements.txt"
 }
 

@@ -74,7 +74,7 @@ class Scenario:
         header, row = (line.split() for line in printed.splitlines() if line.startswith(("GROUP", "idle")))
         return int(row[header.index("LAG")])
 
-    def consumer(self, offset: int) -> "closing[Any]":
+    def consumer(self, offset: int) -> closing[Any]:
         settings = {"group.id": "librdkafka", "enable.auto.commit": False, "auto.offset.reset": "error"}
         consumer = Consumer(
             {"bootstrap.servers": self.kafka, "check.crcs": True, "enable.partition.eof": True, **settings}

@@ -6,12 +6,9 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
-
-Test = TypeVar("Test")
 
 
-def select(tests: Sequence[tuple[str, Test]], pattern: str) -> list[tuple[str, Test]]:
+def select[Test](tests: Sequence[tuple[str, Test]], pattern: str) -> list[tuple[str, Test]]:
     selected = [(name, test) for name, test in tests if pattern in name]
     if not selected:
         sys.exit(f"error: no test name contains {pattern!r}")

@@ -79,7 +79,7 @@ class Scenario:
         producer.flush(TIMEOUT_S)
         assert errors == [None] * len(values), set(errors)
 
-    def consumer(self, topic: str, *offset: int) -> "closing[Any]":
+    def consumer(self, topic: str, *offset: int) -> closing[Any]:
         """Without an offset, it starts at the group's."""
         settings = {"group.id": "readers", "enable.auto.commit": False, "auto.offset.reset": "error"}
         consumer = Consumer({"bootstrap.servers": self.kafka, "check.crcs": True, **settings})

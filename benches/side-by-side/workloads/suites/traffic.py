@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from brokers.cluster import ClusterSide
 from brokers.jangbu import Jangbu
-from brokers.launch import S, running
+from brokers.launch import running
 from brokers.sides import Side
 from generators.java_load import JavaLoad
 from generators.payloads import events
@@ -93,7 +93,7 @@ class Traffic(Bench):
             side.environment |= self.slow_sync.environment
 
     @contextmanager
-    def temporary(self, side: S) -> Iterator[S]:
+    def temporary[S: Side](self, side: S) -> Iterator[S]:
         """A broker for one step. Its topics end with it."""
         try:
             with running(side):

@@ -6,7 +6,7 @@ import re
 import time
 import urllib.error
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cluster import direct
 from cluster.direct import Partition
@@ -21,7 +21,6 @@ COMPACTED = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.di
 # NOT_LEADER_OR_FOLLOWER and the like, which clients also get whenever leadership moves.
 ROUTING_ERRORS = {3, 5, 6, 9, 78}
 KEYS, GROUP = 150, "readers"
-T = TypeVar("T")
 
 
 class Topic(NamedTuple):
@@ -52,7 +51,7 @@ def client_config(rig: Loopback) -> dict[str, object]:
     return {"bootstrap.servers": ",".join(node.kafka for node in rig.running()), "log_level": 0, **backoff}
 
 
-def with_consumer(rig: Loopback, work: Callable[[Consumer], T]) -> T:
+def with_consumer[T](rig: Loopback, work: Callable[[Consumer], T]) -> T:
     config = {"group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error", "check.crcs": True}
     config |= {"isolation.level": "read_committed", "fetch.wait.max.ms": 100, "fetch.error.backoff.ms": 50}
     with contextlib.closing(Consumer(client_config(rig) | config)) as consumer:

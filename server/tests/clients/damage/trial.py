@@ -23,7 +23,7 @@ class Case(NamedTuple):
     state: str
 
     @staticmethod
-    def of(seed: int) -> "Case":
+    def of(seed: int) -> Case:
         """Any `len(CASES)` consecutive seeds cover every case."""
         return CASES[seed % len(CASES)]
 

@@ -3,12 +3,9 @@
 import signal
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from harness.node import Node, free_address
 from harness.wait import PATIENCE_SECONDS, wait_while
-
-N = TypeVar("N", bound=Node)
 
 
 def loopback_nodes(binary: str, home: Path, count: int = 3, flags: Sequence[str] = ()) -> list[Node]:
@@ -21,7 +18,7 @@ def loopback_nodes(binary: str, home: Path, count: int = 3, flags: Sequence[str]
     return nodes
 
 
-class Cluster(Generic[N]):
+class Cluster[N: Node]:
     """A method with an optional list of nodes applies to all nodes without it."""
 
     def __init__(self, nodes: Sequence[N]) -> None:

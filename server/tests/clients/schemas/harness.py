@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import harness
 from cluster import direct
@@ -16,7 +16,6 @@ from suite import equal
 
 from schemas.javascript import JavaScript
 
-T = TypeVar("T")
 NODES = (1, 2, 3)
 TIMEOUT_S = 90
 CHECK_VALUE_ID = {"confluent.value.schema.validation": "true"}
@@ -89,7 +88,7 @@ class Cluster(harness.Cluster[Node]):
         placement = direct.metadata(self.address(according_to)).partitions.get((topic, 0))
         return placement.leader if placement else -1
 
-    def ask_leader(self, topic: str, ask: Callable[[str], T]) -> T:
+    def ask_leader[T](self, topic: str, ask: Callable[[str], T]) -> T:
         """Calls `ask` with the leader's address, and again after an `OSError`, because leadership can move."""
         answers: list[T] = []
 

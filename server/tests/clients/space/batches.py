@@ -33,7 +33,7 @@ class Record(NamedTuple):
     checksum: int
 
     @staticmethod
-    def of(key: bytes, value: bytes | None) -> "Record":
+    def of(key: bytes, value: bytes | None) -> Record:
         if value is None:
             return Record(key, None, 0, 0)
         return Record(key, value[: len(MARK) + 10], len(value), zlib.crc32(value))
@@ -50,7 +50,7 @@ class Batch:
     records: dict[int, Record]
 
     @staticmethod
-    def build(pairs: Sequence[tuple[bytes, bytes | None]], codec: str = "none") -> "Batch":
+    def build(pairs: Sequence[tuple[bytes, bytes | None]], codec: str = "none") -> Batch:
         builder, now_ms = MemoryRecordsBuilder(2, CODECS.index(codec), 1 << 30), int(time.time() * 1000)
         for key, value in pairs:
             builder.append(now_ms, key, value)
@@ -58,7 +58,7 @@ class Batch:
         return Batch(bytes(builder.buffer()), {delta: Record.of(*pair) for delta, pair in enumerate(pairs)})
 
     @staticmethod
-    def parse(data: bytes) -> "Batch":
+    def parse(data: bytes) -> Batch:
         batch = MemoryRecords(data).next_batch()
         return Batch(data, {each.offset - batch.base_offset: Record.of(each.key, each.value) for each in batch})
 
@@ -121,7 +121,7 @@ class Shape:
     codec: str = "none"
 
     @staticmethod
-    def drawn(draw: random.Random) -> "Shape":
+    def drawn(draw: random.Random) -> Shape:
         batch_bytes = draw.choice([100, 1000, 7000, 12_000, 50_000, 200_000, 900_000])
         records = min(draw.choice([1, 5, 40, 200]), batch_bytes // 50)
         return Shape(batch_bytes // records, records, draw.random() < 0.4, draw.choice(["none"] * 4 + CODECS))

@@ -31,7 +31,7 @@ class Topic:
     skew: float = 0
     # The share of records that reuse a key.
     updates: float = 0
-    logs: list["Log"] = field(init=False, repr=False)
+    logs: list[Log] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         self.logs = [Log(self, index) for index in range(self.partitions)]
