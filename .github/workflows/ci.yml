@@ -21,6 +21,15 @@ jobs:
           version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
           rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
           rustup default "$version"
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - name: Install GCC
+        run: |
+          sudo add-apt-repository --yes ppa:ubuntu-toolchain-r/test
+          sudo apt-get install -y -qq g++-16
+          for name in cc gcc; do sudo ln -s /usr/bin/gcc-16 "/usr/local/bin/$name"; done
+          for name in c++ g++; do sudo ln -s /usr/bin/g++-16 "/usr/local/bin/$name"; done
       - name: Put the runner's conda on PATH, for the prebuilt RocksDB and tools
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
       - uses: actions/cache@v5

@@ -34,6 +34,9 @@ jobs:
           version="$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
           rustup toolchain install "$version" --profile minimal --component llvm-tools
           rustup default "$version"
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       # Ubuntu 22.04 has glibc 2.35, so the binary also runs on Debian 12, the base of the image.
       - name: Build in a container
         run: |
