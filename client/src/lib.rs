@@ -24,7 +24,7 @@
 //! # }
 //! ```
 //!
-//! Rust 1.95 or newer. `examples/` shows how to produce, consume, share a topic in a group, transform, and administrate.
+//! Rust 1.100 or newer. `examples/` shows how to produce, consume, share a topic in a group, transform, and administrate.
 //!
 //! Every configuration is plain data with defaults, and has a method for each field. Further settings are in [`Options`], and
 //! [`Properties`] builds all of them from Kafka's property names.
