@@ -1,3 +1,3 @@
 module jangbu/benches/cli
 
-go 1.26.0
+go 1.27
