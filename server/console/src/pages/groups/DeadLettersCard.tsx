@@ -15,8 +15,7 @@ function Destination({ group, letters }: { group: string; letters: DeadLetters }
     return (
       <p className="muted">
         A record that fails is parked, and a redrive returns it until retention deletes it. To keep
-        it longer, set{' '}
-        <code>errors.deadletterqueue.topic.name</code> in the{' '}
+        it longer, set <code>errors.deadletterqueue.topic.name</code> in the{' '}
         <Link to={`${links.groupConfigs(group)}?q=deadletter`}>group&apos;s configs</Link>.
       </p>
     );
