@@ -23,6 +23,20 @@ jobs:
           rustup default "$version"
       - name: Put the runner's conda on PATH, for the prebuilt RocksDB and tools
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - uses: actions/cache@v5
         with:
           path: |

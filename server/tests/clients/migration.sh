@@ -5,6 +5,6 @@ set -euo pipefail
 source "$(dirname "$0")/env.sh"
 jangbu="$(realpath "${1:?usage: migration.sh JANGBU}")"
 need openssl openssl
-need keytool default-jdk-headless
+need_java
 venv crash "$HERE/crash-requirements.txt"
 exec env -C "$HERE" "$CLIENTS_DIR/venv-crash/bin/python" -m migration_guide "$jangbu"

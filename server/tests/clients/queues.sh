@@ -12,7 +12,7 @@ trap 'rm -rf "$WORKERS"' EXIT
 venv crash "$HERE/crash-requirements.txt"
 kafka_jars
 need_go
-javac -proc:none -cp "$KAFKA_JARS/kafka-clients-4.4.0.jar" -d "$WORKERS" "$HERE/queues/Worker.java"
+compile_java -cp "$KAFKA_JARS/kafka-clients-4.4.0.jar" -d "$WORKERS" "$HERE/queues/Worker.java"
 "$GO" -C "$HERE/franz-go" build -o "$WORKERS/worker" ./worker
 limits=(group.share.max.record.lock.duration.ms=120000 group.share.min.record.lock.duration.ms=1000 group.share.min.heartbeat.interval.ms=500)
 export WORKERS KAFKA_JARS LIMITS="${limits[*]}"

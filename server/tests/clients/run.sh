@@ -7,7 +7,8 @@
 #   HTTP=HOST:PORT run.sh ...         lets the suites read the node's metrics
 #   run.sh --start JANGBU [SUITE...]  with both, against a fresh node of this binary
 #
-# What is missing is installed (Debian packages; PyPI, npm, Maven and Go modules outside the checkout, see env.sh).
+# Go, Node.js, a JDK and Maven must be in PATH.
+# Anything else is installed (Debian packages; PyPI, npm, Maven and Go modules outside the checkout, see env.sh).
 # Ends with 'N passed, N failed' and is non-zero unless every test of every suite passed.
 set -u
 source "$(dirname "$0")/env.sh"
@@ -58,18 +59,18 @@ suite_kafkajs() {
 suite_streams() {
   jars streams || return 1
   local out="$CLIENTS_DIR/streams"
-  javac -cp "$out/jars/*" -d "$out/classes" "$HERE"/{java/src/Checks,streams/src/Streams}.java &&
+  compile_java -cp "$out/jars/*" -d "$out/classes" "$HERE"/{java/src/Checks,streams/src/Streams}.java &&
     java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
       -cp "$out/classes:$out/jars/*" Streams "$BROKER"
 }
 suite_spring() {
   jars spring || return 1
   local out="$CLIENTS_DIR/spring"
-  javac -parameters -cp "$out/jars/*" -d "$out/classes" "$HERE"/{java/src/Checks,spring/src/Spring}.java &&
+  compile_java -parameters -cp "$out/jars/*" -d "$out/classes" "$HERE"/{java/src/Checks,spring/src/Spring}.java &&
     java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
       -cp "$out/classes:$out/jars/*" Spring "$BROKER"
 }
-suite_connect() { java_class connect AppInfoParser && python3 "$HERE/connect/suite_connect.py" "$CLIENTS_DIR/connect/jars" "$BROKER"; }
+suite_connect() { jars connect && python3 "$HERE/connect/suite_connect.py" "$CLIENTS_DIR/connect/jars" "$BROKER"; }
 
 for suite in "${ALL[@]}"; do
   start=$SECONDS

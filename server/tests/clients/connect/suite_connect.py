@@ -55,7 +55,7 @@ class Worker:
         ]
 
     def start(self):
-        command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}/*:{JARS}/../classes",
+        command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}/*",
                    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
                    "org.apache.kafka.connect.cli.ConnectStandalone", *self.files]
         self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
