@@ -19,8 +19,8 @@ cus_9s6XKzkNRiz8i3,Alice / cus_NffrFeUfNV2Hib,Bob / cus_4QFJOjw2pOmAGJ,Cy
 aa:bb:cc:dd:ee:ff,printer / 00:1a:2b:3c:4d:5e,laptop
 example.com,Alice / mail.example.org,Bob
 web1.example.com,up / db.example.com,down
-/usr/bin/ls,root / /etc/a.conf,ada / /home/u1,bob
-src/main.rs,ada / docs/a.md,bob
+/usr/bin/ls,root / /etc/a.conf,ada / /shop/u1,bob
+src/main.rs,ada / notes/a.md,bob
 C:\Users\ada,ada / D:\data,bob
 report.pdf,ada / photo.jpeg,bob
 Asia/Seoul,Korea / Europe/Paris,France
