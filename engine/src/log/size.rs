@@ -289,8 +289,11 @@ impl PartitionLog {
         if self.partition.live()?.has_stale_rows() { self.barrier() } else { Ok(()) }
     }
 
-    /// Waits until everything that was asked for before is durable.
-    pub(crate) fn barrier(&self) -> Result<()> {
+    /// Waits until all earlier changes are durable and readable.
+    ///
+    /// # Errors
+    /// [`crate::Error::Closed`], [`crate::Error::Deleted`].
+    pub fn barrier(&self) -> Result<()> {
         log::wait(|done| {
             self.handle.core.submit(&self.partition, 0, Some(done), |state| {
                 let seq = state.next_seq();

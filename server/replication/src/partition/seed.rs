@@ -231,7 +231,8 @@ impl Seed {
         if self.staged.is_some() || first.0 > local_start {
             let staged =
                 self.log.stage(self.staged.is_none(), Vec::new(), Some(first), Box::new(|_| {}));
-            staged.map_err(io::Error::other)?;
+            // Unlike entries, staged batches cannot be read until they are written, and the epilogue reads them.
+            staged.and_then(|()| self.log.barrier()).map_err(io::Error::other)?;
         }
         let tier = (!remote.is_empty()).then(|| proto::Tier {
             sequence: 1,
@@ -273,14 +274,12 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_restored_log_keeps_its_start_if_compaction_has_emptied_the_first_offsets() {
-        let dir = tempfile::tempdir().unwrap();
+    fn open(dir: &tempfile::TempDir, chain: Chain) -> Seed {
         let engine = Engine::open(dir.path(), Options::default(), Arc::new(|_| ())).unwrap();
         let log = engine.log(PartitionId(1), RetentionClass::from_retention_ms(-1)).unwrap();
         let replica = ReplicaId::new(1, 0);
         let plan = SeedPlan {
-            chain: Arc::new(Chain { start: 5, compacted_end: 34, end: 36, ..Chain::default() }),
+            chain: Arc::new(chain),
             remote: Vec::new(),
             replica,
             voters: vec![replica],
@@ -289,10 +288,37 @@ mod tests {
             is_mirror: false,
             continues_at: None,
         };
-        let mut seed = Seed::open(log.clone(), plan).unwrap();
-        seed.push(placeholders(34..36, 1).map(|it| Batch::parse(it).unwrap()).collect()).unwrap();
+        Seed::open(log, plan).unwrap()
+    }
+
+    fn batches(offsets: Range<i64>) -> Vec<Batch> {
+        placeholders(offsets, 1).map(|it| Batch::parse(it).unwrap()).collect()
+    }
+
+    #[test]
+    fn a_restored_log_keeps_its_start_if_compaction_has_emptied_the_first_offsets() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut seed =
+            open(&dir, Chain { start: 5, compacted_end: 34, end: 36, ..Chain::default() });
+        let log = seed.log.clone();
+        seed.push(batches(34..36)).unwrap();
         seed.finish(&Point::default(), |_| Ok(Vec::new())).unwrap();
         let state = log.state();
         assert_eq!((state.log_start_offset, state.end_offset), (Offset(5), Offset(36)));
+    }
+
+    #[test]
+    fn the_epilogue_reads_the_compacted_batches() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut seed = open(&dir, Chain { compacted_end: 4, end: 4, ..Chain::default() });
+        seed.push(batches(0..4)).unwrap();
+        let mut end = None;
+        let epilogue = |log: &PartitionLog| {
+            end =
+                log.read(Offset(0), Offset(4), 1 << 20).unwrap().last().map(|it| it.next_offset());
+            Ok(Vec::new())
+        };
+        seed.finish(&Point::default(), epilogue).unwrap();
+        assert_eq!(end, Some(Offset(4)));
     }
 }

@@ -80,7 +80,8 @@ pub(crate) fn check_copy(input: &Contents, copied: &[i64], committed: i64) -> Ch
     ensure!(
         consumed == copied,
         "restore/atomicity",
-        "the copier has consumed the offsets {consumed:?}, but the copy has {copied:?}"
+        "the copier is at {committed} of {}..{end} and has consumed {consumed:?}, but the copy has {copied:?}",
+        input.start
     );
     Ok(())
 }
