@@ -27,7 +27,7 @@ pub mod offsets;
 pub mod replicas;
 mod sizer;
 pub mod slow_clients;
-mod space;
+pub mod space;
 mod state;
 mod stranded;
 pub mod survey;

@@ -70,10 +70,23 @@ impl Broker {
         replicas: &[i32],
         cost: u64,
     ) -> Result<Grant, NoSpace> {
+        self.admit_with(partition, replicas, cost, || {
+            Ok(self.disk.admit(Priority::Records, cost)?)
+        })
+    }
+
+    /// As [`Broker::admit_batch`], with `local` in place of this broker's budget.
+    pub fn admit_with<T>(
+        &self,
+        partition: &Partition,
+        replicas: &[i32],
+        cost: u64,
+        local: impl FnOnce() -> Result<T, NoSpace>,
+    ) -> Result<T, NoSpace> {
         if replicas.len() > 1 {
             self.check_followers(partition, replicas, cost)?;
         }
-        let grant = self.disk.admit(Priority::Records, cost)?;
+        let grant = local()?;
         self.others(replicas).for_each(|node| self.peers.use_room(node, cost));
         Ok(grant)
     }

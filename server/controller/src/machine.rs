@@ -45,7 +45,7 @@ impl MetadataMachine {
 impl StateMachine for MetadataMachine {
     fn apply(&mut self, entry: &Committed) -> Bytes {
         let proto::Command { command, request } =
-            proto::Command::decode(entry.payload.clone()).unwrap_or_default();
+            proto::Command::decode(entry.payload).unwrap_or_default();
         let outcome = match command {
             Some(command) => self.image.update(|data| {
                 let before = Counters::of(data);

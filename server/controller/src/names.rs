@@ -39,7 +39,7 @@ pub fn topic_names(store: &Store) -> BTreeMap<PartitionId, (String, usize)> {
                 kind: entry.kind,
                 base_offset: entry.base_offset,
                 next_offset: entry.next_offset(),
-                payload: entry.payload.clone(),
+                payload: &entry.payload,
             });
         }
         true

@@ -104,9 +104,10 @@ mod tests {
 
         fn apply(&mut self, id: u64, position: u64, command: Command) -> proto::Outcome {
             let request = Some(proto::RequestId { id, position });
-            let payload = proto::Command { command: Some(command), request }.encode_to_vec().into();
+            let payload = proto::Command { command: Some(command), request }.encode_to_vec();
             let (kind, base_offset, next_offset) = (EntryKind::Command, Offset(0), Offset(0));
-            let reply = self.1.apply(&Committed { kind, base_offset, next_offset, payload });
+            let reply =
+                self.1.apply(&Committed { kind, base_offset, next_offset, payload: &payload });
             proto::Outcome::decode(reply).unwrap()
         }
     }

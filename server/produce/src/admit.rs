@@ -3,7 +3,7 @@
 //!
 //! A well-formed batch in the topic's codec is not copied. Small compressed batches are validated inline.
 //! Larger ones, and batches that must be rebuilt, go to a blocking thread, a bounded number at a time.
-//! Keys, values, headers and record timestamps never change. The rare paths are boxed, because a future is copied whole.
+//! Keys, values, headers and record timestamps never change.
 //!
 //! Not here: the checks themselves (`check.rs`, `validate.rs`), the codecs (the engine's `records/`).
 
@@ -37,75 +37,68 @@ pub(super) struct Admitted {
     pub(super) append_time: Option<i64>,
 }
 
-/// Checks a partition's records and makes them what the topic stores. `recoding` bounds how many batches
-/// are decompressed at a time, over all connections.
+/// Work for a blocking thread.
+type Work = fn(Bytes, Header, &Rules<'_>) -> Result<Admitted, Rejection>;
+
+/// How far a batch has come without a wait.
+pub(super) enum Admission {
+    Done(Admitted),
+    Blocking(Work, Bytes, Header),
+}
+
+impl Admission {
+    /// Does what is left. `recoding` bounds how many batches are decompressed at a time, over all connections.
+    pub(super) async fn complete(
+        self,
+        rules: Rules<'_>,
+        recoding: &Semaphore,
+    ) -> Result<Admitted, Rejection> {
+        let (work, records, header) = match self {
+            Self::Done(admitted) => return Ok(admitted),
+            Self::Blocking(work, records, header) => (work, records, header),
+        };
+        let stopping =
+            |_| Rejection::new(ResponseError::NotLeaderOrFollower, "the node is stopping");
+        let _permit = recoding.acquire().await.map_err(stopping)?;
+        let work = rules.bind(move |rules| work(records, header, rules));
+        spawn_blocking(work).await.map_err(panicked)?
+    }
+}
+
+/// Checks a partition's records and makes them what the topic stores.
 ///
 /// # Errors
 /// [`Rejection`] with the code Kafka gives.
-pub(super) async fn admit(
-    records: Bytes,
-    rules: Rules<'_>,
-    recoding: &Semaphore,
-) -> Result<Admitted, Rejection> {
-    let header = check::check(&records, &rules)?;
+pub(super) fn admit(records: Bytes, rules: &Rules<'_>) -> Result<Admission, Rejection> {
+    let header = check::check(&records, rules)?;
     let (source, body) = (header.codec(), &records[HEADER_BYTES..]);
-    if is_recompressed(&header, &rules) {
-        return Box::pin(blocking(rebuild, records, header, rules, recoding)).await;
+    if is_recompressed(&header, rules) {
+        return Ok(Admission::Blocking(rebuild, records, header));
     }
     if rules.trusts(&header) {
         compression::check(source, body).map_err(invalid)?;
-        return Ok(stamp(records, header, header.max_timestamp, &rules));
+        return Ok(Admission::Done(stamp(records, header, header.max_timestamp, rules)));
     }
     if source != 0 && records.len() > INLINE_BATCH_BYTES_MAX {
-        return Box::pin(blocking(stream, records, header, rules, recoding)).await;
+        return Ok(Admission::Blocking(stream, records, header));
     }
-    let findings = validate::read(source, body, &header, &rules, INLINE_DECOMPRESSED_BYTES_MAX);
-    if source != 0 {
-        // A request with many partitions must not keep other connections off this thread.
-        tokio::task::consume_budget().await;
-    }
-    let valid = match findings {
-        Err(ScanError::TooLarge(_)) => {
-            return Box::pin(blocking(stream, records, header, rules, recoding)).await;
-        }
-        findings => findings?.verdict(&rules)?,
+    let valid = match validate::read(source, body, &header, rules, INLINE_DECOMPRESSED_BYTES_MAX) {
+        Err(ScanError::TooLarge(_)) => return Ok(Admission::Blocking(stream, records, header)),
+        findings => findings?.verdict(rules)?,
     };
-    finish(records, header, valid, rules, recoding).await
+    Ok(finish(records, header, valid, rules))
 }
 
 /// Makes a batch whose records are `valid` what the topic stores.
-///
-/// # Errors
-/// As [`admit`].
-pub(super) async fn finish(
-    records: Bytes,
-    header: Header,
-    valid: Valid,
-    rules: Rules<'_>,
-    recoding: &Semaphore,
-) -> Result<Admitted, Rejection> {
-    if !valid.is_sequential || is_recompressed(&header, &rules) {
-        return Box::pin(blocking(rebuild, records, header, rules, recoding)).await;
+pub(super) fn finish(records: Bytes, header: Header, valid: Valid, rules: &Rules<'_>) -> Admission {
+    if !valid.is_sequential || is_recompressed(&header, rules) {
+        return Admission::Blocking(rebuild, records, header);
     }
-    Ok(stamp(records, header, valid.max_timestamp, &rules))
+    Admission::Done(stamp(records, header, valid.max_timestamp, rules))
 }
 
 fn is_recompressed(header: &Header, rules: &Rules<'_>) -> bool {
     codec::number(rules.settings.compression).is_some_and(|to| to != header.codec())
-}
-
-/// Runs `work` on a blocking thread, once `recoding` has a permit.
-async fn blocking(
-    work: fn(Bytes, Header, &Rules<'_>) -> Result<Admitted, Rejection>,
-    records: Bytes,
-    header: Header,
-    rules: Rules<'_>,
-    recoding: &Semaphore,
-) -> Result<Admitted, Rejection> {
-    let stopping = |_| Rejection::new(ResponseError::NotLeaderOrFollower, "the node is stopping");
-    let _permit = recoding.acquire().await.map_err(stopping)?;
-    let work = rules.bind(move |rules| work(records, header, rules));
-    spawn_blocking(work).await.map_err(panicked)?
 }
 
 pub(super) fn panicked(_: JoinError) -> Rejection {

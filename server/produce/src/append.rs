@@ -7,7 +7,7 @@
 //! - A batch is not appended while an earlier one of its connection and partition may still be retried.
 //! - A batch is proposed again only if its last proposal is known not to be in the log.
 //!
-//! Futures are copied whole for each batch, so the waits that most batches do not need are boxed.
+//! [`Context::try_propose`] has the rules, and never waits. [`Context::propose`] awaits what it names, and tries again.
 //!
 //! Not here: what a connection remembers (`order.rs`).
 
@@ -16,18 +16,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::poll_immediate;
 use jangbu_engine::batch::Header;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::Proposed;
 use super::check::Rejection;
-use super::order::{InFlight, ProduceOrder, Stage, Target};
+use super::order::{ProduceOrder, Target};
+use super::space::{self, Space};
 use jangbu_broker::Broker;
 use jangbu_broker::error_codes::partition_code;
+use jangbu_broker::space::NoSpace;
 use jangbu_broker::tasks::health::{may_be_deposed, may_regain_majority};
 use jangbu_controller::Topic;
-use jangbu_replication::partition::{Appended, Appending, Error, Guard, Partition};
+use jangbu_replication::consensus::Completion;
+use jangbu_replication::partition::{Append, Appended, Appending, Error, Guard, Partition, Round};
 use jangbu_replication::producers::Refused;
 
 /// Between two attempts to propose a batch.
@@ -61,8 +64,43 @@ pub struct Batch {
 pub struct Proposal {
     appending: Appending,
     proposed_at: Instant,
-    in_flight: Arc<InFlight>,
-    previous: Option<Arc<InFlight>>,
+}
+
+/// A batch that is to be proposed to partition `index` of `topic`.
+pub(super) struct Attempt<'a> {
+    pub(super) batch: Batch,
+    pub(super) topic: &'a Topic,
+    pub(super) index: i32,
+    pub(super) append_time: Option<i64>,
+    /// The disk space that it needs.
+    pub(super) cost: u64,
+    pub(super) space: Space,
+}
+
+impl Attempt<'_> {
+    pub(super) fn proposed(self, appending: Appending, proposed_at: Instant) -> Proposed {
+        let proposal = Proposal { appending, proposed_at };
+        Proposed { batch: self.batch, proposal, append_time: self.append_time }
+    }
+}
+
+/// Why a batch is not proposed.
+pub(super) enum Blocked {
+    Refused(Rejection),
+    Wait(Wait),
+}
+
+/// What a batch waits for.
+pub(super) enum Wait {
+    Space(NoSpace),
+    /// Enough replicas that are in sync.
+    Replicas,
+    /// Its turn in the partition, after the batch of this round.
+    Partition(Option<Round>),
+    /// The result of the batch before it, whose round is over.
+    Previous(Round),
+    /// A majority that confirms the leader.
+    Quorum,
 }
 
 impl Context<'_> {
@@ -76,81 +114,95 @@ impl Context<'_> {
         }
     }
 
-    /// Proposes `batch`, which is for partition `index` of `topic`.
-    pub async fn propose(
+    /// Proposes a batch, so that it is stored only if the one before it is.
+    pub(super) fn try_propose(
         self,
-        batch: &Batch,
-        topic: &Topic,
-        index: i32,
-    ) -> Result<Proposal, Rejection> {
-        while self.check_in_sync(batch, topic, index).is_err() {
-            // Stalled followers count as out of sync, though they may be back before the request times out.
-            if !self.is_stalled(&batch.partition) || !self.may_wait(batch) {
-                // They may have returned since the first check.
-                self.check_in_sync(batch, topic, index)?;
-                break;
-            }
-            Box::pin(sleep(RETRY_PAUSE)).await;
+        attempt: &mut Attempt<'_>,
+        completion: &Completion,
+    ) -> Result<Appending, Blocked> {
+        space::take(self.broker, attempt).map_err(|cause| Blocked::Wait(Wait::Space(cause)))?;
+        self.check_in_sync(attempt).map_err(|_| Blocked::Wait(Wait::Replicas))?;
+        let batch @ Batch { partition, bytes, header, guard, target } = &attempt.batch;
+        let (after, is_fenced) = self.order.before(*target);
+        if is_fenced && !partition.checks_sequence_of(header) {
+            return Err(Blocked::Refused(self.refuse_fenced(batch)));
         }
-        let (previous, is_fenced) = self.order.before(batch.target);
-        if is_fenced && !batch.partition.checks_sequence_of(&batch.header) {
-            return Err(self.refuse_fenced(batch));
-        }
-        let appending = self.append(batch, -1, previous.as_deref()).await?;
-        let in_flight = self.order.begin(batch.target, appending.round());
-        Ok(Proposal { appending, proposed_at: Instant::now(), in_flight, previous })
+        let append = Append { epoch: -1, after, guard: *guard, batch: bytes, header };
+        let result = partition.try_append(append, completion);
+        self.begun(batch, after, result.ok_or(Blocked::Wait(Wait::Partition(after)))?)
     }
 
-    /// Hands `batch` to the log so that it is stored only if `previous` is. `epoch` is the leader's, or -1 for any.
-    async fn append(
+    /// Proposes a batch after `wait`, and after whatever else is in its way then.
+    pub(super) async fn propose(
         self,
-        batch: &Batch,
-        epoch: i32,
-        previous: Option<&InFlight>,
-    ) -> Result<Appending, Rejection> {
-        let Batch { partition, bytes, header, guard, .. } = batch;
+        mut attempt: Attempt<'_>,
+        mut wait: Option<Wait>,
+        completion: &Completion,
+    ) -> Result<Proposed, Rejection> {
+        let mut space_deadline = None;
         loop {
-            let after = match previous.map(InFlight::stage) {
-                None | Some(Stage::Stored) => None,
-                Some(Stage::Proposed(round)) => Some(round),
-                Some(Stage::Failed) => return Err(rejection(&Error::Interrupted)),
-            };
-            let appending =
-                partition.append_guarded(epoch, after, *guard, bytes.clone(), header).await;
-            match (appending, previous.zip(after)) {
-                (Ok(appending), _) => return Ok(appending),
-                (Err(Error::Interrupted), Some((previous, round))) => {
-                    let mut left = Box::pin(previous.left(round));
-                    self.wait(batch, Instant::now(), left.as_mut()).await?;
+            let (batch, mut result) = (&attempt.batch, None);
+            match wait {
+                None => {}
+                Some(Wait::Space(cause)) => {
+                    space::wait(self, &attempt, cause, &mut space_deadline).await?;
                 }
-                (Err(Error::NoQuorum | Error::Timeout), _) if self.may_wait(batch) => {
-                    Box::pin(sleep(RETRY_PAUSE)).await;
+                // Stalled followers count as out of sync, though they may be back before the request times out.
+                Some(Wait::Replicas)
+                    if self.is_stalled(&batch.partition) && self.may_wait(batch) =>
+                {
+                    sleep(RETRY_PAUSE).await;
                 }
-                (Err(Error::FencedEpoch { .. }), _) => return Err(rejection(&Error::NotLeader)),
-                (Err(Error::Refused(Refused::Unverified { .. })), _) => {
-                    // A repeated marker of an earlier transaction also voids a guard. Only the coordinator knows whether
-                    // the transaction has ended, and the client's retry asks it.
-                    let text = "the transaction must be verified again; retry";
-                    return Err(Rejection::new(ResponseError::NotEnoughReplicas, text));
+                // They may have returned since the first check.
+                Some(Wait::Replicas) => self.check_in_sync(&attempt)?,
+                Some(Wait::Partition(after)) => {
+                    result = Some(self.begun(batch, after, batch.append(-1, after).await));
                 }
-                (Err(error), _) => {
-                    // These can interrupt a write that has begun.
-                    let is_in_doubt = partition.has_abdicated()
-                        || matches!(error, Error::Stopped | Error::Broken | Error::Log(_));
-                    return Err(Rejection { is_in_doubt, ..rejection(&error) });
+                Some(Wait::Previous(round)) => {
+                    let left = pin!(self.order.left(batch.target, round));
+                    self.wait(batch, Instant::now(), left).await?;
                 }
+                Some(Wait::Quorum) => sleep(RETRY_PAUSE).await,
+            }
+            match result.unwrap_or_else(|| self.try_propose(&mut attempt, completion)) {
+                Ok(appending) => return Ok(attempt.proposed(appending, Instant::now())),
+                Err(Blocked::Refused(rejection)) => return Err(rejection),
+                Err(Blocked::Wait(next)) => wait = Some(next),
             }
         }
     }
 
-    /// Waits until a proposed batch is committed.
+    /// Takes the partition's result for the first proposal of a batch.
+    fn begun(
+        self,
+        batch: &Batch,
+        after: Option<Round>,
+        result: Result<Appending, Error>,
+    ) -> Result<Appending, Blocked> {
+        let appending = result.map_err(|error| match (&error, after) {
+            (Error::Interrupted, Some(round)) => Blocked::Wait(Wait::Previous(round)),
+            _ if self.awaits_quorum(batch, &error) => Blocked::Wait(Wait::Quorum),
+            _ => Blocked::Refused(batch.rejection(&error)),
+        })?;
+        self.order.begin(batch.target, appending.round());
+        Ok(appending)
+    }
+
+    fn awaits_quorum(self, batch: &Batch, error: &Error) -> bool {
+        matches!(error, Error::NoQuorum | Error::Timeout) && self.may_wait(batch)
+    }
+
+    /// Waits until a proposed batch is committed. The batches of a partition must come in the order of their proposals.
     pub async fn commit(self, batch: &Batch, proposal: Proposal) -> Result<Appended, Rejection> {
-        let in_flight = Arc::clone(&proposal.in_flight);
-        let committed = self.commit_or_repeat(batch, proposal).await;
+        let committed = match proposal.appending.peek() {
+            Some(appended) => Ok(appended),
+            // Boxed, because most batches of a request are committed with its first one.
+            None => Box::pin(self.commit_or_repeat(batch, proposal)).await,
+        };
         if let Err(rejection) = &committed {
             self.rejected(batch.target, rejection);
         }
-        self.order.finish(batch.target, &in_flight, committed.is_ok());
+        self.order.finish(batch.target, committed.is_ok());
         committed.map_err(|rejection| Rejection { is_in_doubt: true, ..rejection })
     }
 
@@ -161,7 +213,7 @@ impl Context<'_> {
         batch: &Batch,
         proposal: Proposal,
     ) -> Result<Appended, Rejection> {
-        let Proposal { mut appending, proposed_at, in_flight, previous } = proposal;
+        let Proposal { mut appending, proposed_at } = proposal;
         let epoch = appending.round().epoch();
         loop {
             let error = match self.wait(batch, proposed_at, pin!(appending.appended())).await? {
@@ -175,25 +227,29 @@ impl Context<'_> {
                 return Err(rejection(&error));
             }
             jangbu_log::debug!(partition = %batch.partition.id(), "retrying a dropped batch proposal");
-            appending = Box::pin(self.append(batch, epoch, previous.as_deref())).await?;
-            in_flight.set_stage(Stage::Proposed(appending.round()));
+            appending = Box::pin(self.repeat(batch, epoch)).await?;
+        }
+    }
+
+    /// Proposes the oldest batch in flight of a partition again.
+    async fn repeat(self, batch: &Batch, epoch: i32) -> Result<Appending, Rejection> {
+        if self.order.follows_failure(batch.target) {
+            return Err(rejection(&Error::Interrupted));
+        }
+        loop {
+            match batch.append(epoch, None).await {
+                Ok(appending) => {
+                    self.order.repeat(batch.target, appending.round());
+                    return Ok(appending);
+                }
+                Err(error) if self.awaits_quorum(batch, &error) => sleep(RETRY_PAUSE).await,
+                Err(error) => return Err(batch.rejection(&error)),
+            }
         }
     }
 
     /// Waits for `result` until the request times out or another leader may have been elected.
     async fn wait<T>(
-        self,
-        batch: &Batch,
-        since: Instant,
-        mut result: Pin<&mut impl Future<Output = T>>,
-    ) -> Result<T, Rejection> {
-        match poll_immediate(&mut result).await {
-            Some(result) => Ok(result),
-            None => Box::pin(self.watch(batch, since, result)).await,
-        }
-    }
-
-    async fn watch<T>(
         self,
         batch: &Batch,
         mut since: Instant,
@@ -254,8 +310,11 @@ impl Context<'_> {
     }
 
     /// Checks that as many replicas are in sync as the topic wants for acks=all.
-    fn check_in_sync(self, batch: &Batch, topic: &Topic, index: i32) -> Result<(), Rejection> {
-        let placed = topic.partition(index);
+    fn check_in_sync(
+        self,
+        Attempt { batch, topic, index, .. }: &Attempt<'_>,
+    ) -> Result<(), Rejection> {
+        let placed = topic.partition(*index);
         let Some(placed) = placed.filter(|_| self.acks == -1) else { return Ok(()) };
         // Capped at the replication factor, as by Kafka's `Partition.effectiveMinIsr`.
         let configured = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);
@@ -277,6 +336,30 @@ impl Context<'_> {
 impl Batch {
     fn is_idempotent(&self) -> bool {
         self.header.producer_id >= 0
+    }
+
+    async fn append(&self, epoch: i32, after: Option<Round>) -> Result<Appending, Error> {
+        let Self { partition, bytes, header, guard, .. } = self;
+        partition.append_guarded(epoch, after, *guard, bytes.clone(), header).await
+    }
+
+    /// The response to a batch that its partition has not taken.
+    fn rejection(&self, error: &Error) -> Rejection {
+        match error {
+            Error::FencedEpoch { .. } => rejection(&Error::NotLeader),
+            // A repeated marker of an earlier transaction also voids a guard. Only the coordinator knows whether the
+            // transaction has ended, and the client's retry asks it.
+            Error::Refused(Refused::Unverified { .. }) => {
+                let text = "the transaction must be verified again; retry";
+                Rejection::new(ResponseError::NotEnoughReplicas, text)
+            }
+            _ => {
+                // These can interrupt a write that has begun.
+                let is_in_doubt = self.partition.has_abdicated()
+                    || matches!(error, Error::Stopped | Error::Broken | Error::Log(_));
+                Rejection { is_in_doubt, ..rejection(error) }
+            }
+        }
     }
 }
 

@@ -29,18 +29,27 @@ pub async fn stored_form(
     partition: &Arc<Partition>,
     batch: Bytes,
 ) -> Bytes {
-    let Some(level) = topic.extra.at_rest_level else { return batch };
+    match level(broker, topic, partition, &batch) {
+        Some(level) => compress(broker, partition, batch, level).await,
+        None => batch,
+    }
+}
+
+/// The level at which `batch` is to be compressed now, if any.
+pub(super) fn level(
+    broker: &Broker,
+    topic: &Topic,
+    partition: &Partition,
+    batch: &Bytes,
+) -> Option<i32> {
+    let level = topic.extra.at_rest_level?;
     let effort = *broker.effort.lock();
     let has_own_level = effort == Effort::Normal && level != FLUSH_LEVEL;
     let is_wanted = effort == Effort::Full
         || (batch.len() >= LARGE_BATCH_BYTES
             && (has_own_level || crosses_racks(broker, partition))
             && !partition.compressor.skips_next());
-    if !is_wanted || !partition.compressor.is_promising(&batch) {
-        return batch;
-    }
-    // Boxed, so that other batches do not pay for the size of this future.
-    Box::pin(compress(broker, partition, batch, level)).await
+    (is_wanted && partition.compressor.is_promising(batch)).then_some(level)
 }
 
 /// Smaller batches are compressed on the connection instead, where they share a context, but once for each follower.
@@ -51,7 +60,12 @@ fn crosses_racks(broker: &Broker, partition: &Partition) -> bool {
         && broker.controller.image().placement(partition.id()).is_some_and(is_distant)
 }
 
-async fn compress(broker: &Broker, partition: &Arc<Partition>, batch: Bytes, level: i32) -> Bytes {
+pub(super) async fn compress(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    batch: Bytes,
+    level: i32,
+) -> Bytes {
     let compressed = if batch.len() <= INLINE_BYTES_MAX && level <= INLINE_LEVEL_MAX {
         // A request with many partitions must not keep other connections off this thread.
         tokio::task::consume_budget().await;

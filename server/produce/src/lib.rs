@@ -1,6 +1,6 @@
 //! The write path that the Kafka port and the HTTP port share: validate a batch, propose it, wait for its commit.
 //!
-//! Order, backpressure and timeouts are in `append.rs`.
+//! The steps of a request are in `request.rs`. Order, backpressure and timeouts are in `append.rs`.
 //!
 //! Not here: requests, authorization and quotas (`server/kafka/src/handlers/produce.rs`, `server/http/src/v1/produce.rs`).
 
@@ -17,6 +17,7 @@ pub mod at_rest;
 pub mod check;
 mod compression;
 pub mod order;
+mod request;
 mod schemas;
 mod space;
 mod validate;
@@ -26,12 +27,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use self::admit::Admitted;
 use self::append::{Batch, Context, Proposal};
-use self::check::{Rejection, Rules};
+use self::check::Rejection;
 use self::order::Target;
+pub use self::request::Request;
 use jangbu_broker::topics::{Refusal, is_internal, mirror};
-use jangbu_broker::{Broker, Lookup, now_ms};
+use jangbu_broker::{Broker, Lookup};
 use jangbu_controller::Topic;
 use jangbu_coordinator::schemas::Registry;
 use jangbu_replication::partition::{Guard, Partition};
@@ -91,18 +92,7 @@ pub async fn propose(
     version: i16,
     records: Bytes,
 ) -> Result<Proposed, Rejection> {
-    let (broker, Destination { topic, index, partition, target, guard }) = (context.broker, to);
-    let rules = Rules::new(version, topic, index, now_ms());
-    let admitted = if topic.extra.key_schema.is_on() || topic.extra.value_schema.is_on() {
-        // Boxed, so that other topics do not pay for the size of this future.
-        Box::pin(schemas::admit(broker, registry, topic, records, rules)).await?
-    } else {
-        admit::admit(records, rules, &broker.recoding).await?
-    };
-    let Admitted { batch, header, append_time } = admitted;
-    let batch = at_rest::stored_form(broker, topic, &partition, batch).await;
-    let batch = Batch { partition, target, bytes: batch, header, guard };
-    let _grant = space::admit(context, &batch, topic, index).await?;
-    let proposal = context.propose(&batch, topic, index).await?;
-    Ok(Proposed { batch, proposal, append_time })
+    let mut request = Request::new(context, registry, version, 1);
+    request.add(Ok(to), records);
+    request.propose().await.pop().expect("each batch has a result")
 }

@@ -5,12 +5,13 @@
 //! error fences the partition on that connection. The fence ends with the connection, after which the client resends
 //! everything in order, or when no earlier request can be on its way any more.
 //!
-//! Invariant: at most [`FENCES_MAX`] fences, and one [`InFlight`] for each partition of an unanswered request.
+//! Invariants:
+//! - At most [`FENCES_MAX`] fences, and one [`Lane`] for each partition with a batch in flight.
+//! - The batches of a partition are finished in the order in which they were begun.
 //!
 //! Not here: appending (`append.rs`), when fences are lifted (`server/kafka/src/connection.rs`).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use jangbu_panics::sync::Mutex;
@@ -35,85 +36,92 @@ impl Target {
     }
 }
 
-/// A batch that was proposed and is not answered yet.
+/// The batches of one partition that are proposed and not finished.
 #[derive(Debug)]
-pub struct InFlight {
-    stage: Mutex<Stage>,
-    changed: Notify,
-}
-
-/// How far a batch has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
-    /// It was last proposed in this round.
-    Proposed(Round),
-    Stored,
-    Failed,
-}
-
-impl InFlight {
-    pub fn stage(&self) -> Stage {
-        *self.stage.lock()
-    }
-
-    pub(crate) fn set_stage(&self, stage: Stage) {
-        *self.stage.lock() = stage;
-        self.changed.notify_waiters();
-    }
-
-    /// Waits until it is answered, or proposed again in another round than `round`.
-    pub async fn left(&self, round: Round) {
-        loop {
-            // Registered before the check, so that no notification is missed.
-            let changed = self.changed.notified();
-            if self.stage() != Stage::Proposed(round) {
-                return;
-            }
-            changed.await;
-        }
-    }
+struct Lane {
+    count: usize,
+    /// In which the newest one was last proposed.
+    round: Round,
+    /// Whether the batch before the oldest one has failed.
+    has_failed: bool,
 }
 
 /// The produce state of one connection.
 #[derive(Debug, Default)]
 pub struct ProduceOrder {
     state: Mutex<State>,
+    changed: Notify,
     pipelined: AtomicBool,
     closing: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    last: FastMap<Target, Arc<InFlight>>,
+    lanes: FastMap<Target, Lane>,
     fenced: BTreeSet<Target>,
+    /// Whether somebody waits for a lane to change.
+    is_watched: bool,
 }
 
 impl ProduceOrder {
-    /// The newest unanswered batch for `target`, and whether `target` is fenced.
-    pub fn before(&self, target: Target) -> (Option<Arc<InFlight>>, bool) {
+    /// The round of the newest batch in flight for `target`, and whether `target` is fenced.
+    pub(crate) fn before(&self, target: Target) -> (Option<Round>, bool) {
         let state = self.state.lock();
-        (state.last.get(&target).cloned(), state.fenced.contains(&target))
+        (state.lanes.get(&target).map(|lane| lane.round), state.fenced.contains(&target))
     }
 
     /// Records a proposed batch. [`ProduceOrder::finish`] must follow.
-    pub fn begin(&self, target: Target, round: Round) -> Arc<InFlight> {
-        let stage = Mutex::new(Stage::Proposed(round));
-        let batch = Arc::new(InFlight { stage, changed: Notify::new() });
-        self.state.lock().last.insert(target, Arc::clone(&batch));
-        batch
+    pub(crate) fn begin(&self, target: Target, round: Round) {
+        let mut state = self.state.lock();
+        let lane = state.lanes.entry(target).or_insert(Lane { count: 0, round, has_failed: false });
+        (lane.count, lane.round) = (lane.count + 1, round);
     }
 
-    /// Records the result of a proposed batch. One that the client will retry must be fenced first.
-    pub fn finish(&self, target: Target, batch: &Arc<InFlight>, stored: bool) {
+    /// Whether the oldest batch in flight follows one that has failed.
+    pub(crate) fn follows_failure(&self, target: Target) -> bool {
+        self.state.lock().lanes.get(&target).is_some_and(|lane| lane.has_failed)
+    }
+
+    /// Records that the oldest batch in flight was proposed again.
+    pub(crate) fn repeat(&self, target: Target, round: Round) {
+        self.change(target, |lane| lane.round = if lane.count == 1 { round } else { lane.round });
+    }
+
+    /// Records the result of the oldest batch in flight. One that the client will retry must be fenced first.
+    pub(crate) fn finish(&self, target: Target, is_stored: bool) {
+        self.change(target, |lane| (lane.count, lane.has_failed) = (lane.count - 1, !is_stored));
+    }
+
+    fn change(&self, target: Target, change: impl FnOnce(&mut Lane)) {
         let mut state = self.state.lock();
-        if state.last.get(&target).is_some_and(|last| Arc::ptr_eq(last, batch)) {
-            state.last.remove(&target);
+        let lane = state.lanes.get_mut(&target).expect("a batch in flight has a lane");
+        change(lane);
+        if lane.count == 0 {
+            state.lanes.remove(&target);
         }
-        if state.last.is_empty() {
-            state.last.shrink_to(CAPACITY_KEPT);
+        if state.lanes.is_empty() {
+            state.lanes.shrink_to(CAPACITY_KEPT);
         }
-        drop(state);
-        batch.set_stage(if stored { Stage::Stored } else { Stage::Failed });
+        if std::mem::take(&mut state.is_watched) {
+            drop(state);
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Waits until the newest batch for `target` is finished, or proposed again in another round than `round`.
+    pub(crate) async fn left(&self, target: Target, round: Round) {
+        loop {
+            // Registered before the check, so that no notification is missed.
+            let changed = self.changed.notified();
+            {
+                let mut state = self.state.lock();
+                if state.lanes.get(&target).is_none_or(|lane| lane.round != round) {
+                    return;
+                }
+                state.is_watched = true;
+            }
+            changed.await;
+        }
     }
 
     /// Records that a batch for `target` got an error that clients retry.

@@ -40,7 +40,8 @@ pub(super) async fn admit(
         let (valid, verdict) = pass(broker, checker, &records, header, rules).await?;
         checker = match verdict {
             Verdict::Valid => {
-                return admit::finish(records, header, valid, rules, &broker.recoding).await;
+                let admission = admit::finish(records, header, valid, &rules);
+                return admission.complete(rules, &broker.recoding).await;
             }
             Verdict::Invalid(rejected) => {
                 broker.metrics.schema_rejected_batches.add(1);

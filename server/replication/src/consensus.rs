@@ -40,6 +40,7 @@ pub(crate) use recovery::seed;
 pub use recovery::{force, repaired};
 pub use shared::api::{Applied, Committed, Error, Leadership, Members, ReplicaId, StateMachine};
 pub use shared::codec::committed;
+pub use shared::completion::Completion;
 pub use shared::fingerprint::fingerprint;
 pub use shared::log::Log;
 

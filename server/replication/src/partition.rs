@@ -6,9 +6,10 @@
 //! - An idempotent producer's batch is proposed at most once, however often it is sent.
 //! - Batches are opaque: only their fixed header is read.
 //!
-//! Not here: Kafka requests and answers (the handlers), which partitions exist (`replicas.rs`), the disk (`reading.rs`),
+//! Not here: Kafka requests and answers (the handlers), which partitions exist (`replicas.rs`), appends (`append.rs`), the disk (`reading.rs`),
 //! markers and `read_committed` (`transactions.rs`).
 
+mod append;
 mod cleaning;
 mod damage;
 mod export;
@@ -30,23 +31,22 @@ mod transactions;
 mod waiters;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use bytes::Bytes;
 use jangbu_boxed::boxed;
 use jangbu_engine::at_rest::Compressor;
 use jangbu_engine::{
     CleanRules, CleanStep, EntryKind, Epoch, Error as EngineError, Gaps, Index, Offset,
-    PartitionId, PartitionLog, Term, batch::Header,
+    PartitionId, PartitionLog, Term,
 };
-use jangbu_panics::Critical;
 use jangbu_panics::sync::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::consensus::{self, Group, Leadership, Log, Network, Proposal, ReplicaId};
+use crate::consensus::{self, Group, Leadership, Log, Network, ReplicaId};
 pub(crate) use crate::producers::OpenTransaction;
-use crate::producers::{Refused, Seen};
+use crate::producers::Refused;
+pub use append::{Append, Appended, Appending, Round};
 pub use export::{CleanerHold, Compacted, Holds};
 pub use guards::Guard;
 use jangbu_base::resources::metrics::Metrics;
@@ -58,20 +58,9 @@ pub use prefetch::Prefetch;
 pub use quick::Quick;
 pub use readers::Readers;
 pub use seed::{Seed, SeedPlan};
-use tables::Judgement;
 pub use terms::Terms;
 pub use tier::{RemoteReads, Unavailable};
 pub use waiters::Waiting;
-
-/// How long a batch may be in flight before it is looked whether it still is.
-const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// For so long batches that were refused for want of a leader are expected to be sent again.
-const SETTLING: Duration = Duration::from_secs(5);
-/// For so long after batches came to nothing, those that were sent right behind them may come.
-const FOLLOWING: Duration = Duration::from_secs(1);
-
-/// The held lock [`Partition::order`].
-type Order<'a> = tokio::sync::MutexGuard<'a, Option<tokio::time::Instant>>;
 
 /// Why a partition did not do what was asked.
 #[derive(Debug, thiserror::Error)]
@@ -142,75 +131,6 @@ pub struct Bounds {
 pub struct EpochEnd {
     pub epoch: i32,
     pub end_offset: Offset,
-}
-
-/// A batch in the log.
-#[derive(Debug, Clone, Copy)]
-pub struct Appended {
-    /// Offset of its first record.
-    pub offset: Offset,
-    /// Its largest timestamp, when an earlier request has appended it.
-    pub known_timestamp: Option<i64>,
-}
-
-/// A run of proposals without a gap: when one of them is dropped, so are all later ones of the same round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Round {
-    term: Term,
-    number: u64,
-}
-
-impl Round {
-    /// The leader epoch it belongs to.
-    pub fn epoch(self) -> i32 {
-        epoch_of(self.term)
-    }
-}
-
-/// A batch on its way into the log.
-#[derive(Debug)]
-pub struct Appending<L: Log = PartitionLog> {
-    partition: Arc<Partition<L>>,
-    step: Step,
-    round: Round,
-}
-
-#[derive(Debug)]
-enum Step {
-    Proposed(Proposal),
-    Known(Seen),
-    /// The same batch was proposed by an earlier request and is not committed yet.
-    InFlight(Box<Header>),
-}
-
-impl<L: Log> Appending<L> {
-    /// The round in which it was proposed.
-    pub fn round(&self) -> Round {
-        self.round
-    }
-
-    /// Waits until the batch is durable on a majority; where it is.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] when leadership was lost on the way: the batch may or may not survive.
-    pub async fn appended(self) -> Result<Appended, Error> {
-        let seen = match self.step {
-            Step::Proposed(proposal) => {
-                let applied = match proposal.await {
-                    Ok(applied) => applied,
-                    Err(error) => {
-                        self.partition.progress.doubt();
-                        Box::pin(self.partition.group.handed_over()).await;
-                        return Err(error.into());
-                    }
-                };
-                return Ok(Appended { offset: applied.base_offset, known_timestamp: None });
-            }
-            Step::Known(seen) => seen,
-            Step::InFlight(header) => Box::pin(self.partition.wait_for_twin(&header)).await?,
-        };
-        Ok(Appended { offset: seen.offset, known_timestamp: Some(seen.timestamp) })
-    }
 }
 
 /// What bounds reads of the disk, over all partitions.
@@ -338,13 +258,6 @@ impl<L: Log> Partition<L> {
         Ok(self.group.settle().await?)
     }
 
-    /// Forgets what was in flight when nothing is any more. The caller holds the order.
-    fn begin_anew(&self) {
-        self.progress.forget_in_flight();
-        self.group.begin_turns();
-        self.round.fetch_add(1, Ordering::Relaxed);
-    }
-
     /// Stores what a restart would otherwise have to apply again.
     pub fn save_checkpoint(&self) {
         self.group.save_checkpoint();
@@ -408,168 +321,6 @@ impl<L: Log> Partition<L> {
 
     fn not_leading(&self) -> Error {
         if self.is_broken() { Error::Broken } else { Error::NotLeader }
-    }
-
-    /// Hands a data batch to the log, if this replica leads in `epoch`; -1 is any. `header` is its parsed header; the caller has
-    /// checked the CRC. The batch may be compressed at rest.
-    ///
-    /// With `after`, it is stored only if one that was proposed in that round is. A batch that opens a transaction needs the
-    /// `guard` that [`Partition::verification`] gave before the coordinator confirmed the transaction.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Timeout`], [`Error::Refused`], [`Error::Stopped`],
-    /// [`Error::FencedEpoch`], [`Error::UnknownEpoch`]; [`Error::Interrupted`] when the round `after` is over.
-    pub async fn append_guarded(
-        self: &Arc<Self>,
-        epoch: i32,
-        after: Option<Round>,
-        guard: Option<Guard>,
-        batch: Bytes,
-        header: &Header,
-    ) -> Result<Appending<L>, Error> {
-        if self.has_abdicated() {
-            return Err(Error::NotLeader);
-        }
-        let appending = std::pin::pin!(self.append_in_order(epoch, after, guard, batch, header));
-        tokio::select! {
-            biased;
-            appending = appending => appending,
-            error = async { Box::pin(self.abdicated()).await } => Err(error),
-        }
-    }
-
-    /// Returns once this replica has abdicated. Otherwise a proposer would wait for the hung disk, and its client would not
-    /// find the new leader.
-    async fn abdicated(&self) -> Error {
-        self.abdication().await;
-        self.progress.doubt();
-        Error::NotLeader
-    }
-
-    /// Takes the order once a proposal can follow at once, if this replica leads in `epoch`; -1 is any.
-    async fn take_order(&self, epoch: i32) -> Result<(Order<'_>, Round), Error> {
-        let quorum_failures = self.quorum_failures.load(Ordering::Relaxed);
-        let mut lost = self.order.lock().await;
-        self.check_leader(epoch)?;
-        // Callers that queued behind a failed attempt share its result, instead of waiting for one each.
-        if self.quorum_failures.load(Ordering::Relaxed) != quorum_failures {
-            return Err(Error::NoQuorum);
-        }
-        if self.progress.is_doubtful() {
-            self.group.settle().await.map_err(|error| self.unconfirmed(error))?;
-            self.begin_anew();
-            *lost = Some(tokio::time::Instant::now());
-        }
-        self.group.wait_for_disk().await;
-        // What is judged is in flight from then on, so nothing may be in the way of proposing it.
-        self.group.renew_lease().await.map_err(|error| self.unconfirmed(error))?;
-        let leadership = self.group.leadership();
-        check_epoch(epoch, leadership)?;
-        if !leadership.local {
-            return Err(self.not_leading());
-        }
-        Ok((lost, Round { term: leadership.term, number: self.round.load(Ordering::Relaxed) }))
-    }
-
-    async fn append_in_order(
-        self: &Arc<Self>,
-        epoch: i32,
-        after: Option<Round>,
-        guard: Option<Guard>,
-        batch: Bytes,
-        header: &Header,
-    ) -> Result<Appending<L>, Error> {
-        let (lost, round) = self.take_order(epoch).await?;
-        if after.is_some_and(|after| after != round) {
-            return Err(Error::Interrupted);
-        }
-        if self.is_mirror() {
-            return Err(Error::Mirror);
-        }
-        let follows_lost = || lost.is_some_and(|at| at.elapsed() < FOLLOWING);
-        let judgement = match self.progress.judge(header, guard, round.term, follows_lost) {
-            Ok(judgement) => judgement,
-            Err(refused) => {
-                drop(lost);
-                // What is missing here another replica may have taken, which leads since.
-                self.group.linearize().await?;
-                if self.follows_refused(&refused, header, round.term) {
-                    return Err(Error::NotLeader);
-                }
-                return Err(refused.into());
-            }
-        };
-        let step = match judgement {
-            Judgement::Append => {
-                // It counts as in flight, so the producer's next batch would be stored behind a gap.
-                let _critical = Critical::enter();
-                fail::fail_point!("partition-propose-before");
-                let proposed =
-                    self.group.propose_in_turn(round.term, EntryKind::Batch, batch).await;
-                Step::Proposed(proposed.inspect_err(|_| self.progress.doubt())?)
-            }
-            Judgement::Duplicate(seen) => Step::Known(seen),
-            Judgement::InFlight => Step::InFlight(Box::new(*header)),
-            Judgement::Retry => return Err(Error::NotLeader),
-        };
-        Ok(Appending { partition: Arc::clone(self), step, round })
-    }
-
-    /// The error for a check of the leadership that failed before anything was proposed.
-    fn unconfirmed(&self, error: consensus::Error) -> Error {
-        if error != consensus::Error::NotLeader || !self.leads() {
-            return error.into();
-        }
-        self.quorum_failures.fetch_add(1, Ordering::Relaxed);
-        Error::NoQuorum
-    }
-
-    /// Whether the batch's sequence number alone keeps it from overtaking an earlier one. That is not so for a later batch
-    /// of an unknown producer, which may begin anywhere.
-    pub fn checks_sequence_of(&self, header: &Header) -> bool {
-        header.producer_id >= 0
-            && (header.base_sequence == 0
-                || self.progress.has_taken_since(header.producer_id, Offset(0)))
-    }
-
-    /// Whether what is missing before a producer's batch may have been refused a moment ago, because nobody led here yet. A
-    /// client that is told so of this one too sends all of them again, in order. Told that it is out of order instead,
-    /// librdkafka begins a new epoch, and sends as new what an earlier leader may have appended.
-    fn follows_refused(&self, refused: &Refused, header: &Header, term: Term) -> bool {
-        let Refused::OutOfOrder { producer_id, .. } = *refused else { return false };
-        let begun = {
-            let mut begun = self.begun.lock();
-            if begun.0 != term {
-                *begun = (term, tokio::time::Instant::now());
-            }
-            begun.1
-        };
-        let start = self.log.epochs().last().map_or(Offset(0), |epoch| epoch.start_offset);
-        header.base_sequence > 0
-            && begun.elapsed() < SETTLING
-            && !self.progress.has_taken_since(producer_id, start)
-    }
-
-    async fn wait_for_twin(self: &Arc<Self>, header: &Header) -> Result<Seen, Error> {
-        let notify = Arc::new(Notify::new());
-        let _waiting = self.watch(&notify);
-        loop {
-            let committed = notify.notified();
-            if let Some(seen) = self.progress.committed(header) {
-                return Ok(seen);
-            }
-            if !self.leads() {
-                return Err(Error::NotLeader);
-            }
-            if tokio::time::timeout(TWIN_TIMEOUT, committed).await.is_err() {
-                // Its proposal may have come to nothing without anybody there to see it.
-                self.group.settle().await?;
-                if self.progress.committed(header).is_none() {
-                    self.progress.doubt();
-                    return Err(Error::NotLeader);
-                }
-            }
-        }
     }
 
     /// How often another replica has sent the log up to some offset, or it was read from a checkpoint: what was read before does not

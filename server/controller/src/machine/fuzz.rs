@@ -18,14 +18,14 @@ fn machine() -> MetadataMachine {
     MetadataMachine::new(Arc::new(SharedImage::new(&holder)), holder)
 }
 
-fn committed(payload: Vec<u8>) -> Committed {
+fn committed(payload: &[u8]) -> Committed<'_> {
     let (base_offset, next_offset) = (Offset(0), Offset(0));
-    Committed { kind: EntryKind::Command, base_offset, next_offset, payload: Bytes::from(payload) }
+    Committed { kind: EntryKind::Command, base_offset, next_offset, payload }
 }
 
 /// Applies a command; its outcome, which always decodes.
 fn applied(machine: &mut MetadataMachine, payload: Vec<u8>) -> proto::Outcome {
-    let outcome = machine.apply(&committed(payload));
+    let outcome = machine.apply(&committed(&payload));
     proto::Outcome::decode(outcome).expect("an outcome")
 }
 

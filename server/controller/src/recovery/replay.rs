@@ -76,7 +76,7 @@ fn apply(machine: &mut MetadataMachine, stored: &mut Stored, entry: &Entry) -> R
                 kind: entry.kind,
                 base_offset: entry.base_offset,
                 next_offset: entry.next_offset(),
-                payload: entry.payload.clone(),
+                payload: &entry.payload,
             });
         }
         EntryKind::Batch | EntryKind::Blank => {}

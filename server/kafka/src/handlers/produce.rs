@@ -11,13 +11,9 @@
 
 mod verify;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::{join, poll_immediate};
-use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{
@@ -41,23 +37,13 @@ use jangbu_controller::Topic;
 use jangbu_produce::append::Context;
 use jangbu_produce::check::Rejection;
 use jangbu_produce::order::Target;
-use jangbu_produce::{Destination, Proposed};
+use jangbu_produce::{Destination, Proposed, Request};
 
 /// A topic is named by id from this version on (KIP-516).
 const VERSION_TOPIC_IDS: i16 = 13;
 
-/// Topics of a request, and partitions of a topic, that are worked on at the same time: one without a majority is waited for.
-const TOGETHER_MAX: usize = 32;
-
 /// How long an answer waits for its batches where the request sets no limit.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-
-/// One partition's batch, proposed or refused.
-struct Begun {
-    index: i32,
-    /// Boxed, because it is moved many times.
-    outcome: Result<Box<Proposed>, Rejection>,
-}
 
 /// What the response says about a committed batch.
 struct Stored {
@@ -66,11 +52,11 @@ struct Stored {
     log_start: i64,
 }
 
-/// One topic of the request with its partitions begun.
-struct BegunTopic {
-    topic: Option<Arc<Topic>>,
-    response: TopicProduceResponse,
-    partitions: Vec<Begun>,
+/// A request whose batches are proposed or refused.
+struct Begun {
+    topics: Vec<(Result<Arc<Topic>, ResponseError>, TopicProduceData)>,
+    /// For the partitions of all topics, in order.
+    outcomes: Vec<Result<Proposed, Rejection>>,
 }
 
 /// Checks and proposes every batch; the answer follows when they are durable.
@@ -96,14 +82,12 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     };
     let quotas = broker.quotas_set();
     let bytes = as_number(call.body.len());
-    let topics =
-        together(request.topic_data, |data| begin_topic(context, &call, data, verdicts.as_ref()))
-            .await;
+    let begun = propose(context, &call, request.topic_data, verdicts.as_ref()).await;
     // Batches that had to wait before they were proposed still get time to commit.
     let deadline = tokio::time::Instant::now() + timeout;
     Ok(Answer::Later(Box::pin(async move {
         let context = Context { broker: &broker, order: &order, acks, deadline };
-        let response = finish(context, &call, topics).await;
+        let response = finish(context, &call, begun).await;
         let pause = quotas.map_or(Duration::ZERO, |table| {
             broker.quotas.charge(&table, Kind::Produce, call.quota_client(), bytes)
         });
@@ -119,24 +103,6 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
         let encoded = call.respond(&response).inspect_err(|error| jangbu_log::error!(%error)).ok();
         encoded.map(|response| response.resting(pause))
     })))
-}
-
-/// The results of `work` for each item, in order. Items run in place until one has to wait, and concurrently from then on.
-async fn together<T, F: Future>(items: Vec<T>, work: impl Fn(T) -> F) -> Vec<F::Output> {
-    let (mut results, mut items) = (Vec::with_capacity(items.len()), items.into_iter());
-    while let Some(item) = items.next() {
-        let mut current = pin!(work(item));
-        if let Some(result) = poll_immediate(&mut current).await {
-            results.push(result);
-            continue;
-        }
-        let rest = stream::iter(items).map(work).buffered(TOGETHER_MAX - 1).collect::<Vec<_>>();
-        let (result, rest) = Box::pin(join(current, rest)).await;
-        results.push(result);
-        results.extend(rest);
-        break;
-    }
-    results
 }
 
 /// The request's transactional producer, if any. An error applies to every partition.
@@ -166,67 +132,70 @@ fn find_topic(
     }
 }
 
-async fn begin_topic(
+async fn propose(
     context: Context<'_>,
     call: &Call,
-    data: TopicProduceData,
+    data: Vec<TopicProduceData>,
     verdicts: Result<&Verdicts, &Refusal>,
-) -> BegunTopic {
-    let topic = find_topic(context.broker, call, &data);
-    let (found, name, id) = (topic.as_ref(), data.name.as_str(), data.topic_id);
-    let partitions = together(data.partition_data, |part| async move {
-        let target = Target::new(name, id, part.index);
-        let outcome = match (verdicts, found) {
-            (Err(refusal), _) => Err(refusal.clone().into()),
-            (Ok(_), Err(missing)) => Err(Rejection::new(*missing, "")),
-            (Ok(verdicts), Ok(topic)) => {
-                let records = part.records.unwrap_or_default();
-                let to = (topic, part.index, target);
-                begin_partition(context, call, to, records, verdicts).await
-            }
-        };
-        let outcome = outcome.inspect_err(|rejection| context.rejected(target, rejection));
-        Begun { index: part.index, outcome }
-    })
-    .await;
-    let response =
-        TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
-    BegunTopic { topic: topic.ok(), response, partitions }
+) -> Begun {
+    let (broker, count) = (context.broker, data.iter().map(|it| it.partition_data.len()).sum());
+    let mut topics: Vec<_> =
+        data.into_iter().map(|data| (find_topic(broker, call, &data), data)).collect();
+    let mut request = Request::new(context, call.schemas(), call.version, count);
+    for (topic, TopicProduceData { name, topic_id, partition_data, .. }) in &mut topics {
+        let topic = &*topic;
+        for part in partition_data {
+            let (index, target) = (part.index, Target::new(name, *topic_id, part.index));
+            let to = destination(broker, topic, (index, target), verdicts);
+            request.add(to, part.records.take().unwrap_or_default());
+            // A request with many partitions must not keep other connections off this thread.
+            tokio::task::consume_budget().await;
+        }
+    }
+    let outcomes = request.propose().await;
+    let parts =
+        topics.iter().flat_map(|(_, data)| data.partition_data.iter().map(move |it| (data, it)));
+    for ((data, part), outcome) in parts.zip(&outcomes) {
+        if let Err(rejection) = outcome {
+            context.rejected(Target::new(&data.name, data.topic_id, part.index), rejection);
+        }
+    }
+    Begun { topics, outcomes }
 }
 
-async fn begin_partition(
-    context: Context<'_>,
-    call: &Call,
-    (topic, index, target): (&Arc<Topic>, i32, Target),
-    records: Bytes,
-    verdicts: &Verdicts,
-) -> Result<Box<Proposed>, Rejection> {
+fn destination<'a>(
+    broker: &Broker,
+    topic: &'a Result<Arc<Topic>, ResponseError>,
+    (index, target): (i32, Target),
+    verdicts: Result<&Verdicts, &Refusal>,
+) -> Result<Destination<'a>, Rejection> {
+    let verdicts = verdicts.map_err(Refusal::clone)?;
+    let topic = topic.as_ref().map_err(|missing| Rejection::new(*missing, ""))?;
     jangbu_produce::check_topic(topic)?;
-    let partition = jangbu_produce::find_partition(context.broker, topic, index)?;
+    let partition = jangbu_produce::find_partition(broker, topic, index)?;
     let guard = verdicts.of(&partition)?;
-    let to = Destination { topic, index, partition, target, guard };
-    jangbu_produce::propose(context, call.schemas(), to, call.version, records).await.map(Box::new)
+    Ok(Destination { topic, index, partition, target, guard })
 }
 
-async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> ProduceResponse {
-    let broker = context.broker;
-    let mut responses = Vec::with_capacity(topics.len());
+async fn finish(context: Context<'_>, call: &Call, begun: Begun) -> ProduceResponse {
+    let (broker, mut outcomes) = (context.broker, begun.outcomes.into_iter());
+    let mut responses = Vec::with_capacity(begun.topics.len());
     let mut leaders = Leaders::default();
-    for topic in topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for Begun { index, outcome } in topic.partitions {
-            let result = finish_partition(context, topic.topic.as_deref(), outcome).await;
-            let mut response = partition_response(index, result);
-            let code = response.error_code;
-            if let Some(leader) = leaders.find(broker, topic.topic.as_deref(), response.index, code)
-            {
+    for (topic, data) in begun.topics {
+        let topic = topic.as_deref().ok();
+        let mut partitions = Vec::with_capacity(data.partition_data.len());
+        for (part, outcome) in data.partition_data.iter().zip(&mut outcomes) {
+            let result = finish_partition(context, topic, outcome).await;
+            let mut response = partition_response(part.index, result);
+            if let Some(leader) = leaders.find(broker, topic, part.index, response.error_code) {
                 response.current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader.broker.into())
                     .with_leader_epoch(leader.epoch);
             }
             partitions.push(response);
         }
-        responses.push(topic.response.with_partition_responses(partitions));
+        let response = TopicProduceResponse::default().with_name(data.name);
+        responses.push(response.with_topic_id(data.topic_id).with_partition_responses(partitions));
     }
     let endpoint = |broker: jangbu_controller::Broker| {
         NodeEndpoint::default()
@@ -243,7 +212,7 @@ async fn finish(context: Context<'_>, call: &Call, topics: Vec<BegunTopic>) -> P
 async fn finish_partition(
     context: Context<'_>,
     topic: Option<&Topic>,
-    outcome: Result<Box<Proposed>, Rejection>,
+    outcome: Result<Proposed, Rejection>,
 ) -> Result<Stored, Rejection> {
     let proposed = outcome?;
     let appended = context.commit(&proposed.batch, proposed.proposal).await?;

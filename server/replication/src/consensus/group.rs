@@ -32,7 +32,7 @@ use openraft::errors::Fatal;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 
 use self::lease::has_sole_voter;
 pub use self::network::Network;
@@ -45,11 +45,13 @@ use super::adapters::transfer::Transfers;
 use super::exchange::staging::Staging;
 use super::shared::api::{Applied, Error, Leadership, METADATA, ReplicaId, StateMachine};
 use super::shared::codec::stored_vote;
+use super::shared::completion::{Completion, Receiver};
 use super::shared::flags::Flags;
 use super::shared::log::Log;
 use super::shared::to_the_end::to_the_end;
 use super::shared::turns::Turns;
 use super::shared::types::{Payload, Types};
+use super::stable::steady::Place;
 use crate::repair::Repairs;
 use jangbu_base::resources::disk::Disk;
 
@@ -73,7 +75,35 @@ pub struct Proposal(Answer);
 enum Answer {
     Raft(OneshotReceiverOf<Types, ClientWriteResult<Types>>),
     /// Of a quiesced leader.
-    Steady(oneshot::Receiver<Applied>),
+    Steady(Receiver),
+}
+
+impl Proposal {
+    /// The result, if a quiesced leader has applied it already.
+    pub(crate) fn peek(&self) -> Option<Applied> {
+        let Answer::Steady(receiver) = &self.0 else { return None };
+        receiver.peek().filter(|applied| !applied.is_nothing())
+    }
+}
+
+/// Takes one proposal without a wait.
+pub(crate) struct Proposer<'a, L: Log> {
+    place: Place<'a, L>,
+    turns: &'a Turns,
+}
+
+impl<L: Log> Proposer<'_, L> {
+    /// As [`Group::propose_in_turn`], for a batch whose disk space is granted.
+    pub(crate) fn propose(
+        self,
+        term: Term,
+        batch: Bytes,
+        completion: &Completion,
+    ) -> Result<Proposal, Error> {
+        let turn = Some(self.turns.take(term));
+        let payload = Payload { turn, ..Payload::new(EntryKind::Batch, batch) };
+        Ok(Proposal(Answer::Steady(self.place.propose(self.turns, payload, completion)?)))
+    }
 }
 
 impl Future for Proposal {
@@ -85,7 +115,7 @@ impl Future for Proposal {
                 Ok(answer) => answer.map(|response| response.data).map_err(|_| Error::NotLeader),
                 Err(_) => Err(Error::Stopped),
             },
-            Answer::Steady(answer) => ready!(Pin::new(answer).poll(cx)).map_err(|_| Error::Stopped),
+            Answer::Steady(answer) => ready!(Pin::new(answer).poll(cx)),
         };
         Poll::Ready(match applied {
             // It came to the log out of turn.
@@ -278,10 +308,21 @@ impl<L: Log> Group<L> {
         self.write(Payload::new(kind, payload)).await
     }
 
+    /// Runs `work` if the replica is quiesced and can take a proposal now.
+    pub(crate) fn with_proposer<T>(&self, work: impl FnOnce(Proposer<'_, L>) -> T) -> Option<T> {
+        let steady = self.replica.quiesced()?;
+        Some(work(Proposer { place: steady.try_place()?, turns: &self.switch.turns }))
+    }
+
+    /// Whether [`Group::wait_for_disk`] would wait.
+    pub(crate) fn is_disk_busy(&self) -> bool {
+        !self.switch.network.write_gate.is_open(self.log())
+    }
+
     /// Waits while the engine's write queue is full, so that batches do not pile up in Raft's queue.
     pub(crate) async fn wait_for_disk(&self) {
         let gate = &self.switch.network.write_gate;
-        if !gate.is_open(self.log()) {
+        if self.is_disk_busy() {
             // A caller that gives up keeps its turn, or each next one would block another thread.
             let (gate, log) = (Arc::clone(gate), self.log().clone());
             to_the_end(async move { gate.pass(&log).await }).await;
@@ -325,7 +366,8 @@ impl<L: Log> Group<L> {
                 Runner::Instance(raft) => return self.write_to(raft, write).await,
                 Runner::Steady(steady) => steady,
             };
-            if let Some(applied) = steady.propose(&self.switch.turns, &write).await? {
+            if let Some(place) = steady.place().await {
+                let applied = place.propose(&self.switch.turns, write, &Completion::default())?;
                 return Ok(Proposal(Answer::Steady(applied)));
             }
         }

@@ -3,6 +3,7 @@
 pub(super) mod api;
 pub(super) mod boundary;
 pub(super) mod codec;
+pub(super) mod completion;
 pub(super) mod entries;
 pub(super) mod fingerprint;
 pub(super) mod flags;

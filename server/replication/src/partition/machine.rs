@@ -281,7 +281,7 @@ impl<L: Log> PartitionMachine<L> {
 
     fn apply_marker(&mut self, time: MarkerTime, entry: &Committed) {
         let offset = entry.base_offset;
-        let Some(marker) = Marker::parse(&entry.payload) else {
+        let Some(marker) = Marker::parse(entry.payload) else {
             return jangbu_log::error!(%offset, "cannot decode a committed transaction marker");
         };
         let mut tables = self.progress.tables.lock();
@@ -339,7 +339,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
 
     fn apply(&mut self, entry: &Committed) -> Bytes {
         if entry.kind == EntryKind::Command {
-            self.command(&entry.payload, entry.next_offset);
+            self.command(entry.payload, entry.next_offset);
         }
         if entry.kind != EntryKind::Batch {
             return Bytes::new();
@@ -348,7 +348,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             entry.base_offset >= self.progress.high_watermark(),
             "no offset below the high watermark is applied again"
         );
-        match Header::parse_prefix(&entry.payload) {
+        match Header::parse_prefix(entry.payload) {
             Ok(header) if header.is_gap() => self.apply_gap(entry),
             Ok(header) if header.producer_id < 0 => {}
             Ok(header) if header.is_control() => self.apply_marker(MarkerTime::of(&header), entry),

@@ -13,7 +13,8 @@ use jangbu_boxed::boxed;
 use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Aborted, Entry, EntryKind, Offset};
 
-use super::{Appending, Error, Guard, OpenTransaction, Partition, Step};
+use super::append::Step;
+use super::{Appending, Error, Guard, OpenTransaction, Partition};
 use crate::consensus::Log;
 use crate::mutation;
 use crate::producers::MarkerTime;

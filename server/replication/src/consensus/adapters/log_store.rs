@@ -280,7 +280,7 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.gate.pass(&self.log).await;
         match committed {
-            Some(id) => self.log.save_committed(codec::encode_log_id(&id)).map_err(to_io),
+            Some(id) => codec::save_committed(&self.log, &id).map_err(to_io),
             None => Ok(()),
         }
     }

@@ -31,7 +31,9 @@ use crate::consensus::shared::api::{Applied, Committed, StateMachine};
 use crate::consensus::shared::boundary::{Boundary, Memberships};
 use crate::consensus::shared::codec::{self, Checkpoint};
 use crate::consensus::shared::log::{self, Log, durably, to_io};
-use crate::consensus::shared::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::consensus::shared::types::{
+    Entry, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types,
+};
 
 /// A checkpoint is due after this many entries, ...
 const CHECKPOINT_ENTRIES_MAX: u32 = 4096;
@@ -41,6 +43,13 @@ const CHECKPOINT_BYTES_MAX: i64 = 16 << 20;
 const RECOVERED_ENTRIES_MAX: u64 = 1 << 22;
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
+
+/// What applying needs of an entry.
+pub(crate) enum Content<'a> {
+    Blank,
+    Membership(Membership),
+    Normal(Committed<'a>),
+}
 
 /// The state machine of one group. Clones share it.
 #[derive(Debug)]
@@ -153,44 +162,36 @@ impl State {
         }
     }
 
-    fn apply(&mut self, entry: Entry) -> Applied {
+    fn apply(&mut self, id: LogId, content: Content<'_>) -> Applied {
         let term = |id: &LogId| id.committed_leader_id().term;
-        let newer = self.applied.as_ref().map(term) != Some(term(&entry.log_id));
-        self.applied = Some(entry.log_id);
+        let newer = self.applied.as_ref().map(term) != Some(term(&id));
+        self.applied = Some(id);
         if newer {
-            self.machine.new_term(Term(term(&entry.log_id)), self.next_offset);
+            self.machine.new_term(Term(term(&id)), self.next_offset);
         }
         self.entries_since_checkpoint += 1;
         if !self.machine.is_idempotent() {
-            let bytes = match &entry.payload {
-                EntryPayload::Normal(payload) => payload.bytes.len() as u64,
-                EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+            let bytes = match &content {
+                Content::Normal(entry) => entry.payload.len() as u64,
+                Content::Blank | Content::Membership(_) => 0,
             };
-            let index = Index(entry.log_id.index);
-            self.tail.push(index, ENTRY_BYTES + bytes, self.machine.checkpoint_bytes());
+            self.tail.push(Index(id.index), ENTRY_BYTES + bytes, self.machine.checkpoint_bytes());
         }
-        match entry.payload {
-            EntryPayload::Blank => Applied::nothing(),
-            EntryPayload::Membership(membership) => {
-                self.memberships.push(StoredMembership::new(Some(entry.log_id), membership));
+        match content {
+            Content::Blank => Applied::nothing(),
+            Content::Membership(membership) => {
+                self.memberships.push(StoredMembership::new(Some(id), membership));
                 if !self.machine.is_idempotent() {
-                    self.memberships.forget_before(&entry.log_id);
+                    self.memberships.forget_before(&id);
                 }
                 Applied::nothing()
             }
-            EntryPayload::Normal(payload) => {
-                self.next_offset = payload.next_offset;
-                let bytes = entry_bytes(payload.kind, &payload.bytes);
+            Content::Normal(entry) => {
+                self.next_offset = entry.next_offset;
+                let bytes = entry_bytes(entry.kind, entry.payload);
                 self.bytes_since_checkpoint += bytes;
                 self.applied_bytes += u64::try_from(bytes).unwrap_or(0);
-                let base_offset = payload.base_offset;
-                let committed = Committed {
-                    kind: payload.kind,
-                    base_offset,
-                    next_offset: payload.next_offset,
-                    payload: payload.bytes,
-                };
-                Applied { base_offset, reply: self.machine.apply(&committed) }
+                Applied { base_offset: entry.base_offset, reply: self.machine.apply(&entry) }
             }
         }
     }
@@ -354,18 +355,30 @@ impl<L: Log> Applier<L> {
     /// # Errors
     /// When the entry has offsets that are applied already, so that the checkpoint cannot be of this log.
     pub(crate) fn apply_committed(&self, entry: Entry) -> io::Result<Applied> {
-        let (id, mut state) = (entry.log_id, self.shared.lock());
+        let content = match entry.payload {
+            EntryPayload::Blank => Content::Blank,
+            EntryPayload::Membership(membership) => Content::Membership(membership),
+            EntryPayload::Normal(Payload { kind, ref bytes, base_offset, next_offset, .. }) => {
+                Content::Normal(Committed { kind, base_offset, next_offset, payload: bytes })
+            }
+        };
+        self.apply_content(entry.log_id, content)
+    }
+
+    /// As [`Applier::apply_committed`].
+    pub(crate) fn apply_content(&self, id: LogId, content: Content<'_>) -> io::Result<Applied> {
+        let mut state = self.shared.lock();
         if state.applied.is_some_and(|applied| applied.index >= id.index) {
             return Ok(Applied::nothing());
         }
-        if let EntryPayload::Normal(payload) = &entry.payload
-            && payload.base_offset < state.next_offset
+        if let Content::Normal(entry) = &content
+            && entry.base_offset < state.next_offset
         {
-            let (offset, applied) = (payload.base_offset, state.next_offset);
+            let (offset, applied) = (entry.base_offset, state.next_offset);
             let why = format!("entry {id} is at offset {offset}, but the state reaches {applied}");
             return Err(codec::invalid("log", why));
         }
-        let applied = state.apply(entry);
+        let applied = state.apply(id, content);
         state.proposals.complete(id, &applied);
         Ok(applied)
     }
@@ -438,7 +451,7 @@ impl<L: Log> Applier<L> {
             state.entries_since_checkpoint += 1;
         }
         drop(state);
-        self.log.save_committed(codec::encode_log_id(&kept.id)).map_err(to_io)?;
+        codec::save_committed(&self.log, &kept.id).map_err(to_io)?;
         self.save_checkpoint().map(|()| kept.next_offset)
     }
 
@@ -588,7 +601,6 @@ impl<L: Log> RaftSnapshotBuilder<Types> for Applier<L> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::shared::types::Payload;
     use crate::fixtures::{Stored, plain};
     use crate::partition::test_machine;
 

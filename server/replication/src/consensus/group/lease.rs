@@ -16,6 +16,7 @@ use super::Group;
 use super::replica::Runner;
 use crate::consensus::adapters::instance::Instance;
 use crate::consensus::shared::api::Error;
+use crate::consensus::shared::completion::Completion;
 use crate::consensus::shared::log::Log;
 use crate::consensus::shared::types::{StoredMembership, Types, log_id};
 
@@ -38,10 +39,19 @@ impl<L: Log> Group<L> {
         }
     }
 
+    /// Whether [`Group::renew_lease`] would succeed without asking.
+    pub(crate) fn has_lease(&self) -> bool {
+        self.running().map_or_else(|| self.has_quorum(), |raft| self.has_lease_of(&raft))
+    }
+
+    fn has_lease_of(&self, raft: &Instance<L>) -> bool {
+        let is_acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked.is_some();
+        (is_acknowledged && self.has_quorum()) || is_sole_voter(raft)
+    }
+
     #[boxed]
     pub(super) async fn renew_lease_of(&self, raft: &Instance<L>) -> Result<(), Error> {
-        let is_acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked.is_some();
-        if (is_acknowledged && self.has_quorum()) || is_sole_voter(raft) {
+        if self.has_lease_of(raft) {
             return Ok(());
         }
         self.read_index(raft).await.map(drop)
@@ -89,9 +99,9 @@ impl<L: Log> Group<L> {
             let _ = self.read_index(&raft).await?;
         }
         let Some(last) = self.log().state().last else { return Ok(()) };
-        let applied = self.replica.applier.when_applied(log_id(last));
+        let applied = self.replica.applier.when_applied(log_id(last), &Completion::default());
         let applied = tokio::time::timeout(BARRIER_TIMEOUT + 2 * self.sync_latency(), applied);
-        applied.await.map_err(|_| Error::Timeout)?.map(drop).map_err(|_| Error::Stopped)
+        applied.await.map_err(|_| Error::Timeout)?.map(drop)
     }
 
     /// Confirms with a majority that this replica still leads and has applied everything acknowledged

@@ -206,7 +206,7 @@ fn undo_newest(log: &PartitionLog, checkpoint: &Checkpoint, rebuilt: &Rebuilt) -
     };
     cut.map_err(to_io)?;
     if let Some(last) = log.state().last {
-        log.save_committed(codec::encode_log_id(&log_id(last))).map_err(to_io)?;
+        codec::save_committed(log, &log_id(last)).map_err(to_io)?;
     }
     Ok(true)
 }

@@ -42,7 +42,7 @@ pub struct Members {
 
 /// What a state machine is given to apply: a committed batch or command.
 #[derive(Debug, Clone)]
-pub struct Committed {
+pub struct Committed<'a> {
     /// Whether `payload` is a record batch or a command.
     pub kind: EntryKind,
     /// Offset of the first record.
@@ -50,7 +50,7 @@ pub struct Committed {
     /// The offset after the last record.
     pub next_offset: Offset,
     /// A batch's fixed header, or a whole marker or command.
-    pub payload: Bytes,
+    pub payload: &'a [u8],
 }
 
 /// The answer to a proposal once it is applied.

@@ -47,8 +47,16 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> io::Result<Vote> {
     })
 }
 
+#[cfg(test)]
 pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
     proto_log_id(id).encode_to_vec().into()
+}
+
+/// Stores the commit position, without an allocation.
+pub(crate) fn save_committed(log: &impl Log, id: &LogId) -> jangbu_engine::Result<()> {
+    let (id, mut buffer) = (proto_log_id(id), [0; 22]);
+    id.encode(&mut &mut buffer[..]).expect("two tags and two varints fit");
+    log.save_committed(&buffer[..id.encoded_len()])
 }
 
 pub(crate) fn decode_log_id(bytes: &[u8]) -> io::Result<LogId> {

@@ -5,11 +5,12 @@
 
 use std::fmt::Debug;
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_engine::{
     Aborted, CleanRules, CleanStep, Entry, Epoch, Error, Fault, Faults, Index, LogId, LogState,
-    NewEntry, Offset, PartitionId, PartitionLog, PayloadPart, Result, Settled,
+    NewEntry, Offset, PartitionId, PartitionLog, PayloadPart, Result, Settled, SyncListener,
 };
 use tokio::sync::oneshot;
 
@@ -59,6 +60,12 @@ pub trait Log: Clone + Debug + Send + Sync + 'static {
     fn set_relaxed(&self, _relaxed: bool) {}
     /// See [`PartitionLog::append`].
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()>;
+    /// See [`PartitionLog::append_shared`].
+    fn append_shared(
+        &self,
+        entries: impl Iterator<Item = NewEntry>,
+        listener: Arc<dyn SyncListener>,
+    ) -> Result<Offset>;
     /// See [`PartitionLog::truncate_after`].
     fn truncate_after(&self, last: Option<Index>) -> Result<()>;
     /// See [`PartitionLog::purge`].
@@ -70,7 +77,7 @@ pub trait Log: Clone + Debug + Send + Sync + 'static {
     /// See [`PartitionLog::vote`].
     fn vote(&self) -> Option<Bytes>;
     /// See [`PartitionLog::save_committed`].
-    fn save_committed(&self, committed: Bytes) -> Result<()>;
+    fn save_committed(&self, committed: &[u8]) -> Result<()>;
     /// See [`PartitionLog::committed`].
     fn committed(&self) -> Option<Bytes>;
     /// See [`PartitionLog::save_checkpoint`].
@@ -171,6 +178,14 @@ impl Log for PartitionLog {
         self.append(entries, done)
     }
 
+    fn append_shared(
+        &self,
+        entries: impl Iterator<Item = NewEntry>,
+        listener: Arc<dyn SyncListener>,
+    ) -> Result<Offset> {
+        self.append_shared(entries, listener)
+    }
+
     fn truncate_after(&self, last: Option<Index>) -> Result<()> {
         self.truncate_after(last)
     }
@@ -191,7 +206,7 @@ impl Log for PartitionLog {
         self.vote()
     }
 
-    fn save_committed(&self, committed: Bytes) -> Result<()> {
+    fn save_committed(&self, committed: &[u8]) -> Result<()> {
         self.save_committed(committed)
     }
 

@@ -312,6 +312,16 @@ impl Log for DiskLog {
         })
     }
 
+    fn append_shared(
+        &self,
+        entries: impl Iterator<Item = NewEntry>,
+        listener: Arc<dyn jangbu_engine::SyncListener>,
+    ) -> Result<Offset> {
+        let (entries, offset) = (Vec::from_iter(entries), self.state().end_offset);
+        let last = entries.last().unwrap().index;
+        self.append(entries, Box::new(move |result| listener.synced(last, result))).map(|()| offset)
+    }
+
     fn truncate_after(&self, last: Option<Index>) -> Result<()> {
         self.submit(None, |image| match (image.purged, last) {
             (Some((purged, _)), Some(last)) if last < purged.index => {
@@ -338,7 +348,8 @@ impl Log for DiskLog {
     }
 
     /// Goes to the disk with the next append, and openraft applies what it covers right behind this.
-    fn save_committed(&self, committed: Bytes) -> Result<()> {
+    fn save_committed(&self, committed: &[u8]) -> Result<()> {
+        let committed = Bytes::copy_from_slice(committed);
         let mut inner = self.disk.inner.lock();
         if inner.process != self.process {
             return Err(Error::Closed);

@@ -13,6 +13,7 @@
 
 mod follower;
 mod leader;
+mod unapplied;
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -21,16 +22,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use jangbu_base::platform;
-use jangbu_engine::batch::{Header, head_bytes};
-use jangbu_engine::{EntryKind, Index, Offset, PayloadPart};
+use jangbu_engine::{Index, Offset, PayloadPart, SyncListener};
 use jangbu_panics::sync::{Mutex, MutexGuard};
 use openraft::EntryPayload;
 use tokio::runtime::Handle;
 
 use self::leader::Follower;
+pub(crate) use self::leader::Place;
+use self::unapplied::Unapplied;
 use super::outbox::Outboxes;
 use crate::consensus::adapters::state_machine::Applier;
 use crate::consensus::exchange::beats::Beats;
@@ -39,8 +40,8 @@ use crate::consensus::shared::api::ReplicaId;
 use crate::consensus::shared::codec;
 use crate::consensus::shared::entries::{APPLY_BYTES_MAX, from_engine, is_plain, to_engine};
 use crate::consensus::shared::flags::Flags;
-use crate::consensus::shared::log::{Done, Log, durably, to_io};
-use crate::consensus::shared::types::{Entry, LogId, Payload, StoredMembership, Vote};
+use crate::consensus::shared::log::{Log, durably, to_io};
+use crate::consensus::shared::types::{Entry, LogId, StoredMembership, Vote};
 use crate::consensus::shared::write_gate::WriteGate;
 use crate::peer::Dirty;
 use crate::repair::Repairs;
@@ -48,7 +49,7 @@ use crate::repair::Repairs;
 /// How often a transition checks whether the work in progress has ended.
 pub(crate) const POLL: Duration = Duration::from_millis(1);
 /// An empty queue keeps room for this many elements.
-const CAPACITY_KEPT: usize = 8;
+const CAPACITY_KEPT: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Stage {
@@ -69,8 +70,8 @@ struct State {
     durable: u64,
     committed: u64,
     applied: u64,
-    /// What applying needs of the entries after `applied`.
-    unapplied: VecDeque<Entry>,
+    /// The entries after `applied`.
+    unapplied: VecDeque<Unapplied>,
     /// Whether a thread is applying. It goes on until it has reached `committed`.
     is_applying: bool,
     /// On the leader, the other voters.
@@ -80,6 +81,15 @@ struct State {
 }
 
 impl State {
+    /// Queues entries, of which the first stands at `offset`, for applying.
+    fn extend(&mut self, entries: &[Entry], mut offset: Offset) {
+        for entry in entries {
+            let unapplied = Unapplied::new(entry, offset);
+            offset = unapplied.next_offset;
+            self.unapplied.push_back(unapplied);
+        }
+    }
+
     /// Asserts how the positions of an open replica relate.
     fn assert_ordered(&self) {
         assert!(self.applied <= self.committed, "only committed entries are applied");
@@ -202,13 +212,16 @@ impl<L: Log> Steady<L> {
         }
         // With other voters, even an applied entry need not be durable here.
         if !self.is_sole() {
-            self.log().save_vote(codec::encode_vote(&self.vote), self.on_sync(last)).ok()?;
+            let this = Arc::clone(self);
+            let done = Box::new(move |result| this.synced(Index(last), result));
+            self.log().save_vote(codec::encode_vote(&self.vote), done).ok()?;
         }
         let mut state = self.state.lock();
         assert_eq!(state.stage, Stage::Pending, "a quiesced replica opens once");
         (state.last, state.committed, state.applied) = (last, applied, applied);
         state.durable = if self.is_sole() { applied } else { state.durable };
-        (state.unapplied, state.stage) = (unapplied, Stage::Open);
+        state.extend(unapplied.make_contiguous(), offset);
+        state.stage = Stage::Open;
         state.assert_ordered();
         self.schedule(&mut state);
         Some(())
@@ -253,9 +266,8 @@ impl<L: Log> Steady<L> {
         let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
             return Ok(self.state.lock());
         };
-        let mut offset = self.log().state().end_offset;
-        let stored = entries.iter().cloned().map(to_engine).collect();
-        self.log().append(stored, self.on_sync(last)).map_err(to_io)?;
+        let (stored, listener) = (entries.iter().cloned().map(to_engine), Arc::<Self>::clone(self));
+        let offset = self.log().append_shared(stored, listener).map_err(to_io)?;
         if let Err(error) = self.applier.save_due_checkpoint() {
             jangbu_log::debug!(%error, "failed to save a checkpoint");
         }
@@ -265,24 +277,9 @@ impl<L: Log> Steady<L> {
         let mut state = self.state.lock();
         assert_eq!(state.stage, Stage::Open, "only an open replica writes to the log");
         assert_eq!(last, state.last + entries.len() as u64, "the log has one writer at a time");
-        entries.iter().for_each(|entry| state.unapplied.push_back(head(entry, &mut offset)));
+        state.extend(entries, offset);
         state.last = last;
         Ok(state)
-    }
-
-    /// What the engine calls when the log is durable up to `index`.
-    fn on_sync(self: &Arc<Self>, index: u64) -> Done {
-        let this = Arc::clone(self);
-        Box::new(move |result| {
-            if result.is_err() {
-                this.state.lock().unsynced.clear();
-                return this.applier.abandon_proposals();
-            }
-            let mut state = this.state.lock();
-            state.durable = state.durable.max(index);
-            state.confirm_synced();
-            this.advance(state);
-        })
     }
 
     /// Applies what is committed, unless another thread is at it.
@@ -308,7 +305,7 @@ impl<L: Log> Steady<L> {
             && let Some(entry) = state.unapplied.pop_front()
         {
             // A command writes to the engine, whose own threads must not wait for its queue.
-            if !may_block && is_command(&entry) {
+            if !may_block && entry.is_command() {
                 state.unapplied.push_front(entry);
                 let this = Arc::clone(self);
                 self.runtime.spawn(platform::task(async move {
@@ -317,12 +314,11 @@ impl<L: Log> Steady<L> {
                 }));
                 return;
             }
-            let (id, end) = (entry.log_id, state.committed);
+            let (id, end) = (entry.id, state.committed);
             assert_eq!(id.index, state.applied + 1, "entries are applied once, without a gap");
             MutexGuard::unlocked(&mut state, || {
                 if std::mem::replace(&mut saved, end) < end
-                    && let Err(error) =
-                        self.log().save_committed(codec::encode_log_id(&self.log_id(end)))
+                    && let Err(error) = codec::save_committed(self.log(), &self.log_id(end))
                 {
                     jangbu_log::debug!(%error, "failed to save the commit index");
                 }
@@ -331,7 +327,9 @@ impl<L: Log> Steady<L> {
                     Some(Index(id.index - 1)),
                     "nothing else applies entries while a replica is quiesced"
                 );
-                self.applier.apply_committed(entry).expect("`open` has checked the offsets");
+                self.applier
+                    .apply_content(id, entry.content())
+                    .expect("`open` has checked the offsets");
             });
             state.applied = id.index;
         }
@@ -344,24 +342,17 @@ impl<L: Log> Steady<L> {
     }
 }
 
-fn is_command(entry: &Entry) -> bool {
-    matches!(&entry.payload, EntryPayload::Normal(payload) if payload.kind == EntryKind::Command)
-}
-
-/// What applying needs of an entry that the log has accepted at `offset`, which moves past it.
-fn head(entry: &Entry, offset: &mut Offset) -> Entry {
-    let EntryPayload::Normal(Payload { kind, bytes, .. }) = &entry.payload else {
-        return entry.clone();
-    };
-    let (base_offset, mut bytes) = (*offset, &bytes[..]);
-    if *kind == EntryKind::Batch {
-        offset.0 += Header::parse_prefix(bytes).map_or(0, |header| header.offset_count().into());
-        bytes = &bytes[..head_bytes(bytes).min(bytes.len())];
+impl<L: Log> SyncListener for Steady<L> {
+    fn synced(self: Arc<Self>, last: Index, result: jangbu_engine::Result<()>) {
+        if result.is_err() {
+            self.state.lock().unsynced.clear();
+            return self.applier.abandon_proposals();
+        }
+        let mut state = self.state.lock();
+        state.durable = state.durable.max(last.0);
+        state.confirm_synced();
+        self.advance(state);
     }
-    // A copy, so that an entry that cannot commit does not hold its request's buffer.
-    let payload = Payload::new(*kind, Bytes::copy_from_slice(bytes));
-    let payload = Payload { base_offset, next_offset: *offset, ..payload };
-    Entry { log_id: entry.log_id, payload: EntryPayload::Normal(payload) }
 }
 
 #[cfg(test)]

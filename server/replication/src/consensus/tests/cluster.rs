@@ -45,7 +45,7 @@ impl StateMachine for Journal {
 
     fn apply(&mut self, entry: &Committed) -> Bytes {
         if entry.kind == EntryKind::Batch {
-            let header = jangbu_engine::batch::Header::parse_prefix(&entry.payload).unwrap();
+            let header = jangbu_engine::batch::Header::parse_prefix(entry.payload).unwrap();
             self.applied.lock().insert(entry.base_offset.0, header.crc);
         }
         Bytes::new()

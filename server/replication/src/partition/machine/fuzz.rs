@@ -47,7 +47,7 @@ fn header(producer_id: i64, epoch: i16, sequence: i32, last_offset_delta: i32) -
     bytes.into()
 }
 
-fn committed(kind: EntryKind, next_offset: i64, payload: Bytes) -> Committed {
+fn committed(kind: EntryKind, next_offset: i64, payload: &[u8]) -> Committed<'_> {
     Committed {
         kind,
         base_offset: Offset(next_offset - 1),
@@ -63,7 +63,7 @@ fn any_command_leaves_the_log_start_where_it_was_or_further_on() {
         let mut machine = PartitionMachine::new(Arc::default(), log.clone(), Arc::default());
         for payload in [set_log_start(Offset(asked)), Bytes::from(raw)] {
             let before = log.state().log_start_offset;
-            machine.apply(&committed(EntryKind::Command, next, payload));
+            machine.apply(&committed(EntryKind::Command, next, &payload));
             let after = log.state().log_start_offset;
             prop_assert!(before <= after && after <= before.max(Offset(next)));
         }
@@ -81,7 +81,7 @@ fn whatever_a_batch_says_the_high_watermark_covers_it() {
         });
         let torn = header(1, 1, 1, 1).slice(..cut.min(batch::HEADER_BYTES));
         for (next, payload) in (1..).zip(whole.chain([torn, Bytes::from(vec![0xff; cut])])) {
-            machine.apply(&committed(EntryKind::Batch, next, payload));
+            machine.apply(&committed(EntryKind::Batch, next, &payload));
             prop_assert_eq!(machine.progress.high_watermark(), Offset(next));
         }
         let mut again = PartitionMachine::new(Arc::default(), machine.log.clone(), Arc::default());
@@ -100,7 +100,7 @@ fn arbitrary_checkpoints_fail_or_hold() {
         let mut machine = PartitionMachine::new(Arc::default(), log.clone(), Arc::default());
         if machine.restore(&bytes, Offset(next)).is_ok() {
             prop_assert_eq!(machine.progress.high_watermark(), Offset(next));
-            machine.apply(&committed(EntryKind::Batch, next + 1, header(1, 0, 0, 0)));
+            machine.apply(&committed(EntryKind::Batch, next + 1, &header(1, 0, 0, 0)));
         }
     });
 }

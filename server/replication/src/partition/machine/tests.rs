@@ -87,7 +87,7 @@ fn apply(machine: &mut Machine, range: std::ops::Range<u64>) -> Vec<i64> {
     let entries = machine.log.entries(start, end, usize::MAX, PayloadPart::Header).unwrap();
     let stable = entries.into_iter().map(|entry| {
         let (kind, base_offset, next_offset) = (entry.kind, entry.base_offset, entry.next_offset());
-        machine.apply(&Committed { kind, base_offset, next_offset, payload: entry.payload });
+        machine.apply(&Committed { kind, base_offset, next_offset, payload: &entry.payload });
         machine.progress.stable().0
     });
     stable.collect()

@@ -2,35 +2,36 @@
 
 use std::collections::VecDeque;
 
-use tokio::sync::oneshot;
-
 use super::{Applied, Applier, LogId};
+use crate::consensus::shared::completion::{Completion, Receiver, Sender};
 use crate::consensus::shared::log::Log;
+
+/// An empty queue keeps space for this many proposals.
+const CAPACITY_KEPT: usize = 16;
 
 /// In log order. There is one for each unapplied entry, and one for each waiting barrier.
 #[derive(Debug, Default)]
-pub(super) struct Proposals(VecDeque<(LogId, oneshot::Sender<Applied>)>);
+pub(super) struct Proposals(VecDeque<(LogId, Sender)>);
 
 impl Proposals {
     /// Completes the proposal of an applied entry, and fails those that the entry supersedes.
     pub(super) fn complete(&mut self, id: LogId, applied: &Applied) {
         while let Some((proposed, proposer)) = self.0.pop_front_if(|(proposed, _)| *proposed <= id)
         {
-            let _ =
-                proposer.send(if proposed == id { applied.clone() } else { Applied::nothing() });
+            proposer.send(if proposed == id { applied.clone() } else { Applied::nothing() });
         }
         if self.0.is_empty() {
-            self.0.shrink_to(8);
+            self.0.shrink_to(CAPACITY_KEPT);
         }
     }
 }
 
 impl<L: Log> Applier<L> {
     /// Resolves when the entry is applied or superseded.
-    pub(crate) fn when_applied(&self, id: LogId) -> oneshot::Receiver<Applied> {
-        let ((proposer, applied), mut state) = (oneshot::channel(), self.shared.lock());
+    pub(crate) fn when_applied(&self, id: LogId, completion: &Completion) -> Receiver {
+        let ((proposer, applied), mut state) = (completion.add(), self.shared.lock());
         if state.applied >= Some(id) {
-            let _ = proposer.send(Applied::nothing());
+            proposer.send(Applied::nothing());
         } else {
             let waiting = &mut state.proposals.0;
             waiting.pop_back_if(|(_, proposer)| proposer.is_closed());

@@ -83,7 +83,7 @@ impl State {
             responder.send(Ok(Ok(Some(last))));
         }
         if self.unsynced.is_empty() {
-            self.unsynced.shrink_to(CAPACITY_KEPT / 2);
+            self.unsynced.shrink_to(CAPACITY_KEPT / 4);
         }
     }
 }

@@ -9,11 +9,12 @@ use futures_util::stream::FuturesUnordered;
 use jangbu_engine::Index;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError};
-use tokio::sync::oneshot;
+use tokio::sync::MutexGuard;
 
 use super::{Stage, State, Steady};
 use crate::consensus::exchange::wire::{self, To};
-use crate::consensus::shared::api::{Applied, Error, ReplicaId};
+use crate::consensus::shared::api::{Error, ReplicaId};
+use crate::consensus::shared::completion::{Completion, Receiver};
 use crate::consensus::shared::entries::from_engine;
 use crate::consensus::shared::log::Log;
 use crate::consensus::shared::turns::Turns;
@@ -35,6 +36,38 @@ pub(super) struct Follower {
     attempt: u32,
     /// Whether it is in the outbox, by [`Urgency`].
     is_queued: [bool; 2],
+}
+
+/// The right to append the next entry, with no further wait.
+pub(crate) struct Place<'a, L: Log> {
+    steady: &'a Arc<Steady<L>>,
+    _order: MutexGuard<'a, ()>,
+    id: LogId,
+}
+
+impl<L: Log> Place<'_, L> {
+    /// Appends a proposal.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], [`Error::Stopped`].
+    pub(crate) fn propose(
+        self,
+        turns: &Turns,
+        payload: Payload,
+        completion: &Completion,
+    ) -> Result<Receiver, Error> {
+        let steady = self.steady;
+        if !steady.leads() {
+            return Err(Error::NotLeader);
+        }
+        let entry = turns.admit(Entry { log_id: self.id, payload: EntryPayload::Normal(payload) });
+        let applied = steady.applier.when_applied(self.id, completion);
+        let mut state = steady.append(&[entry]).map_err(|_| Error::Stopped)?;
+        steady.schedule(&mut state);
+        // The sync may be over already.
+        steady.advance(state);
+        Ok(applied)
+    }
 }
 
 impl State {
@@ -65,34 +98,20 @@ impl<L: Log> Steady<L> {
         self.state.lock().followers.iter().map(matched).collect()
     }
 
-    /// Appends a proposal. `None` if the replica is waking.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`], [`Error::Stopped`].
-    pub(crate) async fn propose(
-        self: &Arc<Self>,
-        turns: &Turns,
-        payload: &Payload,
-    ) -> Result<Option<oneshot::Receiver<Applied>>, Error> {
-        if !self.leads() {
-            return Err(Error::NotLeader);
-        }
-        // The proposer has a lock of its own, so this one is seldom contended.
-        let _order = match self.order.try_lock() {
-            Ok(order) => order,
-            Err(_) => Box::pin(self.order.lock()).await,
-        };
-        let log_id = match &*self.state.lock() {
-            State { stage: Stage::Open, last, .. } => self.log_id(last + 1),
-            _ => return Ok(None),
-        };
-        let entry = turns.admit(Entry { log_id, payload: EntryPayload::Normal(payload.clone()) });
-        let applied = self.applier.when_applied(log_id);
-        let mut state = self.append(&[entry]).map_err(|_| Error::Stopped)?;
-        self.schedule(&mut state);
-        // The sync may be over already.
-        self.advance(state);
-        Ok(Some(applied))
+    /// The place of the next entry. `None` if the replica is waking, or another entry is being appended.
+    pub(crate) fn try_place<'a>(self: &'a Arc<Self>) -> Option<Place<'a, L>> {
+        self.place_under(self.order.try_lock().ok()?)
+    }
+
+    /// The place of the next entry. `None` if the replica is waking.
+    pub(crate) async fn place<'a>(self: &'a Arc<Self>) -> Option<Place<'a, L>> {
+        self.place_under(self.order.lock().await)
+    }
+
+    fn place_under<'a>(self: &'a Arc<Self>, order: MutexGuard<'a, ()>) -> Option<Place<'a, L>> {
+        let State { stage, last, .. } = *self.state.lock();
+        let id = self.log_id(last + 1);
+        (stage == Stage::Open).then_some(Place { steady: self, _order: order, id })
     }
 
     /// Whether a majority still follows this leader (ReadIndex). It has applied all that it has reported as committed.
