@@ -51,6 +51,7 @@ pub use maintenance::{disk, rules};
 pub use metrics::histogram::{Histogram, HistogramSnapshot};
 pub use metrics::stats::{DiskUsage, EngineStats, LevelStats, StoreStats};
 pub use options::{Options, RetentionClass};
+pub use state::completion::SyncListener;
 pub use store::descriptors::open_files_limit;
 pub use store::directory::DirectoryId;
 pub use store::hardware_crc::has_hardware_crc;

@@ -4,9 +4,10 @@
 //! - Changes of one log happen in one order in memory and on disk: both are made under its lock.
 //! - Readers see an entry from the moment `append` returns; what may be served is the caller's rule.
 //!
-//! Not here: reading the disk (`read.rs`), sizes and retention (`size.rs`), the state itself (`state.rs`), writing (`writer.rs`).
+//! Not here: appending (`append.rs`), reading the disk (`read.rs`), sizes and retention (`size.rs`), the state itself (`state.rs`), writing (`writer.rs`).
 
 pub(crate) mod aborted;
+mod append;
 mod block_savings;
 pub(crate) mod cursor;
 pub(crate) mod donate;
@@ -34,7 +35,7 @@ use bytes::Bytes;
 use self::aborted::transactional_data;
 use self::handle::Handle;
 use self::read::{Deferred, Walk, Want};
-use crate::encoding::entry::{Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart};
+use crate::encoding::entry::{Entry, EntryKind, Epoch, LogId, LogState, PayloadPart};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::record::Head;
 use crate::encoding::rows::{self, SPARSE_BYTES};
@@ -42,10 +43,11 @@ use crate::encoding::table::row::KeyRows;
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId};
 use crate::options::RetentionClass;
-use crate::state::command::{Done, Op, RowChange};
+use crate::state::command::{Committed, Op, RowChange};
+use crate::state::completion::Done;
 use crate::state::partition::Partition;
 use crate::state::sparse::SparseIndex;
-use crate::state::{Change, Prepared, State};
+use crate::state::{Change, State};
 use crate::store::read_error::{ENTRIES_RETRY_MAX, WRITE_RETRY_MAX, retry};
 
 /// One partition's log. Clones share it.
@@ -85,34 +87,6 @@ impl PartitionLog {
     #[must_use]
     pub fn state(&self) -> LogState {
         self.partition.state.lock().log_state()
-    }
-
-    /// Appends `entries`: assigns offsets, stamps base offset and leader epoch, and hands them to the
-    /// writer. They are readable when this returns; `done` is called from an engine thread once they
-    /// are durable (see [`PartitionLog::set_relaxed`]), in order of appends. Blocks while the engine's queue is full, so `done` itself must
-    /// neither append nor block.
-    ///
-    /// # Errors
-    /// [`crate::Error::InvalidAppend`] (nothing is taken, `done` is not called),
-    /// [`crate::Error::Closed`], [`crate::Error::Deleted`]; the first append of batches after a start
-    /// reads the disk, so [`crate::Error::Corrupt`] and [`crate::Error::Storage`] too.
-    pub fn append(
-        &self,
-        entries: Vec<NewEntry>,
-        done: Box<dyn FnOnce(Result<()>) + Send>,
-    ) -> Result<()> {
-        let invalid = |reason| Error::InvalidAppend { partition: self.id(), reason };
-        let keyed = self.partition.live()?.table.keyed;
-        let mut prepared = Vec::with_capacity(entries.len());
-        for entry in entries {
-            prepared.push(Prepared::new(entry, keyed).map_err(invalid)?);
-        }
-        retry(WRITE_RETRY_MAX, || self.totals())?;
-        let bytes = prepared.iter().map(Prepared::bytes).sum();
-        self.note_change();
-        self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
-            state.append(self.id(), prepared).map(Some).map_err(invalid)
-        })
     }
 
     /// Whether the engine's queue is full, so that a write to any of its logs would block.
@@ -165,11 +139,11 @@ impl PartitionLog {
                 Some(_) => state.truncate_after(self.id(), Some(head?)),
                 None => state.truncate_after(self.id(), None),
             }?;
-            if let Op::Truncate { entered, log_start, deletes, .. } = &mut change.op {
-                deletes.append(&mut unread);
-                *entered = std::mem::take(&mut rows);
+            if let Op::Truncate(truncation) = &mut change.op {
+                truncation.deletes.append(&mut unread);
+                truncation.entered = std::mem::take(&mut rows);
                 self.handle.core.starts.truncate(self.id(), state.truncated);
-                if let (Some(start), true) = (*log_start, table.keyed) {
+                if let (Some(start), true) = (truncation.log_start, table.keyed) {
                     self.handle.core.starts.lower(self.id(), start);
                 }
             }
@@ -242,12 +216,12 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Deleted`].
-    pub fn save_committed(&self, committed: Bytes) -> Result<()> {
+    pub fn save_committed(&self, committed: &[u8]) -> Result<()> {
         if self.handle.core.is_closed() {
             return Err(Error::Closed);
         }
         let mut state = self.partition.live()?;
-        state.committed = Some(committed);
+        state.committed = Some(Committed::from_slice(committed));
         state.committed_moved = true;
         drop(state);
         self.note_change();
@@ -257,7 +231,7 @@ impl PartitionLog {
     /// The committed position saved last.
     #[must_use]
     pub fn committed(&self) -> Option<Bytes> {
-        self.partition.state.lock().committed.clone()
+        self.partition.state.lock().committed.as_deref().map(Bytes::copy_from_slice)
     }
 
     /// Stores the state machine's checkpoint (opaque), ordered after the appends before it. Lazy unless

@@ -9,6 +9,7 @@ pub(crate) mod aborted;
 mod append;
 pub(crate) mod append_times;
 pub(crate) mod command;
+pub(crate) mod completion;
 pub(crate) mod cursors;
 pub(crate) mod partition;
 pub(crate) mod read_cache;
@@ -25,9 +26,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use self::aborted::Cache;
-pub(crate) use self::append::Prepared;
+pub(crate) use self::append::{Prepared, PreparedEntries};
 use self::append_times::AppendTimes;
-use self::command::{Home, Op, RowChange, SparseCut};
+use self::command::{Committed, Home, Op, RowChange, SparseCut, Truncation};
 use self::cursors::{Oldest, Sweep};
 use self::tail::Tail;
 use self::unexpired::Unexpired;
@@ -66,46 +67,48 @@ pub(crate) struct Totals {
     pub(crate) since_row: usize,
 }
 
-/// What one partition's log is.
+/// What one partition's log is. The fields that every append uses come first, so that they share cache lines.
 #[derive(Debug, Default)]
+#[repr(C)]
 pub(crate) struct State {
     pub(crate) deleted: bool,
+    /// Whether `committed` has moved since it was last on its way to the disk.
+    pub(crate) committed_moved: bool,
+    seq: u64,
+    /// The command up to which RocksDB has everything.
+    pub(crate) written_seq: u64,
+    /// `None` when the log never held anything.
+    pub(crate) next: Option<Index>,
+    pub(crate) last: Option<LogId>,
+    pub(crate) end: Offset,
+    /// `None` while the entries of before a restart or truncation have not been looked at.
+    totals: Option<Totals>,
+    pub(crate) tail: Tail,
+    pub(crate) epochs: Vec<Epoch>,
+    sparse: Sparse,
+    pub(crate) committed: Option<Committed>,
+    /// The checkpoint saved last, until RocksDB has it.
+    pub(crate) checkpoint: Option<(u64, Bytes)>,
+    pub(crate) aborted: Cache,
+    /// What the log is as a table: as it will be once everything that is queued is written, but for `settled`, which moves
+    /// when its batches can be read.
+    pub(crate) table: TableRow,
+
     /// Counts the changes that can invalidate a read under way.
     pub(crate) generation: u64,
     /// Counts the changes of compacted batches and of faults, which invalidate cached reads.
     pub(crate) revision: u64,
-    seq: u64,
-    /// The command up to which RocksDB has everything.
-    pub(crate) written_seq: u64,
     pub(crate) first: Index,
-    /// `None` when the log never held anything.
-    pub(crate) next: Option<Index>,
-    pub(crate) last: Option<LogId>,
     pub(crate) purged: Option<PurgedRow>,
     pub(crate) log_start: Offset,
     /// Bytes of all batches before the one that holds the log start, once somebody asked.
     pub(crate) start_position: Option<u64>,
-    pub(crate) end: Offset,
-    /// `None` while the entries of before a restart or truncation have not been looked at.
-    totals: Option<Totals>,
     /// The truncation that came last.
     pub(crate) truncated_seq: u64,
-    pub(crate) epochs: Vec<Epoch>,
-    pub(crate) tail: Tail,
     pub(crate) vote: Option<Bytes>,
-    pub(crate) committed: Option<Bytes>,
-    /// Whether `committed` has moved since it was last on its way to the disk.
-    pub(crate) committed_moved: bool,
-    /// The checkpoint saved last, until RocksDB has it.
-    pub(crate) checkpoint: Option<(u64, Bytes)>,
-    sparse: Sparse,
-    /// What the log is as a table: as it will be once everything that is queued is written, but for `settled`, which moves
-    /// when its batches can be read.
-    pub(crate) table: TableRow,
     /// What was truncated of the table. Its rows were deleted, and may still lie in RocksDB's tables.
     pub(crate) truncated: Truncated,
     pub(crate) unindexed: Unindexed,
-    pub(crate) aborted: Cache,
     pub(crate) append_times: AppendTimes,
     pub(crate) savings: Savings,
     pub(crate) oldest: Option<Oldest>,
@@ -257,7 +260,7 @@ impl State {
             totals: if kept { None } else { Some(Totals::after(found.purged)) },
             epochs: found.epochs,
             vote: found.vote,
-            committed: found.committed,
+            committed: found.committed.as_deref().map(Committed::from_slice),
             savings: found.savings,
             faults: found.faults,
             sparse: Sparse { older: kept, ..Sparse::default() },
@@ -417,7 +420,7 @@ impl State {
         let seq = self.next_seq();
         self.truncated_seq = seq;
         let entered = Vec::new();
-        let op = Op::Truncate {
+        let op = Op::Truncate(Box::new(Truncation {
             from,
             to_last,
             epochs,
@@ -428,7 +431,7 @@ impl State {
             truncated,
             deletes,
             end: self.end,
-        };
+        }));
         Some(Change { op, seq, cached: 0, freed })
     }
 

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -24,9 +24,11 @@ use super::catalog::OpenLog;
 use super::error::{Error, Result};
 use super::park::block_on;
 use super::record::Batch;
+use super::tail::Tail;
 use crate::encoding::entry::{EntryKind, LogState, NewEntry};
 use crate::ids::{Index, Term};
 use crate::maintenance::disk::{Budget, Grant, Priority, RETRY};
+use crate::state::completion::SyncListener;
 
 /// The term of every entry.
 pub(super) const TERM: Term = Term(1);
@@ -75,6 +77,9 @@ impl Abandoned {
 struct Completion {
     slot: Arc<Mutex<Slot>>,
     abandoned: Arc<Abandoned>,
+    tail: Arc<Tail>,
+    /// Those of the batch. Set before the engine gets it.
+    offsets: OnceLock<Range<u64>>,
     /// [`Queue::settle`] waits until this is dropped.
     _pending: mpsc::Sender<()>,
 }
@@ -90,6 +95,14 @@ impl Completion {
         let wakers = std::mem::take(&mut slot.wakers);
         drop(slot);
         wakers.into_iter().flatten().for_each(Waker::wake);
+    }
+}
+
+impl SyncListener for Completion {
+    fn synced(self: Arc<Self>, _last: Index, result: crate::error::Result<()>) {
+        let offsets = self.offsets.get().expect("they are set before the append");
+        let result = result.map(|()| self.tail.advance(offsets.end));
+        self.complete(|| result.map(|()| offsets.start).map_err(Error::of));
     }
 }
 
@@ -154,6 +167,8 @@ impl Queue {
             let completion = Arc::new(Completion {
                 slot: Arc::clone(&slot),
                 abandoned: Arc::clone(&self.abandoned),
+                tail: Arc::clone(&log.tail),
+                offsets: OnceLock::new(),
                 _pending: jobs.pending.get_or_insert_with(mpsc::channel).0.clone(),
             });
             log.place_in_queue.store(jobs.waiting.len(), Ordering::Relaxed);
@@ -249,12 +264,9 @@ impl Job {
         };
         let state = log.partition.state();
         let start = state.end_offset.0.unsigned_abs();
-        let (tail, shared) = (Arc::clone(&log.tail), Arc::clone(&completion));
-        let done = Box::new(move |result: crate::error::Result<()>| {
-            let result = result.map(|()| tail.advance(start + u64::from(count)));
-            shared.complete(|| result.map(|()| start).map_err(Error::of));
-        });
-        if let Err(error) = log.partition.append(vec![next_entry(&state, batch)], done) {
+        completion.offsets.get_or_init(|| start..start + u64::from(count));
+        let listener = Arc::<Completion>::clone(&completion);
+        if let Err(error) = log.partition.append_shared([next_entry(&state, batch)], listener) {
             let error = log.error(error);
             completion.complete(|| Err(error));
         }

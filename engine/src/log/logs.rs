@@ -13,6 +13,7 @@ use crate::ids::PartitionId;
 use crate::log::handle::Handle;
 use crate::log::{self, PartitionLog};
 use crate::state::command::{Command, Op};
+use crate::state::completion::Completion;
 use crate::store::db::failed;
 use crate::store::identity;
 use crate::store::read_error::is_damage;
@@ -102,7 +103,7 @@ impl Engine {
     /// Does what belongs to no partition, durable on return; `bytes` of room have been taken for it.
     pub(crate) fn through_writer(&self, op: Op, bytes: usize) -> Result<()> {
         log::wait(|done| {
-            let (done, accepted) = (Some(done), Instant::now());
+            let (done, accepted) = (Some(Completion::Callback(done)), Instant::now());
             let command =
                 Command { partition: None, seq: 0, op, bytes, done, accepted, relaxed: false };
             self.handle.core.commands.push(command).map_err(|_| Error::Closed)

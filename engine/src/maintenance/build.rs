@@ -8,6 +8,7 @@
 //! settled (`committed.rs`). Settled ones are committed, and are entered here with the rows of `markers.rs`.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 use crate::encoding::entry::Entry;
 use crate::encoding::keys::Area;
@@ -67,6 +68,7 @@ impl PartitionLog {
                     horizon: i64::MAX,
                     ..state.table
                 };
+                self.partition.is_keyed.store(keyed, Ordering::Relaxed);
                 let mut rows = vec![put_table(self.id(), &state.table)];
                 if keyed {
                     // What else counts is not durable yet.

@@ -1,8 +1,9 @@
 //! Checks new entries, and gives them their offsets and rows.
 
 use bytes::BytesMut;
+use smallvec::SmallVec;
 
-use super::command::{Op, StoredRecord};
+use super::command::{Committed, MetaRows, Op, StoredRecord};
 use super::{Change, State, Totals};
 use crate::clock;
 use crate::encoding::at_rest;
@@ -15,6 +16,9 @@ use crate::ids::{Index, Offset, PartitionId, Term};
 /// Sparse rows whose keys are remembered, so that a short truncation deletes points.
 const SPARSE_RECENT_MAX: usize = 64;
 
+/// The entries of one append. A single one needs no allocation.
+pub(crate) type PreparedEntries = SmallVec<[Prepared; 1]>;
+
 /// A new entry whose payload is copied and checked but not yet placed.
 #[derive(Debug)]
 pub(crate) struct Prepared {
@@ -26,7 +30,7 @@ pub(crate) struct Prepared {
     /// Whether it holds records of a transaction, which enter the key index only once committed.
     is_transactional: bool,
     /// What its records add to the key index, in a log that has one.
-    rows: Option<KeyRows>,
+    rows: Option<Box<KeyRows>>,
 }
 
 impl Prepared {
@@ -44,13 +48,17 @@ impl Prepared {
         };
         let value = record::buffer(&new.payload);
         let has_rows = keyed && new.kind == EntryKind::Batch && !is_transactional;
-        let rows = has_rows.then(|| key_rows(&new)).transpose()?;
+        let rows = has_rows.then(|| key_rows(&new)).transpose()?.map(Box::new);
         Ok(Self { new, record_count, max_timestamp, leader_epoch, value, is_transactional, rows })
+    }
+
+    pub(crate) fn index(&self) -> Index {
+        self.new.index
     }
 
     /// The bytes its record takes.
     pub(crate) fn bytes(&self) -> usize {
-        self.value.len() + self.rows.as_ref().map_or(0, KeyRows::bytes)
+        self.value.len() + self.rows.as_deref().map_or(0, KeyRows::bytes)
     }
 
     /// The bytes by which the log grows for its readers.
@@ -75,30 +83,34 @@ fn key_rows(new: &NewEntry) -> Result<KeyRows, String> {
 }
 
 impl State {
-    /// Places `entries` behind the last one.
+    /// Places `entries` behind the last one. `totals` are the current [`State::totals`].
     pub(crate) fn append(
         &mut self,
         id: PartitionId,
-        entries: Vec<Prepared>,
+        entries: PreparedEntries,
+        mut totals: Totals,
     ) -> Result<Change, String> {
         self.check_order(&entries)?;
-        let mut totals = self.totals.ok_or("the log was truncated concurrently")?;
         let seq = self.next_seq();
-        let mut records = Vec::with_capacity(entries.len());
-        let (mut epochs, mut sparse, mut cached) = (Vec::new(), Vec::new(), 0);
-        let (mut untimed, mut savings) = (None, None);
+        let mut records = SmallVec::<[StoredRecord; 1]>::with_capacity(entries.len());
+        let mut meta: Option<Box<MetaRows>> = None;
+        let (mut untimed, mut cached) = (None, 0);
         for entry in entries {
             if entry.new.kind == EntryKind::Batch && entry.max_timestamp < 0 {
                 let first = untimed.map_or(self.end, |(first, _)| first);
                 untimed = Some((first, Offset(self.end.0 + i64::from(entry.record_count))));
             }
-            self.begin_epoch(entry.new.term, entry.new.index, &mut epochs);
-            sparse.extend(self.index_sparsely(&entry, totals));
+            if let Some(epoch) = self.begin_epoch(entry.new.term, entry.new.index) {
+                meta.get_or_insert_default().epochs.push(epoch);
+            }
+            if let Some(row) = self.index_sparsely(&entry, totals) {
+                meta.get_or_insert_default().sparse.push(row);
+            }
             let position = totals.position;
             if let saved @ 1.. = entry.saved_bytes() as u64 {
                 let start = self.start_position.unwrap_or_else(|| self.purged_position());
                 self.savings.add(start, position, entry.batch_bytes(), saved);
-                savings = Some(self.savings);
+                meta.get_or_insert_default().savings = Some(self.savings);
             }
             totals.position += entry.batch_bytes();
             totals.max_timestamp = totals.max_timestamp.max(entry.max_timestamp);
@@ -107,19 +119,13 @@ impl State {
             records.push(record);
         }
         self.totals = Some(totals);
-        let committed = std::mem::take(&mut self.committed_moved).then(|| self.committed.clone());
-        let append_time =
-            untimed.map(|range| self.append_times.record(range, seq, clock::now_ms()));
-        let committed = committed.flatten();
-        let op = Op::Append {
-            records,
-            epochs,
-            sparse,
-            committed,
-            append_time,
-            savings,
-            end: self.end_row(),
-        };
+        if let Some(range) = untimed {
+            let row = self.append_times.record(range, seq, clock::now_ms());
+            meta.get_or_insert_default().append_time = Some(row);
+        }
+        let has_moved = std::mem::take(&mut self.committed_moved);
+        let committed = self.committed.as_deref().filter(|_| has_moved).map(Committed::from_slice);
+        let op = Op::Append { records, committed, meta, end: self.end_row() };
         Ok(Change { op, seq, cached, freed: 0 })
     }
 
@@ -145,13 +151,13 @@ impl State {
         Ok(())
     }
 
-    fn begin_epoch(&mut self, term: Term, first_index: Index, rows: &mut Vec<Epoch>) {
+    fn begin_epoch(&mut self, term: Term, first_index: Index) -> Option<Epoch> {
         if self.epochs.last().is_some_and(|last| last.term == term) {
-            return;
+            return None;
         }
         let epoch = Epoch { term, first_index, start_offset: self.end };
         self.epochs.push(epoch);
-        rows.push(epoch);
+        Some(epoch)
     }
 
     fn index_sparsely(&mut self, entry: &Prepared, before: Totals) -> Option<SparseRow> {
@@ -216,22 +222,22 @@ impl State {
     fn placed(
         &self,
         id: PartitionId,
-        rows: Option<KeyRows>,
+        rows: Option<Box<KeyRows>>,
         head: &Head,
         new: &NewEntry,
-    ) -> KeyRows {
+    ) -> Option<Box<KeyRows>> {
         if !self.table.keyed || head.kind != EntryKind::Batch {
-            return KeyRows::default();
+            return None;
         }
-        let mut rows = rows.unwrap_or_else(|| key_rows(new).unwrap_or_default());
+        let mut rows = rows.unwrap_or_else(|| Box::new(key_rows(new).unwrap_or_default()));
         rows.place(self.area(id), head.base_offset);
-        rows
+        Some(rows)
     }
 
     /// What a transactional batch adds to the key index at append: at most the cursor.
-    fn deferred(&mut self, id: PartitionId, head: &Head) -> KeyRows {
+    fn deferred(&mut self, id: PartitionId, head: &Head) -> Option<Box<KeyRows>> {
         let offsets = head.base_offset..head.next_offset();
         let cursor = if self.table.keyed { self.unindexed.include(offsets) } else { None };
-        cursor.map_or_else(KeyRows::default, |cursor| KeyRows::cursor(self.area(id), cursor))
+        cursor.map(|cursor| Box::new(KeyRows::cursor(self.area(id), cursor)))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::encoding::entry::Epoch;
 use crate::encoding::faults::{EndRow, Fault};
@@ -15,12 +16,12 @@ use crate::encoding::savings::Savings;
 use crate::encoding::table::row::KeyRows;
 use crate::encoding::usage::UsageRow;
 use crate::encoding::{batch, record};
-use crate::error::Result;
 use crate::ids::{Index, Offset, Term};
+use crate::state::completion::Completion;
 use crate::state::partition::Partition;
 
-/// Called once the command is durable, or with the reason why it never will be.
-pub(crate) type Done = Box<dyn FnOnce(Result<()>) + Send>;
+/// A committed position, which is opaque. A short one needs no allocation.
+pub(crate) type Committed = SmallVec<[u8; 24]>;
 
 /// An entry as RocksDB stores it.
 #[derive(Debug)]
@@ -30,8 +31,8 @@ pub(crate) struct StoredRecord {
     /// Bytes of all batches before it.
     pub(crate) position: u64,
     pub(crate) value: Bytes,
-    /// What its records add to the key index.
-    pub(crate) rows: KeyRows,
+    /// What its records add to the key index, in a log that has one.
+    pub(crate) rows: Option<Box<KeyRows>>,
 }
 
 /// A family with rows that a [`Op::Rows`] changes.
@@ -77,40 +78,51 @@ impl RowChange {
     }
 }
 
-/// A change of durable state.
+/// The rows of `meta` that only some appends write.
+#[derive(Debug, Default)]
+pub(crate) struct MetaRows {
+    /// The epochs that begin in the entries.
+    pub(crate) epochs: Vec<Epoch>,
+    pub(crate) sparse: SmallVec<[SparseRow; 1]>,
+    /// Set if any of the batches has no timestamp.
+    pub(crate) append_time: Option<AppendTimeRow>,
+    /// Set if any of the batches is compressed at rest.
+    pub(crate) savings: Option<Savings>,
+}
+
+/// Removal of the entries `from..=to_last`, the last ones.
+#[derive(Debug)]
+pub(crate) struct Truncation {
+    pub(crate) from: Index,
+    pub(crate) to_last: Index,
+    /// The end offset that is left.
+    pub(crate) end: Offset,
+    pub(crate) epochs: Vec<Term>,
+    pub(crate) sparse: SparseCut,
+    /// The row behind the settled part, if that is the log's end now.
+    pub(crate) settled: Option<SparseRow>,
+    /// Set if it moved back with the entries.
+    pub(crate) log_start: Option<Offset>,
+    /// What they had added to the key index.
+    pub(crate) entered: Vec<KeyRows>,
+    /// All that was truncated of a table, when that is more now.
+    pub(crate) truncated: Option<Truncated>,
+    /// Deletes the aborted transactions whose markers go, and the key index rows of entries that cannot be read.
+    pub(crate) deletes: Vec<RowChange>,
+}
+
+/// A change of durable state. What is large and rare is boxed, because every queued append has the size of the largest variant.
 #[derive(Debug)]
 pub(crate) enum Op {
-    /// New entries, with the epochs and sparse rows that begin in them, and the committed position
-    /// when it has moved since the last append.
+    /// New entries, and the committed position when it has moved since the last append.
     Append {
-        records: Vec<StoredRecord>,
-        epochs: Vec<Epoch>,
-        sparse: Vec<SparseRow>,
-        committed: Option<Bytes>,
-        /// Set if any of the batches has no timestamp.
-        append_time: Option<AppendTimeRow>,
-        /// Set if any of the batches is compressed at rest.
-        savings: Option<Savings>,
+        records: SmallVec<[StoredRecord; 1]>,
+        committed: Option<Committed>,
+        meta: Option<Box<MetaRows>>,
         end: EndRow,
     },
-    /// Removal of the entries `from..=to_last`, the last ones; `log_start` when it moved back with them.
-    Truncate {
-        from: Index,
-        to_last: Index,
-        /// The end offset that is left.
-        end: Offset,
-        epochs: Vec<Term>,
-        sparse: SparseCut,
-        /// The row behind the settled part, if that is the log's end now.
-        settled: Option<SparseRow>,
-        log_start: Option<Offset>,
-        /// What they had added to the key index.
-        entered: Vec<KeyRows>,
-        /// All that was truncated of a table, when that is more now.
-        truncated: Option<Truncated>,
-        /// Deletes the aborted transactions whose markers go, and the key index rows of entries that cannot be read.
-        deletes: Vec<RowChange>,
-    },
+    /// Removal of the last entries.
+    Truncate(Box<Truncation>),
     /// Removal of the entries up to a position; of `all` there are. Rows of the sparse index stay below `settled`.
     Purge {
         row: PurgedRow,
@@ -152,7 +164,7 @@ pub(crate) struct Command {
     /// Bytes it holds of the queue's bound.
     pub(crate) bytes: usize,
     /// `None` makes it lazy: it needs no sync for itself.
-    pub(crate) done: Option<Done>,
+    pub(crate) done: Option<Completion>,
     /// When it was accepted.
     pub(crate) accepted: Instant,
     /// Whether its log was relaxed then.
@@ -210,13 +222,7 @@ impl Piece {
     /// Adds the next entry, given its sealed value.
     pub(crate) fn push(&mut self, head: &Head, value: Bytes) {
         let (index, base_offset, position) = (head.index, head.base_offset, self.end_position);
-        self.records.push(StoredRecord {
-            index,
-            base_offset,
-            position,
-            value,
-            rows: KeyRows::default(),
-        });
+        self.records.push(StoredRecord { index, base_offset, position, value, rows: None });
         (self.end_offset, self.end_position) = (head.next_offset(), position + head.batch_bytes());
     }
 
@@ -238,4 +244,15 @@ pub(crate) enum SparseCut {
     Points(Vec<Offset>),
     /// Everything from here on.
     From(Offset),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Command;
+
+    #[test]
+    fn a_command_with_its_entry_fits_four_cache_lines() {
+        let bytes = size_of::<Command>();
+        assert!(bytes <= 4 * 64, "{bytes} bytes");
+    }
 }

@@ -21,31 +21,35 @@ use crate::store::compression::Probe;
 
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
 
-/// One partition.
+/// One partition. The fields that every append uses come first, so that they share cache lines.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
+    class: AtomicU8,
+    /// Whether it is listed as changed (`log/positions.rs`).
+    pub(crate) is_changed: AtomicBool,
+    /// A copy of `table.keyed` in `state`, so that an append is prepared without that lock.
+    pub(crate) is_keyed: AtomicBool,
+    /// Whether a relocation is in the journal and not yet in `segments`.
+    pub(crate) is_relocating: AtomicBool,
+    pub(crate) answers: Answers,
+    /// The zstd level, if the engine may compress its batches.
+    pub(crate) compression_level: Mutex<Option<i32>>,
+    /// Which bucket holds which entries, oldest first.
+    pub(crate) segments: Mutex<Vec<Segment>>,
+    pub(crate) state: Mutex<State>,
+
     /// Distinguishes this log from earlier ones with the same id.
     pub(crate) serial: u64,
     /// The number of the replica whose log this is; changed only by `renumber.rs`.
     pub(crate) replica: AtomicU32,
-    class: AtomicU8,
-    /// Whether it is listed as changed (`log/positions.rs`).
-    pub(crate) is_changed: AtomicBool,
-    /// Whether a relocation is in the journal and not yet in `segments`.
-    pub(crate) is_relocating: AtomicBool,
     /// Whether the last prefetch found its batches among those of other logs in a payload file.
     pub(crate) is_interleaved: AtomicBool,
-    pub(crate) state: Mutex<State>,
-    /// Which bucket holds which entries, oldest first.
-    pub(crate) segments: Mutex<Vec<Segment>>,
-    pub(crate) answers: Answers,
     /// Held by what changes the table step by step: cleaning, entering old records, trimming. Never by a reader or an append.
     pub(crate) maintaining: Mutex<()>,
     /// Held while committed transactional batches are entered into the key index.
     pub(crate) indexing: Mutex<()>,
-    /// The zstd level, if the engine may compress its batches.
-    pub(crate) compression_level: Mutex<Option<i32>>,
     /// Whether its large uncompressed batches shrink.
     pub(crate) probe: Probe,
     /// What block compression has saved in large segments, by their first index and the size of their bucket's SST files.
@@ -90,6 +94,7 @@ impl Partition {
         state: State,
         segments: Vec<Segment>,
     ) -> Self {
+        let is_keyed = AtomicBool::new(state.table.keyed);
         let (state, segments) = (Mutex::new(state), Mutex::new(segments));
         let answers = Answers::default();
         let (class, maintaining, indexing) =
@@ -99,6 +104,7 @@ impl Partition {
             serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
             replica: replica.into(),
             is_changed: AtomicBool::new(false),
+            is_keyed,
             is_relocating: AtomicBool::new(false),
             is_interleaved: AtomicBool::new(false),
             class,

@@ -26,7 +26,7 @@ const FLUSH_POLL: Duration = Duration::from_millis(1);
 /// What follows once RocksDB has a write group.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
-    /// The logs that it changes, and the numbers of its commands in them.
+    /// The logs that it changes, and the numbers of the commands up to which RocksDB then has them.
     pub(super) commands: Vec<(Arc<Partition>, u64)>,
     /// Buckets whose flush is due.
     pub(super) flushes: Vec<BucketId>,

@@ -19,7 +19,8 @@ use crate::error::{Error, Result};
 use crate::metrics::latency::Latency;
 use crate::metrics::stats::{Counters, DiskUsage};
 use crate::platform::handles;
-use crate::state::command::{Command, Done, Op};
+use crate::state::command::{Command, Op};
+use crate::state::completion::{Completion, Done};
 use crate::state::partition::Partition;
 use crate::state::read_cache::ReadCache;
 use crate::state::reclamation::Reclamation;
@@ -289,12 +290,28 @@ impl Core {
         done: Option<Done>,
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<()> {
+        let mut done = done.map(Completion::Callback);
+        self.try_submit(partition, bytes, &mut done, change)?;
+        if let Some(done) = done {
+            done.call(Ok(()));
+        }
+        Ok(())
+    }
+
+    /// As [`Core::submit`], but returns whether a command was sent. If there was nothing to do, `done` stays with the caller.
+    pub(crate) fn try_submit(
+        &self,
+        partition: &Arc<Partition>,
+        bytes: usize,
+        done: &mut Option<Completion>,
+        change: impl FnOnce(&mut State) -> Result<Option<Change>>,
+    ) -> Result<bool> {
         self.room.take(bytes)?;
         let sent = self.change_and_send(partition, bytes, done, change);
         if !matches!(sent, Ok(true)) {
             self.room.give_back(bytes);
         }
-        sent.map(|_| ())
+        sent
     }
 
     /// As [`Core::submit`] for a lazy command, but never waits for room: a log thread may call it.
@@ -305,7 +322,7 @@ impl Core {
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<()> {
         self.room.take_now(bytes);
-        let sent = self.change_and_send(partition, bytes, None, change);
+        let sent = self.change_and_send(partition, bytes, &mut None, change);
         if !matches!(sent, Ok(true)) {
             self.room.give_back(bytes);
         }
@@ -316,7 +333,7 @@ impl Core {
         &self,
         partition: &Arc<Partition>,
         bytes: usize,
-        done: Option<Done>,
+        done: &mut Option<Completion>,
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<bool> {
         let mut state = partition.live()?;
@@ -324,10 +341,6 @@ impl Core {
             return Err(Error::Closed);
         }
         let Some(Change { op, seq, cached, freed }) = self.change(&mut state, change)? else {
-            drop(state);
-            if let Some(done) = done {
-                done(Ok(()));
-            }
             return Ok(false);
         };
         if freed > 0 {
@@ -344,8 +357,8 @@ impl Core {
             (true, true) => Delay::Plug { bytes },
             (true, false) => Delay::Group { bytes },
         };
-        let command =
-            Command { partition, seq, op, bytes, done, accepted: Instant::now(), relaxed };
+        let (done, accepted) = (done.take(), Instant::now());
+        let command = Command { partition, seq, op, bytes, done, accepted, relaxed };
         self.commands.push_with(command, delay).map_err(|_| Error::Closed)?;
         Ok(true)
     }

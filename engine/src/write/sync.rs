@@ -9,7 +9,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
 use crate::error::Result;
-use crate::state::command::{Command, Done};
+use crate::state::command::Command;
+use crate::state::completion::Completion;
 use crate::store::db::Db;
 use crate::write::core::Core;
 
@@ -55,8 +56,8 @@ pub(super) fn notify(core: &Core, commands: Vec<Command>, result: &Result<()>) {
 }
 
 /// Calls a completion. A caller's panic must not take every other partition's acknowledgements with it.
-pub(crate) fn call(done: Done, result: &Result<()>) {
-    if catch_unwind(AssertUnwindSafe(|| done(result.clone()))).is_err() {
+pub(crate) fn call(done: Completion, result: &Result<()>) {
+    if catch_unwind(AssertUnwindSafe(|| done.call(result.clone()))).is_err() {
         tracing::error!("a storage engine completion callback panicked");
     }
 }

@@ -26,16 +26,15 @@ use rocksdb::WriteBatch;
 
 use self::frames::{Contents, Route};
 use self::placement::Placement;
-use crate::encoding::entry::Epoch;
 use crate::encoding::faults::EndRow;
 use crate::encoding::keys::{self, BucketId, Tag};
 use crate::encoding::record;
-use crate::encoding::rows::{self, AppendTimeRow, BucketState, Segment, SparseRow};
+use crate::encoding::rows::{self, BucketState, Segment};
 use crate::encoding::usage::UsageRow;
 use crate::error::{Error, Result};
 use crate::ids::{Index, PartitionId};
 use crate::options::RetentionClass;
-use crate::state::command::{Command, Home, Op, RowChange, StoredRecord};
+use crate::state::command::{Command, Home, MetaRows, Op, RowChange, StoredRecord};
 use crate::state::partition::Partition;
 use crate::store::db::{Db, Family};
 use crate::store::groups::Changes;
@@ -350,6 +349,12 @@ impl<'db> Writer<'db> {
         );
         let arranged = placement::arrange(commands);
         self.place(&arranged);
+        // The last of a log's consecutive appends stands for all of them.
+        let changed = placement::by_log(&arranged)
+            .filter_map(|of_log| of_log.last())
+            .filter_map(|last| Some((last.partition.clone()?, last.seq)));
+        self.effects.commands.reserve(arranged.len());
+        self.effects.commands.extend(changed);
         let has_relaxed = commands.iter().any(Command::is_relaxed);
         let route = match &*commands {
             [command @ Command { partition: Some(partition), op: Op::Relocate(piece), .. }] => {
@@ -369,9 +374,6 @@ impl<'db> Writer<'db> {
         }
         // A family that is held keeps the tables of its bucket from going.
         self.bucket = None;
-        let changed = commands.iter().filter_map(|it| Some((it.partition.clone()?, it.seq)));
-        self.effects.commands.reserve(commands.len());
-        self.effects.commands.extend(changed);
         // Without the lock, this could be a checkpoint's batch that is in the journal and cannot be applied yet. The effects
         // would then stay pending after the next sync.
         let groups = self.core.groups.lock();
@@ -413,43 +415,24 @@ impl<'db> Writer<'db> {
             }
             (Op::Row { key, value }, _) => self.put_row(key, value, batch),
             (Op::Rows(changes), _) => self.change_rows(changes, batch),
-            (
-                Op::Append { records, epochs, sparse, committed, append_time, savings, .. },
-                Some(partition),
-            ) => {
+            (Op::Append { records, committed, meta, .. }, Some(partition)) => {
                 let is_framed = self.placement.takes(command, partition);
                 self.append(partition, records, is_framed, batch)?;
-                if let Some(savings) = savings {
-                    let key = keys::one(Tag::Savings, partition.id);
-                    batch.put_cf(self.meta(), key, rows::savings(*savings));
-                }
                 if let Some(committed) = committed {
                     let key = keys::of_log(Tag::Committed, partition.id);
                     self.bookkeeping.set_with(&key, |out| rows::put_opaque(out, committed));
                 }
-                self.put_indexes(partition.id, epochs, sparse, append_time.as_ref(), batch);
+                if let Some(meta) = meta {
+                    self.put_meta_rows(partition.id, meta, batch);
+                }
             }
-            (
-                Op::Truncate {
-                    from,
-                    to_last,
-                    epochs,
-                    sparse,
-                    settled,
-                    log_start,
-                    entered,
-                    truncated,
-                    deletes,
-                    ..
-                },
-                Some(partition),
-            ) => {
-                self.truncate_keys(partition.id, entered, truncated.as_ref(), batch);
-                self.change_rows(deletes, batch);
-                self.put_log_start(partition.id, *log_start, batch);
-                self.truncate(partition, *from, *to_last, batch)?;
-                self.delete_epochs(partition.id, epochs, batch);
-                self.cut_sparse(partition.id, sparse, settled.as_ref(), batch);
+            (Op::Truncate(cut), Some(partition)) => {
+                self.truncate_keys(partition.id, &cut.entered, cut.truncated.as_ref(), batch);
+                self.change_rows(&cut.deletes, batch);
+                self.put_log_start(partition.id, cut.log_start, batch);
+                self.truncate(partition, cut.from, cut.to_last, batch)?;
+                self.delete_epochs(partition.id, &cut.epochs, batch);
+                self.cut_sparse(partition.id, &cut.sparse, cut.settled.as_ref(), batch);
             }
             (Op::Purge { row, epochs, all, settled, log_start }, Some(partition)) => {
                 self.put_log_start(partition.id, *log_start, batch);
@@ -477,8 +460,8 @@ impl<'db> Writer<'db> {
                 let encode = |out: &mut Vec<u8>| rows::put_words(out, end.words());
                 return self.bookkeeping.set_with(&key(Tag::End), encode);
             }
-            Op::Truncate { from, end, .. } => {
-                let end = EndRow { next: *from, offset: *end };
+            Op::Truncate(cut) => {
+                let end = EndRow { next: cut.from, offset: cut.end };
                 self.bookkeeping.set(&key(Tag::End), &end.encode());
             }
             Op::Delete => {
@@ -519,15 +502,11 @@ impl<'db> Writer<'db> {
         }
     }
 
-    /// Puts the rows by which appended entries are found.
-    fn put_indexes(
-        &self,
-        id: PartitionId,
-        epochs: &[Epoch],
-        sparse: &[SparseRow],
-        append_time: Option<&AppendTimeRow>,
-        batch: &mut WriteBatch,
-    ) {
+    fn put_meta_rows(&self, id: PartitionId, meta: &MetaRows, batch: &mut WriteBatch) {
+        let MetaRows { epochs, sparse, append_time, savings } = meta;
+        if let Some(savings) = savings {
+            batch.put_cf(self.meta(), keys::one(Tag::Savings, id), rows::savings(*savings));
+        }
         for row in epochs {
             batch.put_cf(self.meta(), keys::epoch(id, row.term), rows::epoch(row));
         }
@@ -573,7 +552,7 @@ impl<'db> Writer<'db> {
         let family = self.family(partition, bucket, first.index)?;
         for record in records {
             self.put_entry((partition, record), (bucket, &family), is_framed, batch)?;
-            for (key, value) in record.rows.iter() {
+            for (key, value) in record.rows.iter().flat_map(|rows| rows.iter()) {
                 batch.put_cf(self.home(Home::Keys), key, value);
             }
         }

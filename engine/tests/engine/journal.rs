@@ -119,10 +119,10 @@ fn commit_positions_survive_checkpoints_and_go_with_their_log() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     for id in 1..=3 {
-        log(&engine, id).save_committed("carried".into()).unwrap();
+        log(&engine, id).save_committed(b"carried").unwrap();
         append(&log(&engine, id), vec![batch_entry(0, 1, 1, 10)]);
     }
-    log(&engine, 2).save_committed("saved".into()).unwrap();
+    log(&engine, 2).save_committed(b"saved").unwrap();
     engine.save_commit_positions().unwrap();
     engine.delete(PartitionId(3)).unwrap();
     let before = stable_files(&engine, dir.path());

@@ -3,9 +3,11 @@
 //! Most cases run twice, with a cache that holds everything and with none, because the two ways of
 //! reading must not be told apart.
 
+use std::sync::{Arc, mpsc};
+
 use jangbu_engine::{
     Engine, EntryKind, Error, Index, LogId, NewEntry, Offset, Options, PartitionId, PayloadPart,
-    RetentionClass, Term, batch,
+    RetentionClass, SyncListener, Term, batch,
 };
 
 use crate::fixture::{
@@ -280,7 +282,7 @@ fn what_a_group_saves_comes_back() {
     let engine = open(dir.path(), small());
     let first = log(&engine, 1);
     assert_eq!((first.vote(), first.committed(), first.checkpoint().unwrap()), (None, None, None));
-    first.save_committed(b"committed".as_slice().into()).unwrap();
+    first.save_committed(b"committed").unwrap();
     first.save_checkpoint(b"checkpoint".as_slice().into(), None).unwrap();
     assert_eq!(first.checkpoint().unwrap().unwrap(), b"checkpoint".as_slice());
     durable(|done| first.save_vote(b"vote".as_slice().into(), done)).unwrap();
@@ -352,7 +354,7 @@ fn a_deleted_log_is_gone_and_its_id_begins_empty() {
         engine.delete(old.id()).unwrap();
         engine.delete(old.id()).unwrap();
         assert!(matches!(old.read(Offset(0), Offset(1), 1), Err(Error::Deleted(_))));
-        assert!(matches!(old.save_committed(bytes::Bytes::new()), Err(Error::Deleted(_))));
+        assert!(matches!(old.save_committed(&[]), Err(Error::Deleted(_))));
         assert!(engine.partitions().is_empty());
         let new = log(&engine, 1);
         assert_eq!(new.state().last, None);
@@ -447,4 +449,50 @@ fn a_log_knows_for_which_replica_it_was_created() {
     assert_eq!(known(1), None);
     engine.log_of(PartitionId(1), class, 9).unwrap();
     assert_eq!(known(1), Some(9));
+}
+
+struct Listener(mpsc::Sender<(Index, bool)>);
+
+impl SyncListener for Listener {
+    fn synced(self: Arc<Self>, last: Index, result: jangbu_engine::Result<()>) {
+        self.0.send((last, result.is_ok())).unwrap();
+    }
+}
+
+#[test]
+fn a_listener_gets_each_accepted_append_once_and_in_order() {
+    both(|options| {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path(), options);
+        let log = log(&engine, 1);
+        let (sender, synced) = mpsc::channel();
+        let listener: Arc<dyn SyncListener> = Arc::new(Listener(sender));
+        let send = |indexes: std::ops::Range<u64>| {
+            log.append_shared(indexes.map(|at| batch_entry(at, 1, 3, 10)), Arc::clone(&listener))
+        };
+        assert_eq!(send(0..1).unwrap(), Offset(0));
+        assert_eq!(send(1..4).unwrap(), Offset(3));
+        for refused in [4..4, 5..6] {
+            assert!(matches!(send(refused), Err(Error::InvalidAppend { .. })));
+        }
+        // The next append has to read the log's totals first.
+        log.truncate_after(Some(Index(1))).unwrap();
+        assert_eq!(send(2..3).unwrap(), Offset(6));
+        drop(listener);
+        assert_eq!(Vec::from_iter(synced), [0, 3, 2].map(|last| (Index(last), true)));
+    });
+}
+
+#[test]
+fn a_committed_position_of_any_length_is_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    for (index, bytes) in (0..).zip([0, 23, 24, 25, 300]) {
+        let committed = vec![7_u8; bytes];
+        let engine = open(dir.path(), small());
+        log(&engine, 1).save_committed(&committed).unwrap();
+        append(&log(&engine, 1), vec![batch_entry(index, 1, 1, 10)]);
+        engine.close().unwrap();
+        let engine = open(dir.path(), small());
+        assert_eq!(log(&engine, 1).committed().as_deref(), Some(committed.as_slice()));
+    }
 }

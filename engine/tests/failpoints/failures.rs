@@ -46,7 +46,7 @@ fn fails_and_latches(point: &str) {
         assert!(matches!(result, Err(Error::Storage { .. })), "{result:?}");
     }
     assert!(matches!(reports.recv(), Ok(Error::Storage { .. })));
-    assert!(matches!(first.save_committed(bytes::Bytes::new()), Err(Error::Closed)));
+    assert!(matches!(first.save_committed(&[]), Err(Error::Closed)));
     assert!(matches!(engine.set_node_value("a", b"b"), Err(Error::Closed)));
     fail::remove(point);
     assert!(matches!(engine.close(), Err(Error::Storage { .. })));

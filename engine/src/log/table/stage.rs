@@ -14,7 +14,8 @@ use crate::encoding::offset_sum::OffsetSum;
 use crate::error::{Error, Result};
 use crate::ids::{Offset, Term};
 use crate::log::PartitionLog;
-use crate::state::command::{Done, Home, Op, RowChange};
+use crate::state::command::{Home, Op, RowChange};
+use crate::state::completion::Done;
 use crate::state::{Change, clear_area, put_table};
 
 impl PartitionLog {

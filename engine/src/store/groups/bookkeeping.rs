@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use rocksdb::WriteBatch;
+use smallvec::SmallVec;
 
 use crate::store::db::Family;
 use crate::store::write_batch::Operations;
@@ -71,9 +72,9 @@ impl Changes {
     }
 }
 
-/// The rows that RocksDB may have only an older version of.
+/// The rows that RocksDB may have only an older version of. Those of a log are short, and lie in the nodes of the map.
 #[derive(Debug, Default)]
-pub(crate) struct Bookkeeping(BTreeMap<Key, Vec<u8>>);
+pub(crate) struct Bookkeeping(BTreeMap<Key, SmallVec<[u8; 24]>>);
 
 impl Bookkeeping {
     /// Adds `changes` to the end of their group's batch. `meta` is the id of that column family.
@@ -86,7 +87,9 @@ impl Bookkeeping {
                 continue;
             };
             key.with_bytes(|key| batch.put(meta, key, value));
-            value.clone_into(self.0.entry(*key).or_default());
+            let kept = self.0.entry(*key).or_default();
+            kept.clear();
+            kept.extend_from_slice(value);
         }
     }
 

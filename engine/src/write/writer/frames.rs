@@ -85,7 +85,7 @@ impl Writer<'_> {
             false => Placement::default(),
         };
         self.contents.has_table_rows =
-            commands.iter().any(|command| matches!(command.op, Op::Rows(_) | Op::Truncate { .. }));
+            commands.iter().any(|command| matches!(command.op, Op::Rows(_) | Op::Truncate(_)));
     }
 
     /// Puts an entry into `bucket`, as a pointer if it suits a payload file and `is_framed`.
