@@ -248,8 +248,8 @@ impl Engine {
     pub fn stats(&self) -> EngineStats {
         let core = &self.handle.core;
         let mut stats = EngineStats {
-            cache_bytes: core.cache_bytes(),
-            cache_bytes_max: core.cache_bytes_max(),
+            cache_bytes: core.tail_cache.bytes(),
+            cache_bytes_max: core.tail_cache.bytes_max(),
             queued_bytes: core.room.taken(),
             queue_bytes_max: core.room.bytes_max(),
             queue_full_nanos: core.room.waited_nanos(),
@@ -295,11 +295,11 @@ impl Engine {
             db.clear_key_cache();
             db.payloads.release_memory();
         }
-        core.evict_to(0);
+        core.tail_cache.clear();
     }
 
     /// As [`Engine::rest`], but keeps memtables that hold little: a flush in every idle period would leave a table file for
-    /// each.
+    /// each. A tail cache that has borrowed memory is left to [`Engine::age_tail_cache`].
     ///
     /// # Errors
     /// [`Error::Storage`], [`Error::Closed`].
@@ -308,9 +308,9 @@ impl Engine {
         core.read_cache.clear();
         core.read()?.payloads.release_memory();
         if core.read()?.is_worth_flushing(core.sizes.small_table_bytes() / 16) {
-            return self.rest();
+            self.flush()?;
         }
-        core.evict_to(0);
+        core.tail_cache.rest();
         Ok(())
     }
 
@@ -331,7 +331,7 @@ impl Engine {
     /// [`Error::Storage`], [`Error::Closed`].
     pub fn rest(&self) -> Result<()> {
         self.flush()?;
-        self.handle.core.evict_to(0);
+        self.handle.core.tail_cache.clear();
         Ok(())
     }
 

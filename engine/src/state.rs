@@ -16,6 +16,7 @@ pub(crate) mod reclamation;
 pub(crate) mod sparse;
 pub(crate) mod survey;
 pub(crate) mod tail;
+pub(crate) mod tail_cache;
 pub(crate) mod unexpired;
 pub(crate) mod unindexed;
 pub(crate) mod view;

@@ -44,7 +44,8 @@ impl Planned<'_> {
 }
 
 impl PartitionLog {
-    /// Reads batches into the read cache, where they stay until they are served, or for two seconds at least. The caller limits
+    /// Reads batches into the read cache, where they stay until they are served: for two seconds at least, and for up to
+    /// a minute while the cache has room. The caller limits
     /// [`PartitionLog::prefetched_bytes`].
     ///
     /// # Errors

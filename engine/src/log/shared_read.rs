@@ -8,6 +8,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::PartitionLog;
 use super::logs::Engine;
@@ -131,10 +132,21 @@ impl PartitionLog {
         Some(from)
     }
 
-    /// The bytes that all logs of the engine have prefetched and not yet served.
+    /// The bytes that all logs of the engine have prefetched in the last two seconds and not yet served.
     #[must_use]
     pub fn prefetched_bytes(&self) -> usize {
         self.handle.core.read_cache.bytes().0
+    }
+
+    /// Whether the tail cache holds the batch at `from` uncompressed, so that a prefetch would gain nothing.
+    #[must_use]
+    pub fn is_ready(&self, from: Offset) -> bool {
+        self.tail_expansion(from, 0) == Some(0)
+    }
+
+    /// Says whether this replica leads. Only a leader's appends use the loan of [`Engine::set_tail_cache_loan`].
+    pub fn set_leader(&self, is_leader: bool) {
+        self.partition.is_leader.store(is_leader, Ordering::Relaxed);
     }
 
     pub(super) fn version(&self, state: &State) -> Version {
@@ -196,15 +208,17 @@ impl PartitionLog {
     ) -> bool {
         let is_current = self.version(&self.partition.state.lock()) == version;
         if is_current {
-            self.handle.core.read_cache.insert(version, from, Arc::clone(run), is_prefetched);
+            let core = &self.handle.core;
+            core.read_cache.insert(version, from, Arc::clone(run), is_prefetched);
+            core.tail_cache.repay(&core.read_cache);
         }
         is_current
     }
 }
 
 impl Engine {
-    /// Sets the size to which the read cache may grow while ranges are read repeatedly, not counting prefetched batches.
-    /// The default is 16 MiB.
+    /// Sets the size to which the read cache may grow while ranges are read repeatedly or wait for slow consumers, not counting
+    /// [`PartitionLog::prefetched_bytes`]. The default is 16 MiB.
     pub fn set_read_cache_limit(&self, bytes_max: usize) {
         self.handle.core.read_cache.set_limit(bytes_max);
     }
@@ -219,5 +233,16 @@ impl Engine {
     /// Shrinks the read cache to what its readers have needed since the last call. To be called periodically.
     pub fn age_read_cache(&self) {
         self.handle.core.read_cache.age();
+    }
+
+    /// Lets the tail cache exceed its size by up to `bytes_max` of the read cache's limit, while the read cache does not use them.
+    /// The default is 0.
+    pub fn set_tail_cache_loan(&self, bytes_max: usize) {
+        self.handle.core.tail_cache.set_loan_limit(bytes_max);
+    }
+
+    /// Drops the entries on borrowed memory that were appended ten calls ago. To be called periodically. May block.
+    pub fn age_tail_cache(&self) {
+        self.handle.core.tail_cache.age();
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct Partition {
     pub(crate) is_relocating: AtomicBool,
     /// Whether the last prefetch found its batches among those of other logs in a payload file.
     pub(crate) is_interleaved: AtomicBool,
+    /// Whether its appends stay in the tail cache on borrowed memory (`tail_cache.rs`).
+    pub(crate) is_leader: AtomicBool,
     pub(crate) state: Mutex<State>,
     /// Which bucket holds which entries, oldest first.
     pub(crate) segments: Mutex<Vec<Segment>>,
@@ -101,6 +103,7 @@ impl Partition {
             is_changed: AtomicBool::new(false),
             is_relocating: AtomicBool::new(false),
             is_interleaved: AtomicBool::new(false),
+            is_leader: AtomicBool::new(false),
             class,
             state,
             segments,

@@ -1,7 +1,8 @@
 //! The read cache: runs of verified, decompressed batches that the consumers of all logs share.
 //!
-//! A run moves through three FIFO queues: prefetched, served, and evicted, where only its range is remembered. The capacity follows
-//! the reuse distance, which is the bytes served between a run's first use and a later one. A lone consumer leaves it at the minimum.
+//! A run moves through FIFO queues: prefetched, waiting if its consumer is slow, served, and evicted, where only its range is
+//! remembered. The capacity for served runs follows the reuse distance, which is the bytes served between a run's first use and a
+//! later one. A lone consumer leaves it at the minimum. Waiting runs may take the rest of the limit.
 //!
 //! Invariant: a run is returned only for the [`Version`] of the log in which it was read.
 //!
@@ -23,8 +24,10 @@ const DEFAULT_LIMIT: usize = 16 << 20;
 const BATCH_BYTES: usize = 128;
 const RUN_BYTES: usize = 384;
 const EVICTED_MAX: usize = 8192;
-/// After this time a prefetched run counts as served, so that it can be evicted.
+/// After this time a prefetched run is waiting, and leaves the prefetch budget to faster consumers.
 const PREFETCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this time it counts as served, so that it can be evicted.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Consecutive batches of one log.
 pub(crate) type Run = Arc<Vec<Entry>>;
@@ -47,7 +50,9 @@ struct Slot {
     bytes: usize,
     /// `None` once evicted.
     run: Option<Run>,
+    /// `None` once served.
     prefetched_at: Option<Instant>,
+    is_waiting: bool,
     /// Its key in the queue that it is in.
     position: u64,
 }
@@ -82,6 +87,7 @@ impl Queue {
 struct Runs {
     slots: BTreeMap<Key, Slot>,
     prefetched: Queue,
+    waiting: Queue,
     served: Queue,
     /// By the positions that they had in `served`.
     evicted: BTreeMap<u64, Key>,
@@ -97,6 +103,7 @@ impl Runs {
         let slot = self.slots.remove(&key)?;
         match (&slot.run, slot.prefetched_at) {
             (None, _) => _ = self.evicted.remove(&slot.position),
+            (_, Some(_)) if slot.is_waiting => self.waiting.remove(&slot),
             (_, Some(_)) => self.prefetched.remove(&slot),
             (_, None) => self.served.remove(&slot),
         }
@@ -107,21 +114,38 @@ impl Runs {
         if let Some(slot) = self.slots.get_mut(&key)
             && slot.prefetched_at.take().is_some()
         {
-            self.prefetched.remove(slot);
+            let queue = if slot.is_waiting { &mut self.waiting } else { &mut self.prefetched };
+            queue.remove(slot);
             self.served.push(key, slot);
         }
     }
 
-    /// Returns what it evicts, to be freed without the lock.
-    fn evict(&mut self) -> Vec<Run> {
+    /// Moves unserved runs on as they age, and keeps the waiting ones within `waiting_bytes_max`.
+    fn expire(&mut self, now: Instant, waiting_bytes_max: usize) {
+        let is_older = |slot: &Slot, age: Duration| {
+            slot.prefetched_at.is_some_and(|since| now.duration_since(since) >= age)
+        };
         while let Some(key) = self.prefetched.oldest()
-            && let Some(since) = self.slots.get(&key).and_then(|slot| slot.prefetched_at)
-            && since.elapsed() >= PREFETCH_TIMEOUT
+            && let Some(slot) = self.slots.get_mut(&key)
+            && is_older(slot, PREFETCH_TIMEOUT)
+        {
+            self.prefetched.remove(slot);
+            self.waiting.push(key, slot);
+            slot.is_waiting = true;
+        }
+        while let Some(key) = self.waiting.oldest()
+            && let Some(slot) = self.slots.get(&key)
+            && (self.waiting.bytes > waiting_bytes_max || is_older(slot, WAIT_TIMEOUT))
         {
             self.mark_served(key);
         }
+    }
+
+    /// Returns what it evicts, to be freed without the lock.
+    fn evict(&mut self, now: Instant) -> Vec<Run> {
         let distance = self.distances[0].max(self.distances[1]);
         let capacity = distance.saturating_mul(2).max(CAPACITY_MIN).min(self.bytes_max);
+        self.expire(now, self.bytes_max - capacity);
         let mut freed = Vec::new();
         while self.served.bytes > capacity
             && let Some(key) = self.served.oldest()
@@ -162,7 +186,7 @@ impl ReadCache {
     fn change<T>(&self, change: impl FnOnce(&mut Runs) -> T) -> T {
         let mut runs = self.0.lock();
         let result = change(&mut runs);
-        let _freed = runs.evict();
+        let _freed = runs.evict(Instant::now());
         drop(runs);
         result
     }
@@ -175,9 +199,18 @@ impl ReadCache {
         self.0.lock().bytes_max
     }
 
-    /// The bytes of prefetched runs, and of served ones.
+    /// The bytes of prefetched runs, and of those that count against the limit.
     pub(crate) fn bytes(&self) -> (usize, usize) {
-        self.change(|runs| (runs.prefetched.bytes, runs.served.bytes))
+        // First, since nothing else may have expired runs for a while.
+        self.change(|_| ());
+        let runs = self.0.lock();
+        (runs.prefetched.bytes, runs.waiting.bytes + runs.served.bytes)
+    }
+
+    /// What is left of the limit.
+    pub(crate) fn unused_bytes(&self) -> usize {
+        let runs = self.0.lock();
+        runs.bytes_max.saturating_sub(runs.waiting.bytes + runs.served.bytes)
     }
 
     /// The run that covers `offset`.
@@ -211,7 +244,15 @@ impl ReadCache {
         let bytes =
             run.iter().fold(RUN_BYTES, |sum, batch| sum + batch.payload.len() + BATCH_BYTES);
         let prefetched_at = is_prefetched.then(Instant::now);
-        let mut slot = Slot { version, end, bytes, run: Some(run), prefetched_at, position: 0 };
+        let mut slot = Slot {
+            version,
+            end,
+            bytes,
+            run: Some(run),
+            prefetched_at,
+            is_waiting: false,
+            position: 0,
+        };
         let _replaced: Vec<_> = self.change(|runs| {
             // A slot that begins within this run hides the rest of it, so it stays only if it offers more.
             let offers_more =
@@ -229,11 +270,11 @@ impl ReadCache {
         });
     }
 
-    /// Ends a period: forgets the reuse of the period before, and everything if nothing was looked up.
+    /// Ends a period: forgets the reuse of the period before, and everything if nothing was looked up or is unserved.
     pub(crate) fn age(&self) {
         let is_used = self.change(|runs| {
             runs.distances = [0, runs.distances[0]];
-            std::mem::take(&mut runs.is_used)
+            std::mem::take(&mut runs.is_used) || runs.prefetched.bytes + runs.waiting.bytes > 0
         });
         if !is_used {
             self.clear();
@@ -245,5 +286,54 @@ impl ReadCache {
             let empty = Runs { bytes_max: runs.bytes_max, ..Runs::default() };
             std::mem::replace(runs, empty)
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+    const VERSION: Version = Version { log: 0, changes: 0 };
+
+    /// A cache with the default limit, and `count` runs of 1 MiB that were prefetched at `now`.
+    fn prefetched(count: i64, now: Instant) -> ReadCache {
+        let mut runs = Runs { bytes_max: DEFAULT_LIMIT, ..Runs::default() };
+        for at in 0..count {
+            let mut slot = Slot {
+                version: VERSION,
+                end: Offset(at + 1),
+                bytes: MIB,
+                run: Some(Run::default()),
+                prefetched_at: Some(now),
+                is_waiting: false,
+                position: 0,
+            };
+            runs.prefetched.push((0, Offset(at)), &mut slot);
+            runs.slots.insert((0, Offset(at)), slot);
+        }
+        ReadCache(Mutex::new(runs))
+    }
+
+    #[test]
+    fn prefetched_runs_wait_for_a_slow_consumer_outside_the_prefetch_budget() {
+        let now = Instant::now();
+        let cache = prefetched(12, now);
+        cache.0.lock().evict(now + PREFETCH_TIMEOUT);
+        cache.age();
+        assert_eq!(cache.bytes(), (0, 12 * MIB));
+        (0..12).for_each(|at| cache.mark_served(&cache.get(VERSION, Offset(at)).unwrap()));
+        assert_eq!(cache.bytes(), (0, CAPACITY_MIN));
+    }
+
+    #[test]
+    fn waiting_runs_are_bounded_in_size_and_age() {
+        let now = Instant::now();
+        let cache = prefetched(40, now);
+        cache.0.lock().evict(now + PREFETCH_TIMEOUT);
+        assert_eq!((cache.bytes(), cache.unused_bytes()), ((0, DEFAULT_LIMIT), 0));
+        cache.0.lock().evict(now + WAIT_TIMEOUT);
+        cache.age();
+        assert_eq!(cache.bytes(), (0, 0));
     }
 }

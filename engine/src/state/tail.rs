@@ -30,6 +30,13 @@ fn cost(entry: &Entry) -> usize {
     entry.payload.len() + ENTRY_BYTES
 }
 
+/// Frees the capacity that a queue no longer needs, and all of it when the queue is empty.
+pub(super) fn shrink<T>(queue: &mut VecDeque<T>) {
+    if queue.len() < queue.capacity().div_ceil(4) {
+        queue.shrink_to(queue.len() * 2);
+    }
+}
+
 impl Tail {
     /// Adds `entry`, brought by command `seq`; returns the bytes it takes.
     pub(crate) fn push(&mut self, entry: Entry, seq: u64) -> usize {
@@ -138,10 +145,7 @@ impl Tail {
             freed += cost(&cached.entry);
             self.entries.pop_front();
         }
-        if self.entries.is_empty() {
-            // A partition nobody writes to keeps no room for what it once held.
-            self.entries = VecDeque::new();
-        }
+        shrink(&mut self.entries);
         freed
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn with(core: &Core, db: &Db) -> Result<()> {
         flushes.append(&mut effects.flushes);
         publish(effects);
     }
-    core.evict();
+    core.tail_cache.evict(&core.read_cache);
     flushes.into_iter().try_for_each(|id| db.flush_bucket(id)).inspect_err(|error| {
         if db.failed_compaction().is_none() {
             core.fail(error);

@@ -1,4 +1,4 @@
-//! What the engine's handles and threads share: the database, the queues, the tail cache's bound.
+//! What the engine's handles and threads share: the database, the queues, the caches.
 //!
 //! Invariants:
 //! - The first failure of a write or sync latches: from then on everything answers `Closed`.
@@ -7,7 +7,6 @@
 mod reopen;
 mod sizes;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
@@ -24,6 +23,7 @@ use crate::state::partition::Partition;
 use crate::state::read_cache::ReadCache;
 use crate::state::reclamation::Reclamation;
 use crate::state::survey::Survey;
+use crate::state::tail_cache::TailCache;
 use crate::state::{Change, State};
 use crate::store::bucket::Buckets;
 use crate::store::clock::Clock;
@@ -41,16 +41,6 @@ use crate::write::apply::Unapplied;
 use crate::write::checkpoint::Checkpoints;
 use crate::write::queue::{Delay, Queue};
 use crate::write::relaxed::Unsynced;
-
-/// What a [`Share`] costs. It counts until it is taken out, so that their number is bounded too.
-const SHARE_BYTES: usize = 32;
-
-/// A command's share of the tail cache.
-#[derive(Debug)]
-struct Share {
-    partition: Arc<Partition>,
-    seq: u64,
-}
 
 /// What handles and threads share.
 #[derive(Debug)]
@@ -110,11 +100,9 @@ pub(crate) struct Core {
     /// What cleaning knows of the records of the log that it cleaned last.
     pub(crate) survey: Mutex<Survey>,
     pub(crate) read_cache: ReadCache,
+    pub(crate) tail_cache: TailCache,
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
-    cache_bytes: AtomicUsize,
-    cache_bytes_max: usize,
-    shares: Mutex<VecDeque<Share>>,
 }
 
 /// Stops the engine unless it is forgotten.
@@ -159,6 +147,7 @@ impl Core {
             compression: Compression::default(),
             survey: Mutex::default(),
             read_cache: ReadCache::default(),
+            tail_cache: TailCache::new(options.cache_bytes_max),
             db: RecursiveRwLock::new(Some(db)),
             pausing: AtomicUsize::new(0),
             pause_gate: RwLock::default(),
@@ -187,9 +176,6 @@ impl Core {
             read_gate: ReadGate::default(),
             failure: Mutex::new(None),
             closed: AtomicBool::new(false),
-            cache_bytes: AtomicUsize::new(0),
-            cache_bytes_max: options.cache_bytes_max,
-            shares: Mutex::new(VecDeque::new()),
         }
     }
 
@@ -330,13 +316,7 @@ impl Core {
             }
             return Ok(false);
         };
-        if freed > 0 {
-            self.uncache(freed);
-        }
-        if cached > 0 {
-            self.cache_bytes.fetch_add(cached + SHARE_BYTES, Ordering::Relaxed);
-            self.shares.lock().push_back(Share { partition: Arc::clone(partition), seq });
-        }
+        self.tail_cache.record(partition, seq, cached, freed);
         let relaxed = partition.answers.relaxed.load(Ordering::Acquire);
         let partition = Some(Arc::clone(partition));
         let delay = match (matches!(op, Op::Append { .. }), relaxed) {
@@ -382,41 +362,5 @@ impl Core {
             change(state, seq);
             Ok(Some(Change { op: Op::Row { key, value }, seq, cached: 0, freed: 0 }))
         })
-    }
-
-    /// Bytes in the tail cache.
-    pub(crate) fn cache_bytes(&self) -> usize {
-        self.cache_bytes.load(Ordering::Relaxed)
-    }
-
-    /// The bound of [`Core::cache_bytes`].
-    pub(crate) fn cache_bytes_max(&self) -> usize {
-        self.cache_bytes_max
-    }
-
-    /// Drops the oldest entries from the tail cache until it is within its bound. Entries RocksDB does
-    /// not have yet stay.
-    pub(crate) fn evict(&self) {
-        self.evict_to(self.cache_bytes_max);
-    }
-
-    /// The same with another bound.
-    pub(crate) fn evict_to(&self, bytes_max: usize) {
-        while self.cache_bytes() > bytes_max {
-            let Some(share) = self.shares.lock().pop_front() else { return };
-            let mut state = share.partition.state.lock();
-            if state.written_seq < share.seq {
-                drop(state);
-                self.shares.lock().push_front(share);
-                return;
-            }
-            let freed = state.tail.evict(share.seq) + SHARE_BYTES;
-            self.uncache(freed);
-        }
-    }
-
-    fn uncache(&self, bytes: usize) {
-        let cached = self.cache_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        debug_assert!(cached >= bytes, "the tail cache frees only bytes that it has counted");
     }
 }

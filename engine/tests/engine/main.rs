@@ -34,5 +34,6 @@ mod scrub;
 mod shared_files;
 mod space;
 mod table;
+mod tail_cache;
 mod thinned;
 mod transactions;

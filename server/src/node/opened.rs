@@ -99,6 +99,7 @@ impl Opened {
             }
             let engine = parts::open_engine(&config, options, failed.clone()).await?;
             engine.set_read_cache_limit(sizes.read_cache);
+            engine.set_tail_cache_loan(sizes.cache_loan);
             let disk = Arc::new(parts::open_disk(&config, &sizes, engine.clone()));
             let (closing, running) = (engine.clone(), (tasks.clone(), draining, failed));
             let opened =

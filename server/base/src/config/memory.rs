@@ -45,6 +45,8 @@ pub struct Sizes {
     pub queue: usize,
     /// The newest batches.
     pub cache: usize,
+    /// What leaders' newest batches may take of `read_cache` while that is unused. 0 if `cache_bytes` is configured.
+    pub cache_loan: usize,
     /// Requests taken in and not yet answered.
     pub requests: usize,
     /// What members of groups say about themselves, beside `memory`.
@@ -85,6 +87,7 @@ impl Sizes {
         }
         sizes.key_cache = config.key_cache_bytes.unwrap_or(sizes.key_cache);
         sizes.cache = config.cache_bytes.unwrap_or(sizes.cache);
+        sizes.cache_loan = if config.cache_bytes.is_some() { 0 } else { sizes.read_cache };
         sizes.requests = config.produce_bytes_max.unwrap_or(sizes.requests);
         let parts =
             |of: Self| [of.key_cache, of.read_cache, of.transactions, of.cache, of.requests];
@@ -111,6 +114,7 @@ impl Sizes {
             memtable,
             queue,
             cache,
+            cache_loan: 0,
             requests,
             members: requests,
             transactions: memory / 8,
@@ -251,6 +255,7 @@ mod tests {
         };
         let sizes = Sizes::of(&config);
         assert_eq!((sizes.cache, sizes.requests, sizes.queue), (0, 3 * MIB, 4 * MIB));
+        assert_eq!(sizes.cache_loan, 0, "a configured size is the limit");
         assert_eq!(sizes.key_cache, 8 * MIB, "an eighth of what is configured");
         let config = Config { key_cache_bytes: Some(MIB), ..config };
         assert_eq!(Sizes::of(&config).key_cache, MIB);

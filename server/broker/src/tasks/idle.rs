@@ -46,7 +46,7 @@ pub async fn run(broker: Arc<Broker>) {
     let pause = (idle / LOOKS).clamp(PAUSE_MIN, PAUSE_MAX);
     let since = Instant::now();
     let mut looked = clock::monotonic();
-    let mut aged = since;
+    let (mut aged, mut tail_aged) = (since, looked);
     let mut seen = Seen { appended_bytes: 0, changes: 0, since, rested: true, syncs: (0, since) };
     loop {
         tokio::select! {
@@ -60,6 +60,11 @@ pub async fn run(broker: Arc<Broker>) {
             aged = Instant::now();
             let engine = broker.engine.clone();
             spawn_blocking(move || engine.age_read_cache());
+        }
+        if clock::monotonic() >= tail_aged + idle {
+            tail_aged = clock::monotonic();
+            let engine = broker.engine.clone();
+            spawn_blocking(move || engine.age_tail_cache());
         }
         if clock::monotonic() >= looked + PRODUCERS_EVERY {
             looked = clock::monotonic();

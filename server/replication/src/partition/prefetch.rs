@@ -36,7 +36,7 @@ impl Prefetch {
         let Partition { log, disk, id, .. } = partition;
         let Some(from) = log.first_uncached(from, enough) else { return true };
         let (local_start, until) = (partition.local_start(), partition.bounds().high_watermark);
-        if from >= until || from < local_start || log.is_cached(from) {
+        if from >= until || from < local_start || log.is_ready(from) {
             return true;
         }
         let Ok(load) = disk.loads.begin((*id, from), bytes_max) else { return true };

@@ -57,6 +57,8 @@ pub trait Log: Clone + Debug + Send + Sync + 'static {
     fn wait_for_queue(&self) {}
     /// See [`PartitionLog::set_relaxed`].
     fn set_relaxed(&self, _relaxed: bool) {}
+    /// See [`PartitionLog::set_leader`].
+    fn set_leader(&self, _is_leader: bool) {}
     /// See [`PartitionLog::append`].
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()>;
     /// See [`PartitionLog::truncate_after`].
@@ -165,6 +167,10 @@ impl Log for PartitionLog {
 
     fn set_relaxed(&self, relaxed: bool) {
         self.set_relaxed(relaxed);
+    }
+
+    fn set_leader(&self, is_leader: bool) {
+        self.set_leader(is_leader);
     }
 
     fn append(&self, entries: Vec<NewEntry>, done: Done) -> Result<()> {

@@ -134,6 +134,8 @@ impl<L: Log> Steady<L> {
         host: &Arc<Host>,
         waker: Weak<dyn Wake>,
     ) -> Arc<Self> {
+        // Only a hint for the cache, so a Raft instance leaves it as it is.
+        applier.log().set_leader(vote.leader_id().voted_for == id.0);
         Arc::new(Self {
             id,
             vote,
