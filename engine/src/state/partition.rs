@@ -33,6 +33,8 @@ pub(crate) struct Partition {
     pub(crate) is_keyed: AtomicBool,
     /// Whether a relocation is in the journal and not yet in `segments`.
     pub(crate) is_relocating: AtomicBool,
+    /// Whether its appends stay in the tail cache on borrowed memory (`tail_cache.rs`).
+    pub(crate) is_leader: AtomicBool,
     pub(crate) answers: Answers,
     /// The zstd level, if the engine may compress its batches.
     pub(crate) compression_level: Mutex<Option<i32>>,
@@ -107,6 +109,7 @@ impl Partition {
             is_keyed,
             is_relocating: AtomicBool::new(false),
             is_interleaved: AtomicBool::new(false),
+            is_leader: AtomicBool::new(false),
             class,
             state,
             segments,
