@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_engine::batch::Header;
-use jangbu_engine::{EntryKind, Offset, Term};
+use jangbu_engine::{EntryKind, Offset, PartitionLog, Term};
 use jangbu_panics::Critical;
 use tokio::sync::Notify;
 
