@@ -188,7 +188,7 @@ impl Node {
             Arc::clone(&metrics),
             opened.cluster.network.clone(),
             RemoteReads::new(store.clone(), opened.sizes.remote_cache),
-            opened.sizes.prefetch(cores),
+            &opened.sizes,
         );
         let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
         let validators =

@@ -31,6 +31,7 @@ use self::delta::{Delta, Tracker, Wanted};
 pub(crate) use self::queue::Waiter;
 use crate::tasks::repair::log_of;
 use jangbu_base::config::kafka::PAYLOAD_FILES;
+use jangbu_base::config::memory::Sizes;
 use jangbu_base::platform::hash::FastMap;
 use jangbu_base::platform::{self, spawn_blocking};
 use jangbu_base::resources::journal::Cursor;
@@ -40,6 +41,7 @@ use jangbu_replication::consensus::{self, Network, ReplicaId, force, repaired};
 use jangbu_replication::partition::{
     DiskReads, Partition, Quick, Readers, RemoteReads, Shared, Terms,
 };
+use jangbu_replication::producers::Room;
 
 /// Partitions started or stopped at the same time.
 const PARALLEL_MAX: usize = 64;
@@ -77,17 +79,18 @@ impl Replicas {
         metrics: Arc<Metrics>,
         network: Network,
         remote: Arc<RemoteReads>,
-        prefetch_bytes_max: usize,
+        sizes: &Sizes,
     ) -> io::Result<Self> {
         let cores = jangbu_base::platform::cores();
         let disk = DiskReads {
             reads: Arc::new(Semaphore::new(4 * cores)),
             readers: Arc::new(Readers::new(4 * cores)?),
             loads: Arc::default(),
-            prefetch_bytes_max,
+            prefetch_bytes_max: sizes.prefetch(cores),
             quick: Arc::new(Quick::new(cores)),
             remote,
         };
+        let producers = Arc::new(Room::new(sizes.producers()));
         Ok(Self {
             losses: jangbu_panics::sync::Mutex::new(losses::Losses::load(&engine)),
             broker,
@@ -99,7 +102,7 @@ impl Replicas {
             tracker: tokio::sync::Mutex::default(),
             renewals: jangbu_panics::sync::Mutex::default(),
             queue: jangbu_panics::sync::Mutex::default(),
-            shared: Shared { disk, metrics, network, terms: Arc::default() },
+            shared: Shared { disk, metrics, network, producers, terms: Arc::default() },
             version: watch::Sender::new(0),
         })
     }

@@ -46,7 +46,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{self, Group, Leadership, Log, Network, Proposal, ReplicaId};
 pub(crate) use crate::producers::OpenTransaction;
-use crate::producers::{Refused, Seen};
+use crate::producers::{Refused, Room, Seen};
 pub use export::{CleanerHold, Compacted, Holds};
 pub use guards::Guard;
 use jangbu_base::resources::metrics::Metrics;
@@ -235,6 +235,8 @@ pub struct Shared {
     pub disk: DiskReads,
     pub metrics: Arc<Metrics>,
     pub network: Network,
+    /// The memory for producer state.
+    pub producers: Arc<Room>,
     /// Notified when the first entry of a new leader is applied.
     pub terms: Arc<Terms>,
 }
@@ -295,7 +297,7 @@ impl<L: Log> Partition<L> {
         log: L,
         shared: &Shared,
     ) -> Result<Self, String> {
-        let progress = Arc::new(Progress::default());
+        let progress = Arc::new(Progress::new(Arc::clone(&shared.producers)));
         let machine =
             PartitionMachine::new(Arc::clone(&progress), log.clone(), Arc::clone(&shared.terms));
         let group = Group::start(replica, log.clone(), Box::new(machine), &shared.network).await?;

@@ -130,6 +130,11 @@ impl Sizes {
         (self.resident + replicas * REPLICA_BYTES).min(room).max(self.resident)
     }
 
+    /// The state of idempotent producers, beyond what each replica keeps within its own allowance.
+    pub fn producers(&self) -> usize {
+        (self.memory / 8).max(32 * MIB)
+    }
+
     /// Batches that are prefetched for consumers and not yet served.
     pub fn prefetch(&self, cores: usize) -> usize {
         (cores * 4 * MIB).min(self.memory / 16).max(16 * MIB)

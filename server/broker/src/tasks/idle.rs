@@ -17,7 +17,8 @@ use jangbu_base::platform::spawn_blocking;
 const LOOKS: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often is looked for producers that have been silent for long, as in Kafka.
+/// How often silent producers expire, as in Kafka. It is also the least time for which a crowded replica keeps one, so it must
+/// exceed the delivery timeouts of clients: by default 2 minutes in Java and 5 in librdkafka.
 const PRODUCERS_EVERY: Duration = Duration::from_secs(600);
 /// How often the read cache shrinks to what its readers need.
 const READ_CACHE_EVERY: Duration = Duration::from_secs(10);

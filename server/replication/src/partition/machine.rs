@@ -26,9 +26,7 @@ use super::tier::Tier;
 use super::waiters::Waiters;
 use crate::consensus::{Committed, Log, StateMachine};
 use crate::mutation::{self, Mutation};
-use crate::producers::{
-    Described, MarkerTime, OpenTransactions, Producers, Refused, Seen, Verdict,
-};
+use crate::producers::{Described, MarkerTime, OpenTransactions, Refused, Room, Seen, checkpoint};
 use jangbu_base::protocol::proto::partition as proto;
 
 /// What applying has reached; shared with the partition.
@@ -41,8 +39,6 @@ pub(super) struct Progress {
     transactional_end: AtomicI64,
     pub(super) tables: Mutex<Tables>,
     doubtful: AtomicBool,
-    /// The high watermark when it was last looked for silent producers.
-    looked_at: AtomicI64,
     /// How often the state was taken from a snapshot: the log may have begun anew each time.
     restored: AtomicU64,
     pub(super) waiters: Waiters,
@@ -53,6 +49,10 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    pub(super) fn new(room: Arc<Room>) -> Self {
+        Self { tables: Mutex::new(Tables::new(room)), ..Self::default() }
+    }
+
     pub(super) fn high_watermark(&self) -> Offset {
         Offset(self.high_watermark.load(Ordering::Acquire))
     }
@@ -92,8 +92,7 @@ impl Progress {
 
     /// Whether a batch of this producer is in flight, or committed at `offset` or behind it.
     pub(super) fn has_taken_since(&self, producer_id: i64, offset: Offset) -> bool {
-        let tables = self.tables.lock();
-        tables.has_in_flight(producer_id) || tables.committed.has_written_since(producer_id, offset)
+        self.tables.lock().producers.has_taken_since(producer_id, offset)
     }
 
     /// Notes that a proposal came to nothing while its leader may still lead: what is remembered as in flight is
@@ -115,34 +114,29 @@ impl Progress {
 
     /// Where a batch is that was sent before, once it is committed.
     pub(super) fn committed(&self, batch: &Header) -> Option<Seen> {
-        match self.tables.lock().committed.check_duplicate(batch) {
-            Verdict::Duplicate(seen) => Some(seen),
-            Verdict::Append => None,
-        }
+        self.tables.lock().producers.duplicate(batch)
     }
 
     /// The producers whose batches are applied, by their ids.
     pub(super) fn described(&self) -> Vec<Described> {
         let tables = self.tables.lock();
-        tables.committed.described(&tables.open)
+        tables.producers.described(&tables.open)
     }
 
     /// What is known of producers by what is applied.
     #[cfg(test)]
-    pub(super) fn producers(&self) -> Producers {
-        self.tables.lock().committed.clone()
+    pub(super) fn producers(&self) -> crate::producers::Producers {
+        self.tables.lock().producers.clone()
     }
 
-    /// Forgets producers that have written nothing since this was called last, nor since `since_ms` by their batches' timestamps:
-    /// each replica does so by itself, as in Kafka.
+    /// See [`Tables::expire`]. Each replica does so by itself, as in Kafka.
     pub(super) fn forget_silent_producers(&self, since_ms: i64) {
-        let end = self.looked_at.swap(self.high_watermark().0, Ordering::Relaxed);
-        self.tables.lock().forget_silent(Offset(end), since_ms);
+        self.tables.lock().expire(since_ms);
     }
 
     /// The last offset of each producer's last committed batch, ascending.
     pub(super) fn last_offsets(&self) -> Vec<Offset> {
-        self.tables.lock().committed.last_offsets()
+        self.tables.lock().producers.last_offsets()
     }
 
     fn advance(&self, next_offset: Offset, stable: Offset) {
@@ -222,7 +216,7 @@ impl<L: Log> PartitionMachine<L> {
             }
             Ok(Some(proto::command::Command::SetTier(tier))) => self.progress.tier.apply(tier),
             Ok(Some(proto::command::Command::ForgetProducers(how))) if how.keeps_batches => {
-                self.progress.tables.lock().committed.restore(next_offset);
+                self.progress.tables.lock().producers.restore(next_offset);
             }
             Ok(Some(proto::command::Command::ForgetProducers(_))) => {
                 self.progress.tables.lock().forget_silent(next_offset, i64::MAX);
@@ -304,7 +298,7 @@ impl<L: Log> PartitionMachine<L> {
     /// Forgets the producers' batches from `next_offset` on, which the log has lost.
     fn truncate(&mut self, next_offset: Offset) {
         let mut tables = self.progress.tables.lock();
-        tables.committed.truncate(next_offset);
+        tables.producers.truncate(next_offset);
         tables.forget_in_flight();
         self.progress.transactional_end.fetch_min(next_offset.0, Ordering::AcqRel);
         self.restored_end = self.restored_end.min(next_offset);
@@ -385,8 +379,8 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         let log_start = self.log.state().log_start_offset.max(self.owed_start.unwrap_or_default());
         let position = self.progress.high_watermark();
         let tables = self.progress.tables.lock();
-        let checkpoint = proto::Checkpoint {
-            producers: tables.committed.encode(),
+        let rest = proto::Checkpoint {
+            producers: Vec::new(),
             log_start: log_start.0,
             open: tables.open.encode(),
             position: position.0,
@@ -397,21 +391,22 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
             mirror: self.progress.mirror.checkpoint(),
             gaps: self.progress.gaps.lock().bounds(),
         };
-        drop(tables);
-        checkpoint.encode_to_vec().into()
+        checkpoint::encode(&tables.producers, &rest)
+    }
+
+    fn checkpoint_bytes(&self) -> u64 {
+        self.progress.tables.lock().producers.size().checkpoint_bytes as u64
     }
 
     /// The reset moves the local start, which must not show as the log start.
     fn before_reset(&mut self, snapshot: &[u8]) {
-        if let Ok(proto::Checkpoint { tier: Some(tier), .. }) = proto::Checkpoint::decode(snapshot)
-        {
+        if let Ok(proto::Checkpoint { tier: Some(tier), .. }) = checkpoint::decode_rest(snapshot) {
             self.progress.tier.merge(tier);
         }
     }
 
-    fn restore(&mut self, checkpoint: &[u8], next_offset: Offset) -> Result<(), String> {
-        let stored = proto::Checkpoint::decode(checkpoint).map_err(|e| e.to_string())?;
-        let committed = Producers::decode(stored.producers)?;
+    fn restore(&mut self, bytes: &[u8], next_offset: Offset) -> Result<(), String> {
+        let (producers, stored) = checkpoint::decode(bytes)?;
         let open = if stored.position == next_offset.0 {
             OpenTransactions::decode(&stored.open)?
         } else {
@@ -427,7 +422,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         self.first_open = open.first();
         (self.newest_term, self.restored_end) =
             (Term(stored.newest_term), Offset(stored.newest_end));
-        *self.progress.tables.lock() = Tables::new(committed, open);
+        self.progress.tables.lock().replace(producers, open);
         self.progress.transactional_end.store(stored.transactional_end, Ordering::Release);
         self.progress.restored.fetch_add(1, Ordering::AcqRel);
         self.advance(next_offset);
@@ -436,7 +431,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
 
     /// This replica keeps unsettled batches below the snapshot, so it must keep the transactions that they opened too.
     fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
-        let stored = proto::Checkpoint::decode(snapshot).map_err(|e| e.to_string())?;
+        let stored = checkpoint::decode_rest(snapshot)?;
         let start = Offset(stored.log_start).max(self.owed_start.unwrap_or_default());
         self.progress.tier.merge(stored.tier.unwrap_or_default());
         self.owe_start(start, next_offset);

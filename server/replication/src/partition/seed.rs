@@ -24,7 +24,7 @@ use super::machine::{PartitionMachine, Progress};
 use crate::consensus::seed::{self, Seeded, Writer};
 use crate::consensus::{ReplicaId, force};
 use crate::mutation::{self, Mutation};
-use crate::producers::{MarkerTime, OpenTransaction, Producers};
+use crate::producers::{MarkerTime, OpenTransaction, Producers, checkpoint};
 use jangbu_base::protocol::proto::partition as proto;
 
 /// A long log may have had millions of producers. Only the latest can have a batch to retry.
@@ -242,11 +242,9 @@ impl Seed {
             compacted_end: chain.compacted_end,
             ..Default::default()
         });
-        let producers = self.producers.encode();
-        let machine =
-            proto::Checkpoint { log_start: local_start, tier, producers, ..Default::default() };
+        let rest = proto::Checkpoint { log_start: local_start, tier, ..Default::default() };
         let position = (self.staged.unwrap_or_default(), first);
-        seed::install(&self.log, voters, position, machine.encode_to_vec().into())
+        seed::install(&self.log, voters, position, checkpoint::encode(&self.producers, &rest))
     }
 
     fn resume(&self) -> io::Result<Writer> {

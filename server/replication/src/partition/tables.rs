@@ -1,24 +1,24 @@
 //! Producer state and open transactions, and the leader's decision whether a batch or marker may be proposed.
 //!
-//! Beside the committed state stands a tentative one, which includes what is proposed and not yet committed. It is valid for
-//! this leader in this term only.
+//! Beside a producer's committed state stands a tentative one, which includes what is proposed and not yet committed. It is valid
+//! for this leader in this term only.
 //!
-//! Invariant: a transactional batch is admitted only while its transaction is open in its epoch, or with a valid guard.
+//! Invariants:
+//! - A transactional batch is admitted only while its transaction is open in its epoch, or with a valid guard.
+//! - No producer is forgotten to make room before it has been silent from one expiry to the next; new ones are refused instead.
 //!
-//! Not here: sequence and epoch rules (`producers.rs`), guards (`guards.rs`), positions and checkpoints (`machine.rs`).
+//! Not here: sequence and epoch rules (`producers/`), guards (`guards.rs`), positions and checkpoints (`machine.rs`).
 
-use jangbu_base::platform::hash::FastMap;
+use std::sync::Arc;
+
 use jangbu_engine::batch::{Header, Marker};
 use jangbu_engine::{Offset, Term};
 
 use super::guards::{Guard, Guards, Validity};
 use crate::mutation::{self, Mutation};
 use crate::producers::{
-    MarkerTime, OpenTransactions, Producer, Producers, Refused, Seen, Verdict, is_sequenced,
+    Entry, MarkerTime, OpenTransactions, Producers, Refused, Room, Seen, Share,
 };
-
-/// The offset of what is only proposed.
-const PROPOSED: Offset = Offset(-1);
 
 /// What to do with a batch, given also what is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,60 +30,91 @@ pub(super) enum Judgement {
     Retry,
 }
 
-/// A producer's state with everything that is proposed.
-#[derive(Debug)]
-struct Tentative {
-    producer: Producer,
-    is_open: bool,
-    /// Its markers and other batches without a sequence that are in flight.
-    unsequenced: u64,
-}
-
 /// The producers and transactions of one replica.
 #[derive(Debug, Default)]
 pub(super) struct Tables {
-    pub(super) committed: Producers,
+    /// What they have in flight is of the term of `guards`.
+    pub(super) producers: Producers,
     pub(super) open: OpenTransactions,
-    /// Producers with something in flight, in the term of `guards`.
-    tentative: FastMap<i64, Tentative>,
     guards: Guards,
+    share: Share,
+}
+
+/// Whether a producer's transaction is open after what is in flight.
+fn is_open(entry: &Entry, producer_id: i64, open: &OpenTransactions) -> bool {
+    entry.will_be_open().unwrap_or_else(|| open.first_of(producer_id).is_some())
+}
+
+fn is_in_epoch(entry: &Entry, epoch: i16) -> bool {
+    entry.current().is_some_and(|known| known.epoch == epoch)
+}
+
+/// Judges a batch that is not committed and, if it is to be appended, remembers it as in flight.
+fn admit(
+    entry: &mut Entry,
+    is_open: bool,
+    batch: &Header,
+    guard: Option<Guard>,
+    guards: &Guards,
+    follows_lost: impl Fn() -> bool,
+) -> Result<Judgement, Refused> {
+    let (producer_id, sequence) = (batch.producer_id, batch.base_sequence);
+    let is_unfenced = batch.is_transactional() && mutation::is_on(Mutation::NoFencing);
+    let repeated = match entry.current().filter(|known| !known.is_restored) {
+        Some(known) => known.check(batch),
+        None if sequence > 0 && follows_lost() => return Ok(Judgement::Retry),
+        None if sequence > 0 && guard.is_some_and(Guard::is_v2) => {
+            Err(Refused::OutOfOrder { producer_id, sequence, last: -1 })
+        }
+        // Retention may have removed its earlier batches (as in Kafka's `ProducerAppendInfo`).
+        None => Ok(None),
+    };
+    match repeated {
+        Ok(Some(_)) => return Ok(Judgement::InFlight),
+        Err(Refused::StaleEpoch { .. }) if is_unfenced => return Ok(Judgement::Append),
+        Err(stale @ Refused::StaleEpoch { .. }) => return Err(stale),
+        _ => {}
+    }
+    let continues = is_open && is_in_epoch(entry, batch.producer_epoch);
+    if batch.is_transactional() && !continues && !is_unfenced {
+        match guard.map(|guard| guards.check(guard, batch)) {
+            Some(Validity::Valid) => {}
+            Some(Validity::Expired) => return Ok(Judgement::Retry),
+            // The batch that opened its transaction may be among the lost ones.
+            None if follows_lost() => return Ok(Judgement::Retry),
+            Some(Validity::Invalid) | None => return Err(Refused::Unverified { producer_id }),
+        }
+    }
+    repeated?;
+    if is_open && !batch.is_transactional() {
+        return Err(Refused::InTransaction { producer_id });
+    }
+    entry.propose(batch);
+    Ok(Judgement::Append)
 }
 
 impl Tables {
-    pub(super) fn new(committed: Producers, open: OpenTransactions) -> Self {
-        Self { committed, open, ..Self::default() }
+    pub(super) fn new(room: Arc<Room>) -> Self {
+        Self { share: Share::new(room), ..Self::default() }
+    }
+
+    /// Starts again from a checkpoint.
+    pub(super) fn replace(&mut self, producers: Producers, open: OpenTransactions) {
+        (self.producers, self.open, self.guards) = (producers, open, Guards::default());
+        self.account();
+    }
+
+    fn account(&mut self) {
+        self.share.set(self.producers.size());
     }
 
     /// Drops what belongs to earlier terms. False if `term` itself is over.
     pub(super) fn enter(&mut self, term: Term) -> bool {
         if term > self.guards.term() {
-            self.tentative.clear();
+            self.forget_in_flight();
             self.guards = Guards::new(term);
         }
         term == self.guards.term()
-    }
-
-    /// A producer's state with what is in flight, and whether its transaction is open then.
-    fn current(&self, producer_id: i64) -> (Option<&Producer>, bool) {
-        match self.tentative.get(&producer_id) {
-            Some(tentative) => (Some(&tentative.producer), tentative.is_open),
-            None => (self.committed.get(producer_id), self.open.first_of(producer_id).is_some()),
-        }
-    }
-
-    fn is_open_in(&self, producer_id: i64, epoch: i16) -> bool {
-        let (known, is_open) = self.current(producer_id);
-        is_open && known.is_some_and(|known| known.epoch() == epoch)
-    }
-
-    /// A producer's tentative state, started from the committed one if nothing is in flight.
-    fn tentative(&mut self, producer_id: i64, epoch: i16) -> &mut Tentative {
-        let Self { committed, open, tentative, .. } = self;
-        tentative.entry(producer_id).or_insert_with(|| Tentative {
-            producer: committed.get(producer_id).cloned().unwrap_or_else(|| Producer::new(epoch)),
-            is_open: open.first_of(producer_id).is_some(),
-            unsequenced: 0,
-        })
     }
 
     /// The guard that a transactional batch needs; `None` if its transaction is open.
@@ -91,10 +122,12 @@ impl Tables {
         if mutation::is_on(Mutation::NoFencing) {
             return Ok(None);
         }
-        if let (Some(known), _) = self.current(id) {
+        let entry = self.producers.entry(id);
+        if let Some(known) = entry.current() {
             known.check_epoch(id, epoch)?;
         }
-        Ok((!self.is_open_in(id, epoch)).then(|| self.guards.take(id, epoch)))
+        let continues = is_open(&entry, id, &self.open) && is_in_epoch(&entry, epoch);
+        Ok((!continues).then(|| self.guards.take(id, epoch)))
     }
 
     /// Judges a batch with a producer id and, if it is to be appended, remembers it as in flight. `follows_lost` says whether it
@@ -105,74 +138,42 @@ impl Tables {
         guard: Option<Guard>,
         follows_lost: impl Fn() -> bool,
     ) -> Result<Judgement, Refused> {
-        if let Verdict::Duplicate(seen) = self.committed.check_duplicate(batch) {
-            return Ok(Judgement::Duplicate(seen));
-        }
-        let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
-        let is_unfenced = batch.is_transactional() && mutation::is_on(Mutation::NoFencing);
-        let (known, is_open) = self.current(producer_id);
-        let known = known.filter(|known| !known.is_restored());
-        let sequence = batch.base_sequence;
-        let verdict = match known {
-            Some(known) => known.check(batch),
-            None if sequence > 0 && follows_lost() => return Ok(Judgement::Retry),
-            None if sequence > 0 && guard.is_some_and(Guard::is_v2) => {
-                Err(Refused::OutOfOrder { producer_id, sequence, last: -1 })
+        let Self { producers, open, guards, share } = self;
+        let producer_id = batch.producer_id;
+        let judgement = producers.update(producer_id, |entry, would_grow| {
+            if let Some(seen) = entry.committed.as_ref().and_then(|it| it.duplicate(batch)) {
+                return Ok(Judgement::Duplicate(seen));
             }
-            // Retention may have removed its earlier batches (as in Kafka's `ProducerAppendInfo`).
-            None => Ok(Verdict::Append),
-        };
-        match verdict {
-            Ok(Verdict::Duplicate(_)) => return Ok(Judgement::InFlight),
-            Err(Refused::StaleEpoch { .. }) if is_unfenced => return Ok(Judgement::Append),
-            Err(stale @ Refused::StaleEpoch { .. }) => return Err(stale),
-            _ => {}
-        }
-        if batch.is_transactional() && !self.is_open_in(producer_id, epoch) && !is_unfenced {
-            match guard.map(|guard| self.guards.check(guard, batch)) {
-                Some(Validity::Valid) => {}
-                Some(Validity::Expired) => return Ok(Judgement::Retry),
-                // The batch that opened its transaction may be among the lost ones.
-                None if follows_lost() => return Ok(Judgement::Retry),
-                Some(Validity::Invalid) | None => return Err(Refused::Unverified { producer_id }),
+            let is_open = is_open(entry, producer_id, open);
+            // Before the sequence is checked, so that the batches behind a refused one are refused alike.
+            if would_grow && !is_open && share.is_full() {
+                return Err(Refused::Full { producer_id });
             }
-        }
-        verdict?;
-        if is_open && !batch.is_transactional() {
-            return Err(Refused::InTransaction { producer_id });
-        }
-        let tentative = self.tentative(producer_id, epoch);
-        tentative.producer.record(batch, PROPOSED);
-        tentative.is_open = batch.is_transactional();
-        tentative.unsequenced += u64::from(!is_sequenced(batch));
-        Ok(Judgement::Append)
+            admit(entry, is_open, batch, guard, guards, follows_lost)
+        });
+        self.account();
+        judgement
     }
 
-    /// Judges a marker and, unless it is refused, remembers it as in flight.
-    pub(super) fn judge_marker(
-        &mut self,
-        marker: &Marker,
-        is_v2: bool,
-        time: MarkerTime,
-    ) -> Result<(), Refused> {
-        if let (Some(known), is_open) = self.current(marker.producer_id) {
-            known.check_marker(marker, is_v2, is_open)?;
+    /// Judges a marker and, unless it is refused, remembers it as in flight. A marker always finds room.
+    pub(super) fn judge_marker(&mut self, marker: &Marker, is_v2: bool) -> Result<(), Refused> {
+        let entry = self.producers.entry(marker.producer_id);
+        if let Some(known) = entry.current() {
+            known.check_marker(marker, is_v2, is_open(&entry, marker.producer_id, &self.open))?;
         }
         self.guards.record(marker, is_v2);
-        let tentative = self.tentative(marker.producer_id, marker.producer_epoch);
-        tentative.producer.record_marker(marker, time, PROPOSED);
-        tentative.is_open = false;
-        tentative.unsequenced += 1;
+        self.producers.update(marker.producer_id, |entry, _| entry.propose_marker(marker));
+        self.account();
         Ok(())
     }
 
     /// Applies a committed data batch with a producer id.
     pub(super) fn apply(&mut self, batch: &Header, base_offset: Offset) {
-        self.committed.record(batch, base_offset);
+        self.producers.record(batch, base_offset);
         if batch.is_transactional() {
             self.open.record(batch, base_offset);
         }
-        self.settle(batch.producer_id, !is_sequenced(batch));
+        self.account();
     }
 
     /// Applies a committed marker, and returns the first offset of the transaction that it ends, if any.
@@ -182,44 +183,37 @@ impl Tables {
         time: MarkerTime,
         offset: Offset,
     ) -> Option<Offset> {
-        self.committed.record_marker(marker, time, offset);
-        self.settle(marker.producer_id, true);
+        self.producers.record_marker(marker, time, offset);
+        self.account();
         self.open.close(marker.producer_id)
-    }
-
-    /// Drops a producer's tentative state if the batch just applied was its last one in flight.
-    fn settle(&mut self, producer_id: i64, was_unsequenced: bool) {
-        let Some(tentative) = self.tentative.get_mut(&producer_id) else { return };
-        tentative.unsequenced = tentative.unsequenced.saturating_sub(u64::from(was_unsequenced));
-        let is_level = |committed: &Producer| tentative.producer.is_level_with(committed);
-        if tentative.unsequenced == 0 && self.committed.get(producer_id).is_some_and(is_level) {
-            self.tentative.remove(&producer_id);
-        }
     }
 
     /// Whether a marker, a batch without a sequence or the start of an open transaction lies at `offset` or after it.
     pub(super) fn has_transactional_since(&self, offset: Offset) -> bool {
-        self.committed.has_unsequenced_since(offset) || self.open.has_begun_since(offset)
-    }
-
-    pub(super) fn has_in_flight(&self, producer_id: i64) -> bool {
-        self.tentative.contains_key(&producer_id)
+        self.producers.has_unsequenced_since(offset) || self.open.has_begun_since(offset)
     }
 
     pub(super) fn forget_in_flight(&mut self) {
-        self.tentative.clear();
+        self.producers.forget_in_flight();
+        self.account();
     }
 
-    /// See [`Producers::forget_silent`]. Spares producers with an open transaction or anything in flight.
+    /// Forgets the producers that have written nothing since this was called last. While memory is plentiful, those whose newest
+    /// batch has a timestamp of `since_ms` or later stay.
+    pub(super) fn expire(&mut self, since_ms: i64) {
+        let end = self.producers.mark();
+        self.forget_silent(end, if self.share.is_crowded() { i64::MAX } else { since_ms });
+    }
+
+    /// See [`Producers::forget_silent`]. Spares producers with an open transaction.
     pub(super) fn forget_silent(&mut self, end: Offset, since_ms: i64) {
-        let Self { committed, open, tentative, .. } = self;
-        let is_active = |id: i64| tentative.contains_key(&id) || open.first_of(id).is_some();
-        committed.forget_silent(end, since_ms, is_active);
+        self.producers.forget_silent(end, since_ms, |id| self.open.first_of(id).is_some());
+        self.account();
     }
 
     /// See [`Producers::limit`]. Spares producers with an open transaction.
     pub(super) fn limit(&mut self, count_max: usize) {
-        self.committed.limit(count_max, |id| self.open.first_of(id).is_some());
+        self.producers.limit(count_max, |id| self.open.first_of(id).is_some());
     }
 }
 

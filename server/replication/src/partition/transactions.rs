@@ -126,12 +126,12 @@ impl<L: Log> Partition<L> {
             if !tables.enter(round.term) {
                 return Err(Error::NotLeader);
             }
-            let known = tables.committed.get(marker.producer_id);
+            let known = tables.producers.get(marker.producer_id);
             let is_applied = known.is_some_and(|known| known.has_marker(&marker, time));
             if is_applied || mutation::skips_marker() {
                 return Ok(None);
             }
-            tables.judge_marker(&marker, is_v2, time)
+            tables.judge_marker(&marker, is_v2)
         };
         if let Err(refused) = judged {
             drop(order);

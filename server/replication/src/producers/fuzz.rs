@@ -7,6 +7,9 @@ use proptest::sample::Index;
 
 use prost::Message;
 
+use jangbu_base::protocol::proto::partition as proto;
+
+use super::sequences::sequence_after;
 use super::*;
 
 /// Of few producers, with sequences that may be anything.
@@ -39,29 +42,24 @@ fn recorded(batches: &[Header]) -> Producers {
 }
 
 fn decoded(bytes: &[u8]) -> Result<Producers, String> {
-    let stored = proto::Checkpoint::decode(bytes).map_err(|e| e.to_string())?;
-    Producers::decode(stored.producers)
+    checkpoint::decode(bytes).map(|(producers, _)| producers)
 }
 
 fn encoded(producers: &Producers) -> Vec<u8> {
-    proto::Checkpoint { producers: producers.encode(), ..Default::default() }.encode_to_vec()
+    checkpoint::encode(producers, &proto::Checkpoint::default()).to_vec()
 }
 
-/// The bounds hold, and go on holding whatever comes.
+/// What is recorded is known, whatever was there before.
 fn assert_sound(mut producers: Producers, batches: &[Header]) {
-    let stored = producers.by_id.values().flat_map(|p| &p.batches);
-    let unsequenced = producers.by_id.values().filter_map(|p| p.unsequenced);
-    let last = stored.map(|batch| batch.base_offset).chain(unsequenced).max().unwrap_or_default().0;
+    let last = producers.table.iter().filter_map(|(_, it)| it.last_offset()).max();
+    let last = last.unwrap_or_default().0;
     for (batch, at) in batches.iter().zip(1..) {
-        let _ = producers.get(batch.producer_id).map(|producer| producer.check(batch));
+        let _ = producers.get(batch.producer_id).map(|producer| producer.sequences.check(batch));
         producers.record(batch, Offset(last.saturating_add(at)));
-        let verdict = producers.check_duplicate(batch);
         // At the end of all offsets nothing can be told from what is applied again.
-        let known = last > i64::MAX - 100 || matches!(verdict, Verdict::Duplicate(_));
+        let known = last > i64::MAX - 100 || producers.duplicate(batch).is_some();
         assert!(known, "what was recorded is known");
     }
-    let most = producers.by_id.values().map(|p| p.batches.len()).max();
-    assert!(most.is_none_or(|most| most <= BATCHES_MAX), "{most:?} batches of one producer");
 }
 
 #[test]
@@ -74,8 +72,9 @@ fn stored_producers_with_too_many_batches_keep_the_newest() {
     };
     let batches = (0..9).map(batch).collect();
     let producer = proto::Producer { id: 1, epoch: 0, batches, ..Default::default() };
-    let producers = Producers::decode(vec![producer]).unwrap();
-    let kept: Vec<_> = producers.by_id[&1].batches.iter().map(|b| b.first_sequence).collect();
+    let stored = proto::Checkpoint { producers: vec![producer], ..Default::default() };
+    let producer = decoded(&stored.encode_to_vec()).unwrap().get(1).unwrap();
+    let kept: Vec<_> = producer.batches().map(|((first, _), _)| first).collect();
     assert_eq!(kept, [4, 5, 6, 7, 8]);
 }
 
@@ -92,7 +91,12 @@ proptest! {
     #[test]
     fn what_is_stored_comes_back(batches in vec(batch(), 0..30)) {
         let producers = recorded(&batches);
-        prop_assert_eq!(Producers::decode(producers.encode()), Ok(producers));
+        let rest = proto::Checkpoint { log_start: 3, position: 9, ..Default::default() };
+        let bytes = checkpoint::encode(&producers, &rest);
+        let stored = producers.table.iter().map(|(id, it)| checkpoint::encode_producer(id, &it));
+        let whole = proto::Checkpoint { producers: stored.collect(), ..rest.clone() };
+        prop_assert_eq!(bytes.to_vec(), whole.encode_to_vec());
+        prop_assert_eq!(checkpoint::decode(&bytes), Ok((producers, rest)));
     }
 
     #[test]

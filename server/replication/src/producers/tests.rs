@@ -31,10 +31,10 @@ fn log(wishes: &[(i64, bool)]) -> Vec<(Header, Offset)> {
     for (&(id, new_epoch), offset) in wishes.iter().zip(0..) {
         let epoch: &mut i16 = epochs.entry(id).or_default();
         *epoch += i16::from(new_epoch);
-        let last = known.get(id).filter(|known| known.epoch == *epoch);
-        let next = last.and_then(|known| known.batches.back());
-        let header = header(id, *epoch, next.map_or(0, |batch| batch.last_sequence + 1));
-        assert!(known.get(id).is_none_or(|known| known.check(&header) == Ok(Verdict::Append)));
+        let sequences = known.get(id).map(|known| known.sequences);
+        let last = sequences.filter(|known| known.epoch == *epoch).and_then(|known| known.last());
+        let header = header(id, *epoch, last.map_or(0, |last| last + 1));
+        assert!(sequences.is_none_or(|known| known.check(&header) == Ok(None)));
         known.record(&header, Offset(offset));
         log.push((header, Offset(offset)));
     }
@@ -64,7 +64,8 @@ proptest! {
         let mut state = Producers::default();
         apply(&mut state, &log[..until.index(log.len() + 1)]);
         let from = from.index(until.index(log.len() + 1) + 1);
-        let mut state = Producers::decode(state.encode()).unwrap();
+        let stored = checkpoint::encode(&state, &Default::default());
+        let (mut state, _) = checkpoint::decode(&stored).unwrap();
         apply(&mut state, &log[from..]);
         prop_assert_eq!(state, whole);
     }
@@ -75,18 +76,12 @@ proptest! {
         let mut state = Producers::default();
         for (header, offset) in &log {
             state.record(header, *offset);
-            let verdict = state.check_duplicate(header);
-            prop_assert!(matches!(verdict, Verdict::Duplicate(seen) if seen.offset == *offset));
+            prop_assert_eq!(state.duplicate(header).map(|seen| seen.offset), Some(*offset));
         }
     }
 }
 
 #[test]
-#[should_panic(expected = "a producer's remembered batches are bounded")]
-fn remembering_too_many_batches_panics() {
-    let mut producer = Producer::new(0);
-    producer.record(&header(1, 0, 0), Offset(0));
-    let batch = producer.batches[0];
-    producer.batches.extend([batch; BATCHES_MAX]);
-    producer.record(&header(1, 0, 1), Offset(1));
+fn a_producer_takes_four_cache_lines_with_its_id() {
+    assert!(size_of::<(i64, Entry)>() <= 256);
 }

@@ -262,6 +262,7 @@ impl World {
         let process = Process { network: network.clone(), dead, partition: None };
         self.set_process(node, Some(process.clone()));
         let shared = Shared {
+            producers: Arc::default(),
             disk: DiskReads {
                 reads: Arc::new(Semaphore::new(1)),
                 readers: Arc::new(Readers::new(1).expect("no thread is started for it")),

@@ -87,8 +87,8 @@ fn whatever_a_batch_says_the_high_watermark_covers_it() {
         let mut again = PartitionMachine::new(Arc::default(), machine.log.clone(), Arc::default());
         again.restore(&machine.checkpoint(), Offset(7)).unwrap();
         prop_assert_eq!(
-            &again.progress.tables.lock().committed,
-            &machine.progress.tables.lock().committed
+            &again.progress.tables.lock().producers,
+            &machine.progress.tables.lock().producers
         );
     });
 }

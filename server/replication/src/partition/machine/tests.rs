@@ -54,7 +54,7 @@ fn a_producer_is_forgotten_when_it_is_silent_and_its_records_are_old() {
     let write = |offset, max_timestamp| {
         let batch = Header { max_timestamp, ..header(0) };
         let batch = Header { producer_id: offset, ..batch };
-        progress.tables.lock().committed.record(&batch, Offset(offset));
+        progress.tables.lock().producers.record(&batch, Offset(offset));
         progress.advance(Offset(offset + 1), Offset(offset + 1));
     };
     let left = || progress.described().iter().map(|one| one.id).collect::<Vec<_>>();

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fixtures::{header, marker};
+use crate::producers::checkpoint;
 
 const ID: i64 = 7;
 const TIME: MarkerTime = MarkerTime::Decided(0);
@@ -48,7 +49,7 @@ impl Leader {
     }
 
     fn end(&mut self, marker: Marker, is_v2: bool) -> Result<(), Refused> {
-        self.tables.judge_marker(&marker, is_v2, TIME)?;
+        self.tables.judge_marker(&marker, is_v2)?;
         self.proposed(Proposal::Marker(marker));
         Ok(())
     }
@@ -85,7 +86,7 @@ fn only_the_first_batch_of_a_transaction_needs_a_guard() {
         assert_eq!(leader.append(header(ID, 0, 2), None), UNVERIFIED);
         assert_eq!(leader.send(0, 2), APPEND, "sequences continue across a V1 marker");
         leader.apply(usize::MAX);
-        assert!(!leader.tables.has_in_flight(ID));
+        assert!(!leader.tables.producers.entry(ID).has_in_flight());
     }
 }
 
@@ -191,7 +192,7 @@ fn a_coordinators_batches_have_no_sequence() {
         assert_eq!([leader.send(1, -1), leader.send(1, -1)], [APPEND; 2]);
         assert!(matches!(leader.send(0, -1), Err(Refused::StaleEpoch { .. })));
         leader.apply(usize::MAX);
-        assert!(!leader.tables.has_in_flight(ID));
+        assert!(!leader.tables.producers.entry(ID).has_in_flight());
         assert_eq!(leader.tables.open.first(), Some(Offset(0)));
     }
 }
@@ -201,8 +202,72 @@ fn a_silent_producer_is_kept_until_its_transaction_ends() {
     let [mut leader, _] = Leader::both();
     assert_eq!(leader.send(0, 0), APPEND);
     leader.tables.forget_silent(Offset(9), i64::MAX);
-    assert!(leader.tables.committed.get(ID).is_some());
+    assert!(leader.tables.producers.get(ID).is_some());
     leader.end(marker(ID, 0, true), false).unwrap();
     leader.tables.forget_silent(Offset(9), i64::MAX);
-    assert!(leader.tables.committed.get(ID).is_none());
+    assert!(leader.tables.producers.get(ID).is_none());
+}
+
+fn plain(producer_id: i64, sequence: i32) -> Header {
+    Header { attributes: 0, ..header(producer_id, 0, sequence) }
+}
+
+/// Tables in which producers have written `batches` each until one was refused, and the id of that one.
+fn filled(room: &Arc<Room>, batches: i32) -> (Tables, i64) {
+    let mut tables = Tables::new(Arc::clone(room));
+    for producer_id in 0..100_000 {
+        for sequence in 0..batches {
+            let batch = plain(producer_id, sequence);
+            let judgement = tables.judge(&batch, None, || false);
+            if judgement != APPEND {
+                assert_eq!(judgement, Err(Refused::Full { producer_id }));
+                return (tables, producer_id);
+            }
+            tables.apply(&batch, Offset(producer_id * i64::from(batches) + i64::from(sequence)));
+        }
+    }
+    panic!("no producer was refused");
+}
+
+#[test]
+fn a_full_partition_refuses_new_producers_and_still_knows_every_retry() {
+    let room = Arc::new(Room::new(1 << 20));
+    let (mut leader, refused) = filled(&room, 1);
+    assert!(refused > 3000, "only {refused} producers fit");
+    assert!(leader.producers.size().memory_bytes < 40 * usize::try_from(refused).unwrap());
+    let stored = checkpoint::encode(&leader.producers, &Default::default());
+    assert!(stored.len() <= 1 << 17);
+    let mut successor = Tables::new(room);
+    successor.replace(checkpoint::decode(&stored).unwrap().0, OpenTransactions::default());
+    for tables in [&mut leader, &mut successor] {
+        tables.expire(0);
+        for id in 0..refused {
+            let seen = Seen { offset: Offset(id), timestamp: 0 };
+            assert_eq!(tables.judge(&plain(id, 0), None, || false), Ok(Judgement::Duplicate(seen)));
+        }
+        let full = Err(Refused::Full { producer_id: refused });
+        assert_eq!(tables.judge(&plain(refused, 0), None, || false), full);
+    }
+}
+
+#[test]
+fn a_full_partition_serves_its_producers_and_forgets_the_silent_ones_early() {
+    let (mut tables, refused) = filled(&Arc::new(Room::new(1 << 20)), 2);
+    tables.expire(0);
+    assert_eq!(tables.judge(&plain(0, 2), None, || false), APPEND);
+    tables.apply(&plain(0, 2), Offset(1 << 20));
+    tables.expire(0);
+    assert_eq!(tables.producers.described(&tables.open).len(), 1);
+    assert_eq!(tables.judge(&plain(refused, 0), None, || false), APPEND);
+}
+
+#[test]
+fn a_batch_at_an_offset_that_was_rolled_back_is_not_taken_for_old() {
+    let mut tables = Tables::default();
+    tables.apply(&plain(1, 0), Offset(5));
+    tables.expire(i64::MAX);
+    tables.producers.truncate(Offset(3));
+    tables.apply(&plain(2, 0), Offset(3));
+    tables.expire(i64::MAX);
+    assert!(tables.producers.get(2).is_some());
 }
