@@ -45,7 +45,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{self, Group, Leadership, Log, Network, ReplicaId};
 pub(crate) use crate::producers::OpenTransaction;
-use crate::producers::Refused;
+use crate::producers::{Refused, Room};
 pub use append::{Append, Appended, Appending, Round};
 pub use export::{CleanerHold, Compacted, Holds};
 pub use guards::Guard;
@@ -155,6 +155,8 @@ pub struct Shared {
     pub disk: DiskReads,
     pub metrics: Arc<Metrics>,
     pub network: Network,
+    /// The memory for producer state.
+    pub producers: Arc<Room>,
     /// Notified when the first entry of a new leader is applied.
     pub terms: Arc<Terms>,
 }
@@ -215,7 +217,7 @@ impl<L: Log> Partition<L> {
         log: L,
         shared: &Shared,
     ) -> Result<Self, String> {
-        let progress = Arc::new(Progress::default());
+        let progress = Arc::new(Progress::new(Arc::clone(&shared.producers)));
         let machine =
             PartitionMachine::new(Arc::clone(&progress), log.clone(), Arc::clone(&shared.terms));
         let group = Group::start(replica, log.clone(), Box::new(machine), &shared.network).await?;

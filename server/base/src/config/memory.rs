@@ -53,6 +53,8 @@ pub struct Sizes {
     pub members: usize,
     /// Transactional ids and their open transactions, beside `memory`.
     pub transactions: usize,
+    /// The state of idempotent producers, beyond what each replica keeps within its own allowance.
+    pub producers: usize,
     /// Encrypted responses that clients have yet to read, beside `memory`.
     pub tls: usize,
     /// Records read for clients that have not taken them yet.
@@ -84,13 +86,14 @@ impl Sizes {
             sizes.key_cache = (spare / 2).max(shares.key_cache).min(KEY_CACHE_MAX);
             sizes.read_cache = (spare / 4).max(shares.read_cache).min(READ_CACHE_MAX);
             sizes.transactions = (spare / 4).max(shares.transactions).min(TRANSACTIONS_MAX);
+            sizes.producers = (spare / 4).saturating_sub(sizes.transactions).max(shares.producers);
         }
         sizes.key_cache = config.key_cache_bytes.unwrap_or(sizes.key_cache);
         sizes.cache = config.cache_bytes.unwrap_or(sizes.cache);
         sizes.cache_loan = if config.cache_bytes.is_some() { 0 } else { sizes.read_cache };
         sizes.requests = config.produce_bytes_max.unwrap_or(sizes.requests);
         let parts =
-            |of: Self| [of.key_cache, of.read_cache, of.transactions, of.cache, of.requests];
+            |of: Self| [of.key_cache, of.read_cache, of.transactions, of.producers, of.cache, of.requests];
         let excess = parts(sizes).into_iter().zip(parts(shares));
         sizes.resident += excess.map(|(size, share)| size.saturating_sub(share)).sum::<usize>();
         sizes
@@ -118,6 +121,7 @@ impl Sizes {
             requests,
             members: requests,
             transactions: memory / 8,
+            producers: (memory / 8).max(32 * MIB),
             tls: memory / 16,
             answers,
             block_cache: (blocks / 2).max(MIB),
