@@ -4,7 +4,8 @@
 //! Which records are superseded the key index says: the newest row of a record's key below the bound is another one's. So
 //! what a step costs follows from what it reads, never from how many keys there are.
 //!
-//! - A *survey* reads rows in their order, so that few keys must be looked up one by one.
+//! - A *survey* reads rows in their order, so that few keys must be looked up one by one. It marks the superseded records that
+//!   it has no room to remember.
 //! - *Settling* reads entries in order, but for batches that are known to have none that stays. A record whose key has a
 //!   newer one below the bound does not become settled. One that is the newest does, and the one of its key that was settled by an
 //!   earlier pass is *marked*.
@@ -27,6 +28,7 @@
 mod ahead;
 mod marks;
 mod settle;
+mod spill;
 mod sweep;
 
 use crate::encoding::table::{CleanRules, CleanStep, Cleanliness, KeyIndex, readiness};
@@ -158,6 +160,13 @@ impl PartitionLog {
         if view.table.settled < view.until {
             if !survey.is_of(&self.partition, view) {
                 survey = Survey::begin(&self.partition, view);
+            }
+            if let Some(superseded) = survey.spill(ROWS_MAX) {
+                let step = self.spill(view, &superseded)?;
+                if step.is_some() {
+                    *self.handle.core.survey.lock() = survey;
+                }
+                return Ok(step.unwrap_or_default());
             }
             let index_bytes = survey.read(&*self.handle.core.read()?, view, rules.bytes_max / 4)?;
             let step = match survey.has_ended() {

@@ -5,8 +5,10 @@
 //!
 //! Invariants:
 //! - What is known stays true until the pass has settled it: all of it is committed. What is not known is looked up.
-//! - Memory has a bound, and the rows that are read are a multiple of the records to be settled, however many keys there are.
+//! - Memory has a bound, and the rows that are read are a multiple of the records to be settled, however many keys there are: when
+//!   the list of superseded records is full, reading pauses until they are marked (`clean/spill.rs`).
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
@@ -19,8 +21,8 @@ use crate::store::db::Db;
 
 /// Offsets that one survey covers: 8 MiB. A longer pass has several.
 const OFFSETS_MAX: i64 = 32 << 20;
-/// Settled records that are remembered as superseded: 8 MiB.
-const SUPERSEDED_MAX: usize = 512 << 10;
+/// Settled records that are remembered as superseded: 8 MiB. Unit tests reach the bound with a small table.
+const SUPERSEDED_MAX: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
 /// Rows that are read for each record at most: looking its key up costs more than so many.
 const ROWS_PER_RECORD: usize = 8;
 
@@ -29,7 +31,7 @@ const ROWS_PER_RECORD: usize = 8;
 pub(crate) enum Fate {
     /// A newer one of its key lies below the bound.
     Goes,
-    /// It is the newest, and supersedes the one that was settled before.
+    /// It is the newest, and supersedes the one that was settled before, unless that is marked already.
     Stays { before: Option<Offset> },
 }
 
@@ -41,6 +43,8 @@ pub(crate) struct Survey {
     /// The row with which reading goes on, until it has ended.
     next: Option<Vec<u8>>,
     rows_left: usize,
+    /// Whether [`Survey::spill`] must empty the list of superseded records before reading goes on.
+    is_spilling: bool,
     pub(crate) fates: Fates,
 }
 
@@ -63,6 +67,7 @@ impl Survey {
             epoch: view.epoch,
             next: Some(row::all_rows(view.area).0),
             rows_left: fates.count() * ROWS_PER_RECORD,
+            is_spilling: false,
             fates,
         }
     }
@@ -72,6 +77,21 @@ impl Survey {
         self.next.is_none()
     }
 
+    /// Takes up to `count` superseded records off a list that has become full, lowest offsets first. The caller marks them, or drops
+    /// the survey. `None` when reading can go on.
+    pub(crate) fn spill(&mut self, count: usize) -> Option<Vec<Offset>> {
+        let is_full = self.fates.is_full() && !self.has_ended();
+        let superseded = &mut self.fates.superseded;
+        if is_full {
+            superseded.sort_unstable_by_key(|(_, before)| Reverse(*before));
+        } else if !self.is_spilling {
+            return None;
+        }
+        let kept = superseded.len().saturating_sub(count);
+        self.is_spilling = kept > 0;
+        Some(superseded.drain(kept..).rev().map(|(_, before)| before).collect())
+    }
+
     /// Reads the next rows, about `bytes_max` of them; how many bytes that were.
     pub(crate) fn read(&mut self, db: &Db, view: &View, bytes_max: u64) -> Result<u64> {
         let Some(start) = self.next.take() else { return Ok(0) };
@@ -79,7 +99,7 @@ impl Survey {
         rows.seek(start);
         let mut bytes = 0;
         while let Some((key, value)) = rows.item().filter(|_| self.rows_left > 0) {
-            if bytes > bytes_max {
+            if bytes > bytes_max || self.fates.is_full() {
                 self.next = Some(key.to_vec());
                 return Ok(bytes);
             }
@@ -127,6 +147,10 @@ impl Fates {
         usize::try_from(place?).ok()
     }
 
+    fn is_full(&self) -> bool {
+        self.superseded.len() >= SUPERSEDED_MAX
+    }
+
     /// Takes in the next row.
     fn see(&mut self, row: RowKey<'_>) {
         if row.offset >= self.pass.end {
@@ -147,10 +171,8 @@ impl Fates {
     fn newest_stays(&mut self, before: Option<Offset>) {
         let Some(newest) = self.newest.take() else { return };
         let Some(place) = self.place(newest) else { return };
-        if before.is_none() || self.superseded.len() < SUPERSEDED_MAX {
-            self.superseded.extend(before.map(|before| (newest, before)));
-            self.stays.set(place);
-        }
+        self.superseded.extend(before.map(|before| (newest, before)));
+        self.stays.set(place);
     }
 
     /// No more rows are seen. Unless these were all, the last key may have more.
@@ -255,8 +277,8 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_no_room_for_is_looked_up() {
-        let count = i64::try_from(SUPERSEDED_MAX).unwrap() + 1;
+    fn a_full_list_is_spilled_in_order_and_no_key_is_left_to_look_up() {
+        let count = i64::try_from(SUPERSEDED_MAX).unwrap();
         let pass = Offset(count)..Offset(2 * count);
         let mut fates = Fates::new(pass.clone(), pass);
         for key in 0..count {
@@ -264,8 +286,9 @@ mod tests {
                 fates.see(RowKey { rows: &key.to_be_bytes(), offset: Offset(offset) });
             }
         }
-        fates.end(true);
-        assert_eq!(fates.of(Offset(2 * count - 2)), stays(Some(count - 2)));
-        assert_eq!(fates.of(Offset(2 * count - 1)), None);
+        let mut survey = Survey { next: Some(Vec::new()), fates, ..Survey::default() };
+        let spilled: Vec<_> = std::iter::from_fn(|| survey.spill(100)).flatten().collect();
+        assert_eq!(spilled, (0..count).map(Offset).collect::<Vec<_>>());
+        assert!((count..2 * count).all(|at| survey.fates.of(Offset(at)) == stays(None)));
     }
 }

@@ -192,6 +192,11 @@ impl Sweeping<'_> {
         }
         let key = self.view.area.settled(last);
         match left {
+            // A repeated mark of its last record has replaced that of the empty batch (`spill.rs`).
+            Left::All if unpacked.count() == 0 && !was_empty => {
+                self.sweep.left += 1;
+                self.step.mark(self.view.area, last, Mark::Empty);
+            }
             Left::All => {}
             Left::Some(bytes) => {
                 self.written += bytes.len();

@@ -151,6 +151,29 @@ fn rows_of_records_that_went_stay_until_compaction_and_no_longer() {
 }
 
 #[test]
+fn a_refreshed_table_with_more_keys_than_a_survey_remembers_is_cleaned_across_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (engine, log) = open(dir.path());
+    log.set_keyed(true).expect("it gets an index");
+    append(&log, 0..1, &(0..3000));
+    clean(&log, 3000);
+    append(&log, 1..2, &(0..3000));
+    let (until, kept, bytes_max) = (Offset(6000), Vec::new(), 1 << 20);
+    let rules = CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept, bytes_max };
+    while log.cleanliness(until).unwrap().marked == 0 {
+        assert!(!log.clean(&rules).unwrap().is_finished);
+    }
+    assert_eq!(log.partition.live().unwrap().table.settled, Offset(3000), "marked before settling");
+    engine.close().expect("it closes");
+    let (_engine, log) = open(dir.path());
+    clean(&log, 6000);
+    let batches = log.read(Offset(0), until, 1 << 20).unwrap();
+    assert_eq!(batches.iter().map(|batch| batch.base_offset).collect::<Vec<_>>(), [Offset(3000)]);
+    assert_eq!(log.cleanliness(until).unwrap().marked, 0);
+    assert_eq!(newest(&log), [Some(1); 10]);
+}
+
+#[test]
 fn a_compaction_without_the_deletions_of_truncated_rows_takes_no_others_for_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_engine, log) = open(dir.path());
