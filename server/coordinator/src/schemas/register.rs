@@ -32,7 +32,7 @@ pub(super) fn look_up(
 ) -> Result<Vec<u8>, Error> {
     store.read(|table| table.version(subject, Selector::Latest, visibility))?;
     let submission = Submission::new(store, subject, candidate, Visibility::All)?;
-    let versions = Entry::list(store, subject, visibility)?;
+    let versions = submission.similar(store, subject, visibility)?;
     render(store, subject, submission.find(store, &versions, true)?, form)
 }
 
@@ -47,7 +47,7 @@ pub(super) fn search(
     let has_all = |contract: Contract| {
         properties.iter().all(|(name, value)| contract.property(name).as_ref() == Some(value))
     };
-    let versions = Entry::list(store, subject, visibility)?;
+    let versions = Entry::list(store, subject, visibility, usize::MAX)?;
     render(store, subject, versions.iter().find(|entry| has_all(entry.contract())), form)
 }
 
@@ -86,24 +86,34 @@ fn objections(
     candidate: &Candidate,
     against: Option<Selector>,
 ) -> Result<Vec<String>, Error> {
-    let mut versions = Entry::list(store, subject, Visibility::Live)?;
-    if let Some(selector @ Selector::Number(_)) = against {
-        store.read(|table| table.version(subject, selector, Visibility::Live))?;
-    }
+    let chosen = match against {
+        Some(selector @ Selector::Number(_)) => Some(vec![store.read(|table| {
+            Entry::of(table, table.version(subject, selector, Visibility::Live)?)
+        })?]),
+        Some(Selector::Latest) => Some(Entry::list(store, subject, Visibility::Live, 1)?),
+        None => None,
+    };
     let submission = Submission::new(store, subject, candidate, Visibility::Live)?;
+    let similar = submission.similar(store, subject, Visibility::Live)?;
     let is_registered =
-        submission.find(store, &versions, counts_as_given(candidate, &submission))?.is_some();
+        submission.find(store, &similar, counts_as_given(candidate, &submission))?.is_some();
     if !is_registered {
-        submission.check_new(&versions)?;
+        submission.check_new(&similar)?;
     }
-    match against {
-        Some(Selector::Latest) => versions.truncate(1),
-        Some(Selector::Number(number)) => versions.retain(|entry| entry.number == number),
+    let versions = match chosen {
+        Some(versions) => versions,
         // Registering it again would succeed.
-        None if is_registered => versions.clear(),
-        None => {}
-    }
+        None if is_registered => Vec::new(),
+        None => in_reach(store, subject, &submission)?,
+    };
     compare(store, &submission, &versions)
+}
+
+/// The versions among which [`compare`] finds those that the subject's level covers.
+fn in_reach(store: &Store, subject: &str, submission: &Submission) -> Result<Vec<Entry>, Error> {
+    let reach = submission.config.level.unwrap_or_default().reach();
+    let is_grouped = reach > 0 && submission.config.compatibility_group.is_some();
+    Entry::list(store, subject, Visibility::Live, if is_grouped { usize::MAX } else { reach })
 }
 
 /// Whether a registration may return a version that lacks what it would inherit. It may not evade the config's rules.
@@ -209,9 +219,8 @@ fn mode_for(table: &Table, subject: &str, candidate: &Candidate) -> Mode {
 
 /// The checks that an import skips.
 fn admit(store: &Store, subject: &str, submission: &Submission) -> Result<(), Error> {
-    let versions = Entry::list(store, subject, Visibility::Live)?;
-    submission.check_new(&versions)?;
-    let messages = compare(store, submission, &versions)?;
+    submission.check_new(&submission.similar(store, subject, Visibility::Live)?)?;
+    let messages = compare(store, submission, &in_reach(store, subject, submission)?)?;
     if messages.is_empty() {
         return Ok(());
     }
@@ -276,7 +285,7 @@ fn existing(
 ) -> Result<Option<Value>, Error> {
     // Some clients send id 0 for none.
     let id = candidate.id.filter(|id| *id > 0 || mode == Mode::Import);
-    let mut versions = Entry::list(store, subject, Visibility::Live)?;
+    let mut versions = submission.similar(store, subject, Visibility::Live)?;
     versions.retain(|entry| {
         id.is_none_or(|given| given == entry.version.id)
             && candidate.version.is_none_or(|given| given == entry.number)

@@ -21,6 +21,7 @@ use super::model::{Config, Reference, Stored, Version};
 use super::records::json;
 use super::request::{Candidate, Visibility};
 use super::source::{Imports, Source, pin};
+use super::table::Table;
 
 /// The schemas with the same names that a registration parses, in search of another spelling of itself.
 const SPELLINGS_MAX: usize = 32;
@@ -54,18 +55,21 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The versions of `subject`, newest first.
+    /// The newest `count` versions of `subject`, newest first.
     pub(super) fn list(
         store: &Store,
         subject: &str,
         visibility: Visibility,
+        count: usize,
     ) -> Result<Vec<Self>, Error> {
         store.read(|table| {
-            let entry = |(number, version): (i32, Version)| {
-                Ok(Self { number, version, stored: Arc::clone(table.schema(version.id)?) })
-            };
-            table.versions(subject, visibility).rev().map(entry).collect()
+            let newest = table.versions(subject, visibility).rev().take(count);
+            newest.map(|version| Self::of(table, version)).collect()
         })
+    }
+
+    pub(super) fn of(table: &Table, (number, version): (i32, Version)) -> Result<Self, Error> {
+        Ok(Self { number, version, stored: Arc::clone(table.schema(version.id)?) })
     }
 
     pub(super) fn contract(&self) -> Contract {
@@ -143,7 +147,21 @@ impl Submission {
         })
     }
 
-    /// The rules that only a schema that is new to its subject must follow.
+    /// The versions of `subject` that may have this schema, with whatever contract, newest first.
+    pub(super) fn similar(
+        &self,
+        store: &Store,
+        subject: &str,
+        visibility: Visibility,
+    ) -> Result<Vec<Entry>, Error> {
+        let marks = (self.digest(&Contract::default()), self.outline);
+        store.read(|table| {
+            let similar = table.similar_versions(subject, marks, visibility).into_iter().rev();
+            similar.map(|version| Entry::of(table, version)).collect()
+        })
+    }
+
+    /// The rules that only a schema that is new to its subject must follow. `versions` are the [similar](Self::similar) ones.
     pub(super) fn check_new(&self, versions: &[Entry]) -> Result<(), Error> {
         let is_known = || versions.iter().any(|entry| self.has_schema_of(&entry.stored));
         match self.schema.check_new() {

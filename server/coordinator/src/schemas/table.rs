@@ -31,6 +31,8 @@ pub struct Table {
     by_digest: BTreeSet<(Uuid, i32)>,
     by_guid: BTreeSet<(Uuid, i32)>,
     by_outline: BTreeSet<(Option<u64>, i32)>,
+    /// The schemas that no digest or outline finds: those with rules, and Avro schemas with references.
+    unindexed: BTreeSet<i32>,
     /// Id, subject and version.
     uses: BTreeSet<(i32, String, i32)>,
     /// Subject, version, and the id of a schema that refers to it.
@@ -70,6 +72,7 @@ impl Table {
             self.by_digest.remove(&(old.digest, id));
             self.by_guid.remove(&(old.guid, id));
             self.by_outline.remove(&(old.outline(), id));
+            self.unindexed.remove(&id);
             for reference in &old.references {
                 self.referrers.remove(&(reference.subject.clone(), reference.version, id));
             }
@@ -79,6 +82,9 @@ impl Table {
         self.by_digest.insert((new.digest, id));
         self.by_guid.insert((new.guid, id));
         self.by_outline.insert((new.outline(), id));
+        if new.rule_set.is_some() || new.is_resolvable() {
+            self.unindexed.insert(id);
+        }
         self.referrers.extend(new.references.iter().map(|r| (r.subject.clone(), r.version, id)));
         self.schemas.insert(id, new);
     }
@@ -161,6 +167,29 @@ impl Table {
         let all = self.subjects.get(subject).into_iter().flatten();
         all.map(|(number, version)| (*number, *version))
             .filter(move |(_, version)| visibility.shows(version.deleted))
+    }
+
+    /// The versions of a subject that may equal a schema with this outline and this digest without rules, oldest first.
+    /// The cost follows the number of similar schemas or that of the subject's versions, whichever is smaller.
+    pub(super) fn similar_versions(
+        &self,
+        subject: &str,
+        (digest, outline): (Uuid, Option<u64>),
+        visibility: Visibility,
+    ) -> BTreeMap<i32, Version> {
+        let Some(all) = self.subjects.get(subject) else { return BTreeMap::new() };
+        let outlined = outline.into_iter().flat_map(|outline| self.ids_by_outline(outline));
+        let ids = self.ids_by_digest(digest).chain(outlined).chain(self.unindexed.iter().copied());
+        let ids: Vec<_> = ids.take(all.len()).collect();
+        if ids.len() == all.len() {
+            return self.versions(subject, visibility).collect();
+        }
+        let bound = |id: i32, number: i32| (id, subject.to_owned(), number);
+        ids.into_iter()
+            .flat_map(|id| self.uses.range(bound(id, i32::MIN)..=bound(id, i32::MAX)))
+            .filter_map(|(.., number)| Some((*number, *all.get(number)?)))
+            .filter(|(_, version)| visibility.shows(version.deleted))
+            .collect()
     }
 
     pub(super) fn has_subject(&self, subject: &str, visibility: Visibility) -> bool {
@@ -257,5 +286,39 @@ fn set<T>(map: &mut HashMap<String, T>, total: &mut usize, subject: String, valu
     if let Some(value) = value {
         *total += bytes;
         map.insert(subject, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jangbu_schemas::{InlineAvro, SchemaType};
+
+    use super::*;
+
+    #[test]
+    fn a_schema_is_compared_only_with_similar_versions_of_its_subject() {
+        let text = |id: i32| format!(r#"{{"type":"record","name":"R","doc":"{id}","fields":[]}}"#);
+        let digest = |id: i32| Uuid::from_u128(id.unsigned_abs().into());
+        let mut table = Table::default();
+        for id in 1..=100 {
+            let stored = Stored {
+                schema_type: SchemaType::Avro,
+                digest: digest(id),
+                guid: digest(id),
+                references: Vec::new(),
+                metadata: None,
+                rule_set: None,
+                text: text(id).into(),
+            };
+            table.apply(Record::Schema(id, Some(Arc::new(stored))));
+            let version = Version { id, deleted: id == 9 };
+            table.apply(Record::Version("s".to_owned(), id, Some(version)));
+        }
+        let similar = |by_digest: i32, by_outline: i32| -> Vec<i32> {
+            let marks = (digest(by_digest), Some(InlineAvro::outline(&text(by_outline))));
+            table.similar_versions("s", marks, Visibility::Live).into_keys().collect()
+        };
+        assert_eq!(similar(7, 8), [7, 8]);
+        assert!(similar(9, 101).is_empty());
     }
 }

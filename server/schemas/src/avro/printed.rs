@@ -5,12 +5,12 @@
 //! Not here: spelling out names (`spelling.rs`). `tests/java/printed.txt` has Java's own output.
 
 use std::collections::HashSet;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use serde_json::{Map, Value};
 
 use super::decode::double;
-use super::graph::{qualify, split_name};
+use super::graph::{primitive, qualify, split_name};
 
 type Object = Map<String, Value>;
 
@@ -66,7 +66,7 @@ fn reduce_field(field: &mut Object) {
     if matches!(keyword(schema), "float" | "double")
         && let Some(default) = field.get_mut("default")
         && let Some(text) = default.as_str()
-        && let Ok(number) = text.trim().trim_end_matches(['f', 'F', 'd', 'D']).parse()
+        && let Some(number) = as_number(text)
     {
         *default = double(number);
     }
@@ -81,7 +81,7 @@ fn reduce_doc_and_aliases(object: &mut Object, namespace: &str) {
     }
 }
 
-/// A hash of the kinds and simple names of a schema's types, and of the names of its fields.
+/// A hash of what Java keeps of a schema, except for order, namespaces and aliases. It tells most versions of a subject apart.
 pub(super) fn outline(schema: &Value) -> u64 {
     if let Value::Array(branches) = schema {
         return branches.iter().map(outline).fold(0, u64::wrapping_add);
@@ -93,15 +93,60 @@ pub(super) fn outline(schema: &Value) -> u64 {
         "name" => name(schema),
         "items" | "values" => outline(&schema[*attribute]),
         "fields" => (schema["fields"].as_array().into_iter().flatten())
-            .map(|field| name(field).wrapping_add(outline(&field["type"])))
+            .map(|field| {
+                let parts = [name(field), outline(&field["type"]), doc(field), properties(field)];
+                hash((parts, loosely(&field["default"])))
+            })
             .fold(0, u64::wrapping_add),
+        "doc" => doc(schema),
+        "symbols" | "size" => loosely(&schema[*attribute]),
         _ => 0,
     };
-    own.iter().map(part).fold(hash_simple_name(keyword), u64::wrapping_add)
+    // A reference to a named type loses its attributes.
+    let is_reference = own.is_empty() && primitive(keyword).is_none();
+    let properties = if is_reference { 0 } else { properties(schema) };
+    own.iter().map(part).fold(hash_simple_name(keyword).wrapping_add(properties), u64::wrapping_add)
+}
+
+fn doc(owner: &Value) -> u64 {
+    owner["doc"].as_str().map_or(0, hash)
+}
+
+/// A hash of the attributes that mean nothing to Java's parser, and 0 if there are none.
+fn properties(owner: &Value) -> u64 {
+    let is_known =
+        |name: &str| RESERVED.contains(&name) || ["default", "order", "type"].contains(&name);
+    let all = owner.as_object().into_iter().flatten().filter(|(name, _)| !is_known(name));
+    all.map(|(name, value)| hash((name, loosely(value)))).fold(0, u64::wrapping_add)
+}
+
+/// A hash that is equal for all spellings of a number, also as a string.
+fn loosely(value: &Value) -> u64 {
+    // The sum turns a negative zero into a positive one.
+    let number = |it: f64| if it.is_finite() { hash((it + 0.0).to_bits()) } else { 0 };
+    match value {
+        Value::Null => 0,
+        Value::Bool(flag) => hash(flag),
+        Value::Number(it) => it.as_f64().map_or(0, number),
+        Value::String(text) => as_number(text).map_or_else(|| hash(text), number),
+        Value::Array(items) => items.iter().fold(0, |sum: u64, item| hash((sum, loosely(item)))),
+        Value::Object(object) => {
+            object.iter().map(|(name, it)| hash((name, loosely(it)))).fold(0, u64::wrapping_add)
+        }
+    }
+}
+
+/// As Java reads the default of a float or a double from a string.
+fn as_number(text: &str) -> Option<f64> {
+    text.trim().trim_end_matches(['f', 'F', 'd', 'D']).parse().ok()
+}
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 pub(super) fn hash_simple_name(name: &str) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(split_name(name).1)
+    hash(split_name(name).1)
 }
 
 /// The kind of a type, or the name that it refers to.
