@@ -9,7 +9,8 @@
 //! - A connection whose client has taken more than its quota is not read until it is due; what was taken in is answered.
 //! - Requests that were taken in complete and release their memory whether or not the client reads the responses.
 //!
-//! Not here: TLS and SASL (`accept.rs`), slow senders (`input.rs`) and readers (`output.rs`), batch order across errors (`order.rs`).
+//! Not here: TLS and SASL (`accept.rs`), slow senders (`input.rs`) and readers (`output.rs`), batch order across errors (`order.rs`),
+//! requests above the size limit (`oversized.rs`).
 
 mod accept;
 mod authenticate;
@@ -17,6 +18,7 @@ mod input;
 pub(crate) mod local;
 mod metered;
 mod output;
+mod oversized;
 mod pending;
 mod quick_ack;
 
@@ -184,12 +186,16 @@ impl Connection {
                 step = self.responses.step(&self.broker), if is_busy => step?,
                 () = &mut sent_away => return self.finish().await,
                 () = rest_until(rests), if rests.is_some() => self.responses.rests_until = None,
-                length = self.frames.next_length(), if room => match length? {
-                    Some(bytes) => match self.take(bytes, clients).await? {
+                length = self.frames.next_length(), if room => match length {
+                    Ok(Some(bytes)) => match self.take(bytes, clients).await? {
                         ControlFlow::Continue(()) => asked = Instant::now(),
                         ControlFlow::Break(()) => return Ok(()),
                     },
-                    None => return self.responses.drain(&self.broker).await,
+                    Ok(None) => return self.responses.drain(&self.broker).await,
+                    Err(error) => {
+                        Box::pin(self.refuse_oversized(error)).await?;
+                        asked = Instant::now();
+                    }
                 },
                 () = rest_until(fenced), if fenced.is_some() => {
                     self.fenced_until = None;

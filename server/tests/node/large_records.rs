@@ -1,15 +1,17 @@
 //! A topic that accepted `max.message.bytes` of 100 MiB stores, replicates and serves a 70 MiB record.
+//! A request above `request_bytes_max` gets an error code.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_client::{Compression, ConsumerConfig, KeyQuery, Position, ProducerConfig, Record};
-use jangbu_server::Node;
+use jangbu_server::{Config, Node};
+use kafka_protocol::ResponseError;
 use tempfile::tempdir;
 
 use crate::configs::{TOPIC, set};
 use crate::forming::{Plan, started, stop_all, tells};
-use crate::harness::{Client, start};
+use crate::harness::{Client, NO_SEQUENCE, batch, config, produce_request, start, start_node};
 use crate::keys::{compacted, http, key_client};
 use crate::replication::{create, leader, until};
 
@@ -81,4 +83,23 @@ async fn a_large_record_reaches_a_follower_that_was_away_and_is_served_by_every_
         assert!(found.await.as_bytes() == large(), "node {node}{query}");
     }
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_above_the_limit_is_refused_and_its_connection_goes_on() {
+    let dir = tempdir().unwrap();
+    let settings = Config { request_bytes_max: 1 << 20, ..config(dir.path()) };
+    let node = start_node(settings).await.unwrap();
+    let mut client = Client::connect(&node).await;
+    client.create_topic("t", 1).await;
+    let request = produce_request("t", 0, batch(&[&"x".repeat(2 << 20)], NO_SEQUENCE));
+    for version in 3..=13 {
+        let response = client.ask(&request, version).await;
+        let refused = &response.responses[0].partition_responses[0];
+        assert_eq!(refused.error_code, ResponseError::MessageTooLarge.code(), "version {version}");
+        assert!(refused.error_message.as_ref().is_none_or(|it| it.contains("request_bytes_max")));
+    }
+    let stored = client.produce("t", 0, batch(&["small"], NO_SEQUENCE)).await;
+    assert_eq!((stored.error_code, stored.base_offset), (0, 0));
+    node.shutdown().await;
 }

@@ -275,6 +275,11 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
             Some("only jangbu brokers have a draining state, so there is nothing to cancel")
         }
         Error::RecordTooLarge { .. } => Some("split the record, or store large values elsewhere"),
+        Error::Broker { code: ErrorCode::MessageTooLarge, message: Some(message), .. }
+            if message.contains("request_bytes_max") =>
+        {
+            Some("raise the node setting request_bytes_max on every broker, or split the record")
+        }
         Error::Broker { code: ErrorCode::MessageTooLarge, .. } => {
             Some("the record exceeds the topic's max.message.bytes; raise that config")
         }

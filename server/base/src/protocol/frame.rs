@@ -196,6 +196,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         part
     }
 
+    /// Takes up to `bytes` that are here of a frame whose length was refused.
+    pub fn cut(&mut self, bytes: usize) -> Bytes {
+        self.buffer.split_to(bytes.min(self.buffer.len())).freeze()
+    }
+
     /// Reads and drops everything until the stream ends or fails.
     pub async fn discard(&mut self) {
         self.buffer = BytesMut::new();

@@ -82,14 +82,14 @@ async fn admit(broker: &Broker, bytes: usize) -> Option<OwnedSemaphorePermit> {
 
 /// The time that a request of `bytes` has to arrive.
 #[derive(Debug, Clone, Copy)]
-struct Arrival {
+pub(super) struct Arrival {
     bytes: usize,
     begun: Instant,
     allowed: Duration,
 }
 
 impl Arrival {
-    fn begin(broker: &Broker, bytes: usize) -> Self {
+    pub(super) fn begin(broker: &Broker, bytes: usize) -> Self {
         let base = match bytes <= SMALL_FRAME_BYTES {
             true => idle_max(broker),
             false => Duration::from_millis(broker.config.request_arrival_ms),
@@ -99,7 +99,7 @@ impl Arrival {
     }
 
     /// Reads until `upto` bytes are buffered.
-    async fn fill(self, frames: &mut Frames, upto: usize) -> Result<(), Error> {
+    pub(super) async fn fill(self, frames: &mut Frames, upto: usize) -> Result<(), Error> {
         frames.expect_more();
         let filled = timeout_at((self.begun + self.allowed).into(), frames.fill(upto)).await;
         Ok(filled.map_err(|_| Error::Slow { bytes: self.bytes })??)
