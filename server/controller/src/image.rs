@@ -263,7 +263,8 @@ impl Data {
 
     /// Roughly the size of a checkpoint, without encoding one.
     pub(super) fn checkpoint_bytes(&self) -> u64 {
-        (32 * self.groups.len() + 64 * self.topics.len() + self.acl_bytes) as u64
+        (32 * self.groups.len() + 64 * self.topics.len() + self.acl_bytes + self.outcomes.bytes())
+            as u64
     }
 
     /// Whether the cluster makes this node enforce ACLs.

@@ -11,8 +11,9 @@ use std::collections::VecDeque;
 use super::{Data, outcome, proto};
 use jangbu_base::protocol::version;
 
-/// Each takes about 20 bytes in a checkpoint.
 const OUTCOMES_MAX: usize = 4096;
+/// What each takes in a checkpoint, roughly.
+const OUTCOME_BYTES: usize = 20;
 
 /// The table.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +27,11 @@ impl Outcomes {
     /// How many commands with a request id have been applied.
     pub(super) fn position(&self) -> u64 {
         self.start.saturating_add(self.kept.len() as u64)
+    }
+
+    /// Roughly its size in a checkpoint.
+    pub(super) fn bytes(&self) -> usize {
+        OUTCOME_BYTES * self.kept.len()
     }
 
     pub(super) fn to_proto(&self) -> Option<proto::Outcomes> {
@@ -130,6 +136,15 @@ mod tests {
             assert_eq!(retried.error(), outcome::Error::None);
             assert_eq!(replica.0.read().topic("t").is_some(), returns);
         }
+    }
+
+    #[test]
+    fn the_size_that_paces_checkpoints_includes_the_outcomes() {
+        let mut replica = Replica::new(version::REQUEST_IDS);
+        for id in 0..1000 {
+            replica.apply(id, id, allocate());
+        }
+        assert!(2 * replica.1.checkpoint_bytes() >= replica.1.checkpoint().len() as u64);
     }
 
     #[test]
