@@ -63,7 +63,7 @@ pub struct Appended {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Round {
     pub(super) term: Term,
-    number: u64,
+    pub(super) number: u64,
 }
 
 impl Round {

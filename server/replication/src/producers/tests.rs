@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
+use proptest::prelude::{Strategy, any, prop_assert_eq, proptest};
 
 use super::*;
 
