@@ -318,10 +318,11 @@ impl Broker {
 
     /// How many replicas of a partition that this node leads are in sync, by what this node itself sees.
     pub fn in_sync_here(&self, placed: &TopicPartition) -> usize {
-        let states = self.peers.states();
-        let states = states.borrow();
+        let states = self.peers.states_now();
         let image = self.controller.image();
         let behind = image.behind(placed.group);
+        let seen = self.in_sync.0.read();
+        let behind_here = seen.get(&placed.group).map_or(&[][..], Vec::as_slice);
         let is_in_sync = |replica: &ReplicaId| {
             let id = replica.broker();
             id == self.id()
@@ -330,9 +331,9 @@ impl Broker {
                     && !behind.contains(replica)
                     && !placed.is_renewing(id)
                     && !image.is_damaged(placed.group, *replica)
-                    && !self.in_sync.contains(placed.group, *replica)
+                    && !behind_here.contains(replica)
         };
-        placed.replicas().into_iter().filter(is_in_sync).count()
+        placed.iter_replicas().filter(is_in_sync).count()
     }
 
     /// The broker that leads the metadata group, to which clients send what changes the cluster. Every broker passes

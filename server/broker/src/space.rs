@@ -88,6 +88,9 @@ impl Broker {
         let [last, applied] =
             [partition.last_index(), partition.applied_index()].map(Option::unwrap_or_default);
         let in_flight = last.0.saturating_sub(applied.0).saturating_mul(cost);
+        if self.peers.least_room(replicas) > in_flight {
+            return Ok(());
+        }
         let lacks_room = |node: &i32| self.peers.room(*node).bytes <= in_flight;
         let is_alive = |node: &i32| self.is_connected_to(*node);
         let short = self.others(replicas).filter(lacks_room).filter(is_alive);
@@ -118,7 +121,7 @@ impl Broker {
     }
 
     fn is_connected_to(&self, node: i32) -> bool {
-        self.peers.states().borrow().get(&node).is_some_and(|state| state.alive)
+        self.peers.states_now().get(&node).is_some_and(|state| state.alive)
     }
 }
 
@@ -138,5 +141,22 @@ impl ReplicaBudget for Broker {
         });
         admitted
             .map_err(|cause| self.disk.refuse(format_args!("follower of partition {id}"), cause))
+    }
+
+    fn admit_frame(
+        &self,
+        payloads: &mut dyn Iterator<Item = (PartitionId, &Bytes)>,
+    ) -> Option<Grant> {
+        let cost: u64 = {
+            let image = self.controller.image();
+            let is_keyed =
+                |id| image.partition(id).is_some_and(|(topic, _)| topic.settings.keyed());
+            payloads.map(|(id, payload)| self.disk.cost_of(payload, is_keyed(id))).sum()
+        };
+        // Checked first, because a denial would count as a shortage although each append may fit.
+        if cost > self.disk.room(Priority::Records) {
+            return None;
+        }
+        self.disk.admit(Priority::Records, cost).ok()
     }
 }

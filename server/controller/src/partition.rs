@@ -65,7 +65,12 @@ impl TopicPartition {
 
     /// The replicas, the preferred leader first.
     pub fn replicas(&self) -> Vec<ReplicaId> {
-        self.current().map(replica).collect()
+        self.iter_replicas().collect()
+    }
+
+    /// The same without an allocation.
+    pub fn iter_replicas(&self) -> impl Iterator<Item = ReplicaId> {
+        self.current().map(replica)
     }
 
     /// Where the replicas are moving; empty when they are not.

@@ -297,15 +297,19 @@ impl Peers {
 
     /// The disk space that `node` has for records.
     pub fn room(&self, node: i32) -> room::Room {
-        self.book.peer(node).map(|peer| *peer.room.lock()).unwrap_or_default()
+        self.book.peer(node).map(|peer| peer.room.room()).unwrap_or_default()
     }
 
-    /// Deducts `bytes` from it until its next report.
+    /// The least [room](Self::room) among the other nodes in `nodes`, in bytes.
+    pub fn least_room(&self, nodes: &[i32]) -> u64 {
+        let mut least = u64::MAX;
+        self.book.visit(nodes, |peer| least = least.min(peer.room.bytes()));
+        least
+    }
+
+    /// Deducts `bytes` from the room of `node` until its next report.
     pub fn use_room(&self, node: i32, bytes: u64) {
-        if let Some(peer) = self.book.peer(node) {
-            let mut room = peer.room.lock();
-            room.bytes = room.bytes.saturating_sub(bytes);
-        }
+        self.book.visit(&[node], |peer| peer.room.deduct(bytes));
     }
 
     /// What the connections of this node, to peers and to clients, are woken through after a sync.
@@ -471,5 +475,10 @@ impl Peers {
     /// The other nodes by id; changes when one comes, goes or was started again.
     pub fn states(&self) -> watch::Receiver<Arc<BTreeMap<i32, PeerState>>> {
         self.book.states()
+    }
+
+    /// Their present [states](Self::states), without a subscription. Changes wait until the result is dropped.
+    pub fn states_now(&self) -> watch::Ref<'_, Arc<BTreeMap<i32, PeerState>>> {
+        self.core().states.borrow()
     }
 }

@@ -169,6 +169,12 @@ impl Book {
         self.peers.read().get(&node).cloned()
     }
 
+    /// Calls `visit` for each of `nodes` that is known, under one lock. It must not wait.
+    pub(super) fn visit(&self, nodes: &[i32], mut visit: impl FnMut(&Peer)) {
+        let peers = self.peers.read();
+        nodes.iter().filter_map(|node| peers.get(node)).for_each(|peer| visit(peer));
+    }
+
     pub(super) fn peers(&self) -> Vec<Arc<Peer>> {
         self.peers.read().values().cloned().collect()
     }

@@ -25,7 +25,7 @@ use super::connect::{Connection, Failure, connect};
 use super::frame::{self, Reader};
 use super::handshake::{self, Other};
 use super::link::Link;
-use super::room::Room;
+use super::room::Account;
 use super::status::Received;
 use super::transfer::{DELAY_MAX, Meter};
 use super::{Error, Lane, NO_NODE, Request, Response, pings, writer};
@@ -63,7 +63,7 @@ pub(super) struct Peer {
     pub(super) lookups: Semaphore,
     /// From its last ping response.
     pub(super) sync_latency: Mutex<Duration>,
-    pub(super) room: Mutex<Room>,
+    pub(super) room: Account,
     pub(super) round_trip: Mutex<Duration>,
     pub(super) status: Mutex<Option<Received>>,
     /// Ends the tasks of the lanes.
@@ -90,7 +90,7 @@ impl Peer {
             congested_until: Mutex::new(Instant::now()),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
-            room: Mutex::default(),
+            room: Account::default(),
             round_trip: Mutex::default(),
             status: Mutex::default(),
             stop: CancellationToken::new(),

@@ -52,7 +52,7 @@ pub(super) async fn exchange_status(core: &Core, peer: &Peer, incarnation: u64) 
         match response {
             Ok(Ok(Response::Pong(pong))) => {
                 *peer.sync_latency.lock() = Duration::from_millis(pong.sync_ms.into());
-                peer.room.lock().report(pong.room_bytes);
+                peer.room.report(pong.room_bytes);
                 if let Some(status) = pong.status {
                     peer.status.lock().get_or_insert_default().update(status, &core.changed_claims);
                 }

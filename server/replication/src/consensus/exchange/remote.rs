@@ -12,6 +12,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::responder::Append;
 use super::staging::{Piece, StageAnswer};
@@ -53,7 +54,7 @@ pub(crate) trait Remote: Control + fmt::Debug {
 
     /// Notes that a leader's append has arrived, before it is queued. `strict` is the leader's durability, and `probed` the
     /// fingerprint of its previous entry.
-    fn arrived(&self, leader: Vote, strict: bool, probed: Option<(LogId, u32)>);
+    fn arrived(&self, leader: Vote, strict: bool, probed: Option<(LogId, u32)>, now: Instant);
 
     /// Whether `leader` was elected in the same term as the leader that the replica knows, which takes a disk that went back in
     /// time. Neither would ever yield, so the replica then moves on to the next term.

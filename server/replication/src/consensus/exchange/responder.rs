@@ -19,12 +19,16 @@ pub(crate) type Outcome = Result<AppendResult<Types>, String>;
 
 /// The response to a frame of appends. It is sent when the last reference is dropped; a missing result is a refusal.
 #[derive(Debug)]
-pub(crate) struct SharedResponse(Mutex<Option<(Reply, HeartbeatResults)>>);
+pub(crate) struct SharedResponse {
+    pending: Mutex<Option<(Reply, HeartbeatResults)>>,
+    /// Disk space for the whole frame, which is held until each append has its result.
+    grant: Option<Grant>,
+}
 
 impl SharedResponse {
-    pub(crate) fn new(reply: Reply, appends: usize) -> Arc<Self> {
+    pub(crate) fn new(reply: Reply, appends: usize, grant: Option<Grant>) -> Arc<Self> {
         let results = vec![heartbeat_results::Result::default(); appends];
-        Arc::new(Self(Mutex::new(Some((reply, HeartbeatResults { results })))))
+        Arc::new(Self { pending: Mutex::new(Some((reply, HeartbeatResults { results }))), grant })
     }
 
     /// Sends it after `limit` at the latest, so that a stuck replica does not hold up the other groups.
@@ -37,7 +41,7 @@ impl SharedResponse {
     }
 
     fn send(&self) {
-        if let Some((reply, results)) = self.0.lock().take() {
+        if let Some((reply, results)) = self.pending.lock().take() {
             reply.send(Ok(Response::Heartbeats(results)));
         }
     }
@@ -60,7 +64,7 @@ pub(crate) enum Destination {
 #[derive(Debug)]
 pub(crate) struct Responder {
     to: Destination,
-    /// The append's disk space, which is held until then.
+    /// The append's disk space, which is held until then, unless its frame holds it.
     _grant: Option<Grant>,
 }
 
@@ -86,10 +90,15 @@ impl Destination {
         Self::Caller(caller)
     }
 
+    /// Whether the append's frame holds the disk space for it.
+    pub(crate) fn has_grant(&self) -> bool {
+        matches!(self, Self::Shared(response, _) if response.grant.is_some())
+    }
+
     pub(crate) fn send(self, outcome: Outcome) {
         match self {
             Self::Shared(response, at) => {
-                if let Some((_, all)) = &mut *response.0.lock() {
+                if let Some((_, all)) = &mut *response.pending.lock() {
                     all.results[at] = to_result(outcome);
                 }
             }

@@ -10,9 +10,10 @@
 
 use std::fmt;
 use std::future::Future;
-use std::ptr;
+use std::iter::repeat_n;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
+use std::{mem, ptr};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -23,6 +24,7 @@ use jangbu_engine::{PartitionId, plug};
 use jangbu_panics::sync::{Mutex, RwLock};
 use openraft::base::BoxFuture;
 use openraft::raft::AppendEntriesRequest;
+use tokio::time::Instant;
 
 use super::appends::Appends;
 use super::chunks::Assembly;
@@ -107,6 +109,29 @@ impl Router {
         budget.map(|budget| budget.admit(PartitionId(group), batches, committed)).transpose()
     }
 
+    fn admit_frame(&self, appends: &[proto::Append], payloads: &[Bytes]) -> Option<Grant> {
+        let (_, budget) = self.space.get().filter(|_| !payloads.is_empty())?;
+        let groups =
+            appends.iter().flat_map(|it| repeat_n(PartitionId(it.group), it.entries.len()));
+        budget.upgrade()?.admit_frame(&mut groups.zip(payloads))
+    }
+
+    /// Takes space for the batches of one append that the replica lacks.
+    fn admit_append(
+        &self,
+        group: u32,
+        to: &Running,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Outcome<Option<Grant>> {
+        // A new leader sends entries that the replica has, to find out where their logs match.
+        let held = request.entries.iter().take_while(|entry| to.remote.holds(&entry.log_id));
+        let new = &request.entries[held.count()..];
+        let committed =
+            new.first().is_some_and(|first| Some(first.log_id) <= request.leader_commit);
+        let batches: Vec<_> = new.iter().filter_map(space::data_batch).collect();
+        self.admit(group, &batches, committed)
+    }
+
     /// Hands on an append if there is space for it. Returns whether it may wait for more than a sync.
     fn queue(
         &self,
@@ -115,13 +140,9 @@ impl Router {
         request: AppendEntriesRequest<Types>,
         reply: Destination,
     ) -> bool {
-        // A new leader sends entries that the replica has, to find out where their logs match.
-        let held = request.entries.iter().take_while(|entry| to.remote.holds(&entry.log_id));
-        let new = &request.entries[held.count()..];
-        let committed =
-            new.first().is_some_and(|first| Some(first.log_id) <= request.leader_commit);
-        let batches: Vec<_> = new.iter().filter_map(space::data_batch).collect();
-        match self.admit(group, &batches, committed) {
+        let admitted =
+            if reply.has_grant() { Ok(None) } else { self.admit_append(group, to, &request) };
+        match admitted {
             Ok(grant) => to
                 .appends
                 .put(&*to.remote, Append { request, responder: Responder::new(reply, grant) }),
@@ -196,14 +217,15 @@ impl Router {
 
     /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot and Transfer. Never waits.
     pub fn serve(&self, incoming: Incoming) {
-        let Incoming { request, payloads, reply, .. } = incoming;
+        let Incoming { request, mut payloads, reply, .. } = incoming;
         self.check_disk();
         match request {
             Request::Append(append) => {
                 let running = self.find(append.group, append.replica);
                 let limit =
                     append_timeout(running.map_or(Duration::ZERO, |it| it.remote.latency()));
-                self.append(append, payloads, Destination::own(reply, limit));
+                let reply = Destination::own(reply, limit);
+                self.append(append, &mut payloads, reply, Instant::now());
             }
             Request::Appends(all) => plug::hold(|| self.appends(all.appends, payloads, reply)),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
@@ -219,14 +241,15 @@ impl Router {
         }
     }
 
-    fn appends(&self, appends: Vec<proto::Append>, payloads: Vec<Bytes>, reply: Reply) {
-        let (response, mut payloads) =
-            (SharedResponse::new(reply, appends.len()), payloads.into_iter());
-        let mut straggler = None;
+    fn appends(&self, appends: Vec<proto::Append>, mut payloads: Vec<Bytes>, reply: Reply) {
+        let (grant, now) = (self.admit_frame(&appends, &payloads), Instant::now());
+        let response = SharedResponse::new(reply, appends.len(), grant);
+        let (mut start, mut straggler) = (0, None);
         for (at, append) in appends.into_iter().enumerate() {
-            let payloads = payloads.by_ref().take(append.entries.len()).collect();
+            let end = payloads.len().min(start + append.entries.len());
             let reply = Destination::Shared(Arc::clone(&response), at);
-            straggler = self.append(append, payloads, reply).or(straggler);
+            straggler = self.append(append, &mut payloads[start..end], reply, now).or(straggler);
+            start = end;
         }
         if let Some(straggler) = straggler {
             response.expire(STRAGGLER + 4 * straggler.remote.latency());
@@ -237,11 +260,13 @@ impl Router {
     fn append(
         &self,
         append: proto::Append,
-        payloads: Vec<Bytes>,
+        payloads: &mut [Bytes],
         reply: Destination,
+        now: Instant,
     ) -> Option<Arc<Running>> {
         let proto::Append { group, strict, fingerprint, .. } = append;
         let found = self.find_of(group, append.replica, append.topic);
+        let payloads = payloads.iter_mut().map(mem::take);
         let understood = found
             .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
         match understood {
@@ -251,7 +276,7 @@ impl Router {
             }
             Ok((running, request)) => {
                 let probed = request.prev_log_id.zip(fingerprint);
-                running.remote.arrived(request.vote, strict, probed);
+                running.remote.arrived(request.vote, strict, probed, now);
                 self.queue(group, &running, request, reply).then_some(running)
             }
             Err(why) => {
@@ -309,7 +334,7 @@ impl Router {
 
     fn snapshot(&self, snapshot: proto::Snapshot, reply: Reply) {
         let complete = self.find(snapshot.group, snapshot.replica).and_then(|running| {
-            let whole = self.snapshots.lock().add(snapshot, tokio::time::Instant::now())?;
+            let whole = self.snapshots.lock().add(snapshot, Instant::now())?;
             Ok(whole.map(|whole| (running, whole)))
         });
         let Some(complete) = complete.transpose() else {

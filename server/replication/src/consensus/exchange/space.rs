@@ -31,6 +31,13 @@ pub trait ReplicaBudget: Debug + Send + Sync {
     /// # Errors
     /// The reason, for the leader.
     fn admit(&self, id: PartitionId, batches: &[&Bytes], committed: bool) -> Result<Grant, String>;
+
+    /// Takes space for all payloads of a frame, if they fit above the reserve. Otherwise each append is admitted on its own.
+    /// The payloads are not verified yet.
+    fn admit_frame(
+        &self,
+        payloads: &mut dyn Iterator<Item = (PartitionId, &Bytes)>,
+    ) -> Option<Grant>;
 }
 
 /// The entry's payload, if it is a data batch.

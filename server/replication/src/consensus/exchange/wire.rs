@@ -100,7 +100,7 @@ fn kind_number(kind: EntryKind) -> u32 {
     }
 }
 
-fn to_entry(entry: Entry) -> (proto::Entry, Bytes) {
+pub(crate) fn to_entry(entry: Entry) -> (proto::Entry, Bytes) {
     let (kind, payload) = match entry.payload {
         EntryPayload::Blank => (EntryKind::Blank, Bytes::new()),
         EntryPayload::Normal(payload) => (payload.kind, payload.bytes),
@@ -121,14 +121,17 @@ fn entry(entry: proto::Entry, payload: Bytes) -> Result<Entry, String> {
     if usize::try_from(entry.payload_bytes) != Ok(payload.len()) {
         return Err(format!("payload size mismatch in entry {}", entry.index));
     }
-    let normal = |kind| EntryPayload::Normal(Payload::new(kind, payload.clone()));
+    let normal = |kind, payload| EntryPayload::Normal(Payload::new(kind, payload));
     let decoded = match entry.kind {
-        1 => at_rest::verify(&payload).map(|_| normal(EntryKind::Batch)).map_err(|e| e.to_string()),
+        1 => {
+            let verified = at_rest::verify(&payload).map(drop).map_err(|e| e.to_string());
+            verified.map(|()| normal(EntryKind::Batch, payload))
+        }
         2 if payload.is_empty() => Ok(EntryPayload::Blank),
         3 => codec::decode_membership(&payload)
             .map(EntryPayload::Membership)
             .map_err(|e| e.to_string()),
-        4 => Ok(normal(EntryKind::Command)),
+        4 => Ok(normal(EntryKind::Command, payload)),
         kind => Err(format!("invalid entry kind {kind} or invalid payload for that kind")),
     };
     let payload = decoded.map_err(|why| format!("entry {}: {why}", entry.index))?;
@@ -139,7 +142,7 @@ fn entry(entry: proto::Entry, payload: Bytes) -> Result<Entry, String> {
 /// The entries of an append, each behind the one before it and none of a later term than `term`.
 fn entries(
     sent: Vec<proto::Entry>,
-    payloads: Vec<Bytes>,
+    payloads: impl ExactSizeIterator<Item = Bytes>,
     previous: Option<&LogId>,
     term: u64,
 ) -> Result<Vec<Entry>, String> {
@@ -184,7 +187,7 @@ pub(crate) fn to_append(
 
 pub(crate) fn append(
     sent: proto::Append,
-    payloads: Vec<Bytes>,
+    payloads: impl IntoIterator<Item = Bytes, IntoIter: ExactSizeIterator>,
 ) -> Result<AppendEntriesRequest<Types>, String> {
     let vote = from_other(leaders_vote(sent.vote)?, sent.replica)?;
     let prev_log_id = optional_log_id(sent.previous)?;
@@ -194,7 +197,7 @@ pub(crate) fn append(
     if known.into_iter().flatten().any(|id| id.committed_leader_id().term > term) {
         return Err(format!("the leader of term {term} refers to entries of a later term"));
     }
-    let entries = entries(sent.entries, payloads, prev_log_id.as_ref(), term)?;
+    let entries = entries(sent.entries, payloads.into_iter(), prev_log_id.as_ref(), term)?;
     // Within one log, ids and indexes have the same order.
     let mut ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
     if let Some(committed) = leader_commit

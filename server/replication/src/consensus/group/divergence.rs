@@ -20,6 +20,7 @@ use jangbu_engine::{Index, Term};
 use openraft::RaftState;
 use openraft::base::BoxStream;
 use openraft::raft::AppendEntriesRequest;
+use tokio::time::Instant;
 
 use super::replica::Replica;
 use crate::consensus::adapters::instance::Instance;
@@ -176,7 +177,7 @@ impl<L: Log> Replica<L> {
 
     /// Notes a request of `leader`, as [`crate::consensus::shared::flags::Flags::hear`] does. If an older copy has been met since the last one, the entries
     /// from the leader of that time become doubtful: it may have acknowledged them without telling this replica.
-    pub(super) fn hear(&self, leader: Vote) -> bool {
+    pub(super) fn hear(&self, leader: Vote, now: Instant) -> bool {
         let met = self.conflicts.older_copies.load(Ordering::Acquire);
         if met > 0 && self.older_copies.swap(met, Ordering::AcqRel) != met {
             let term = self.flags.heard().map(|(former, _)| Term(former.leader_id().term));
@@ -185,7 +186,7 @@ impl<L: Log> Replica<L> {
                 *self.uncompared.lock() = last;
             }
         }
-        self.flags.hear(leader)
+        self.flags.hear(leader, now)
     }
 
     /// The end of a partition's log that has not changed since the start or since an older copy was met, if the leader may be of another

@@ -18,6 +18,7 @@ use openraft::raft::{
 };
 use openraft::storage::Snapshot;
 use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::time::Instant;
 
 use super::divergence;
 use super::switch::{Pace, Switch};
@@ -261,8 +262,8 @@ impl<L: Log> Remote for Replica<L> {
         is_tied
     }
 
-    fn arrived(&self, leader: Vote, strict: bool, probed: Option<(LogId, u32)>) {
-        if self.hear(leader) {
+    fn arrived(&self, leader: Vote, strict: bool, probed: Option<(LogId, u32)>, now: Instant) {
+        if self.hear(leader, now) {
             self.flags.follow_leader(self.applier.log(), strict);
         }
         if probed.is_some() {
@@ -285,7 +286,7 @@ impl<L: Log> Remote for Replica<L> {
         request: AppendEntriesRequest<Types>,
     ) -> BoxFuture<'static, Result<AppendResult<Types>, String>> {
         Box::pin(async move {
-            self.hear(request.vote);
+            self.hear(request.vote, Instant::now());
             let (matching, busy) = (request.prev_log_id, "the replica is waiting for its disk");
             let (caller, outcome) = oneshot::channel();
             let append =

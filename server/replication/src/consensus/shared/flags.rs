@@ -18,7 +18,7 @@ pub(crate) struct Flags {
     abdicated: AtomicBool,
     lacks_quorum: AtomicBool,
     heard: Mutex<Option<(Vote, Instant)>>,
-    durability: Mutex<Durability>,
+    durability: Durability,
     inherited: Mutex<BTreeMap<ReplicaId, (Vote, LogId)>>,
     /// See [`crate::consensus::Group::set_topic`].
     topic: AtomicU32,
@@ -31,8 +31,10 @@ pub(crate) struct Flags {
 /// unsynced batch that its leader acknowledges as strict, so it is relaxed only while both agree.
 #[derive(Debug, Default)]
 struct Durability {
-    relaxed_here: bool,
-    strict_on_leader: bool,
+    /// Held during a change. An append that finds `strict_on_leader` unchanged needs no lock.
+    changing: Mutex<()>,
+    relaxed_here: AtomicBool,
+    strict_on_leader: AtomicBool,
 }
 
 impl Flags {
@@ -59,11 +61,11 @@ impl Flags {
     }
 
     /// Notes a request of the leader with this vote. False if a newer leader is known.
-    pub(crate) fn hear(&self, vote: Vote) -> bool {
+    pub(crate) fn hear(&self, vote: Vote, now: Instant) -> bool {
         let mut heard = self.heard.lock();
         let is_newest = heard.is_none_or(|(known, _)| vote >= known);
         if is_newest {
-            *heard = Some((vote, Instant::now()));
+            *heard = Some((vote, heard.map_or(now, |(_, at)| at.max(now))));
         }
         is_newest
     }
@@ -85,24 +87,28 @@ impl Flags {
 
     /// Whether the topic is relaxed according to this broker's metadata.
     pub(crate) fn is_relaxed(&self) -> bool {
-        self.durability.lock().relaxed_here
+        self.durability.relaxed_here.load(Ordering::Acquire)
     }
 
     /// Applies this broker's view of the topic's durability.
     pub(crate) fn set_relaxed(&self, log: &impl Log, relaxed: bool) {
-        let mut durability = self.durability.lock();
-        if durability.relaxed_here != relaxed {
-            *durability = Durability { relaxed_here: relaxed, strict_on_leader: false };
+        let _changing = self.durability.changing.lock();
+        if self.is_relaxed() != relaxed {
+            // Cleared first, so that a strict append from now on waits for the lock and makes the log strict again.
+            self.durability.strict_on_leader.store(false, Ordering::SeqCst);
             log.set_relaxed(relaxed);
+            self.durability.relaxed_here.store(relaxed, Ordering::Release);
         }
     }
 
     /// Applies the leader's view, before its entries are appended.
     pub(crate) fn follow_leader(&self, log: &impl Log, strict: bool) {
         let strict = strict && !mutation::is_on(Mutation::IgnoreLeaderDurability);
-        let mut durability = self.durability.lock();
-        if std::mem::replace(&mut durability.strict_on_leader, strict) != strict {
-            log.set_relaxed(durability.relaxed_here && !strict);
+        let Durability { changing, strict_on_leader, .. } = &self.durability;
+        if strict_on_leader.load(Ordering::SeqCst) != strict {
+            let _changing = changing.lock();
+            log.set_relaxed(self.is_relaxed() && !strict);
+            strict_on_leader.store(strict, Ordering::SeqCst);
         }
     }
 }

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use jangbu_panics::sync::Mutex;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -27,6 +28,8 @@ type Metrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
 pub(crate) struct Retired {
     /// The replicas in the metadata that may have a predecessor.
     successors: Mutex<Vec<ReplicaId>>,
+    /// Whether there are any, so that most groups need no lock for each append.
+    has_successors: AtomicBool,
     /// Of the current Raft instance, for its membership.
     metrics: Mutex<Option<Metrics>>,
 }
@@ -46,11 +49,13 @@ impl Retired {
     pub(crate) fn set_placed(&self, placed: impl Iterator<Item = ReplicaId>) -> bool {
         let new: Vec<_> = placed.filter(|replica| replica.epoch() > 0).collect();
         let mut successors = self.successors.lock();
+        self.has_successors.store(!new.is_empty(), Ordering::Release);
         std::mem::replace(&mut *successors, new) != *successors
     }
 
     pub(crate) fn contains(&self, replica: ReplicaId) -> bool {
-        self.successors.lock().iter().any(|new| new.broker() == replica.broker() && *new > replica)
+        let succeeds = |new: &ReplicaId| new.broker() == replica.broker() && *new > replica;
+        self.has_successors.load(Ordering::Acquire) && self.successors.lock().iter().any(succeeds)
     }
 
     /// The survivors that respond for `voter`, if it has a proxy.

@@ -32,6 +32,8 @@ pub(crate) const ENTRIES_MAX: u64 = 2048;
 /// A frame is full with this much payload. Two batches of 1 MB do not share one.
 const FRAME_BYTES: usize = 768 << 10;
 const FRAMES_MAX: usize = 32;
+/// A new frame has room for the groups that are queued, up to this many.
+const RESERVED_MAX: usize = 256;
 /// A commit index waits for another frame for between one and two of these.
 const LINGER: Duration = Duration::from_millis(3);
 /// The pause after a lost frame.
@@ -54,10 +56,9 @@ pub(crate) struct Sent {
     pub(crate) last: u64,
 }
 
-/// One group's share of a frame.
+/// One group's share of a frame, without its payloads.
 pub(crate) struct Part {
     pub(crate) append: proto::Append,
-    pub(crate) payloads: Vec<Bytes>,
     pub(crate) sent: Sent,
     pub(crate) feed: Arc<dyn Feed>,
 }
@@ -73,14 +74,23 @@ pub(crate) enum Outcome {
 /// A leader, whatever its state machine. No method waits.
 pub(crate) trait Feed: Send + Sync {
     /// What its follower on `node` is to be sent next: at least one entry, or with a `bytes_max` of 0 only the commit index.
-    fn pull(self: Arc<Self>, node: i32, urgency: Urgency, bytes_max: usize) -> Option<Part>;
+    /// The entries' payloads go into `payloads`, which is empty.
+    fn pull(
+        self: Arc<Self>,
+        node: i32,
+        urgency: Urgency,
+        bytes_max: usize,
+        payloads: &mut Vec<Bytes>,
+    ) -> Option<Part>;
     fn complete(self: Arc<Self>, sent: Sent, outcome: Outcome);
 }
+
+type Feeds = VecDeque<Weak<dyn Feed>>;
 
 #[derive(Debug, Default)]
 struct Queues {
     /// By [`Urgency`].
-    feeds: [VecDeque<Weak<dyn Feed>>; 2],
+    feeds: [Feeds; 2],
     /// Whether the task's timer runs, so that it need not be woken for a commit index.
     lingers: bool,
 }
@@ -115,30 +125,50 @@ impl Outbox {
     }
 
     /// Pulls a frame's worth of appends. Relaxed topics get a frame of their own, whose response waits for no sync.
-    fn pull(&self, node: i32, bytes_max: usize) -> [Frame; 2] {
+    fn pull(&self, node: i32, bytes_max: usize, scratch: &mut Scratch) -> [Frame; 2] {
+        let Scratch { feeds, payloads } = scratch;
         let (mut frames, mut bytes, mut elements) = (<[Frame; 2]>::default(), 0, 0);
         for urgency in [Urgency::Now, Urgency::Soon] {
             while elements < ENTRIES_MAX && (bytes < bytes_max || urgency == Urgency::Soon) {
-                let Some(feed) = self.queues.lock().feeds[urgency as usize].pop_front() else {
-                    break;
-                };
+                if feeds.is_empty() {
+                    std::mem::swap(feeds, &mut self.queues.lock().feeds[urgency as usize]);
+                }
+                let Some(feed) = feeds.pop_front() else { break };
                 let room = bytes_max.saturating_sub(bytes);
-                let Some(part) = feed.upgrade().and_then(|feed| feed.pull(node, urgency, room))
-                else {
+                let part = feed.upgrade().and_then(|feed| feed.pull(node, urgency, room, payloads));
+                let Some(part) = part else {
+                    payloads.clear();
                     continue;
                 };
                 // The receiver divides a frame's payloads among the groups by these counts.
-                assert_eq!(part.payloads.len(), part.append.entries.len(), "one payload per entry");
-                bytes += part.payloads.iter().map(Bytes::len).sum::<usize>();
-                elements += 1 + part.payloads.len() as u64;
-                let frame = &mut frames[usize::from(part.append.strict)];
-                frame.appends.push(part.append);
-                frame.payloads.extend(part.payloads);
-                frame.senders.push((part.feed, part.sent));
+                assert_eq!(payloads.len(), part.append.entries.len(), "one payload per entry");
+                bytes += payloads.iter().map(Bytes::len).sum::<usize>();
+                elements += 1 + payloads.len() as u64;
+                frames[usize::from(part.append.strict)].push(part, payloads, feeds.len());
             }
+            self.put_back(feeds, urgency);
         }
         frames
     }
+
+    /// Returns the groups that did not fit into a frame, ahead of those that were queued meanwhile. Leaves `feeds` empty.
+    fn put_back(&self, feeds: &mut Feeds, urgency: Urgency) {
+        if !feeds.is_empty() {
+            let mut queues = self.queues.lock();
+            let queued = &mut queues.feeds[urgency as usize];
+            feeds.append(queued);
+            std::mem::swap(feeds, queued);
+        }
+    }
+}
+
+/// The buffers that [`Outbox::pull`] reuses. They are empty between its calls.
+#[derive(Default)]
+struct Scratch {
+    /// A whole queue, which is taken under one lock.
+    feeds: Feeds,
+    /// Of one append.
+    payloads: Vec<Bytes>,
 }
 
 #[derive(Default)]
@@ -146,6 +176,21 @@ struct Frame {
     appends: Vec<proto::Append>,
     payloads: Vec<Bytes>,
     senders: Vec<(Arc<dyn Feed>, Sent)>,
+}
+
+impl Frame {
+    /// Adds a group's share and moves its `payloads`. `queued` groups may follow.
+    fn push(&mut self, part: Part, payloads: &mut Vec<Bytes>, queued: usize) {
+        if self.appends.is_empty() {
+            let groups = RESERVED_MAX.min(1 + queued);
+            self.appends.reserve(groups);
+            self.senders.reserve(groups);
+            self.payloads.reserve(groups * usize::from(!payloads.is_empty()));
+        }
+        self.appends.push(part.append);
+        self.payloads.append(payloads);
+        self.senders.push((part.feed, part.sent));
+    }
 }
 
 type Running = (Arc<Outbox>, AbortOnDropHandle<()>);
@@ -193,6 +238,7 @@ impl Sender {
         }
         // Futures are first polled in the order of their insertion, which is the order of the frames on the connection.
         let mut flights = FuturesUnordered::new();
+        let mut scratch = Scratch::default();
         let mut timer = pin!(sleep(LINGER));
         let (mut lingers, mut has_sent, mut is_due) = (false, false, false);
         loop {
@@ -202,7 +248,8 @@ impl Sender {
                 && self.transport.takes_appends(self.node)
                 && let Some(credit) = self.window.try_take(Path::Quiesced)
             {
-                let frames = self.outbox.pull(self.node, credit.bytes().min(FRAME_BYTES));
+                let bytes_max = credit.bytes().min(FRAME_BYTES);
+                let frames = self.outbox.pull(self.node, bytes_max, &mut scratch);
                 for frame in frames.into_iter().filter(|frame| !frame.appends.is_empty()) {
                     let share = credit.split(frame.payloads.iter().map(Bytes::len).sum());
                     flights.push(self.send(frame, share));
@@ -277,5 +324,46 @@ impl Sender {
         };
         senders.into_iter().for_each(|(feed, sent)| feed.complete(sent, outcome.clone()));
         matches!(outcome, Outcome::Lost)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A group that always has an entry of one byte, which is its id.
+    struct Group(u8);
+
+    impl Feed for Group {
+        fn pull(
+            self: Arc<Self>,
+            _: i32,
+            _: Urgency,
+            _: usize,
+            payloads: &mut Vec<Bytes>,
+        ) -> Option<Part> {
+            payloads.push(Bytes::from(vec![self.0]));
+            let entries = vec![proto::Entry::default()];
+            let append = proto::Append { entries, ..proto::Append::default() };
+            let sent = Sent { slot: 0, attempt: 0, previous: 0, last: 1 };
+            // This one gives up after it has added a payload.
+            (self.0 != 1).then_some(Part { append, sent, feed: self })
+        }
+
+        fn complete(self: Arc<Self>, _: Sent, _: Outcome) {}
+    }
+
+    #[test]
+    fn groups_that_do_not_fit_into_a_frame_keep_their_turn() {
+        let (outbox, mut scratch) = (Outbox::default(), Scratch::default());
+        let groups: Vec<_> = (0..6).map(|id| Arc::new(Group(id))).collect();
+        let queue = |group: &Arc<Group>| outbox.queue(Arc::<Group>::downgrade(group), Urgency::Now);
+        let mut pull = || outbox.pull(1, 2, &mut scratch)[0].payloads.concat();
+        groups[..5].iter().for_each(queue);
+        assert_eq!(pull(), [0, 2]);
+        queue(&groups[5]);
+        assert_eq!(pull(), [3, 4]);
+        assert_eq!(pull(), [5]);
+        assert!(!outbox.has(Urgency::Now));
     }
 }

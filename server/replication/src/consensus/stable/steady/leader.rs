@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jangbu_engine::Index;
@@ -19,6 +20,7 @@ use crate::consensus::shared::log::Log;
 use crate::consensus::shared::turns::Turns;
 use crate::consensus::shared::types::{Entry, LogId, Payload, Types};
 use crate::consensus::stable::outbox::{ENTRIES_MAX, Feed, Outbox, Outcome, Part, Sent, Urgency};
+use jangbu_base::protocol::proto::peer as proto;
 
 /// What the leader knows of another voter.
 #[derive(Debug)]
@@ -145,8 +147,14 @@ impl<L: Log> Steady<L> {
         AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None }
     }
 
-    /// The first entries of `(previous, last]`, if they are in memory.
-    fn cached(&self, previous: u64, last: u64, bytes_max: usize) -> Option<Vec<Entry>> {
+    /// The first entries of `(previous, last]`, if they are in memory. Their payloads are added to `payloads`.
+    fn cached(
+        &self,
+        previous: u64,
+        last: u64,
+        bytes_max: usize,
+        payloads: &mut Vec<Bytes>,
+    ) -> Option<Vec<proto::Entry>> {
         if previous >= last {
             return Some(Vec::new());
         }
@@ -154,12 +162,24 @@ impl<L: Log> Steady<L> {
         self.log().is_index_cached(start).then_some(())?;
         let entries = self.log().stored_entries(start, end, bytes_max).ok()?;
         entries.first().filter(|first| first.index == start)?;
-        entries.into_iter().map(|entry| from_engine(entry).ok()).collect()
+        let mut sent = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let (entry, payload) = wire::to_entry(from_engine(entry).ok()?);
+            sent.push(entry);
+            payloads.push(payload);
+        }
+        Some(sent)
     }
 }
 
 impl<L: Log> Feed for Steady<L> {
-    fn pull(self: Arc<Self>, node: i32, urgency: Urgency, bytes_max: usize) -> Option<Part> {
+    fn pull(
+        self: Arc<Self>,
+        node: i32,
+        urgency: Urgency,
+        bytes_max: usize,
+        payloads: &mut Vec<Bytes>,
+    ) -> Option<Part> {
         let mut state = self.state.lock();
         let State { stage, last, applied, .. } = *state;
         let slot = state.followers.iter().position(|follower| follower.id.broker() == node)?;
@@ -173,8 +193,8 @@ impl<L: Log> Feed for Steady<L> {
         drop(state);
         let may_send =
             matched.is_some() && !self.flags.has_abdicated() && !self.flags.retired.contains(id);
-        let Some(entries) = may_send.then(|| self.cached(previous, last, bytes_max)).flatten()
-        else {
+        let entries = may_send.then(|| self.cached(previous, last, bytes_max, payloads));
+        let Some(entries) = entries.flatten() else {
             self.wake("a follower cannot be fed from memory");
             return None;
         };
@@ -190,16 +210,12 @@ impl<L: Log> Feed for Steady<L> {
         let request = AppendEntriesRequest {
             vote: self.vote,
             prev_log_id: Some(self.log_id(previous)),
-            entries,
+            entries: Vec::new(),
             leader_commit: Some(self.log_id(applied)),
         };
-        let (append, payloads) = wire::to_append(self.to(id), request, !self.flags.is_relaxed());
-        Some(Part {
-            append,
-            payloads,
-            sent: Sent { slot, attempt, previous, last: end },
-            feed: self,
-        })
+        let (append, _) = wire::to_append(self.to(id), request, !self.flags.is_relaxed());
+        let sent = Sent { slot, attempt, previous, last: end };
+        Some(Part { append: proto::Append { entries, ..append }, sent, feed: self })
     }
 
     fn complete(self: Arc<Self>, sent: Sent, outcome: Outcome) {
