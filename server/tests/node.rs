@@ -170,3 +170,5 @@ mod transaction_offsets;
 mod uploads;
 #[path = "node/users.rs"]
 mod users;
+#[path = "node/waits.rs"]
+mod waits;
