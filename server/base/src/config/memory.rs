@@ -92,8 +92,9 @@ impl Sizes {
         sizes.cache = config.cache_bytes.unwrap_or(sizes.cache);
         sizes.cache_loan = if config.cache_bytes.is_some() { 0 } else { sizes.read_cache };
         sizes.requests = config.produce_bytes_max.unwrap_or(sizes.requests);
-        let parts =
-            |of: Self| [of.key_cache, of.read_cache, of.transactions, of.producers, of.cache, of.requests];
+        let parts = |of: Self| {
+            [of.key_cache, of.read_cache, of.transactions, of.producers, of.cache, of.requests]
+        };
         let excess = parts(sizes).into_iter().zip(parts(shares));
         sizes.resident += excess.map(|(size, share)| size.saturating_sub(share)).sum::<usize>();
         sizes
