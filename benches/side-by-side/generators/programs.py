@@ -74,6 +74,14 @@ def librdkafka_version(work: str) -> str:
 
 
 @cache
+def capacity(work: str) -> Program:
+    shell("need gcc gcc libc6-dev")
+    path, sources = f"{work}/capacity", sorted(HERE.glob("capacity/*.c"))
+    subprocess.run(["gcc", "-std=c23", "-O2", "-flto", "-msse4.2", "-o", path, *sources], check=True)
+    return Program(path)
+
+
+@cache
 def go(name: str, work: str) -> Program:
     path = f"{work}/load-{name}"
     shell('need_go && "$GO" -C "$1" build -o "$2" . >&2', HERE / "go" / name, path)
