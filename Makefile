@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-instructions bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -75,11 +75,11 @@ docs: ## Build the API documentation and check links and module headers
 reference: ## Regenerate docs/reference/generated from the code
 	@scripts/test reference
 
-bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka: three rounds in about 45 minutes
+bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka with and without fsync; takes over an hour
 	@$(BENCH) suites $(OPTIONS)
 
 bench-common: build ## Measure default clients, a backlog and the retention limit against Kafka with and without fsync; takes over an hour
-	@$(BENCH) suites --parts common,retention --sides kafka,kafka-fsync,jangbu --minutes 0 $(OPTIONS)
+	@$(BENCH) suites --parts common,retention --minutes 0 $(OPTIONS)
 
 bench-schemas: build ## Measure schema enforcement and the registry in under four minutes
 	@$(BENCH) schemas $(OPTIONS)
@@ -114,8 +114,8 @@ bench-streams: build ## Measure the handovers and heartbeats of streams groups a
 bench-backup: build ## Measure backup, restore and tiered storage against SeaweedFS; OPTIONS=--help
 	@$(BENCH) backup $(OPTIONS)
 
-bench-instructions: build ## Count the instructions and system calls of produce, fetch, replication and replay, in four minutes; OPTIONS=--help
-	@$(BENCH) instructions $(OPTIONS)
+bench-misses: build ## Count the simulated cache misses and the allocations of a keyed batch; OPTIONS=--help
+	@$(BENCH) misses $(OPTIONS)
 
 bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
 	@$(BENCH) page '$(RAW)'

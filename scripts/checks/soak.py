@@ -150,7 +150,7 @@ def delivery() -> list[Step]:
         part("older CPUs", 'scripts/test-cpu "$JANGBU"'),
         part("benchmark smoke test", 'benches/side-by-side/tests/smoke "$JANGBU"'),
         *(part(f"benchmark smoke test: {name}", BENCH.format(f"{name} --smoke")) for name in smoke),
-        part("instruction counts", BENCH.format("instructions --check")),
+        part("cache misses and allocations", BENCH.format("misses --check")),
         part("a million aborted transactions", BENCH.format("aborts")),
         plan.RUSTDOC,
         plan.clippy("clippy without test hooks", "--package=jangbu-tools"),

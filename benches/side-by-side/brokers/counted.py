@@ -1,60 +1,32 @@
-"""Counts what a jangbu node executes: instructions with callgrind, and system calls with strace."""
+"""A jangbu node that runs under callgrind, with a simulated cache."""
 
-import re
-import shutil
-import signal
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 from brokers.jangbu import Jangbu
+from reports.profile import ALLOCATING
 
-Work = Callable[[], object]
+# The last level has the size of a core's own L2, because a virtual machine shares its L3 with other tenants.
+CACHE = ["--cache-sim=yes", "--I1=32768,8,64", "--D1=32768,8,64", "--LL=1048576,16,64"]
+CALLERS = 12  # of an allocation: enough to leave the standard library
 
 
 class Counted(Jangbu):
-    """A node that runs under callgrind."""
-
     def command(self) -> list[str]:
         options = ["--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes", f"--vgdb-prefix={self.directory}/vgdb"]
-        return ["valgrind", *options, f"--callgrind-out-file={self.directory}/profile", *super().command()]
+        output = [f"--callgrind-out-file={self.directory}/profile", "--compress-strings=no", "--compress-pos=no"]
+        callers = [f"--separate-callers{CALLERS}={function}" for function in ALLOCATING]
+        return ["valgrind", *options, *CACHE, *output, *callers, *super().command()]
 
     def control(self, *words: str) -> None:
         command = ["vgdb", f"--vgdb-prefix={self.directory}/vgdb", f"--pid={self.pid}", "--max-invoke-ms=0", *words]
         subprocess.run(command, check=True, capture_output=True, timeout=120)
 
-    def count(self, work: Work, kept: Path | None = None) -> tuple[int, float]:
-        """The instructions and seconds of `work`."""
-        self.control("zero")
-        began = time.monotonic()
-        work()
-        seconds = time.monotonic() - began
+    def start_counting(self) -> None:
+        self.control("instrumentation", "on")
+
+    def profile(self) -> str:
+        """What it has executed since `start_counting`."""
         self.control("dump")
-        (profile,) = Path(self.directory).glob("profile.*")
-        total = re.search(r"^totals: (\d+)$", profile.read_text(errors="replace"), re.M)
-        if not total:
-            raise RuntimeError("callgrind wrote no total")
-        if kept:
-            shutil.copy(profile, kept)
-        profile.unlink()
-        return int(total[1]), seconds
-
-
-def system_calls(node: Jangbu, work: Work, kept: Path | None = None) -> tuple[int, float]:
-    """The system calls of all threads during `work`, and its seconds."""
-    summary = kept or Path(node.directory, "strace")
-    command = ["strace", "-f", "-c", "-U", "calls,name", "-o", str(summary), "-p", str(node.pid)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
-        try:
-            assert tracer.stderr
-            if "attached" not in (line := tracer.stderr.readline()):
-                raise RuntimeError(f"strace cannot attach to the node: {line.strip()}")
-            began = time.monotonic()
-            work()
-            seconds = time.monotonic() - began
-        finally:
-            tracer.send_signal(signal.SIGINT)
-            tracer.communicate()
-    total = re.search(r"^ *(\d+) total$", summary.read_text(), re.M)
-    return int(total[1]) if total else 0, seconds
+        (path,) = Path(self.directory).glob("profile.*")
+        return path.read_text(errors="replace")

@@ -4,13 +4,12 @@ import functools
 import socket
 import struct
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from generators.payloads.orders import zigzag
 from generators.sockets import TIMEOUT_SECONDS, connect, receive
 
-PRODUCE, FETCH, OFFSET_COMMIT, FIND_COORDINATOR, CREATE_TOPICS, DELETE_RECORDS, INIT_PRODUCER = 0, 1, 8, 10, 19, 21, 22
-FETCHED = struct.Struct(">ihqqii")  # what precedes the records of a partition in Fetch 4
+PRODUCE, OFFSET_COMMIT, FIND_COORDINATOR, CREATE_TOPICS, DELETE_RECORDS = 0, 8, 10, 19, 21
 
 
 @functools.cache
@@ -30,11 +29,11 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
-def batch(values: Sequence[bytes], producer: int = -1, sequence: int = -1) -> bytes:
-    """An uncompressed record batch without keys. Without a producer id, it can be sent repeatedly."""
+def batch(values: Sequence[bytes]) -> bytes:
+    """An uncompressed record batch without keys. It has no producer id, so it can be sent repeatedly."""
     bodies = (b"\0\0" + zigzag(at) + zigzag(-1) + zigzag(len(value)) + value + b"\0" for at, value in enumerate(values))
     now = int(time.time() * 1000)
-    checked = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, producer, min(producer, 0), sequence, len(values))
+    checked = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, -1, -1, -1, len(values))
     checked += b"".join(zigzag(len(body)) + body for body in bodies)
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
 
@@ -78,49 +77,6 @@ def produce_once(port: int, topic: str, partition: int, records: bytes) -> int:
         return produce_error(connection, topic)
 
 
-def produce_all(connection: socket.socket, topic: str, prebuilt: bytes) -> None:
-    connection.sendall(prebuilt)
-    read_kafka(topic, connection)
-
-
-def fetch_request(topic: str, offsets: Sequence[int], bytes_max: int) -> bytes:
-    """Fetch 4 without a wait, from these offsets of the first partitions."""
-    header = struct.pack(">iiiibi", -1, 0, 1, 50 << 20, 0, 1) + text(topic) + struct.pack(">i", len(offsets))
-    parts = (struct.pack(">iqi", partition, offset, bytes_max) for partition, offset in enumerate(offsets))
-    return request(FETCH, 4, header + b"".join(parts))
-
-
-def fetched(content: bytes, topic: str) -> Iterator[tuple[int, int]]:
-    """The error code and the bytes of records of each partition in a Fetch 4 response."""
-    at = 16 + len(text(topic))
-    while at < len(content):
-        _, code, _, _, _, size = FETCHED.unpack_from(content, at)
-        at += FETCHED.size + max(size, 0)
-        yield code, size
-
-
-def fetch_all(connection: socket.socket, topic: str, prebuilt: bytes) -> None:
-    connection.sendall(prebuilt)
-    if any(code or size <= 0 for code, size in fetched(response(connection), topic)):
-        raise RuntimeError(f"a fetch from {topic} failed or returned no records")
-
-
-def replay(connection: socket.socket, topic: str, ends: Sequence[int], bytes_max: int) -> None:
-    """Fetches the first partitions from their start to these end offsets."""
-    offsets = [0] * len(ends)
-    while offsets != list(ends):
-        connection.sendall(fetch_request(topic, offsets, bytes_max))
-        content, at = response(connection), 16 + len(text(topic))
-        for partition, (code, size) in enumerate(fetched(content, topic)):
-            if code:
-                raise RuntimeError(f"a fetch from {topic} failed with error code {code}")
-            at += FETCHED.size
-            end = at + max(size, 0)
-            while at < end:
-                base, length, last_delta = struct.unpack_from(">qi11xi", content, at)
-                offsets[partition], at = base + last_delta + 1, at + 12 + length
-
-
 def read_kafka(topic: str, connection: socket.socket) -> None:
     if code := produce_error(connection, topic):
         raise RuntimeError(f"a produce request to {topic} failed with error code {code}")
@@ -131,14 +87,6 @@ def call(port: int, key: int, version: int, body: bytes) -> bytes:
     with connect(port) as connection:
         connection.sendall(request(key, version, body))
         return response(connection)[4:]
-
-
-def new_producer(port: int) -> int:
-    """The id of an idempotent producer, whose epoch is 0."""
-    code, producer = struct.unpack_from(">hq", call(port, INIT_PRODUCER, 0, struct.pack(">hi", -1, 0)), 4)
-    if code:
-        raise RuntimeError(f"InitProducerId failed with error code {code}")
-    return int(producer)
 
 
 def create_topics(port: int, topics: Sequence[str], partitions: int, replicas: int, configs: Mapping[str, str]) -> None:

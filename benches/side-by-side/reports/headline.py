@@ -37,10 +37,9 @@ END_TO_END = (
     Metric("end_to_end_p50_ms", "p50, ms"),
     Metric("end_to_end_p99_ms", "p99, ms"),
 )
-COLD = (
-    Metric("cold_mb_per_s", "Cold reads, MB/s", True),
-    Metric("read_per_byte", "Bytes read from disk per byte", None),
-)
+DRAIN = Metric("drain_s", "Time to drain, s")
+READ = Metric("read_per_byte", "Bytes read from disk per byte", None)
+COLD = (Metric("cold_mb_per_s", "Cold reads, MB/s", True), READ)
 IDLE = (
     Metric("rss_created_mb", "RSS after creation, MB"),
     Metric("rss_written_mb", "RSS after writes to all, MB"),
@@ -73,12 +72,26 @@ FULL_SPEED = {
     "eight-1k": "Eight idempotent producers, 1 kB batches",
 }
 RETENTION = (Metric("first_p99_ms", "p99 of the first quarter, ms"), Metric("p99_ms", "Of the last, ms"), CPU)
+SHAPES = {"keyed": "keyed", "1k": "1 kB", "16k": "16 kB", "500k": "500 kB"}
+CAPACITY = {
+    **{load: Line(f"Produce, {title}", load, (RATE, CPU), "capacity") for load, title in SHAPES.items()},
+    **{
+        f"three-{load}": Line(f"Three replicas, {title}", load, (RATE, CPU), "capacity-replicated")
+        for load, title in SHAPES.items()
+    },
+    **{
+        f"{kind}-{load}": Line(f"{title}, {SHAPES[load]}", f"{kind}-{load}", (RATE, CPU, READ), "capacity")
+        for kind, title in {"replay": "Recent replay", "cold": "Cold replay"}.items()
+        for load in ("keyed", "16k")
+    },
+}
 
 TABLES = {
+    "capacity": list(CAPACITY.values()),
     "common": [
         *(Line(title, load, (CPU, P50, P99), "common") for load, title in TAILED.items()),
         *(Line(title, load, (RATE, CPU, TOTAL_CPU), "common") for load, title in FULL_SPEED.items()),
-        Line("A cold backlog beside 20 MB/s", "drain", (Metric("drain_s", "Time to drain, s"), P99), "common"),
+        Line("A cold backlog beside 20 MB/s", "drain", (DRAIN, P99), "common"),
         Line("20 MB/s at the retention limit", "retention", RETENTION, "retention"),
     ],
     "throughput": [PRODUCE, REPLAY, TAIL, RANDOM],
@@ -133,7 +146,7 @@ def comparison(by_side: dict[str, list[float]], other: str, metric: Metric) -> s
 
 def compared(found: Figures, line: Line, metric: Metric, other: str) -> str:
     """`comparison`, unless it would be one of latencies with an overloaded side."""
-    tails = values(found, line, P99)
+    tails = values(found, line, END_TO_END[-1] if metric in END_TO_END else P99)
     for side in (other, "jangbu"):
         if metric.key.endswith("_ms") and side in tails and spread(tails[side])[0] > OVERLOADED_MS:
             return f"{NAMES[side].split()[0]} overloaded"

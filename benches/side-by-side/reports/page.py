@@ -1,6 +1,6 @@
 """Publishes a run: rewrites the tables of docs/benchmarks.md and README.md, and keeps its results in docs/charts.
 
-Only the text between the lines `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. The run needs three rounds.
+Only the text between `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. The run needs three rounds.
 """
 
 import json
@@ -14,16 +14,16 @@ from reports.tables import content, header, images
 ROUNDS_MIN = 3
 LEGEND = """Cells show the median and range. A ratio is jangbu's median over the other's, and is bold where jangbu loses.
 docs/benchmarks.md describes the workloads."""
-MARKED = re.compile(r"(<!-- bench:([\w-]+) -->\n).*?(^<!-- end of \2 -->$)", re.S | re.M)
+MARKED = re.compile(r"(<!-- bench:([\w-]+) -->)(\n?).*?(<!-- end of \2 -->)", re.S)
 
 
 def fill(page, texts):
     """The page with `texts` between its markers. What has no marker is an error: it would get lost."""
     missing = [name for name in texts if f"<!-- bench:{name} -->" not in page]
-    unknown = [name for _, name, _ in MARKED.findall(page) if name not in texts]
+    unknown = [name for _, name, _, _ in MARKED.findall(page) if name not in texts]
     if missing or unknown:
         raise ValueError(f"missing markers: {missing or 'none'}; unknown markers: {unknown or 'none'}")
-    return MARKED.sub(lambda found: f"{found[1]}{texts[found[2]]}\n{found[3]}", page)
+    return MARKED.sub(lambda found: f"{found[1]}{found[3]}{texts[found[2]]}{found[3]}{found[4]}", page)
 
 
 def write_charts(folder, charts):
@@ -48,7 +48,8 @@ def publish(rows: list[Row], root: Path) -> None:
         raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
     rows = [row for row in rows if "header" in row or row["side"] != "baseline"]
     texts, charts = content(rows)
-    readme = {"headline": summary.readme(figures(rows))}
+    found = figures(rows)
+    readme = {"headline": summary.readme(found), "single-producer": summary.slow_disk(found)}
     for name, marked in (("docs/benchmarks.md", texts), ("README.md", readme)):
         (root / name).write_text(fill((root / name).read_text(), marked))
     write_charts(root / "docs/charts", charts)

@@ -7,7 +7,7 @@ from reports.headline import NOT_MEASURED
 from reports.markdown import markdown
 from reports.stats import digits, failures, figures
 
-PARTS = {"pairings": "Equal work", "common": "Common workloads", "traffic": "One node", "replicated": "Three replicas", "retention": "Retention"}
+PARTS = {"capacity": "Capacity", "capacity-replicated": "Capacity, three replicas", "pairings": "Equal work", "common": "Common workloads", "traffic": "One node", "replicated": "Three replicas", "retention": "Retention"}
 
 
 def images(charts):

@@ -14,7 +14,7 @@ from workloads.features import (
     aborts,
     backup,
     http_api,
-    instructions,
+    misses,
     queues,
     repair,
     schemas,
@@ -51,16 +51,16 @@ COMMON = [
     Option("--smoke", None, False, "use minimal sizes, only to check that the benchmark works"),
     JSON,
 ]
+SHORT_PARTS = "capacity,capacity-replicated,pairings,replicated,traffic"
+SMOKE_LOADS = "^((slow|plain)-json-16k|(replay-|cold-)?keyed)$"
 SUITES = [
     Option("--list", None, False, "list the selected workloads without running them"),
-    Option(
-        "--parts", some_of(suites.PARTS), "pairings,replicated,traffic", ", ".join(suites.PARTS), "pairings,traffic"
-    ),
-    Option("--loads", pattern, ".", "regular expression that selects workloads by name", "^(slow|plain)-json-16k$"),
-    Option("--sides", some_of(suites.SIDES), "kafka,jangbu", f"comma-separated: {', '.join(suites.SIDES)}", "jangbu"),
+    Option("--parts", some_of(suites.PARTS), SHORT_PARTS, ", ".join(suites.PARTS), "capacity,pairings,traffic"),
+    Option("--loads", pattern, ".", "regular expression that selects workloads by name", SMOKE_LOADS),
+    Option("--sides", some_of(suites.SIDES), "kafka,kafka-fsync,jangbu", ", ".join(suites.SIDES), "jangbu"),
     Option("--rounds", count, 3, "repetitions of each workload", 1),
     Option("--seconds", positive, 4, "duration of a throughput workload", 0.5),
-    Option("--minutes", limit, 60, "start no step after this time, unless it is 0; a rerun measures the rest"),
+    Option("--minutes", limit, 180, "start no step after this time, unless it is 0; a rerun measures the rest"),
     Option("--retention-minutes", positive, 20, "duration of the `retention` suite on each broker", 0.05),
     Option("--baseline", executable, None, "a second jangbu binary to compare with, in the `random` workload"),
     Option("--raw", output_file, None, "JSON Lines file for raw results (default: in target/bench)"),
@@ -93,17 +93,16 @@ QUEUES = [
     Option("--seconds", positive, 2, "rate, latency: the duration of a run", 0.5),
     Option("--wait-ms", count, 10, "the longest wait of a fetch; Kafka is much slower with Java's default of 500"),
 ]
-INSTRUCTIONS = [
-    Option("--parts", some_of(instructions.PARTS), ",".join(instructions.PARTS), "comma-separated parts", "1k"),
-    Option("--requests", count, 500, "requests of each kind", 20),
-    Option("--megabytes", count, 48, "replay: the size of each topic", 2),
-    Option("--check", None, False, "fail if a count is over a tenth above that in docs/benchmarks.md"),
-    Option("--idle-seconds", positive, 5, "for how long the idle node is counted", 1),
+MISSES = [
+    Option("--parts", some_of(misses.ROLES), ",".join(misses.ROLES), "comma-separated parts"),
+    Option("--megabytes", count, 100, "the values to produce for each part", 2),
+    Option("--check", None, False, "fail if a total is over a tenth above that in docs/benchmarks.md"),
     Option("--profiles", directory, None, "a directory that keeps the profiles, for callgrind_annotate"),
 ]
 SUITES_EXAMPLES = [
     "",
     "--list",
+    "--parts capacity --loads keyed",
     "--parts replicated --loads racks --rounds 1 --json",
     "--loads random --sides jangbu --baseline old/jangbu",
 ]
@@ -118,7 +117,7 @@ COMMANDS = {
     "space": Command(space, COMMON + SPACE, ["", "--parts written"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
     "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
-    "instructions": Command(instructions, COMMON + INSTRUCTIONS, ["--check", "--parts 1k --profiles /tmp --json"]),
+    "misses": Command(misses, COMMON + MISSES, ["--check", "--parts leader --profiles /tmp --json"]),
     "page": Command(publish, [Option("raw", Path, None, "the run's JSON Lines file"), JSON], ["docs/charts/raw.jsonl"]),
 }
 

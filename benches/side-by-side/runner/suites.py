@@ -21,10 +21,10 @@ from method.harness import FAILURES, Journal
 from reports import page
 from reports.stats import duration, failures
 from runner.values import UsageError
-from workloads.suites import common, pairings, replicated, traffic
+from workloads.suites import capacity, common, pairings, replicated, traffic
 
 # In this order.
-KINDS = (pairings.Pairings, replicated.Replicated, traffic.Traffic, common.Common, common.Retention)
+KINDS = (capacity.Capacity, capacity.ReplicatedCapacity, pairings.Pairings, replicated.Replicated, traffic.Traffic, common.Common, common.Retention)
 PARTS = {kind.part: kind for kind in KINDS}
 SIDES = traffic.Traffic.brokers
 

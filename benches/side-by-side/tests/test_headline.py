@@ -18,12 +18,28 @@ class Headline(unittest.TestCase):
     def test_a_lower_rate_and_a_higher_cost_are_losses(self):
         for ours, rate, cpu in (([1, 2, 9], "**0.50**", "0.50"), ([7, 8, 9], "2.00", "**2.00**")):
             by_side = {"kafka": [3, 4, 5], "jangbu": ours}
-            found = {("replicated", "eight-16k"): {"mb_per_s": by_side, "total_cpu_us": by_side}}
-            cells = row(summary.readme(found), "Three replicas, eight")
-            self.assertEqual(cells, ["4 MB/s", f"{ours[1]} MB/s", rate, cpu])
+            found = {("capacity-replicated", "keyed"): {"mb_per_s": by_side, "broker_cpu_us": by_side}}
+            table = summary.readme(found)
+            self.assertEqual(row(table, "Three replicas, keyed"), ["4 MB/s", "-", f"{ours[1]} MB/s", rate, ""])
+            self.assertEqual(row(table, "Three replicas, keyed, no compression: CPU")[3], cpu)
 
-    def test_the_readme_has_at_most_five_rows(self):
-        self.assertLessEqual(len(summary.readme({}).splitlines()), 2 + 5)
+    def test_the_readme_compares_what_was_measured_with_both_kafkas(self):
+        table = summary.readme(result("keyed", "mb_per_s", "capacity", jangbu=8, kafka=4, kafka_fsync=1))
+        self.assertEqual(table.splitlines()[2:], ["| Produce, keyed, no compression | 4 MB/s | 1 MB/s | 8 MB/s | 2.00 | 8.00 |"])
+
+    def test_the_worst_loss_is_chosen_among_rates_and_costs_of_default_clients(self):
+        found = result("java", "mb_per_s", "traffic", jangbu=1, kafka=3)
+        found |= result("eight-1k", "mb_per_s", "common", jangbu=1, kafka=100)
+        for p99, load in ((2, "java"), (4, "tail-4")):
+            found |= result("tail-4", "p99_ms", "common", jangbu=p99, kafka=1)
+            self.assertEqual([each.line.load for each in summary.worst_loss(found)], [load])
+        self.assertEqual(summary.worst_loss(result("java", "mb_per_s", "traffic", jangbu=3, kafka=1)), [])
+
+    def test_the_chart_shows_capacity_as_a_multiple_of_kafkas(self):
+        found = result("keyed", "mb_per_s", "capacity", jangbu=170, kafka=80, kafka_fsync=4)
+        found |= result("plain-json-16k", "mb_per_s", "pairings", jangbu=9, kafka=4)
+        for text in (">2.12<", ">0.05<", ">kafka-fsync<"):
+            self.assertIn(text, summary.chart(found))
 
     def test_missing_rounds_and_workloads_stay_visible(self):
         table = headline.table(

@@ -126,6 +126,9 @@ class Page(unittest.TestCase):
         self.assertEqual(filled, "by hand\n<!-- bench:a -->\nnew\n<!-- end of a -->\nmore\n<!-- bench:b -->\nx\ny\n<!-- end of b -->\n")
         self.assertEqual(page.fill(filled, {"a": "new", "b": "x\ny"}), filled)
 
+    def test_markers_within_a_line_keep_it_whole(self):
+        self.assertEqual(page.fill("- x <!-- bench:a -->old<!-- end of a -->\n", {"a": "new"}), "- x <!-- bench:a -->new<!-- end of a -->\n")
+
     def test_backslashes_are_text(self):
         self.assertIn(r"\1 \g<0>", page.fill(self.PAGE, {"a": r"\1 \g<0>", "b": ""}))
 
@@ -136,7 +139,7 @@ class Page(unittest.TestCase):
             page.fill(self.PAGE, {"a": ""})
 
     def test_publishing_fills_the_page_and_the_readme_and_can_be_repeated_from_the_kept_results(self):
-        rows = [*ROWS, *(row("slow-json-1k", side, "traffic", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
+        rows = [*ROWS, *(row("keyed", side, "capacity", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
         with tempfile.TemporaryDirectory() as folder:
             root, names = Path(folder), ("README.md", "docs/benchmarks.md")
             (root / "docs").mkdir()

@@ -10,7 +10,7 @@ from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
 from host.tools import ROOT
-from reports import stats
+from reports import stats, summary
 from reports.tables import header
 from runner.main import main
 from runner.options import COMMANDS, parse
@@ -39,7 +39,11 @@ class Runner(unittest.TestCase):
         options = parse(["suites", *BINARY])
         published = header(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
         self.assertEqual((options.rounds, options.seconds), (published["rounds"], published["seconds"]))
-        self.assertEqual((options.parts, options.sides), (["pairings", "replicated", "traffic"], ["kafka", "jangbu"]))
+
+    def test_the_default_run_measures_every_row_of_the_readme_beside_both_kafkas(self):
+        options = parse(["suites", *BINARY])
+        self.assertLessEqual({row.line.suite for row in summary.README}, set(options.parts))
+        self.assertEqual(options.sides, list(summary.SIDES))
 
     def test_explicit_options_win_over_presets(self):
         smoke = parse(["space", "--mib", "128", "--smoke", *BINARY])
@@ -53,7 +57,7 @@ class Runner(unittest.TestCase):
             "suites --sides kafak": "choose from kafka",
             "suites --loads (": "invalid regular expression",
             "suites --loads nope": "no workload matches",
-            "suites --parts replicated --sides kafka-fsync": "no workload matches",
+            "suites --parts pairings --loads lz4 --sides kafka-fsync": "no workload matches",
             "suites --page .": "is a directory",
             "suites --baseline .": "not an executable",
             "repair --data no/such/folder": "not a writable directory",

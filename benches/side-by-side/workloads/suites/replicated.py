@@ -11,7 +11,7 @@ from brokers.cluster import NUMBERS, ClusterSide
 from brokers.jangbu import Jangbu
 from brokers.sides import Side
 from generators import kafka_load
-from method.harness import Load
+from method.harness import Bench, Load
 from workloads.suites.pairings import EIGHT
 from workloads.suites.traffic import MEDIUM, SMALL, Traffic, Workload, step
 
@@ -40,7 +40,7 @@ def responds(node: Jangbu, topic: str) -> bool:
 
 class Replicated(Traffic):
     part = "replicated"
-    brokers = ("kafka", "jangbu")
+    brokers = Bench.brokers
     replicas = 3
 
     def create(self, side: Side, topic: str, partitions: int, *settings: str) -> None:

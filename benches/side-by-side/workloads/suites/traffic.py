@@ -180,7 +180,9 @@ class Traffic(Bench):
         return float(result["records_per_s"])
 
     def share_of_peak(self, percent: int, side: Side) -> None:
-        peak = min(self.peak(each, END_TO_END) for each in self.sides if is_compared(each))
+        """Kafka with fsync gets the rate of the other two, which its own peak would make trivial."""
+        leading = [each for each in self.sides if each.name in ("kafka", "jangbu")] or [side]
+        peak = min(self.peak(each, END_TO_END) for each in leading)
         rate = max(1, int(peak * percent / 100))
         self.report(f"end-to-end-{percent}", side, {**self.produce(side, END_TO_END, BRIEF, rate)[1], "rate": rate})
 
