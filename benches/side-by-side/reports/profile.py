@@ -10,9 +10,10 @@ MISS_EVENTS = ("ILmr", "DLmr", "DLmw")
 ALLOCATING = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc")
 
 # A function is in the part that its name mentions first. Generic code counts for the crate whose type it has.
+# The allocator is jemalloc.
 OWNERS = {
     "Copies": r"^_*mem(cpy|move|set)",
-    ALLOCATOR: r"^_*(int_|libc_|sys|posix_|mid_)?(malloc|calloc|realloc|free|memalign)|^(tcache|unlink_chunk)",
+    ALLOCATOR: rf"^({'|'.join(ALLOCATING)}|free)$|^(je|malloc|arena|tcache|extent|edata|emap|rtree|pac?|bin|large)_|^do_rallocx",
     "Checksums": r"(?i:crc|xxh)",
     "RocksDB": r"rocksdb",
     "Engine": r"jangbu_engine",

@@ -25,7 +25,9 @@ class Headline(unittest.TestCase):
 
     def test_the_readme_compares_what_was_measured_with_both_kafkas(self):
         table = summary.readme(result("keyed", "mb_per_s", "capacity", jangbu=8, kafka=4, kafka_fsync=1))
-        self.assertEqual(table.splitlines()[2:], ["| Produce, keyed, no compression | 4 MB/s | 1 MB/s | 8 MB/s | 2.00 | 8.00 |"])
+        self.assertEqual(
+            table.splitlines()[2:], ["| Produce, keyed, no compression | 4 MB/s | 1 MB/s | 8 MB/s | 2.00 | 8.00 |"]
+        )
 
     def test_the_worst_loss_is_chosen_among_rates_and_costs_of_default_clients(self):
         found = result("java", "mb_per_s", "traffic", jangbu=1, kafka=3)
