@@ -64,12 +64,13 @@ pub(super) fn database_options(
 ) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
     // Flush and compaction threads are set apart: the sum setting would give flushes one of four.
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
-    // Tables are written in pieces of 128 KiB and read in pieces of 512 KiB: what the disk does is what a sync waits for.
+    // Tables are written and read in pieces of 512 KiB. A sync waits for the piece in progress, but a flush gets only about one
+    // piece through per sync, so with smaller ones it falls behind the journal.
     // No preallocation: each WAL file would take the space of a memtable, however little it holds.
     let mut out = pinned()?.get_options_from_string(format!(
         "max_background_flushes={};max_background_compactions=1;strict_bytes_per_sync=true;\
          delayed_write_rate=68719476736;allow_fallocate=false;\
-         writable_file_max_buffer_size=131072;compaction_readahead_size=524288;\
+         writable_file_max_buffer_size=524288;compaction_readahead_size=524288;\
          enforce_write_buffer_manager_during_recovery=true",
         // Each holds a descriptor, so there are more than two only where those are plentiful.
         cores::flush_threads_max().min(2 + budget.tables / 64),
