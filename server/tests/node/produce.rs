@@ -142,6 +142,24 @@ async fn one_bad_batch_harms_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_a_request_names_twice_stores_neither_batch() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    let mut client = Client::connect(&node).await;
+    client.create_topic("t", 2).await;
+    let request_to = |index| produce_request("t", index, batch(&["x"], NO_SEQUENCE));
+    let mut request = request_to(0);
+    request.topic_data.extend([1, 0].into_iter().flat_map(|index| request_to(index).topic_data));
+    let response: ProduceResponse = client.ask(&request, PRODUCE_VERSION).await;
+    let codes: Vec<i16> =
+        response.responses.iter().map(|topic| topic.partition_responses[0].error_code).collect();
+    let invalid = ResponseError::InvalidRequest.code();
+    assert_eq!(codes, [invalid, 0, invalid]);
+    assert_eq!(client.produce("t", 0, batch(&["y"], NO_SEQUENCE)).await.base_offset, 0);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_answered_to_acks_0_and_the_records_are_there() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;

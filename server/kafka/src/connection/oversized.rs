@@ -21,6 +21,7 @@ use super::input::Arrival;
 use super::metered::Metered;
 use super::pending::Ticket;
 use super::{Connection, Error, PRODUCE, unless_revoked};
+use crate::handlers::produce::VERSION_TOPIC_IDS;
 use jangbu_base::protocol::frame::{self, FrameReader};
 use jangbu_base::security::stream::ReadHalf;
 use jangbu_produce::order::{ProduceOrder, Target};
@@ -34,8 +35,6 @@ const PIECE_BYTES: usize = 64 << 10;
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first version with compact lengths and tagged fields.
 const VERSION_FLEXIBLE: i16 = 9;
-/// The first version that names topics by id.
-const VERSION_TOPIC_IDS: i16 = 13;
 
 impl Connection {
     /// Queues the response if `error` is about the length of a Produce request that expects one, and otherwise returns `error`.

@@ -40,7 +40,7 @@ use jangbu_produce::order::Target;
 use jangbu_produce::{Destination, Proposed, Request};
 
 /// A topic is named by id from this version on (KIP-516).
-const VERSION_TOPIC_IDS: i16 = 13;
+pub(crate) const VERSION_TOPIC_IDS: i16 = 13;
 
 /// How long an answer waits for its batches where the request sets no limit.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -139,6 +139,7 @@ async fn propose(
     verdicts: Result<&Verdicts, &Refusal>,
 ) -> Begun {
     let (broker, count) = (context.broker, data.iter().map(|it| it.partition_data.len()).sum());
+    let repeated = repeated_targets(&data, count);
     let mut topics: Vec<_> =
         data.into_iter().map(|data| (find_topic(broker, call, &data), data)).collect();
     let mut request = Request::new(context, call.schemas(), call.version, count);
@@ -146,7 +147,12 @@ async fn propose(
         let topic = &*topic;
         for part in partition_data {
             let (index, target) = (part.index, Target::new(name, *topic_id, part.index));
-            let to = destination(broker, topic, (index, target), verdicts);
+            let to = if repeated.binary_search(&target).is_ok() {
+                let text = "the request names this partition more than once";
+                Err(Rejection::new(ResponseError::InvalidRequest, text))
+            } else {
+                destination(broker, topic, (index, target), verdicts)
+            };
             request.add(to, part.records.take().unwrap_or_default());
             // A request with many partitions must not keep other connections off this thread.
             tokio::task::consume_budget().await;
@@ -161,6 +167,20 @@ async fn propose(
         }
     }
     Begun { topics, outcomes }
+}
+
+/// The partitions that have more than one of the `count` batches, sorted. They are refused, because a batch could overtake one that
+/// waits. Kafka stores only the last batch, and acknowledges the partition.
+fn repeated_targets(data: &[TopicProduceData], count: usize) -> Vec<Target> {
+    if count < 2 {
+        return Vec::new();
+    }
+    let mut targets = Vec::with_capacity(count);
+    for TopicProduceData { name, topic_id, partition_data, .. } in data {
+        targets.extend(partition_data.iter().map(|it| Target::new(name, *topic_id, it.index)));
+    }
+    targets.sort_unstable();
+    targets.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect()
 }
 
 fn destination<'a>(
