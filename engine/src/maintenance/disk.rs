@@ -330,10 +330,9 @@ impl Budget {
     /// [`Shortage`]. A caller that gives up reports it to [`Budget::refuse`].
     pub fn admit(&self, priority: Priority, bytes: u64) -> Result<Grant, Shortage> {
         self.check();
-        let grant = || Grant { ledger: Arc::clone(&self.ledger), bytes };
         if self.ledger.lock().take(priority, bytes) {
             self.grow_ballast();
-            return Ok(grant());
+            return Ok(self.grant(bytes));
         }
         let has_returns = self.ledger.lock().has_returns();
         if has_returns
@@ -344,13 +343,32 @@ impl Budget {
         }
         let mut ledger = self.ledger.lock();
         if ledger.take(priority, bytes) {
-            return Ok(grant());
+            return Ok(self.grant(bytes));
         }
         ledger.denied_at = Some(Instant::now());
         if bytes > ledger.measured_room(Priority::Cleaner) {
             ledger.too_large_at = ledger.denied_at;
         }
         Err(Shortage::of(&ledger, priority, bytes))
+    }
+
+    /// Takes `bytes` for several batches of records at once, if they fit above the reserve. `None` does not count as a shortage,
+    /// because each batch may still get its own space from [`Budget::admit`].
+    #[must_use]
+    pub fn admit_together(&self, bytes: u64) -> Option<Grant> {
+        self.check();
+        let mut ledger = self.ledger.lock();
+        if bytes > ledger.room(Priority::Records) || !ledger.take(Priority::Records, bytes) {
+            return None;
+        }
+        drop(ledger);
+        self.grow_ballast();
+        Some(self.grant(bytes))
+    }
+
+    /// For `bytes` that the ledger has granted.
+    fn grant(&self, bytes: u64) -> Grant {
+        Grant { ledger: Arc::clone(&self.ledger), bytes }
     }
 
     /// A burst must not wait for the next measurement: a kill may come first.
@@ -443,5 +461,26 @@ impl Budget {
     /// Bytes of it that were free at the last measurement.
     pub fn free_bytes(&self) -> u64 {
         self.ledger.lock().sample.volume.free
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Options;
+
+    #[test]
+    fn batches_that_do_not_fit_together_are_no_shortage() {
+        let sizing = Sizing { engine: Options::default(), reserve: None };
+        let half_full = |_: &Path| -> io::Result<Volume> {
+            Ok(Volume { total: 64 << 30, free: 32 << 30, ..Volume::default() })
+        };
+        let budget = Budget::new(PathBuf::from("missing"), sizing, None, half_full);
+        assert!(budget.admit_together(48 << 30).is_none());
+        assert!(!budget.is_refusing());
+        assert!(!budget.is_pressed());
+        let room = budget.room(Priority::Records);
+        let _grant = budget.admit_together(1 << 20).unwrap();
+        assert_eq!(budget.room(Priority::Records), room - (1 << 20));
     }
 }

@@ -166,10 +166,6 @@ impl ReplicaBudget for Broker {
                 |id| image.partition(id).is_some_and(|(topic, _)| topic.settings.keyed());
             payloads.map(|(id, payload)| self.disk.cost_of(payload, is_keyed(id))).sum()
         };
-        // Checked first, because a denial would count as a shortage although each append may fit.
-        if cost > self.disk.room(Priority::Records) {
-            return None;
-        }
-        self.disk.admit(Priority::Records, cost).ok()
+        self.disk.admit_together(cost)
     }
 }

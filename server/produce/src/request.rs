@@ -14,7 +14,6 @@ use crate::append::{Attempt, Batch, Blocked, Context, Wait};
 use crate::check::{Rejection, Rules};
 use crate::space::Space;
 use crate::{Destination, Proposed, at_rest, schemas};
-use jangbu_base::resources::disk::Priority;
 use jangbu_broker::now_ms;
 use jangbu_coordinator::schemas::Registry;
 use jangbu_replication::consensus::Completion;
@@ -77,7 +76,7 @@ impl<'a> Request<'a> {
         let Self { shared, writes, cost } = self;
         // Without it, each batch asks for its own space.
         let grant = (cost > 0 && writes.len() > 1)
-            .then(|| shared.context.broker.disk.admit(Priority::Records, cost).ok())
+            .then(|| shared.context.broker.disk.admit_together(cost))
             .flatten();
         let (completion, now) = (&Completion::with_capacity(writes.len()), Instant::now());
         let (mut results, mut waiting) = (Vec::with_capacity(writes.len()), Vec::new());
