@@ -293,11 +293,7 @@ impl Core {
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<bool> {
         self.room.take(bytes)?;
-        let sent = self.change_and_send(partition, bytes, done, change);
-        if !matches!(sent, Ok(true)) {
-            self.room.give_back(bytes);
-        }
-        sent
+        self.send_or_give_back(partition, bytes, done, change)
     }
 
     /// As [`Core::submit`] for a lazy command, but never waits for room: a log thread may call it.
@@ -308,11 +304,22 @@ impl Core {
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<()> {
         self.room.take_now(bytes);
-        let sent = self.change_and_send(partition, bytes, &mut None, change);
+        self.send_or_give_back(partition, bytes, &mut None, change).map(drop)
+    }
+
+    /// The caller has taken room for `bytes`, which is given back unless a command is sent.
+    fn send_or_give_back(
+        &self,
+        partition: &Arc<Partition>,
+        bytes: usize,
+        done: &mut Option<Completion>,
+        change: impl FnOnce(&mut State) -> Result<Option<Change>>,
+    ) -> Result<bool> {
+        let sent = self.change_and_send(partition, bytes, done, change);
         if !matches!(sent, Ok(true)) {
             self.room.give_back(bytes);
         }
-        sent.map(|_| ())
+        sent
     }
 
     fn change_and_send(

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
 use crate::admit::{self, Admission, Admitted};
@@ -86,7 +86,7 @@ impl<'a> Request<'a> {
                     attempt.space = if grant.is_some() { Space::Shared } else { Space::Missing };
                     match shared.context.try_propose(&mut attempt, completion) {
                         Ok(appending) => {
-                            results.push(Ok(attempt.proposed(appending, now)));
+                            results.push(Some(Ok(attempt.proposed(appending, now))));
                             continue;
                         }
                         Err(Blocked::Refused(rejection)) => Err(rejection),
@@ -95,22 +95,21 @@ impl<'a> Request<'a> {
                 }
                 other => other,
             };
-            let at = results.len();
-            results.push(Err(match write {
+            match write {
                 Ok(write) => {
-                    waiting.push(async move { (at, shared.resume(write, completion).await) });
-                    Rejection::new(ResponseError::UnknownServerError, "")
+                    waiting.push(shared.resume(results.len(), write, completion));
+                    results.push(None);
                 }
-                Err(rejection) => rejection,
-            }));
+                Err(rejection) => results.push(Some(Err(rejection))),
+            }
         }
         if !waiting.is_empty() {
             let mut resumed = stream::iter(waiting).buffer_unordered(WAITING_MAX);
             while let Some((at, result)) = resumed.next().await {
-                results[at] = result;
+                results[at] = Some(result);
             }
         }
-        results
+        results.into_iter().map(|result| result.expect("every wait has ended")).collect()
     }
 }
 
@@ -144,40 +143,46 @@ impl<'a> Shared<'a> {
         Write::Ready(Attempt { batch, topic, index, append_time, cost, space: Space::Missing })
     }
 
-    /// Awaits what the batch needs, until it is proposed or refused.
+    /// The result of the batch at position `at`. Boxed, so that a request does not move the large futures of its batches.
     fn resume(
+        self,
+        at: usize,
+        write: Write<'a>,
+        completion: &'a Completion,
+    ) -> BoxFuture<'a, (usize, Result<Proposed, Rejection>)> {
+        Box::pin(async move { (at, self.wait_and_propose(write, completion).await) })
+    }
+
+    /// Awaits what the batch needs, until it is proposed or refused.
+    async fn wait_and_propose(
         self,
         mut write: Write<'a>,
         completion: &'a Completion,
-    ) -> futures_util::future::BoxFuture<'a, Result<Proposed, Rejection>> {
+    ) -> Result<Proposed, Rejection> {
         let (context, broker) = (self.context, self.context.broker);
-        Box::pin(async move {
-            loop {
-                write = match write {
-                    Write::Unchecked(to, records) => {
-                        let rules = self.rules(&to);
-                        let checked =
-                            schemas::admit(broker, self.registry, to.topic, records, rules);
-                        self.admitted(to, checked.await?)
-                    }
-                    Write::Deferred(to, admission) => {
-                        let admitted =
-                            admission.complete(self.rules(&to), &broker.recoding).await?;
-                        self.admitted(to, admitted)
-                    }
-                    Write::Uncompressed(to, admitted, level) => {
-                        let batch = at_rest::compress(broker, &to.partition, admitted.batch, level);
-                        let batch = batch.await;
-                        self.ready(to, Admitted { batch, ..admitted })
-                    }
-                    Write::Ready(attempt) => {
-                        return context.propose(attempt, None, completion).await;
-                    }
-                    Write::Waiting(attempt, wait) => {
-                        return context.propose(attempt, Some(wait), completion).await;
-                    }
-                };
-            }
-        })
+        loop {
+            write = match write {
+                Write::Unchecked(to, records) => {
+                    let rules = self.rules(&to);
+                    let checked = schemas::admit(broker, self.registry, to.topic, records, rules);
+                    self.admitted(to, checked.await?)
+                }
+                Write::Deferred(to, admission) => {
+                    let admitted = admission.complete(self.rules(&to), &broker.recoding).await?;
+                    self.admitted(to, admitted)
+                }
+                Write::Uncompressed(to, admitted, level) => {
+                    let batch = at_rest::compress(broker, &to.partition, admitted.batch, level);
+                    let batch = batch.await;
+                    self.ready(to, Admitted { batch, ..admitted })
+                }
+                Write::Ready(attempt) => {
+                    return context.propose(attempt, None, completion).await;
+                }
+                Write::Waiting(attempt, wait) => {
+                    return context.propose(attempt, Some(wait), completion).await;
+                }
+            };
+        }
     }
 }

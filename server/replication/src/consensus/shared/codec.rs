@@ -14,6 +14,9 @@ use super::log::{Log, holds};
 use super::types::{LogId, Membership, StoredMembership, Vote};
 use jangbu_base::protocol::proto::consensus as proto;
 
+/// Two tags and two varints.
+const LOG_ID_BYTES_MAX: usize = 22;
+
 /// An `io::Error` that says which stored value does not decode.
 pub(crate) fn invalid(what: &str, why: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("cannot decode stored {what}: {why}"))
@@ -47,16 +50,15 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> io::Result<Vote> {
     })
 }
 
-#[cfg(test)]
-pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
-    proto_log_id(id).encode_to_vec().into()
+fn encode_log_id<'a>(id: &LogId, buffer: &'a mut [u8; LOG_ID_BYTES_MAX]) -> &'a [u8] {
+    let id = proto_log_id(id);
+    id.encode(&mut &mut buffer[..]).expect("the buffer fits any log ID");
+    &buffer[..id.encoded_len()]
 }
 
 /// Stores the commit position, without an allocation.
 pub(crate) fn save_committed(log: &impl Log, id: &LogId) -> jangbu_engine::Result<()> {
-    let (id, mut buffer) = (proto_log_id(id), [0; 22]);
-    id.encode(&mut &mut buffer[..]).expect("two tags and two varints fit");
-    log.save_committed(&buffer[..id.encoded_len()])
+    log.save_committed(encode_log_id(id, &mut [0; LOG_ID_BYTES_MAX]))
 }
 
 pub(crate) fn decode_log_id(bytes: &[u8]) -> io::Result<LogId> {
@@ -187,13 +189,18 @@ mod tests {
         }
     }
 
+    /// What [`save_committed`] stores.
+    fn saved(id: &LogId) -> Bytes {
+        encode_log_id(id, &mut [0; LOG_ID_BYTES_MAX]).to_vec().into()
+    }
+
     /// One of everything that is stored.
     fn encodings() -> [Bytes; 4] {
         let checkpoint = checkpoint();
         let id = LogId::new_term_index(u64::MAX, 300);
         let membership = encode_membership(checkpoint.membership.membership());
         let vote = encode_vote(&Vote::new_committed(7, 3));
-        [checkpoint.encode(), membership, encode_log_id(&id), vote]
+        [checkpoint.encode(), membership, saved(&id), vote]
     }
 
     fn decode_all(bytes: &[u8]) {
@@ -236,7 +243,7 @@ mod tests {
                 if committed { Vote::new_committed(term, replica) } else { Vote::new(term, replica) };
             prop_assert_eq!(decode_vote(&encode_vote(&vote)).unwrap(), vote);
             let id = LogId::new_term_index(term, index);
-            prop_assert_eq!(decode_log_id(&encode_log_id(&id)).unwrap(), id);
+            prop_assert_eq!(decode_log_id(&saved(&id)).unwrap(), id);
         }
     }
 }
