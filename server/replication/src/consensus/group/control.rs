@@ -64,7 +64,10 @@ impl<L: Log> Control for Replica<L> {
             phase,
             configs: configs.iter().map(|voters| voters.iter().map(voter).collect()).collect(),
             members: effective.nodes().map(|(id, ())| (node(id), lag(id))).collect(),
-            may_stand: effective.voter_ids().chain(committed.voter_ids()).any(|id| id == self.id.0),
+            may_stand: configs
+                .iter()
+                .chain(committed.get_joint_config())
+                .any(|it| it.contains(&self.id.0)),
             last,
             applied,
             heard: self.flags.heard().map(|(_, at)| at.elapsed()),

@@ -22,7 +22,7 @@ use crate::consensus::exchange::supervision::TICK;
 use crate::consensus::shared::api::{Error, Members, ReplicaId};
 use crate::consensus::shared::log::Log;
 use crate::consensus::shared::to_the_end::to_the_end;
-use crate::consensus::shared::types::{LogId, Membership, Payload, StoredMembership, Types};
+use crate::consensus::shared::types::{self, LogId, Membership, Payload, StoredMembership, Types};
 
 /// For so long, at most, a write that came while the leadership is handed over is not answered.
 const HANDING_MAX: Duration = Duration::from_millis(500);
@@ -256,7 +256,7 @@ impl<L: Log> Group<L> {
 /// Who a stored configuration names.
 pub(super) fn members(stored: &StoredMembership) -> Members {
     Members {
-        voters: stored.voter_ids().map(ReplicaId).collect(),
+        voters: types::voters(stored),
         learners: stored.membership().non_write_voter_ids().map(ReplicaId).collect(),
         joint: stored.membership().get_joint_config().len() > 1,
     }

@@ -36,7 +36,7 @@ use crate::consensus::shared::codec::{self, stored_vote};
 use crate::consensus::shared::flags::Flags;
 use crate::consensus::shared::log::{self, Log};
 use crate::consensus::shared::to_the_end::to_the_end;
-use crate::consensus::shared::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, log_id};
+use crate::consensus::shared::types::{LogId, SnapshotMeta, Types, Vote, log_id, voters};
 use crate::consensus::stable::steady::Steady;
 
 /// See [`Replica::waiting`].
@@ -132,8 +132,6 @@ impl<L: Log> Replica<L> {
 
     /// See [`crate::consensus::Group::sync_latency`].
     pub(super) fn sync_latency(&self) -> Duration {
-        let voters =
-            |members: &StoredMembership| Vec::from_iter(members.voter_ids().map(ReplicaId));
         let voters = match &*self.seat.read() {
             Seat::Awake(raft) => voters(&raft.server_metrics().borrow_watched().membership_config),
             Seat::Asleep(steady) => voters(&steady.members),

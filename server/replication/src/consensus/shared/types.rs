@@ -7,7 +7,7 @@ use jangbu_engine::{EntryKind, LogId as EngineLogId, Offset, Term};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 
-use super::api::Applied;
+use super::api::{Applied, ReplicaId};
 use super::runtime::Runtime;
 
 openraft::declare_raft_types!(
@@ -63,6 +63,15 @@ impl fmt::Display for Applied {
 /// openraft's log id of an engine position.
 pub(crate) fn log_id(id: EngineLogId) -> LogId {
     LogId::new_term_index(id.term.0, id.index.0)
+}
+
+/// The voters in ascending order. openraft's `voter_ids` copies the configuration twice.
+pub(crate) fn voters(members: &StoredMembership) -> Vec<ReplicaId> {
+    let ids = members.get_joint_config().iter().flatten().copied();
+    let mut voters: Vec<_> = ids.map(ReplicaId).collect();
+    voters.sort_unstable();
+    voters.dedup();
+    voters
 }
 
 /// The place of one proposal.
