@@ -44,20 +44,26 @@ impl Appends {
         Self { queue, queued }
     }
 
-    /// Hands an append to `remote`, and returns whether it had to be queued.
-    pub(crate) fn put(&self, remote: &dyn Remote, append: Append) -> bool {
+    /// Hands an append to `remote`, and returns whether it had to be queued. The queue takes the entries out of `request`.
+    pub(crate) fn put(
+        &self,
+        remote: &dyn Remote,
+        request: &mut AppendEntriesRequest<Types>,
+        responder: Responder,
+    ) -> bool {
         let is_next = self.queued.load(Ordering::Acquire) == 0;
-        let Some(append) = (if is_next { remote.try_append(append) } else { Some(append) }) else {
-            return false;
-        };
+        let left = if is_next { remote.try_append(request, responder) } else { Some(responder) };
+        let Some(responder) = left else { return false };
         match self.queue.try_reserve() {
             Ok(room) => {
                 self.queued.fetch_add(1, Ordering::AcqRel);
-                room.send(Box::new(append));
+                let entries = std::mem::take(&mut request.entries);
+                let request = AppendEntriesRequest { entries, ..*request };
+                room.send(Box::new(Append { request, responder }));
             }
-            Err(_) => append
-                .responder
-                .send(Err("the append queue of this replica is full; retry".to_owned())),
+            Err(_) => {
+                responder.send(Err("the append queue of this replica is full; retry".to_owned()))
+            }
         }
         true
     }

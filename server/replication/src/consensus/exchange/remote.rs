@@ -14,7 +14,7 @@ use openraft::raft::{
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::responder::Append;
+use super::responder::{Append, Responder};
 use super::staging::{Piece, StageAnswer};
 use super::supervision::Control;
 use crate::consensus::shared::types::{LogId, SnapshotMeta, Types, Vote};
@@ -36,8 +36,12 @@ pub(crate) enum Ballot {
 
 /// What a replica does for the others of its group.
 pub(crate) trait Remote: Control + fmt::Debug {
-    /// Takes an append if it is quiesced and need not wait, and otherwise returns it.
-    fn try_append(&self, append: Append) -> Option<Append>;
+    /// Takes an append if it is quiesced and need not wait, and otherwise returns its responder.
+    fn try_append(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+        responder: Responder,
+    ) -> Option<Responder>;
 
     /// Handles `first` without an instance, or returns it with a pipeline that takes `requests` until one is not accepted.
     fn appends(

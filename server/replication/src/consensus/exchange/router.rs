@@ -29,13 +29,13 @@ use tokio::time::Instant;
 use super::appends::Appends;
 use super::chunks::Assembly;
 use super::remote::{Ballot, Outcome, Remote};
-use super::responder::{self, Append, Destination, Responder, SharedResponse};
+use super::responder::{self, Destination, Responder, SharedResponse};
 use super::space::{self, ReplicaBudget};
 use super::supervision::Control;
 use super::transport::append_timeout;
 use super::wire;
 use crate::consensus::shared::api::ReplicaId;
-use crate::consensus::shared::types::Types;
+use crate::consensus::shared::types::{Entry, Types};
 use crate::peer::{Dirty, Incoming, Reply, Request, Response};
 use jangbu_base::protocol::proto::peer as proto;
 use jangbu_base::resources::disk::{Disk, Grant};
@@ -51,6 +51,19 @@ struct Running {
     replica: ReplicaId,
     remote: Arc<dyn Remote>,
     appends: Appends,
+}
+
+/// What the appends of one frame share.
+struct Arrival {
+    at: Instant,
+    /// The entries of the last append, whose allocation the next one reuses.
+    entries: Vec<Entry>,
+}
+
+impl Arrival {
+    fn now() -> Self {
+        Self { at: Instant::now(), entries: Vec::new() }
+    }
 }
 
 /// The replicas that run on this node, by group.
@@ -137,15 +150,13 @@ impl Router {
         &self,
         group: u32,
         to: &Running,
-        request: AppendEntriesRequest<Types>,
+        request: &mut AppendEntriesRequest<Types>,
         reply: Destination,
     ) -> bool {
         let admitted =
-            if reply.has_grant() { Ok(None) } else { self.admit_append(group, to, &request) };
+            if reply.has_grant() { Ok(None) } else { self.admit_append(group, to, request) };
         match admitted {
-            Ok(grant) => to
-                .appends
-                .put(&*to.remote, Append { request, responder: Responder::new(reply, grant) }),
+            Ok(grant) => to.appends.put(&*to.remote, request, Responder::new(reply, grant)),
             Err(why) => {
                 // The replica must still learn who leads, or it would start elections.
                 let beat = AppendEntriesRequest {
@@ -225,7 +236,7 @@ impl Router {
                 let limit =
                     append_timeout(running.map_or(Duration::ZERO, |it| it.remote.latency()));
                 let reply = Destination::own(reply, limit);
-                self.append(append, &mut payloads, reply, Instant::now());
+                self.append(append, &mut payloads, reply, &mut Arrival::now());
             }
             Request::Appends(all) => plug::hold(|| self.appends(all.appends, payloads, reply)),
             Request::Heartbeats(beats) => self.heartbeats(beats, reply),
@@ -242,13 +253,14 @@ impl Router {
     }
 
     fn appends(&self, appends: Vec<proto::Append>, mut payloads: Vec<Bytes>, reply: Reply) {
-        let (grant, now) = (self.admit_frame(&appends, &payloads), Instant::now());
+        let (grant, mut arrival) = (self.admit_frame(&appends, &payloads), Arrival::now());
         let response = SharedResponse::new(reply, appends.len(), grant);
         let (mut start, mut straggler) = (0, None);
         for (at, append) in appends.into_iter().enumerate() {
             let end = payloads.len().min(start + append.entries.len());
             let reply = Destination::Shared(Arc::clone(&response), at);
-            straggler = self.append(append, &mut payloads[start..end], reply, now).or(straggler);
+            straggler =
+                self.append(append, &mut payloads[start..end], reply, &mut arrival).or(straggler);
             start = end;
         }
         if let Some(straggler) = straggler {
@@ -262,22 +274,26 @@ impl Router {
         append: proto::Append,
         payloads: &mut [Bytes],
         reply: Destination,
-        now: Instant,
+        arrival: &mut Arrival,
     ) -> Option<Arc<Running>> {
         let proto::Append { group, strict, fingerprint, .. } = append;
         let found = self.find_of(group, append.replica, append.topic);
         let payloads = payloads.iter_mut().map(mem::take);
-        let understood = found
-            .and_then(|running| wire::append(append, payloads).map(|request| (running, request)));
+        let understood = found.and_then(|running| {
+            let request = wire::append_in(mem::take(&mut arrival.entries), append, payloads);
+            request.map(|request| (running, request))
+        });
         match understood {
             Ok((running, request)) if running.remote.is_tied(request.vote) => {
                 reply.send(Err(TIED.to_owned()));
                 None
             }
-            Ok((running, request)) => {
+            Ok((running, mut request)) => {
                 let probed = request.prev_log_id.zip(fingerprint);
-                running.remote.arrived(request.vote, strict, probed, now);
-                self.queue(group, &running, request, reply).then_some(running)
+                running.remote.arrived(request.vote, strict, probed, arrival.at);
+                let may_wait = self.queue(group, &running, &mut request, reply);
+                arrival.entries = request.entries;
+                may_wait.then_some(running)
             }
             Err(why) => {
                 reply.send(Err(why));

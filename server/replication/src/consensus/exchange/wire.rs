@@ -139,8 +139,9 @@ fn entry(entry: proto::Entry, payload: Bytes) -> Result<Entry, String> {
     Ok(Entry { log_id, payload })
 }
 
-/// The entries of an append, each behind the one before it and none of a later term than `term`.
+/// The entries of an append, each behind the one before it and none of a later term than `term`. They are put into `entries`.
 fn entries(
+    mut entries: Vec<Entry>,
     sent: Vec<proto::Entry>,
     payloads: impl ExactSizeIterator<Item = Bytes>,
     previous: Option<&LogId>,
@@ -154,7 +155,8 @@ fn entries(
         ));
     }
     let mut last = previous.map(to_log_id);
-    let mut entries = Vec::with_capacity(sent.len());
+    entries.clear();
+    entries.reserve_exact(sent.len());
     for (next, payload) in sent.into_iter().zip(payloads) {
         let (term_min, index) = last.map_or((0, 0), |last| (last.term, last.index + 1));
         if next.index != index || next.term < term_min || next.term > term {
@@ -189,6 +191,15 @@ pub(crate) fn append(
     sent: proto::Append,
     payloads: impl IntoIterator<Item = Bytes, IntoIter: ExactSizeIterator>,
 ) -> Result<AppendEntriesRequest<Types>, String> {
+    append_in(Vec::new(), sent, payloads)
+}
+
+/// As [`append`], and reuses the allocation of `buffer` for the entries.
+pub(crate) fn append_in(
+    buffer: Vec<Entry>,
+    sent: proto::Append,
+    payloads: impl IntoIterator<Item = Bytes, IntoIter: ExactSizeIterator>,
+) -> Result<AppendEntriesRequest<Types>, String> {
     let vote = from_other(leaders_vote(sent.vote)?, sent.replica)?;
     let prev_log_id = optional_log_id(sent.previous)?;
     let leader_commit = optional_log_id(sent.committed)?;
@@ -197,7 +208,7 @@ pub(crate) fn append(
     if known.into_iter().flatten().any(|id| id.committed_leader_id().term > term) {
         return Err(format!("the leader of term {term} refers to entries of a later term"));
     }
-    let entries = entries(sent.entries, payloads.into_iter(), prev_log_id.as_ref(), term)?;
+    let entries = entries(buffer, sent.entries, payloads.into_iter(), prev_log_id.as_ref(), term)?;
     // Within one log, ids and indexes have the same order.
     let mut ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
     if let Some(committed) = leader_commit

@@ -217,10 +217,14 @@ impl<L: Log> Replica<L> {
 }
 
 impl<L: Log> Remote for Replica<L> {
-    fn try_append(&self, append: Append) -> Option<Append> {
+    fn try_append(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+        responder: Responder,
+    ) -> Option<Responder> {
         match self.quiesced() {
-            Some(steady) => steady.try_follow(append),
-            None => Some(append),
+            Some(steady) => steady.try_follow(request, responder),
+            None => Some(responder),
         }
     }
 
@@ -287,10 +291,10 @@ impl<L: Log> Remote for Replica<L> {
             self.hear(request.vote, Instant::now());
             let (matching, busy) = (request.prev_log_id, "the replica is waiting for its disk");
             let (caller, outcome) = oneshot::channel();
-            let append =
-                Append { request, responder: Responder::new(Destination::Caller(caller), None) };
+            let responder = Responder::new(Destination::Caller(caller), None);
             let taken = async {
-                if let Some(append) = self.try_append(append) {
+                if let Some(responder) = self.try_append(&request, responder) {
+                    let append = Append { request, responder };
                     let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
                     if let Some((Append { request, .. }, raft)) = self.offer(append).await {
                         if let Some(previous) = matching.filter(|id| !self.holds(id))

@@ -265,9 +265,7 @@ impl<L: Log> Steady<L> {
 
     /// Appends the entries that follow the last one, and returns the state that includes them. The caller holds `order`.
     fn append(self: &Arc<Self>, entries: &[Entry]) -> io::Result<MutexGuard<'_, State>> {
-        let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
-            return Ok(self.state.lock());
-        };
+        let last = entries.last().expect("an append has entries").log_id.index;
         let (stored, listener) = (entries.iter().cloned().map(to_engine), Arc::<Self>::clone(self));
         let offset = self.log().append_shared(stored, listener).map_err(to_io)?;
         if let Err(error) = self.applier.save_due_checkpoint() {

@@ -54,7 +54,8 @@ proptest! {
     fn an_append_arrives_as_it_was_sent(request in appends()) {
         let (sent, payloads) = to_append(TO, request.clone(), false);
         prop_assert_eq!((sent.group, sent.replica), (TO.group, TO.replica.0));
-        let arrived = append(sent, payloads).unwrap();
+        let arrived = append_in(request.entries.clone(), sent, payloads).unwrap();
+        prop_assert_eq!(arrived.entries.len(), request.entries.len());
         prop_assert_eq!(format!("{request:?}"), format!("{arrived:?}"));
     }
 
