@@ -291,6 +291,25 @@ impl PartitionLog {
         })
     }
 
+    /// Passes to `take` what [`PartitionLog::stored_entries`] would return, if the entry at `start` is in memory, and otherwise
+    /// nothing. `take` runs under the log's lock.
+    pub fn cached_entries(
+        &self,
+        start: Index,
+        end: Index,
+        bytes_max: usize,
+        mut take: impl FnMut(Entry),
+    ) {
+        let Ok(state) = self.check_open().and_then(|()| self.partition.live()) else { return };
+        let (cached, mut budget) = (state.tail.iter_from(start), Budget::new(bytes_max));
+        for entry in cached.into_iter().flatten().take_while(|entry| entry.index < end) {
+            if budget.wants(&Head::of(entry), PayloadPart::Full) == Want::Stop {
+                break;
+            }
+            take(entry.clone());
+        }
+    }
+
     fn read_entries(
         &self,
         bytes_max: usize,

@@ -48,6 +48,8 @@ pub trait Log: Clone + Debug + Send + Sync + 'static {
     fn stored_entries(&self, start: Index, end: Index, bytes_max: usize) -> Result<Vec<Entry>> {
         self.entries(start, end, bytes_max, PayloadPart::Full)
     }
+    /// See [`PartitionLog::cached_entries`].
+    fn cached_entries(&self, start: Index, end: Index, bytes_max: usize, take: impl FnMut(Entry));
     /// See [`PartitionLog::is_index_cached`].
     fn is_index_cached(&self, index: Index) -> bool;
     /// See [`PartitionLog::is_queue_full`].
@@ -158,6 +160,10 @@ impl Log for PartitionLog {
 
     fn stored_entries(&self, start: Index, end: Index, bytes_max: usize) -> Result<Vec<Entry>> {
         self.stored_entries(start, end, bytes_max)
+    }
+
+    fn cached_entries(&self, start: Index, end: Index, bytes_max: usize, take: impl FnMut(Entry)) {
+        self.cached_entries(start, end, bytes_max, take);
     }
 
     fn is_index_cached(&self, index: Index) -> bool {

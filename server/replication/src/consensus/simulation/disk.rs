@@ -287,6 +287,10 @@ impl Log for DiskLog {
         Ok(taken)
     }
 
+    fn cached_entries(&self, start: Index, end: Index, bytes_max: usize, take: impl FnMut(Entry)) {
+        self.stored_entries(start, end, bytes_max).into_iter().flatten().for_each(take);
+    }
+
     fn is_index_cached(&self, _index: Index) -> bool {
         true
     }

@@ -178,16 +178,18 @@ impl<L: Log> Steady<L> {
             return Some(Vec::new());
         }
         let (start, end) = (Index(previous + 1), Index(last.min(previous + ENTRIES_MAX) + 1));
-        self.log().is_index_cached(start).then_some(())?;
-        let entries = self.log().stored_entries(start, end, bytes_max).ok()?;
-        entries.first().filter(|first| first.index == start)?;
-        let mut sent = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let (entry, payload) = wire::to_entry(from_engine(entry).ok()?);
-            sent.push(entry);
-            payloads.push(payload);
-        }
-        Some(sent)
+        let mut sent = Vec::<proto::Entry>::new();
+        self.log().cached_entries(start, end, bytes_max, |entry| {
+            // Nothing is sent after a gap, or after an entry that does not decode.
+            if entry.index.0 == start.0 + sent.len() as u64
+                && let Ok(entry) = from_engine(entry)
+            {
+                let (entry, payload) = wire::to_entry(entry);
+                sent.push(entry);
+                payloads.push(payload);
+            }
+        });
+        (!sent.is_empty()).then_some(sent)
     }
 }
 
