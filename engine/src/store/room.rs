@@ -1,6 +1,6 @@
 //! A counting semaphore that bounds queued bytes and open SST files.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use jangbu_panics::sync::{Condvar, Mutex};
@@ -8,10 +8,13 @@ use jangbu_panics::sync::{Condvar, Mutex};
 use crate::error::{Error, Result};
 use crate::metrics::histogram::nanos;
 
-/// The bound on what is accepted and not yet durable.
+/// The bound on what is accepted and not yet durable. Taking room needs no lock unless it has to wait.
 #[derive(Debug)]
 pub(crate) struct Room {
-    state: Mutex<(usize, bool)>,
+    taken: AtomicUsize,
+    is_closed: AtomicBool,
+    /// Held from a waiter's check until it sleeps, so that it misses no change.
+    waiting: Mutex<()>,
     freed: Condvar,
     bytes_max: AtomicUsize,
     waited_nanos: AtomicU64,
@@ -20,49 +23,65 @@ pub(crate) struct Room {
 impl Room {
     /// Room for `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let (state, waited_nanos) = (Mutex::new((0, false)), AtomicU64::new(0));
-        Self { state, freed: Condvar::new(), bytes_max: bytes_max.into(), waited_nanos }
+        Self {
+            taken: AtomicUsize::new(0),
+            is_closed: AtomicBool::new(false),
+            waiting: Mutex::new(()),
+            freed: Condvar::new(),
+            bytes_max: bytes_max.into(),
+            waited_nanos: AtomicU64::new(0),
+        }
     }
 
     /// Takes room for `bytes`, waiting while the bound is reached.
     pub(crate) fn take(&self, bytes: usize) -> Result<()> {
-        let mut state = self.state.lock();
-        if state.0 >= self.bytes_max() && !state.1 {
-            let begun = Instant::now();
-            while state.0 >= self.bytes_max() && !state.1 {
-                self.freed.wait(&mut state);
-            }
-            self.waited_nanos.fetch_add(nanos(begun.elapsed()), Ordering::Relaxed);
+        if self.try_take(bytes)? {
+            return Ok(());
         }
-        if state.1 {
+        let (begun, mut waiting) = (Instant::now(), self.waiting.lock());
+        while !self.try_take(bytes)? {
+            self.freed.wait(&mut waiting);
+        }
+        self.waited_nanos.fetch_add(nanos(begun.elapsed()), Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Takes room for `bytes` unless the bound is reached.
+    fn try_take(&self, bytes: usize) -> Result<bool> {
+        if self.is_closed.load(Ordering::Acquire) {
             return Err(Error::Closed);
         }
-        state.0 += bytes;
-        Ok(())
+        let more = |taken: usize| (taken < self.bytes_max()).then(|| taken + bytes);
+        Ok(self.taken.try_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok())
     }
 
     /// Takes room for `bytes` even beyond the bound, which holds back the callers of [`Room::take`].
     pub(crate) fn take_now(&self, bytes: usize) {
-        self.state.lock().0 += bytes;
+        self.taken.fetch_add(bytes, Ordering::AcqRel);
     }
 
     /// Gives back what was taken.
     pub(crate) fn give_back(&self, bytes: usize) {
-        let mut state = self.state.lock();
-        state.0 = state.0.saturating_sub(bytes);
-        drop(state);
-        self.freed.notify_all();
+        let less = |taken: usize| Some(taken.saturating_sub(bytes));
+        // `less` never refuses.
+        let _ = self.taken.try_update(Ordering::AcqRel, Ordering::Acquire, less);
+        self.wake();
     }
 
     /// Ends all waiting.
     pub(crate) fn close(&self) {
-        self.state.lock().1 = true;
+        self.is_closed.store(true, Ordering::Release);
+        self.wake();
+    }
+
+    fn wake(&self) {
+        drop(self.waiting.lock());
         self.freed.notify_all();
     }
 
     /// Bytes taken.
     pub(crate) fn taken(&self) -> usize {
-        self.state.lock().0
+        self.taken.load(Ordering::Acquire)
     }
 
     /// The bound of the bytes taken.

@@ -16,7 +16,6 @@ use super::Group;
 use super::replica::Runner;
 use crate::consensus::adapters::instance::Instance;
 use crate::consensus::shared::api::Error;
-use crate::consensus::shared::completion::Completion;
 use crate::consensus::shared::log::Log;
 use crate::consensus::shared::types::{StoredMembership, Types, log_id};
 
@@ -99,7 +98,7 @@ impl<L: Log> Group<L> {
             let _ = self.read_index(&raft).await?;
         }
         let Some(last) = self.log().state().last else { return Ok(()) };
-        let applied = self.replica.applier.when_applied(log_id(last), &Completion::default());
+        let applied = self.replica.applier.barrier(log_id(last));
         let applied = tokio::time::timeout(BARRIER_TIMEOUT + 2 * self.sync_latency(), applied);
         applied.await.map_err(|_| Error::Timeout)?.map(drop)
     }

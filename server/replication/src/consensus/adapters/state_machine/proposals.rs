@@ -9,7 +9,7 @@ use crate::consensus::shared::log::Log;
 /// An empty queue keeps space for this many proposals.
 const CAPACITY_KEPT: usize = 16;
 
-/// In log order. There is one for each unapplied entry, and one for each waiting barrier.
+/// In log order. There is one for each unapplied entry, and one for each barrier that waits or was given up last at an entry.
 #[derive(Debug, Default)]
 pub(super) struct Proposals(VecDeque<(LogId, Sender)>);
 
@@ -34,10 +34,15 @@ impl<L: Log> Applier<L> {
             proposer.send(Applied::nothing());
         } else {
             let waiting = &mut state.proposals.0;
-            waiting.pop_back_if(|(_, proposer)| proposer.is_closed());
             waiting.insert(waiting.partition_point(|(other, _)| *other <= id), (id, proposer));
         }
         applied
+    }
+
+    /// As [`Applier::when_applied`] for a barrier. It replaces one that was given up, so that retries do not pile up.
+    pub(crate) fn barrier(&self, id: LogId) -> Receiver {
+        self.shared.lock().proposals.0.pop_back_if(|(_, proposer)| proposer.is_closed());
+        self.when_applied(id, &Completion::default())
     }
 
     /// Tells all proposers that the replica has stopped.
