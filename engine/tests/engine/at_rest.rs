@@ -36,6 +36,15 @@ fn readers_get_the_original_from_the_cache_the_memtable_and_the_disk() {
     let quick = log(&engine, 1).read_cached(Offset(0), Offset(i64::MAX), BYTES).unwrap();
     assert!(matches!(quick, Cached::Miss(_)), "too much to decompress without blocking");
     check(&log(&engine, 1));
+    let cached = |end, bytes_max| {
+        let mut taken = Vec::new();
+        log(&engine, 1).cached_entries(Index(0), Index(end), bytes_max, |entry| taken.push(entry));
+        taken
+    };
+    for (end, bytes_max) in [(3, usize::MAX), (2, usize::MAX), (3, 1), (3, 2 * BYTES + 200)] {
+        let read = log(&engine, 1).stored_entries(Index(0), Index(end), bytes_max).unwrap();
+        assert_eq!(cached(end, bytes_max), read);
+    }
     engine.release_memory().unwrap();
     check(&log(&engine, 1));
     drop(engine);

@@ -362,14 +362,18 @@ impl<L: Log> Applier<L> {
                 Content::Normal(Committed { kind, base_offset, next_offset, payload: bytes })
             }
         };
-        self.apply_content(entry.log_id, content)
+        self.apply_content(entry.log_id, content).map(|(applied, _)| applied)
     }
 
-    /// As [`Applier::apply_committed`].
-    pub(crate) fn apply_content(&self, id: LogId, content: Content<'_>) -> io::Result<Applied> {
+    /// As [`Applier::apply_committed`]. Also returns whether a checkpoint is due.
+    pub(crate) fn apply_content(
+        &self,
+        id: LogId,
+        content: Content<'_>,
+    ) -> io::Result<(Applied, bool)> {
         let mut state = self.shared.lock();
         if state.applied.is_some_and(|applied| applied.index >= id.index) {
-            return Ok(Applied::nothing());
+            return Ok((Applied::nothing(), false));
         }
         if let Content::Normal(entry) = &content
             && entry.base_offset < state.next_offset
@@ -380,7 +384,7 @@ impl<L: Log> Applier<L> {
         }
         let applied = state.apply(id, content);
         state.proposals.complete(id, &applied);
-        Ok(applied)
+        Ok((applied, state.checkpoint_is_due()))
     }
 
     /// What other replicas are being sent of the settled part of the log.
@@ -421,6 +425,12 @@ impl<L: Log> Applier<L> {
     /// Who belongs to the group, by what is applied here.
     pub(crate) fn membership(&self) -> StoredMembership {
         self.shared.lock().memberships.last()
+    }
+
+    /// Runs `read` on [`Applier::membership`] without a copy, and under the lock.
+    pub(crate) fn with_membership<T>(&self, read: impl FnOnce(&StoredMembership) -> T) -> T {
+        let (state, none) = (self.shared.lock(), StoredMembership::default());
+        read(state.memberships.newest().unwrap_or(&none))
     }
 
     /// Takes back the entries from `first` on, while no Raft instance runs, and returns the offset of the first record that is

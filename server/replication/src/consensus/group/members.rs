@@ -206,13 +206,13 @@ impl<L: Log> Group<L> {
     pub fn members(&self) -> Members {
         match self.running() {
             Some(raft) => members(&raft.server_metrics().borrow_watched().membership_config),
-            None => members(&self.replica.applier.membership()),
+            None => self.applied_members(),
         }
     }
 
     /// Who belongs to the group, by the entries that are applied here.
     pub fn applied_members(&self) -> Members {
-        members(&self.replica.applier.membership())
+        self.replica.applier.with_membership(members)
     }
 
     /// The voters of the current configuration; of both sides if it is joint.

@@ -80,7 +80,11 @@ impl Memberships {
 
     /// The one in force now.
     pub(crate) fn last(&self) -> StoredMembership {
-        self.0.back().cloned().unwrap_or_default()
+        self.newest().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn newest(&self) -> Option<&StoredMembership> {
+        self.0.back()
     }
 
     /// The one in force at an entry that is not older than the boundary.

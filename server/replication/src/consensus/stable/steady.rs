@@ -133,6 +133,8 @@ pub(crate) struct Steady<L: Log> {
     state: Mutex<State>,
     /// Whether the log has grown since the supervisor last observed it.
     is_written: AtomicBool,
+    /// As of the last applied entry. An append saves it, because applying must not wait for the engine's queue.
+    is_checkpoint_due: AtomicBool,
     is_waking: AtomicBool,
 }
 
@@ -158,6 +160,7 @@ impl<L: Log> Steady<L> {
             order: tokio::sync::Mutex::default(),
             state: Mutex::default(),
             is_written: AtomicBool::new(false),
+            is_checkpoint_due: AtomicBool::new(false),
             is_waking: AtomicBool::new(false),
         })
     }
@@ -268,7 +271,9 @@ impl<L: Log> Steady<L> {
         let last = entries.last().expect("an append has entries").log_id.index;
         let (stored, listener) = (entries.iter().cloned().map(to_engine), Arc::<Self>::clone(self));
         let offset = self.log().append_shared(stored, listener).map_err(to_io)?;
-        if let Err(error) = self.applier.save_due_checkpoint() {
+        if self.is_checkpoint_due.load(Ordering::Relaxed)
+            && let Err(error) = self.applier.save_due_checkpoint()
+        {
             jangbu_log::debug!(%error, "failed to save a checkpoint");
         }
         if !self.is_written.swap(true, Ordering::AcqRel) {
@@ -327,9 +332,9 @@ impl<L: Log> Steady<L> {
                     Some(Index(id.index - 1)),
                     "nothing else applies entries while a replica is quiesced"
                 );
-                self.applier
-                    .apply_content(id, entry.content())
-                    .expect("`open` has checked the offsets");
+                let applied = self.applier.apply_content(id, entry.content());
+                let (_, is_due) = applied.expect("`open` has checked the offsets");
+                self.is_checkpoint_due.store(is_due, Ordering::Relaxed);
             });
             state.applied = id.index;
         }
