@@ -22,7 +22,7 @@ use crate::consensus::exchange::supervision::TICK;
 use crate::consensus::shared::api::{Error, Members, ReplicaId};
 use crate::consensus::shared::log::Log;
 use crate::consensus::shared::to_the_end::to_the_end;
-use crate::consensus::shared::types::{LogId, Membership, Payload, StoredMembership, Types};
+use crate::consensus::shared::types::{self, LogId, Membership, Payload, StoredMembership, Types};
 
 /// For so long, at most, a write that came while the leadership is handed over is not answered.
 const HANDING_MAX: Duration = Duration::from_millis(500);
@@ -206,13 +206,13 @@ impl<L: Log> Group<L> {
     pub fn members(&self) -> Members {
         match self.running() {
             Some(raft) => members(&raft.server_metrics().borrow_watched().membership_config),
-            None => members(&self.replica.applier.membership()),
+            None => self.applied_members(),
         }
     }
 
     /// Who belongs to the group, by the entries that are applied here.
     pub fn applied_members(&self) -> Members {
-        members(&self.replica.applier.membership())
+        self.replica.applier.with_membership(members)
     }
 
     /// The voters of the current configuration; of both sides if it is joint.
@@ -256,7 +256,7 @@ impl<L: Log> Group<L> {
 /// Who a stored configuration names.
 pub(super) fn members(stored: &StoredMembership) -> Members {
     Members {
-        voters: stored.voter_ids().map(ReplicaId).collect(),
+        voters: types::voters(stored),
         learners: stored.membership().non_write_voter_ids().map(ReplicaId).collect(),
         joint: stored.membership().get_joint_config().len() > 1,
     }

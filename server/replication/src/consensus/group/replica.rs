@@ -36,7 +36,7 @@ use crate::consensus::shared::codec::{self, stored_vote};
 use crate::consensus::shared::flags::Flags;
 use crate::consensus::shared::log::{self, Log};
 use crate::consensus::shared::to_the_end::to_the_end;
-use crate::consensus::shared::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, log_id};
+use crate::consensus::shared::types::{LogId, SnapshotMeta, Types, Vote, log_id, voters};
 use crate::consensus::stable::steady::Steady;
 
 /// See [`Replica::waiting`].
@@ -132,8 +132,6 @@ impl<L: Log> Replica<L> {
 
     /// See [`crate::consensus::Group::sync_latency`].
     pub(super) fn sync_latency(&self) -> Duration {
-        let voters =
-            |members: &StoredMembership| Vec::from_iter(members.voter_ids().map(ReplicaId));
         let voters = match &*self.seat.read() {
             Seat::Awake(raft) => voters(&raft.server_metrics().borrow_watched().membership_config),
             Seat::Asleep(steady) => voters(&steady.members),
@@ -219,10 +217,14 @@ impl<L: Log> Replica<L> {
 }
 
 impl<L: Log> Remote for Replica<L> {
-    fn try_append(&self, append: Append) -> Option<Append> {
+    fn try_append(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+        responder: Responder,
+    ) -> Option<Responder> {
         match self.quiesced() {
-            Some(steady) => steady.try_follow(append),
-            None => Some(append),
+            Some(steady) => steady.try_follow(request, responder),
+            None => Some(responder),
         }
     }
 
@@ -289,10 +291,10 @@ impl<L: Log> Remote for Replica<L> {
             self.hear(request.vote, Instant::now());
             let (matching, busy) = (request.prev_log_id, "the replica is waiting for its disk");
             let (caller, outcome) = oneshot::channel();
-            let append =
-                Append { request, responder: Responder::new(Destination::Caller(caller), None) };
+            let responder = Responder::new(Destination::Caller(caller), None);
             let taken = async {
-                if let Some(append) = self.try_append(append) {
+                if let Some(responder) = self.try_append(&request, responder) {
+                    let append = Append { request, responder };
                     let permit = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| busy)?;
                     if let Some((Append { request, .. }, raft)) = self.offer(append).await {
                         if let Some(previous) = matching.filter(|id| !self.holds(id))
