@@ -12,6 +12,7 @@ mod compat;
 mod compile;
 mod explain;
 mod graph;
+mod in_place;
 mod number;
 pub(crate) mod outline;
 mod pattern;
@@ -34,6 +35,7 @@ use serde_json::Value;
 
 use self::compile::{Compiled, Parts};
 use self::graph::{Graph, Id, Node};
+use self::in_place::InPlace;
 use self::pattern::Patterns;
 use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
@@ -58,6 +60,8 @@ pub(crate) struct Json {
     patterns: Patterns,
     /// Absent if the patterns need [`walk`].
     validator: Option<Compiled>,
+    /// Built on first use, if the schema allows it.
+    in_place: OnceLock<Option<InPlace>>,
     /// Built on first use if there is a `validator`: valid payloads then do not need it.
     parts: OnceLock<Option<Parts>>,
 }
@@ -73,13 +77,14 @@ impl Format for Json {
         let (validator, parts) = if patterns.needs_walk {
             (None, Some(Parts::new(&graph, &patterns)?).into())
         } else {
-            (Some(compile::whole(&graph, &patterns)?), OnceLock::new())
+            (Some(compile::whole(&graph, &patterns, Patterns::options)?), OnceLock::new())
         };
         Ok(Self {
             text: document.to_string(),
             title: document.get("title").and_then(Value::as_str).map(str::to_owned),
             patterns,
             validator,
+            in_place: OnceLock::new(),
             graph,
             depth_max,
             parts,
@@ -102,17 +107,7 @@ impl Format for Json {
     }
 
     fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
-        let mut value = payload::parse(payload, self.depth_max)?;
-        let check = || match &self.validator {
-            Some(validator) => validator.is_valid(&value),
-            None => self.accepts(self.graph.root, &mut value),
-        };
-        if steps::within(payload.len(), check).map_err(at_root)? {
-            return Ok(());
-        }
-        let explained =
-            steps::within(payload.len(), || explain::explain(self, value, payload.len()));
-        Err(explained.unwrap_or_else(|_| at_root(explain::MISMATCH.to_owned())))
+        if self.accepts_in_place(payload) { Ok(()) } else { self.validate_tree(payload) }
     }
 
     fn record_name(&self, _payload: &[u8]) -> Option<Cow<'_, str>> {
@@ -148,6 +143,25 @@ impl Format for Json {
 }
 
 impl Json {
+    fn accepts_in_place(&self, payload: &[u8]) -> bool {
+        let in_place = self.in_place.get_or_init(|| InPlace::new(&self.graph, &self.patterns));
+        in_place.as_ref().is_some_and(|validator| validator.accepts(payload, self.depth_max))
+    }
+
+    fn validate_tree(&self, payload: &[u8]) -> Result<(), Violation> {
+        let mut value = payload::parse(payload, self.depth_max)?;
+        let check = || match &self.validator {
+            Some(validator) => validator.is_valid(&value),
+            None => self.accepts(self.graph.root, &mut value),
+        };
+        if steps::within(payload.len(), check).map_err(at_root)? {
+            return Ok(());
+        }
+        let explained =
+            steps::within(payload.len(), || explain::explain(self, value, payload.len()));
+        Err(explained.unwrap_or_else(|_| at_root(explain::MISMATCH.to_owned())))
+    }
+
     fn parts(&self) -> Option<&Parts> {
         self.parts.get_or_init(|| Parts::new(&self.graph, &self.patterns).ok()).as_ref()
     }

@@ -1,15 +1,16 @@
 //! Writes a graph as a flat draft 2020-12 document, and compiles that with the library.
 
 use std::collections::BTreeSet;
-use std::{mem, thread};
+use std::{fmt, mem, thread};
 
 use jangbu_panics::contain;
 use jsonschema::Validator;
+use jsonschema::json::{Json as Representation, SerdeJson};
 use serde_json::{Map, Value, json};
 
 use super::excerpt;
 use super::graph::{Graph, Id, Node};
-use super::pattern::Patterns;
+use super::pattern::{Options, Patterns};
 use crate::format::InvalidSchema;
 
 /// The nesting of subschemas in the document, which the library compiles recursively.
@@ -22,16 +23,20 @@ const DROP_STACK_BYTES_PER_NODE: usize = 4 << 10;
 const DROP_STACK_BYTES_MAX: usize = 1 << 20;
 
 /// The library's validator, whose destructor recurses along chains of definitions.
-#[derive(Debug)]
-pub(super) struct Compiled {
+pub(super) struct Compiled<R: Representation = SerdeJson> {
     /// Present until dropped.
-    validator: Option<Validator>,
+    validator: Option<Validator<R>>,
     node_count: usize,
 }
 
-impl Compiled {
-    fn new(graph: &Graph, patterns: &Patterns, document: &Value) -> Result<Self, InvalidSchema> {
-        let build = || patterns.options().build(document).map_err(excerpt);
+impl<R: Representation> Compiled<R> {
+    fn new(
+        graph: &Graph,
+        patterns: &Patterns,
+        options: fn(&Patterns) -> Options<R>,
+        document: &Value,
+    ) -> Result<Self, InvalidSchema> {
+        let build = || options(patterns).build(document).map_err(excerpt);
         let built = if graph.nodes.iter().any(Node::has_unevaluated) {
             with_stack(UNEVALUATED_STACK_BYTES, build)
                 .unwrap_or_else(|| Err("cannot start a thread".to_owned()))
@@ -43,12 +48,18 @@ impl Compiled {
         Ok(Self { validator: Some(validator), node_count: graph.nodes.len() })
     }
 
-    pub(super) fn is_valid(&self, value: &Value) -> bool {
+    pub(super) fn is_valid(&self, value: R::Node<'_>) -> bool {
         self.validator.as_ref().is_some_and(|validator| validator.is_valid(value))
     }
 }
 
-impl Drop for Compiled {
+impl<R: Representation> fmt::Debug for Compiled<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Compiled").field(&self.validator).finish()
+    }
+}
+
+impl<R: Representation> Drop for Compiled<R> {
     fn drop(&mut self) {
         let stack_bytes = self.node_count * DROP_STACK_BYTES_PER_NODE;
         if stack_bytes > DROP_STACK_BYTES_MAX
@@ -67,7 +78,11 @@ fn with_stack<T: Send>(stack_bytes: usize, work: impl FnOnce() -> T + Send) -> O
 }
 
 /// The validator of the root.
-pub(super) fn whole(graph: &Graph, patterns: &Patterns) -> Result<Compiled, InvalidSchema> {
+pub(super) fn whole<R: Representation>(
+    graph: &Graph,
+    patterns: &Patterns,
+    options: fn(&Patterns) -> Options<R>,
+) -> Result<Compiled<R>, InvalidSchema> {
     let mut uses = vec![0_usize; graph.nodes.len()];
     for id in graph.nodes.iter().flat_map(Node::children).chain([graph.root]) {
         uses[id.0] += 1;
@@ -78,7 +93,7 @@ pub(super) fn whole(graph: &Graph, patterns: &Patterns) -> Result<Compiled, Inva
         let definition = keywords(&graph[id], &mut |child| writer.subschema(child, 1));
         document["$defs"][id.0.to_string()] = patterns.apply(definition);
     }
-    Compiled::new(graph, patterns, &document)
+    Compiled::new(graph, patterns, options, &document)
 }
 
 /// Validates against any node: the library's own map of subschemas takes quadratic memory.
@@ -105,7 +120,7 @@ impl Parts {
             ("properties", table(&|id| reference(graph, id))),
             ("$defs", table(&define)),
         ]);
-        Compiled::new(graph, patterns, &document).map(Self)
+        Compiled::new(graph, patterns, Patterns::options, &document).map(Self)
     }
 
     /// Whether `value` is valid under a node other than the two constants.

@@ -1,6 +1,8 @@
-//! Measures JSON text without parsing it: the memory of its tree, and the length of each array and object.
+//! Measures JSON text without parsing it: its nesting, the memory of its tree, and the length of each array and object.
 //!
 //! The text need not be valid. The parser stops at the first error, and up to there the counts are upper bounds.
+
+use memchr::memchr_iter;
 
 use crate::memory::{ITEM_BYTES, MEMBER_BYTES, OBJECT_BYTES};
 
@@ -17,6 +19,23 @@ fn structure(text: &[u8]) -> impl Iterator<Item = u8> {
         is_in_string ^= *byte == b'"' && !is_escaped;
         is_escaped = is_in_string && !is_escaped && *byte == b'\\';
         !was_in_string && *byte > b' '
+    })
+}
+
+/// Whether arrays and objects are nested at most `depth_max` deep.
+pub(super) fn is_nested_within(text: &[u8], depth_max: usize) -> bool {
+    // Counting is vectorized, and settles most texts.
+    if memchr_iter(b'[', text).count() + memchr_iter(b'{', text).count() <= depth_max {
+        return true;
+    }
+    let mut depth = 0_usize;
+    structure(text).all(|byte| {
+        match byte {
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        depth <= depth_max
     })
 }
 

@@ -10,7 +10,8 @@ mod spelling;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use jsonschema::{Draft, Keyword, PatternOptions, ValidationError, ValidationOptions};
+use jsonschema::json::{Json as Representation, SerdeJson};
+use jsonschema::{Draft, Keyword, PatternOptions, Retrieve, ValidationError, ValidationOptions};
 use serde_json::{Value, json};
 
 use self::program::Program;
@@ -28,6 +29,9 @@ const PATTERNS_BYTES_MAX: usize = 64 << 20;
 const PATTERN_CACHE_BYTES_MAX: usize = 256 << 10;
 /// Replaces `pattern` in the library's document.
 const KEYWORD: &str = "backtrackingPattern";
+
+/// The library's options for validating the representation `R`.
+pub(super) type Options<R> = ValidationOptions<'static, Arc<dyn Retrieve>, R>;
 
 /// The patterns of a schema that the library does not take as they are written.
 #[derive(Debug)]
@@ -84,9 +88,15 @@ impl Patterns {
         schema
     }
 
+    /// Whether the library matches every pattern by itself, so that none uses the step budget.
+    pub(super) fn is_linear(&self) -> bool {
+        !self.needs_walk
+            && self.replaced.values().all(|each| matches!(each, Replacement::Linear(_)))
+    }
+
     /// The library's options for a document made with [`Self::apply`].
-    pub(super) fn options(&self) -> ValidationOptions<'static> {
-        let (options, replaced) = (linear(PATTERN_BYTES_MAX), Arc::clone(&self.replaced));
+    pub(super) fn options(&self) -> Options<SerdeJson> {
+        let (options, replaced) = (linear_options::<SerdeJson>(), Arc::clone(&self.replaced));
         if replaced.is_empty() {
             return options;
         }
@@ -99,15 +109,23 @@ impl Patterns {
     }
 }
 
-fn linear(bytes_max: usize) -> ValidationOptions<'static> {
+/// The library's options if [`Patterns::is_linear`].
+pub(super) fn linear_options<R: Representation>() -> Options<R> {
+    linear(PATTERN_BYTES_MAX)
+}
+
+fn linear<R: Representation>(bytes_max: usize) -> Options<R> {
     let patterns =
         PatternOptions::regex().size_limit(bytes_max).dfa_size_limit(PATTERN_CACHE_BYTES_MAX);
-    jsonschema::options().with_draft(Draft::Draft202012).offline().with_pattern_options(patterns)
+    jsonschema::options_for::<R>()
+        .with_draft(Draft::Draft202012)
+        .offline()
+        .with_pattern_options(patterns)
 }
 
 fn linear_bytes(pattern: &str) -> Option<usize> {
     let schema = json!({ "pattern": pattern });
-    PATTERN_SIZES.into_iter().find(|size| linear(*size).build(&schema).is_ok())
+    PATTERN_SIZES.into_iter().find(|size| linear::<SerdeJson>(*size).build(&schema).is_ok())
 }
 
 /// The pattern's charge in bytes, and its replacement if it needs one.

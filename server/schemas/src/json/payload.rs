@@ -13,7 +13,7 @@ use crate::format::Violation;
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
 /// A parsed value takes up to 100 times the bytes of its text, and a compressed record can be very large.
-const VALUES_MAX: usize = 1_000_000;
+pub(super) const VALUES_MAX: usize = 1_000_000;
 
 /// Parses one JSON value. Of properties with the same name, the last counts.
 pub(super) fn parse(payload: &[u8], depth_max: usize) -> Result<Value, Violation> {

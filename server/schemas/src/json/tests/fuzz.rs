@@ -33,6 +33,28 @@ fn values() -> impl Strategy<Value = Value> {
     })
 }
 
+/// JSON texts with what a `Value` cannot express: repeated keys, escapes, whitespace, and spellings of numbers.
+fn texts() -> impl Strategy<Value = String> {
+    let scalars = concat!(
+        "null true false 0 -0 1 1.0 10e-1 2 1.5 15E-1 -1 1e400 9007199254740993 18446744073709551615 ",
+        "18446744073709551616 -9223372036854775808 -9223372036854775809 01 ",
+        r#""" "a" "\u0061" "ab" "a\u0062" "é" "\ud83e\udd80" "\ud83e" "\n""#,
+    );
+    let keys = &["a", "b", "ab", "c", r"\u0061", r"a\u0062"][..];
+    let scalars: Vec<String> = scalars.split(' ').map(str::to_owned).collect();
+    select(scalars).prop_recursive(3, 8, 3, move |inner| {
+        let member =
+            || (select(keys), inner.clone()).prop_map(|(key, value)| format!("\"{key}\": {value}"));
+        prop_oneof![
+            4 => vec(inner.clone(), 0..3).prop_map(|items| format!("[{} ]", items.join(","))),
+            4 => vec(member(), 0..4).prop_map(|members| format!("{{{}}}", members.join(",\n"))),
+            // The library has other algorithms for long arrays and objects.
+            1 => vec(inner.clone(), 16..18).prop_map(|items| format!("[{}]", items.join(","))),
+            1 => vec(member(), 9..11).prop_map(|members| format!("{{{}}}", members.join(","))),
+        ]
+    })
+}
+
 /// Makes choices from a list of bytes, so that changing one byte gives a similar schema.
 struct Choices<'a> {
     bytes: std::slice::Iter<'a, u8>,
@@ -137,6 +159,24 @@ proptest! {
         for value in values {
             prop_assert_eq!(accepts(&walked, &value), original.is_valid(&value), "{} {}", text, value);
             prop_assert_eq!(accepts(&schema, &value), original.is_valid(&value), "{} {}", text, value);
+        }
+    }
+
+    #[test]
+    fn fuzz_text_and_tree_get_the_same_verdict(
+        bytes in vec(any::<u8>(), 80),
+        texts in vec(texts(), 20),
+        index in any::<usize>(),
+        byte in any::<u8>(),
+    ) {
+        let Ok(schema) = parse_with(&schema(&bytes, true), &[]) else { return Ok(()) };
+        for text in texts {
+            let mut damaged = text.clone().into_bytes();
+            damaged[index % text.len()] = byte;
+            for payload in [text.into_bytes(), damaged] {
+                let (in_place, tree) = (schema.accepts_in_place(&payload), schema.validate_tree(&payload));
+                prop_assert_eq!(in_place, tree.is_ok(), "{} {}", schema.text(), payload.escape_ascii());
+            }
         }
     }
 
