@@ -5,8 +5,8 @@
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use jangbu_ingest::proxy::{PartitionOffset, Produced};
 use jangbu_schemas::SchemaType;
-use serde::Serialize;
 
 use super::CONTENT_TYPE;
 use super::error::{Code, Error};
@@ -20,21 +20,6 @@ use crate::v1::produce::encoder::Encoder;
 use crate::v1::produce::producer::Producer;
 use crate::v1::produce::report::Report;
 use jangbu_coordinator::schemas::{self, Candidate, Form, Visibility};
-
-#[derive(Serialize)]
-struct Produced<'a> {
-    offsets: Vec<PartitionOffset<'a>>,
-    key_schema_id: Option<i32>,
-    value_schema_id: Option<i32>,
-}
-
-#[derive(Serialize)]
-struct PartitionOffset<'a> {
-    partition: Option<i32>,
-    offset: Option<i64>,
-    error_code: Option<u16>,
-    error: Option<&'a str>,
-}
 
 pub(crate) async fn to_topic(
     State(shared): State<Shared>,
@@ -141,8 +126,5 @@ fn render(report: &Report, ids: [Option<i32>; 2], out: &mut Vec<u8>) -> serde_js
         error: result.err().map(|failed| failed.message()),
     });
     let [key_schema_id, value_schema_id] = ids;
-    serde_json::to_writer(
-        out,
-        &Produced { offsets: offsets.collect(), key_schema_id, value_schema_id },
-    )
+    Produced { offsets: offsets.collect(), key_schema_id, value_schema_id }.put(out)
 }

@@ -1,19 +1,17 @@
-//! The body of a REST Proxy produce request, and how each embedded format turns its keys and values into bytes.
+//! How each embedded format of a REST Proxy produce request turns its keys and values into bytes.
 //!
 //! Keys and values are borrowed from the body, and are parsed further only for Avro and Protobuf.
 
 use axum::http::{HeaderMap, header};
-use base64::Engine;
+use jangbu_ingest::batches::{Entry, Span, Staged};
+use jangbu_ingest::json;
+use jangbu_ingest::proxy::{Body, put_binary};
 use jangbu_schemas::SchemaType;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::error::{Code, Error};
 use crate::v1::error::{ApiError, Kind};
-use crate::v1::produce::batches::{Entry, Span, Staged};
 use crate::v1::produce::encoder::{Encoder, Notation};
-use crate::v1::produce::json::{self, BASE64};
 
 /// The embedded format, which the content type names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,37 +41,6 @@ impl Format {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with records")]
-struct Body<'a> {
-    #[serde(borrow, deserialize_with = "json::records")]
-    records: Vec<Record<'a>>,
-    key_schema: Option<String>,
-    #[serde(default, deserialize_with = "integer")]
-    key_schema_id: Option<i32>,
-    value_schema: Option<String>,
-    #[serde(default, deserialize_with = "integer")]
-    value_schema_id: Option<i32>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a record")]
-struct Record<'a> {
-    #[serde(borrow)]
-    key: Option<&'a RawValue>,
-    #[serde(borrow)]
-    value: Option<&'a RawValue>,
-    #[serde(default, deserialize_with = "integer")]
-    partition: Option<i32>,
-}
-
-/// REST Proxy also takes a number in quotes.
-fn integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i32>, D::Error> {
-    let Some(given) = Option::<&RawValue>::deserialize(deserializer)? else { return Ok(None) };
-    let parsed = given.get().trim_matches('"').parse().map(Some);
-    parsed.map_err(|_| D::Error::custom(format!("{:.32} is not an integer", given.get())))
-}
-
 /// How a request names a schema.
 #[derive(Debug)]
 pub(super) enum Named {
@@ -92,7 +59,7 @@ pub(super) struct Encoding {
 }
 
 fn parse(body: &[u8]) -> Result<Body<'_>, Error> {
-    json::parse(body).map_err(|error| {
+    Body::parse(body).map_err(|error| {
         let is_empty = body.trim_ascii().is_empty();
         let code = if error.is_data() || is_empty { Code::Unprocessable } else { Code::Malformed };
         code.error(format!("invalid request body: {error}"))
@@ -153,42 +120,11 @@ impl Encoding {
     }
 }
 
-fn put_binary(literal: &str, out: &mut Vec<u8>) -> Result<(), String> {
-    let start = out.len();
-    let inner = literal.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    if BASE64.decode_vec(inner.ok_or("expected a Base64 string")?, out).is_ok() {
-        return Ok(());
-    }
-    // Some JSON libraries escape `/`, `+` or `=`.
-    out.truncate(start);
-    let text: String = serde_json::from_str(literal).map_err(|error| error.to_string())?;
-    BASE64.decode_vec(text, out).map_err(|error| format!("invalid Base64: {error}"))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn base64_may_be_escaped_or_unpadded() {
-        for literal in [r#""+/8=""#, r#""+/8""#, r#""\u002b\/8\u003d""#] {
-            let mut out = vec![1];
-            put_binary(literal, &mut out).unwrap();
-            assert_eq!(out, [1, 0xfb, 0xff], "{literal}");
-        }
-        for literal in ["1234", r#""a""#, r#""ä""#, "{}"] {
-            assert!(put_binary(literal, &mut Vec::new()).is_err(), "{literal}");
-        }
-    }
-
-    #[test]
-    fn integers_may_be_quoted() {
-        let body = parse(br#"{"value_schema_id": "6", "records": [{"partition": 1}]}"#).unwrap();
-        assert_eq!((body.value_schema_id, body.records[0].partition), (Some(6), Some(1)));
-        assert!(parse(br#"{"records": [{"partition": "first"}]}"#).is_err());
-    }
 
     proptest! {
         #[test]

@@ -1,18 +1,16 @@
 //! `POST /topics/{topic}/records`, and in its folder the write path that it shares with the REST Proxy API.
 //!
 //! ```text
-//! producer.rs (admit, read) → encoder.rs, json.rs → batches.rs → deliver.rs ⇄ append.rs (on each leader) → report.rs
+//! producer.rs (admit, read) → encoder.rs → server/ingest (parse, pack) → deliver.rs ⇄ append.rs (on each leader) → report.rs
 //! ```
 //!
 //! Invariant: a request with a record that cannot be encoded writes nothing.
 
 pub(crate) mod append;
-pub(crate) mod batches;
 pub(super) mod dead_letters;
 mod deliver;
 pub(crate) mod encoder;
 mod input;
-pub(crate) mod json;
 pub(crate) mod producer;
 mod quota;
 pub(crate) mod report;

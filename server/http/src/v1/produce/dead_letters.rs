@@ -10,13 +10,13 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use super::append::{Author, Failure};
-use super::batches::Batch;
 use super::deliver::deliver;
 use crate::v1::context::{Context, Services};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::Refusal;
 use jangbu_coordinator::Coordinators;
 use jangbu_coordinator::share::dead_letters::Writer;
+use jangbu_ingest::batches::Batch;
 
 #[derive(Debug)]
 struct Relaying {

@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::append::{self, Append, Author, Failure, Outcome};
-use super::batches::Batch;
 use crate::v1::context::Context;
 use crate::v1::error::ApiError;
+use jangbu_ingest::batches::Batch;
 
 /// How long after a request's start a round may begin.
 const ROUNDS_TIME: Duration = Duration::from_secs(10);

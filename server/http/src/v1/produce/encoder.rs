@@ -8,11 +8,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::json::put_compact;
 use crate::v1::context::Context;
 use crate::v1::conversions;
 use crate::v1::error::{ApiError, Kind};
 use jangbu_coordinator::schemas::{Code, Error, Form, Query, Request, Selector, Visibility};
+use jangbu_ingest::json::put_compact;
 
 /// How Avro values are spelled.
 #[derive(Debug, Clone, Copy)]

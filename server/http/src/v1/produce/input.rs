@@ -2,20 +2,19 @@
 
 use std::collections::HashMap;
 
-use base64::Engine;
 use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::batches::{Entry, Span, Staged};
 use super::encoder::{Encoder, Notation, refusal};
-use super::json::{self, BASE64};
 use super::producer::Producer;
 use crate::v1::context::Context;
 use crate::v1::error::{ApiError, Kind};
 use crate::v1::topics::guard;
 use jangbu_controller::Topic;
+use jangbu_ingest::batches::{Entry, Span, Staged};
+use jangbu_ingest::json;
 
 /// Distinct subject versions in one request.
 const SCHEMAS_MAX: usize = 16;
@@ -194,9 +193,7 @@ impl NewPayload {
 
     fn stage(&self, is_key: bool, schemas: &Schemas, staged: &mut Staged) -> Result<Span, String> {
         staged.field(|out| match self.format {
-            NewPayloadFormat::Base64 => BASE64
-                .decode_vec(&self.data, out)
-                .map_err(|error| format!("invalid Base64: {error}")),
+            NewPayloadFormat::Base64 => json::put_base64(&self.data, out),
             NewPayloadFormat::Schema => {
                 let encoder = &schemas[&self.schema_name(is_key)];
                 encoder.encode(

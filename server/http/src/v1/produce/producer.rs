@@ -17,7 +17,6 @@ use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::append::Author;
-use super::batches::{ENCODED_BYTES_MAX, Packing, Staged};
 use super::deliver::deliver;
 use super::quota::Throttle;
 use super::report::Report;
@@ -29,6 +28,7 @@ use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::Topic;
 use jangbu_coordinator::auto_create::auto_create_missing;
+use jangbu_ingest::batches::{ENCODED_BYTES_MAX, Packing, Staged};
 use jangbu_produce::{check_topic, check_writable};
 
 /// Up to this size, work runs on the connection's thread and memory is not counted.

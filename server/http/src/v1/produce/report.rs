@@ -1,8 +1,8 @@
 //! The result of each record of a request, from the outcomes of its batches.
 
 use super::append::Outcome;
-use super::batches::Packed;
 use crate::v1::error::{ApiError, Kind};
+use jangbu_ingest::batches::Packed;
 
 /// What became of a request's records.
 #[derive(Debug)]

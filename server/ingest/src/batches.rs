@@ -10,32 +10,35 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jangbu_wire::batch::{self, HEADER_BYTES, Header};
+use jangbu_wire::partitioner::Partitioner;
 use jangbu_wire::records::{Head, NO_HEADERS, NewRecord, put_headers};
 
-use jangbu_broker::lookup::Partitioner;
-
 /// The keys, values and headers of a request, once encoded. Schema defaults can make them larger than its body.
-pub(crate) const ENCODED_BYTES_MAX: usize = 16 << 20;
+pub const ENCODED_BYTES_MAX: usize = 16 << 20;
 /// A schema can make a small record slow to encode.
 const ENCODE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A key, a value or the encoded headers of a record, as a range of [`Staged`].
-pub(crate) type Span = Range<usize>;
+pub type Span = Range<usize>;
 
 /// A record whose bytes are in [`Staged`].
 #[derive(Debug, Default)]
-pub(crate) struct Entry {
-    pub(crate) partition: Option<i32>,
+pub struct Entry {
+    /// By default the key decides.
+    pub partition: Option<i32>,
     /// Not negative.
-    pub(crate) timestamp: Option<i64>,
-    pub(crate) key: Option<Span>,
-    pub(crate) value: Option<Span>,
-    pub(crate) headers: Option<Span>,
+    pub timestamp: Option<i64>,
+    /// `None` is a null key.
+    pub key: Option<Span>,
+    /// `None` is a tombstone.
+    pub value: Option<Span>,
+    /// From [`Staged::headers`].
+    pub headers: Option<Span>,
 }
 
 /// Encoded records that have no partition yet.
 #[derive(Debug)]
-pub(crate) struct Staged {
+pub struct Staged {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
     deadline: Instant,
@@ -43,39 +46,46 @@ pub(crate) struct Staged {
 
 /// How records become batches.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Packing {
-    pub(super) partition_count: usize,
+pub struct Packing {
+    /// Of the topic.
+    pub partition_count: usize,
     /// For records with neither a partition nor a key.
-    pub(super) default_partition: i32,
-    pub(super) batch_bytes_max: usize,
-    pub(super) now_ms: i64,
+    pub default_partition: i32,
+    /// The size limit of a batch, with its header.
+    pub batch_bytes_max: usize,
+    /// For records without a timestamp.
+    pub now_ms: i64,
 }
 
 /// A record batch.
 #[derive(Debug)]
-pub(super) struct Batch {
-    pub(super) partition: i32,
+pub struct Batch {
+    /// Where it is written.
+    pub partition: i32,
     /// Its records, as a range of [`Packed::positions`].
-    pub(super) records: Range<usize>,
-    pub(super) bytes: Bytes,
+    pub records: Range<usize>,
+    /// Uncompressed, with its header.
+    pub bytes: Bytes,
 }
 
 /// The batches of a request, by partition and then in order.
 #[derive(Debug)]
-pub(super) struct Packed {
-    pub(super) batches: Vec<Batch>,
+pub struct Packed {
+    /// Those of one partition are adjacent.
+    pub batches: Vec<Batch>,
     /// The position in the request of each record of the batches.
-    pub(super) positions: Vec<usize>,
+    pub positions: Vec<usize>,
 }
 
 impl Staged {
-    pub(crate) fn with_capacity(records: usize, bytes: usize) -> Self {
+    /// Reserves room for `records` whose fields take `bytes`. The time limit starts now.
+    pub fn with_capacity(records: usize, bytes: usize) -> Self {
         let deadline = Instant::now() + ENCODE_TIME_MAX;
         Self { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(records), deadline }
     }
 
     /// Stages the key or value that `write` appends.
-    pub(crate) fn field<E>(
+    pub fn field<E>(
         &mut self,
         write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
     ) -> Result<Span, E> {
@@ -84,7 +94,8 @@ impl Staged {
         Ok(start..self.bytes.len())
     }
 
-    pub(super) fn headers<'a>(
+    /// Stages the keys and values of a record's headers.
+    pub fn headers<'a>(
         &mut self,
         headers: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Span {
@@ -97,7 +108,7 @@ impl Staged {
     ///
     /// # Errors
     /// A message, once the records exceed [`ENCODED_BYTES_MAX`] or [`ENCODE_TIME_MAX`].
-    pub(crate) fn push(&mut self, entry: Entry) -> Result<(), String> {
+    pub fn push(&mut self, entry: Entry) -> Result<(), String> {
         if self.bytes.len() > ENCODED_BYTES_MAX {
             return Err(format!("the encoded records exceed {ENCODED_BYTES_MAX} bytes"));
         }
@@ -109,17 +120,19 @@ impl Staged {
         Ok(())
     }
 
-    pub(super) fn encoded_bytes(&self) -> usize {
+    /// The size of everything that is staged.
+    pub fn encoded_bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// A partition that a record names and a topic of `count` partitions lacks.
-    pub(super) fn unknown_partition(&self, count: usize) -> Option<i32> {
+    pub fn unknown_partition(&self, count: usize) -> Option<i32> {
         let mut named = self.entries.iter().filter_map(|entry| entry.partition);
         named.find(|index| !usize::try_from(*index).is_ok_and(|index| index < count))
     }
 
-    pub(super) fn pack(&self, packing: Packing) -> Packed {
+    /// Partitions the records, and packs each partition's into batches.
+    pub fn pack(&self, packing: Packing) -> Packed {
         let partition_of = |entry: &Entry| match (entry.partition, self.get(entry.key.as_ref())) {
             (Some(partition), _) => partition,
             (None, Some(key)) => Partitioner::Murmur2.partition(key, packing.partition_count),
