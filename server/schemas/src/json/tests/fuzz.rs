@@ -171,12 +171,11 @@ proptest! {
     ) {
         let Ok(schema) = parse_with(&schema(&bytes, true), &[]) else { return Ok(()) };
         for text in texts {
+            let is_valid = schema.validate_tree(text.as_bytes()).is_ok();
+            prop_assert_eq!(schema.accepts_in_place(text.as_bytes()), is_valid, "{} {}", schema.text(), text);
             let mut damaged = text.clone().into_bytes();
             damaged[index % text.len()] = byte;
-            for payload in [text.into_bytes(), damaged] {
-                let (in_place, tree) = (schema.accepts_in_place(&payload), schema.validate_tree(&payload));
-                prop_assert_eq!(in_place, tree.is_ok(), "{} {}", schema.text(), payload.escape_ascii());
-            }
+            prop_assert_eq!(schema.validate(&damaged), schema.validate_tree(&damaged));
         }
     }
 
