@@ -182,8 +182,8 @@ impl Node {
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
         let cores = jangbu_base::platform::cores();
         let replicas = Replicas::new(
-            controller.broker(),
             opened.engine.clone(),
+            Arc::clone(&ports.disk),
             Arc::clone(&controller),
             Arc::clone(&metrics),
             opened.cluster.network.clone(),

@@ -30,8 +30,6 @@ fn refused_code(error: &producers::Refused) -> ResponseError {
             ResponseError::InvalidTxnState
         }
         producers::Refused::StaleCoordinator { .. } => ResponseError::TransactionCoordinatorFenced,
-        // Every client retries this, and knows that the batch was not stored.
-        producers::Refused::Full { .. } => ResponseError::NotEnoughReplicas,
     }
 }
 

@@ -34,6 +34,7 @@ use jangbu_base::config::kafka::PAYLOAD_FILES;
 use jangbu_base::config::memory::Sizes;
 use jangbu_base::platform::hash::FastMap;
 use jangbu_base::platform::{self, spawn_blocking};
+use jangbu_base::resources::disk::Disk;
 use jangbu_base::resources::journal::Cursor;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_controller::{Controller, TopicPartition, replica_id};
@@ -73,8 +74,8 @@ impl Replicas {
     /// # Errors
     /// When the system gives no threads.
     pub fn new(
-        broker: i32,
         engine: Engine,
+        volume: Arc<Disk>,
         controller: Arc<Controller>,
         metrics: Arc<Metrics>,
         network: Network,
@@ -90,10 +91,10 @@ impl Replicas {
             quick: Arc::new(Quick::new(cores)),
             remote,
         };
-        let producers = Arc::new(Room::new(sizes.producers));
+        let producers = Arc::new(Room::new(sizes.producers, engine.directory().to_owned(), volume));
         Ok(Self {
             losses: jangbu_panics::sync::Mutex::new(losses::Losses::load(&engine)),
-            broker,
+            broker: controller.broker(),
             engine,
             controller,
             running: RwLock::default(),
@@ -120,6 +121,11 @@ impl Replicas {
     /// Changes when a leader, here or elsewhere, begins to answer for a partition that runs here.
     pub fn terms(&self) -> &Terms {
         &self.shared.terms
+    }
+
+    /// The memory and the file for producer state.
+    pub fn producers(&self) -> &Room {
+        &self.shared.producers
     }
 
     /// The way to the other replicas of the partitions.

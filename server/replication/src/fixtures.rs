@@ -1,14 +1,18 @@
 //! Batches, markers and a stored log for the unit tests of transactions.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jangbu_base::resources::disk::{Disk, Sizing};
 use jangbu_engine::batch::{self, Header, Marker};
 use jangbu_engine::{
     Engine, EntryKind, Index, NewEntry, Offset, Options, PartitionId, PartitionLog, RetentionClass,
     Term,
 };
 use tempfile::TempDir;
+
+use crate::producers::Room;
 
 /// The attribute bit of a transactional batch.
 pub(super) const TRANSACTIONAL: i16 = 0x10;
@@ -43,6 +47,13 @@ pub(super) fn thinned(batch: &Bytes, removed: i32) -> Bytes {
 /// The header of a transactional batch of one record.
 pub(super) fn header(producer_id: i64, epoch: i16, sequence: i32) -> Header {
     Header::parse(&encode(TRANSACTIONAL, producer_id, epoch, sequence)).unwrap()
+}
+
+/// Room for `bytes_max` of producer state, with its file in `dir`.
+pub(super) fn room(dir: &Path, bytes_max: usize) -> Arc<Room> {
+    let sizing = Sizing { engine: Options::default(), reserve: Some(0) };
+    let disk = Arc::new(Disk::new(dir.to_owned(), sizing, None));
+    Arc::new(Room::new(bytes_max, dir.to_owned(), disk))
 }
 
 /// A marker of coordinator epoch 0.

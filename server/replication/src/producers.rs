@@ -1,7 +1,7 @@
 //! Idempotent and transactional producers of one partition (KIP-98): which batch comes next, which was seen before.
 //!
-//! Pure state; no clock, no I/O. Its committed part is the same on every replica, but for silent producers, which each forgets
-//! by itself.
+//! It has no clock. Its committed part is the same on every replica, but for expired producers, which each forgets by itself.
+//! A lack of memory moves producers to the disk, and neither forgets nor refuses any.
 //!
 //! Invariant: recording a batch or marker again changes nothing, whatever was recorded since.
 //!
@@ -11,9 +11,13 @@ pub(crate) mod checkpoint;
 mod entry;
 mod marker_time;
 mod open;
+mod pages;
 mod room;
+mod scratch;
 mod sequences;
 mod table;
+
+use std::sync::Arc;
 
 use jangbu_engine::Offset;
 use jangbu_engine::batch::{Header, Marker};
@@ -24,8 +28,6 @@ pub(crate) use marker_time::MarkerTime;
 pub(crate) use open::OpenTransaction;
 pub use open::OpenTransactions;
 pub use room::Room;
-pub(crate) use room::Share;
-use room::Size;
 use table::Table;
 
 /// Where a batch is that was sent before.
@@ -59,11 +61,6 @@ pub enum Refused {
         "marker of producer {producer_id} has stale coordinator epoch {epoch}; the current one is {current}"
     )]
     StaleCoordinator { producer_id: i64, epoch: i32, current: i32 },
-    /// The memory for producer state is taken by producers that may still retry. The batch can be sent again.
-    #[error(
-        "no memory for the state of producer {producer_id} until others expire; retry, reuse producers, or raise --memory"
-    )]
-    Full { producer_id: i64 },
 }
 
 /// A producer as operators are told of it.
@@ -101,6 +98,14 @@ impl PartialEq for Producers {
 }
 
 impl Producers {
+    pub(crate) fn new(room: Arc<Room>) -> Self {
+        Self { table: Table::new(room), marked: Offset(0) }
+    }
+
+    pub(crate) fn room(&self) -> Arc<Room> {
+        self.table.room()
+    }
+
     /// A copy of a producer's committed state.
     pub(crate) fn get(&self, producer_id: i64) -> Option<Producer> {
         self.entry(producer_id).committed
@@ -112,12 +117,18 @@ impl Producers {
     }
 
     /// See [`Table::update`].
-    pub(crate) fn update<T>(&mut self, id: i64, change: impl FnOnce(&mut Entry, bool) -> T) -> T {
+    pub(crate) fn update<T>(&mut self, id: i64, change: impl FnOnce(&mut Entry) -> T) -> T {
         self.table.update(id, change)
     }
 
-    pub(crate) fn size(&self) -> Size {
-        self.table.size()
+    /// An estimate of what they take in a checkpoint.
+    pub(crate) fn checkpoint_bytes(&self) -> usize {
+        self.table.encoded_bytes()
+    }
+
+    /// See [`Table::spill_silent`].
+    pub(crate) fn spill_silent(&mut self, end: Offset) {
+        self.table.spill_silent(end);
     }
 
     /// Where exactly this batch is, if it is committed and remembered.
@@ -228,12 +239,12 @@ impl Producers {
     /// Remembers a committed batch, which is then no longer in flight. One that is not behind what is remembered of its producer
     /// was recorded before: this state may be newer than the place in the log from which it is applied again.
     pub fn record(&mut self, batch: &Header, base_offset: Offset) {
-        self.update(batch.producer_id, |entry, _| entry.record(batch, base_offset));
+        self.update(batch.producer_id, |entry| entry.record(batch, base_offset));
     }
 
     /// The same for a committed marker.
     pub(crate) fn record_marker(&mut self, marker: &Marker, time: MarkerTime, offset: Offset) {
-        self.update(marker.producer_id, |entry, _| entry.record_marker(marker, time, offset));
+        self.update(marker.producer_id, |entry| entry.record_marker(marker, time, offset));
     }
 }
 

@@ -6,7 +6,7 @@
 
 use jangbu_engine::open_files_limit;
 
-/// Standard streams, the runtime, listeners, a connection that is being refused, the spill file, and reads of `/proc`.
+/// Standard streams, the runtime, listeners, a connection that is being refused, two spill files, and reads of `/proc`.
 const PROCESS: usize = 20;
 /// Connections from one other node: four lanes, and one that replaces a lane or carries a single request.
 const PER_PEER: usize = 5;

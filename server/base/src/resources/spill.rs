@@ -108,7 +108,11 @@ impl Spill {
     }
 }
 
-fn create_unlinked(path: &Path) -> io::Result<File> {
+/// Opens a temporary file, which takes no space once it is closed.
+///
+/// # Errors
+/// When it cannot be created or unlinked.
+pub fn create_unlinked(path: &Path) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -17,8 +17,7 @@ use jangbu_base::platform::spawn_blocking;
 const LOOKS: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often silent producers expire, as in Kafka. It is also the least time for which a crowded replica keeps one, so it must
-/// exceed the delivery timeouts of clients: by default 2 minutes in Java and 5 in librdkafka.
+/// How often silent producers expire, as in Kafka. It is also the least time for which one with old timestamps is kept.
 const PRODUCERS_EVERY: Duration = Duration::from_secs(600);
 /// How often the read cache shrinks to what its readers need.
 const READ_CACHE_EVERY: Duration = Duration::from_secs(10);
@@ -69,7 +68,9 @@ pub async fn run(broker: Arc<Broker>) {
         }
         if clock::monotonic() >= looked + PRODUCERS_EVERY {
             looked = clock::monotonic();
-            forget_silent_producers(&broker);
+            let broker = Arc::clone(&broker);
+            // It reads the spilled producers. A panic has been reported where it happened.
+            let _ = spawn_blocking(move || forget_silent_producers(&broker)).await;
         }
     }
 }

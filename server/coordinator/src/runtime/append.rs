@@ -173,7 +173,6 @@ fn refusal(error: &partition::Error) -> ResponseError {
         partition::Error::Refused(Refused::Unverified { .. }) => {
             ResponseError::CoordinatorLoadInProgress
         }
-        partition::Error::Refused(Refused::Full { .. }) => ResponseError::CoordinatorLoadInProgress,
         _ => partition_code(error),
     }
 }

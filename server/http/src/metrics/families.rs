@@ -136,6 +136,21 @@ static FAMILIES: &[Family] = &[
         "Bytes of slow clients' requests and responses in the spill file, which holds at most 4 GiB.",
         |from, page| page.value(from.broker.spill.used_bytes()),
     ),
+    gauge(
+        "jangbu_producer_state_bytes",
+        "Bytes of producer state in memory, beyond 256 KiB for each replica.",
+        |from, page| page.value(from.broker.replicas.producers().used_bytes() as u64),
+    ),
+    gauge(
+        "jangbu_producer_state_limit_bytes",
+        "Limit on jangbu_producer_state_bytes; near the limit producer state is spilled to disk.",
+        |from, page| page.value(from.broker.replicas.producers().bytes_max() as u64),
+    ),
+    gauge(
+        "jangbu_producer_state_spilled_bytes",
+        "Bytes of producer state in a temporary file.",
+        |from, page| page.value(from.broker.replicas.producers().spilled_bytes()),
+    ),
     gauge("jangbu_connections_open", "Open client connections.", |from, page| {
         page.value(from.metrics.connections_open.get());
     }),

@@ -395,7 +395,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
     }
 
     fn checkpoint_bytes(&self) -> u64 {
-        self.progress.tables.lock().producers.size().checkpoint_bytes as u64
+        self.progress.tables.lock().producers.checkpoint_bytes() as u64
     }
 
     /// The reset moves the local start, which must not show as the log start.
@@ -406,7 +406,8 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
     }
 
     fn restore(&mut self, bytes: &[u8], next_offset: Offset) -> Result<(), String> {
-        let (producers, stored) = checkpoint::decode(bytes)?;
+        let room = self.progress.tables.lock().producers.room();
+        let (producers, stored) = checkpoint::decode(bytes, room)?;
         let open = if stored.position == next_offset.0 {
             OpenTransactions::decode(&stored.open)?
         } else {

@@ -3,9 +3,7 @@
 //! Beside a producer's committed state stands a tentative one, which includes what is proposed and not yet committed. It is valid
 //! for this leader in this term only.
 //!
-//! Invariants:
-//! - A transactional batch is admitted only while its transaction is open in its epoch, or with a valid guard.
-//! - No producer is forgotten to make room before it has been silent from one expiry to the next; new ones are refused instead.
+//! Invariant: a transactional batch is admitted only while its transaction is open in its epoch, or with a valid guard.
 //!
 //! Not here: sequence and epoch rules (`producers/`), guards (`guards.rs`), positions and checkpoints (`machine.rs`).
 
@@ -16,9 +14,7 @@ use jangbu_engine::{Offset, Term};
 
 use super::guards::{Guard, Guards, Validity};
 use crate::mutation::{self, Mutation};
-use crate::producers::{
-    Entry, MarkerTime, OpenTransactions, Producers, Refused, Room, Seen, Share,
-};
+use crate::producers::{Entry, MarkerTime, OpenTransactions, Producers, Refused, Room, Seen};
 
 /// What to do with a batch, given also what is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +33,6 @@ pub(super) struct Tables {
     pub(super) producers: Producers,
     pub(super) open: OpenTransactions,
     guards: Guards,
-    share: Share,
 }
 
 /// Whether a producer's transaction is open after what is in flight.
@@ -95,17 +90,12 @@ fn admit(
 
 impl Tables {
     pub(super) fn new(room: Arc<Room>) -> Self {
-        Self { share: Share::new(room), ..Self::default() }
+        Self { producers: Producers::new(room), ..Self::default() }
     }
 
     /// Starts again from a checkpoint.
     pub(super) fn replace(&mut self, producers: Producers, open: OpenTransactions) {
         (self.producers, self.open, self.guards) = (producers, open, Guards::default());
-        self.account();
-    }
-
-    fn account(&mut self) {
-        self.share.set(self.producers.size());
     }
 
     /// Drops what belongs to earlier terms. False if `term` itself is over.
@@ -138,32 +128,25 @@ impl Tables {
         guard: Option<Guard>,
         follows_lost: impl Fn() -> bool,
     ) -> Result<Judgement, Refused> {
-        let Self { producers, open, guards, share } = self;
+        let Self { producers, open, guards } = self;
         let producer_id = batch.producer_id;
-        let judgement = producers.update(producer_id, |entry, would_grow| {
+        producers.update(producer_id, |entry| {
             if let Some(seen) = entry.committed.as_ref().and_then(|it| it.duplicate(batch)) {
                 return Ok(Judgement::Duplicate(seen));
             }
             let is_open = is_open(entry, producer_id, open);
-            // Before the sequence is checked, so that the batches behind a refused one are refused alike.
-            if would_grow && !is_open && share.is_full() {
-                return Err(Refused::Full { producer_id });
-            }
             admit(entry, is_open, batch, guard, guards, follows_lost)
-        });
-        self.account();
-        judgement
+        })
     }
 
-    /// Judges a marker and, unless it is refused, remembers it as in flight. A marker always finds room.
+    /// Judges a marker and, unless it is refused, remembers it as in flight.
     pub(super) fn judge_marker(&mut self, marker: &Marker, is_v2: bool) -> Result<(), Refused> {
         let entry = self.producers.entry(marker.producer_id);
         if let Some(known) = entry.current() {
             known.check_marker(marker, is_v2, is_open(&entry, marker.producer_id, &self.open))?;
         }
         self.guards.record(marker, is_v2);
-        self.producers.update(marker.producer_id, |entry, _| entry.propose_marker(marker));
-        self.account();
+        self.producers.update(marker.producer_id, |entry| entry.propose_marker(marker));
         Ok(())
     }
 
@@ -173,7 +156,6 @@ impl Tables {
         if batch.is_transactional() {
             self.open.record(batch, base_offset);
         }
-        self.account();
     }
 
     /// Applies a committed marker, and returns the first offset of the transaction that it ends, if any.
@@ -184,7 +166,6 @@ impl Tables {
         offset: Offset,
     ) -> Option<Offset> {
         self.producers.record_marker(marker, time, offset);
-        self.account();
         self.open.close(marker.producer_id)
     }
 
@@ -195,20 +176,19 @@ impl Tables {
 
     pub(super) fn forget_in_flight(&mut self) {
         self.producers.forget_in_flight();
-        self.account();
     }
 
-    /// Forgets the producers that have written nothing since this was called last. While memory is plentiful, those whose newest
-    /// batch has a timestamp of `since_ms` or later stay.
+    /// Forgets the producers that have written nothing since this was called last, unless their newest batch has a timestamp of
+    /// `since_ms` or later.
     pub(super) fn expire(&mut self, since_ms: i64) {
         let end = self.producers.mark();
-        self.forget_silent(end, if self.share.is_crowded() { i64::MAX } else { since_ms });
+        self.forget_silent(end, since_ms);
+        self.producers.spill_silent(end);
     }
 
     /// See [`Producers::forget_silent`]. Spares producers with an open transaction.
     pub(super) fn forget_silent(&mut self, end: Offset, since_ms: i64) {
         self.producers.forget_silent(end, since_ms, |id| self.open.first_of(id).is_some());
-        self.account();
     }
 
     /// See [`Producers::limit`]. Spares producers with an open transaction.

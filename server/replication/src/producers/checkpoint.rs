@@ -1,5 +1,9 @@
 //! A partition's checkpoint as bytes. The producers are its first field, and are converted one at a time: all their messages
 //! together would take several times the memory of the table.
+//!
+//! A checkpoint has every producer, also the spilled ones, and is in memory as a whole.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_base::protocol::proto::partition as proto;
@@ -8,50 +12,56 @@ use prost::Message;
 
 use super::entry::Producer;
 use super::sequences::Span;
-use super::table::Builder;
-use super::{Producers, Seen};
+use super::{Producers, Room, Seen};
 
 /// The key of `Checkpoint.producers`: field 1, length-delimited.
 const PRODUCERS_KEY: u8 = 0x0a;
 
 /// The checkpoint with `producers` and the other fields of `rest`.
 pub(crate) fn encode(producers: &Producers, rest: &proto::Checkpoint) -> Bytes {
-    let mut bytes = Vec::with_capacity(producers.size().checkpoint_bytes + rest.encoded_len());
-    for (id, producer) in producers.table.iter() {
-        bytes.push(PRODUCERS_KEY);
-        let stored = encode_producer(id, &producer);
-        stored.encode_length_delimited(&mut bytes).expect("a vector grows");
-    }
+    let mut bytes = Vec::with_capacity(producers.checkpoint_bytes() + rest.encoded_len());
+    producers.table.encode(&mut bytes);
     rest.encode(&mut bytes).expect("a vector grows");
     bytes.into()
 }
 
+/// Appends one producer's field.
+pub(super) fn append(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
+    bytes.push(PRODUCERS_KEY);
+    encode_producer(id, producer).encode_length_delimited(bytes).expect("a vector grows");
+}
+
 /// The producers of a checkpoint, and its other fields.
-pub(crate) fn decode(bytes: &[u8]) -> Result<(Producers, proto::Checkpoint), String> {
-    let mut table = Builder::default();
-    let rest = visit(bytes, |stored| {
-        table.add(stored.id, decode_producer(stored)?);
-        Ok(())
-    })?;
-    Ok((Producers { table: table.finish(), ..Producers::default() }, rest))
+pub(crate) fn decode(
+    bytes: &[u8],
+    room: Arc<Room>,
+) -> Result<(Producers, proto::Checkpoint), String> {
+    let mut producers = Producers::new(room);
+    let rest = visit(bytes, |id, it| producers.update(id, |entry| entry.committed = Some(it)))?;
+    Ok((producers, rest))
 }
 
 /// A checkpoint without its producers.
 pub(crate) fn decode_rest(bytes: &[u8]) -> Result<proto::Checkpoint, String> {
-    visit(bytes, |_| Ok(()))
+    visit(bytes, |_, _| {})
 }
 
-fn visit(
+/// Calls `each` with the producers of a checkpoint, and returns its other fields.
+pub(super) fn visit(
     mut bytes: &[u8],
-    mut each: impl FnMut(&proto::Producer) -> Result<(), String>,
+    mut each: impl FnMut(i64, Producer),
 ) -> Result<proto::Checkpoint, String> {
     while let Some(field) = bytes.strip_prefix(&[PRODUCERS_KEY]) {
         bytes = field;
-        each(&proto::Producer::decode_length_delimited(&mut bytes).map_err(|e| e.to_string())?)?;
+        let stored =
+            proto::Producer::decode_length_delimited(&mut bytes).map_err(|e| e.to_string())?;
+        each(stored.id, decode_producer(&stored)?);
     }
     let mut rest = proto::Checkpoint::decode(bytes).map_err(|e| e.to_string())?;
     // Protobuf allows fields in any order.
-    std::mem::take(&mut rest.producers).iter().try_for_each(each)?;
+    for stored in std::mem::take(&mut rest.producers) {
+        each(stored.id, decode_producer(&stored)?);
+    }
     Ok(rest)
 }
 

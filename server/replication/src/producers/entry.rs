@@ -9,7 +9,7 @@ use super::sequences::{BATCHES_MAX, Sequences, Span, is_sequenced, shift_in, spa
 use super::{MarkerTime, Seen};
 
 /// A producer's committed state.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct Producer {
     pub(super) sequences: Sequences,

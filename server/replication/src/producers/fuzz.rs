@@ -42,7 +42,7 @@ fn recorded(batches: &[Header]) -> Producers {
 }
 
 fn decoded(bytes: &[u8]) -> Result<Producers, String> {
-    checkpoint::decode(bytes).map(|(producers, _)| producers)
+    checkpoint::decode(bytes, Arc::default()).map(|(producers, _)| producers)
 }
 
 fn encoded(producers: &Producers) -> Vec<u8> {
@@ -96,7 +96,7 @@ proptest! {
         let stored = producers.table.iter().map(|(id, it)| checkpoint::encode_producer(id, &it));
         let whole = proto::Checkpoint { producers: stored.collect(), ..rest.clone() };
         prop_assert_eq!(bytes.to_vec(), whole.encode_to_vec());
-        prop_assert_eq!(checkpoint::decode(&bytes), Ok((producers, rest)));
+        prop_assert_eq!(checkpoint::decode(&bytes, Arc::default()), Ok((producers, rest)));
     }
 
     #[test]

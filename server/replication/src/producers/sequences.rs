@@ -38,7 +38,7 @@ pub(super) fn shift_in<T: Copy>(slots: &mut [T; BATCHES_MAX], newest: T) {
     slots[BATCHES_MAX - 1] = newest;
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sequences {
     pub(crate) epoch: i16,
     /// Its batches are from a backup. It may have moved on since, so they only tell duplicates.

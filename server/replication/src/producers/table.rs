@@ -1,145 +1,99 @@
-//! The entries of a partition's producers, by id.
+//! The entries of a partition's producers, by id: in a map while there is memory, and otherwise in pages on the disk.
 //!
-//! Short-lived producers are the many, and most write one batch to a partition. Those are packed into a sorted vector, at an
-//! eighth of the size. Ids rise with time, so it changes near its end.
+//! A map that is full and may not grow spills the producers that have been silent longest. An update brings one back.
 //!
-//! Invariant: a producer is in the map or in the vector, never in both.
+//! Invariants:
+//! - A producer is in the map or in the pages, never in both. Where it is changes no result.
+//! - A producer with something in flight is in the map, and using one that is there takes no I/O and no allocation.
 
-use std::collections::hash_map;
+use std::sync::Arc;
 
 use jangbu_base::platform::hash::FastMap;
+use jangbu_engine::Offset;
 
-use super::Seen;
+use super::checkpoint;
 use super::entry::{Entry, Producer};
-use super::room::Size;
+use super::pages::Pages;
+use super::room::{Room, Share};
 
-/// About what an entry with five batches, and a [`Single`], take in a checkpoint.
+/// About what an entry with five batches takes in a checkpoint.
 const ENTRY_ENCODED_BYTES: usize = 160;
-const SINGLE_ENCODED_BYTES: usize = 40;
-
-/// A producer with nothing but its first batch.
-#[derive(Debug, Clone, Copy)]
-struct Single {
-    id: i64,
-    place: Seen,
-    last_sequence: i32,
-    epoch: i16,
-    is_restored: bool,
-}
-
-impl Single {
-    /// `None` if anything would be lost.
-    fn pack(id: i64, producer: &Producer) -> Option<Self> {
-        let sequences = &producer.sequences;
-        if sequences.slots().len() != 1 {
-            return None;
-        }
-        let ((first_sequence, last_sequence), place) = producer.newest()?;
-        let is_all = first_sequence == 0
-            && producer.last_timestamp == place.timestamp
-            && producer.unsequenced.is_none()
-            && producer.marker_timestamp.is_none()
-            && sequences.coordinator_epoch.is_none();
-        let (epoch, is_restored) = (sequences.epoch, sequences.is_restored);
-        is_all.then_some(Self { id, place, last_sequence, epoch, is_restored })
-    }
-
-    fn unpack(self) -> Producer {
-        let mut producer = Producer::new(self.epoch);
-        producer.push((0, self.last_sequence), self.place);
-        producer.last_timestamp = self.place.timestamp;
-        producer.sequences.is_restored = self.is_restored;
-        producer
-    }
-}
-
-#[derive(Debug, Clone, Default)]
-struct Singles(Vec<Single>);
-
-impl Singles {
-    fn find(&self, id: i64) -> Option<usize> {
-        self.0.binary_search_by_key(&id, |single| single.id).ok()
-    }
-
-    /// Takes `entry` over if it can. True if the map need not hold it.
-    fn absorb(&mut self, id: i64, entry: &Entry) -> bool {
-        if entry.has_in_flight() {
-            return false;
-        }
-        let Some(producer) = &entry.committed else { return true };
-        let Some(single) = Single::pack(id, producer) else { return false };
-        if self.0.len() == self.0.capacity() {
-            // Doubling would leave up to half of it unused.
-            self.0.reserve_exact(self.0.len() / 8 + 4);
-        }
-        let at = self.0.partition_point(|other| other.id < id);
-        self.0.insert(at, single);
-        true
-    }
-}
+/// The producers that are copied at a time on their way to the pages.
+const SPILL_COUNT: usize = 1024;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Table {
     entries: FastMap<i64, Entry>,
-    singles: Singles,
+    pages: Pages,
+    share: Share,
 }
 
 impl Table {
-    /// An empty entry for an unknown producer.
-    pub(super) fn get(&self, id: i64) -> Entry {
-        let single = || Entry::new(self.singles.find(id).map(|at| self.singles.0[at].unpack()));
-        self.entries.get(&id).copied().unwrap_or_else(single)
+    pub(super) fn new(room: Arc<Room>) -> Self {
+        Self { entries: FastMap::default(), pages: Pages::default(), share: Share::new(room) }
     }
 
-    /// Calls `change` with a producer's entry, and with whether it would take more memory to keep a change.
-    pub(super) fn update<T>(&mut self, id: i64, change: impl FnOnce(&mut Entry, bool) -> T) -> T {
-        match self.entries.entry(id) {
-            hash_map::Entry::Occupied(mut slot) => {
-                let result = change(slot.get_mut(), false);
-                if self.singles.absorb(id, slot.get()) {
-                    slot.remove();
-                }
-                result
-            }
-            hash_map::Entry::Vacant(slot) => {
-                let single = self.singles.find(id).map(|at| self.singles.0.remove(at));
-                let mut entry = Entry::new(single.map(Single::unpack));
-                let result = change(&mut entry, true);
-                if !self.singles.absorb(id, &entry) {
-                    slot.insert(entry);
-                }
-                result
-            }
+    pub(super) fn room(&self) -> Arc<Room> {
+        Arc::clone(&self.share.room)
+    }
+
+    /// An empty entry for an unknown producer.
+    pub(super) fn get(&self, id: i64) -> Entry {
+        self.entries.get(&id).copied().unwrap_or_else(|| Entry::new(self.pages.get(id)))
+    }
+
+    /// Calls `change` with a producer's entry.
+    pub(super) fn update<T>(&mut self, id: i64, change: impl FnOnce(&mut Entry) -> T) -> T {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            return change(entry);
+        }
+        let mut entry = Entry::new(self.pages.take(id, &self.share.room));
+        let result = change(&mut entry);
+        if entry.has_in_flight() || entry.committed.is_some() {
+            self.make_room();
+            self.entries.insert(id, entry);
+            self.account();
+        }
+        result
+    }
+
+    /// The committed producers, in the order of [`Table::encode`].
+    pub(super) fn iter(&self) -> impl Iterator<Item = (i64, Producer)> {
+        self.pages.iter().chain(self.in_memory())
+    }
+
+    fn in_memory(&self) -> impl Iterator<Item = (i64, Producer)> {
+        self.entries.iter().filter_map(|(id, entry)| Some((*id, entry.committed?)))
+    }
+
+    /// Appends the committed producers to a checkpoint. Those in memory come last, so that they are there after a restore too.
+    pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
+        self.pages.encode(bytes);
+        for (id, producer) in self.in_memory() {
+            checkpoint::append(bytes, id, &producer);
         }
     }
 
-    /// The committed producers, in no order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (i64, Producer)> {
-        let entries = self.entries.iter().filter_map(|(id, entry)| Some((*id, entry.committed?)));
-        entries.chain(self.singles.0.iter().map(|single| (single.id, single.unpack())))
+    /// An estimate of what [`Table::encode`] appends.
+    pub(super) fn encoded_bytes(&self) -> usize {
+        self.entries.len() * ENTRY_ENCODED_BYTES + self.pages.encoded_bytes
     }
 
     /// The number of producers, also those with nothing committed.
     pub(super) fn count(&self) -> usize {
-        self.entries.len() + self.singles.0.len()
+        self.entries.len() + self.pages.count
     }
 
-    /// Forgets the committed state for which `is_kept` is false. Its last argument says whether something is in flight. It may
-    /// drop batches and set `is_restored`, but not add anything.
+    /// Forgets the committed state for which `is_kept` is false. It may change the rest. Its last argument says whether something
+    /// is in flight.
     pub(super) fn retain(&mut self, mut is_kept: impl FnMut(i64, &mut Producer, bool) -> bool) {
         self.entries.retain(|id, entry| {
             let has_in_flight = entry.has_in_flight();
             entry.committed.take_if(|producer| !is_kept(*id, producer, has_in_flight));
             has_in_flight || entry.committed.is_some()
         });
-        self.singles.0.retain_mut(|single| {
-            let mut producer = single.unpack();
-            let stays = is_kept(single.id, &mut producer, false);
-            single.is_restored = producer.sequences.is_restored;
-            stays
-        });
-        self.entries.shrink_to(self.entries.len() + self.entries.len() / 4);
-        self.singles.0.shrink_to_fit();
+        self.pages.retain(&self.share.room, |id, producer| is_kept(id, producer, false));
+        self.shrink();
     }
 
     pub(super) fn forget_in_flight(&mut self) {
@@ -149,37 +103,60 @@ impl Table {
         });
     }
 
-    pub(super) fn size(&self) -> Size {
+    /// If the node is short of memory for producers, spills those whose last batch lies before `end`.
+    pub(super) fn spill_silent(&mut self, end: Offset) {
+        if self.share.is_crowded() {
+            let silent = self.idle().filter(|(last, _)| *last < Some(end));
+            let ids = silent.map(|(_, id)| id).collect();
+            self.spill(ids);
+        }
+    }
+
+    /// The last offset and the id of each producer that may be spilled.
+    fn idle(&self) -> impl Iterator<Item = (Option<Offset>, i64)> {
+        let idle = self.entries.iter().filter(|(_, entry)| !entry.has_in_flight());
+        idle.filter_map(|(id, entry)| Some((entry.committed?.last_offset(), *id)))
+    }
+
+    /// Prepares the map for one more entry.
+    fn make_room(&mut self) {
+        if self.entries.len() < self.entries.capacity() || self.share.may_double(self.map_bytes()) {
+            return;
+        }
+        let mut idle: Vec<_> = self.idle().collect();
+        // Otherwise the map grows, which the memory for requests in flight limits.
+        if 2 * idle.len() >= self.entries.len() {
+            idle.sort_unstable();
+            idle.truncate(idle.len() - idle.len() / 4);
+            self.spill(idle.into_iter().map(|(_, id)| id).collect());
+        }
+    }
+
+    fn spill(&mut self, mut ids: Vec<i64>) {
+        ids.sort_unstable();
+        for ids in ids.chunks(SPILL_COUNT) {
+            let remove = |id: &i64| Some((*id, self.entries.remove(id)?.committed?));
+            let producers: Vec<_> = ids.iter().filter_map(remove).collect();
+            self.pages.insert(&producers, &self.share.room);
+        }
+        self.shrink();
+    }
+
+    fn shrink(&mut self) {
+        self.entries.shrink_to(self.entries.len() + self.entries.len() / 4);
+        self.account();
+    }
+
+    fn map_bytes(&self) -> usize {
         // The map fills seven eighths of its buckets, and has a control byte for each.
         let buckets = (self.entries.capacity() * 8 / 7).next_power_of_two();
-        Size {
-            memory_bytes: buckets * (size_of::<(i64, Entry)>() + 1)
-                + self.singles.0.capacity() * size_of::<Single>(),
-            checkpoint_bytes: self.entries.len() * ENTRY_ENCODED_BYTES
-                + self.singles.0.len() * SINGLE_ENCODED_BYTES,
-        }
+        buckets * (size_of::<(i64, Entry)>() + 1)
+    }
+
+    fn account(&mut self) {
+        self.share.set(self.map_bytes() + self.pages.memory_bytes);
     }
 }
 
-/// Builds a table from producers in any order, with one sort.
-#[derive(Debug, Default)]
-pub(super) struct Builder(Table);
-
-impl Builder {
-    pub(super) fn add(&mut self, id: i64, producer: Producer) {
-        match Single::pack(id, &producer) {
-            Some(single) => self.0.singles.0.push(single),
-            None => _ = self.0.entries.insert(id, Entry::new(Some(producer))),
-        }
-    }
-
-    /// Of producers with the same id, one is kept.
-    pub(super) fn finish(self) -> Table {
-        let Table { entries, singles: Singles(mut singles) } = self.0;
-        singles.retain(|single| !entries.contains_key(&single.id));
-        singles.sort_unstable_by_key(|single| single.id);
-        singles.dedup_by_key(|single| single.id);
-        singles.shrink_to_fit();
-        Table { entries, singles: Singles(singles) }
-    }
-}
+#[cfg(test)]
+mod tests;

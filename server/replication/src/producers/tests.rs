@@ -65,7 +65,7 @@ proptest! {
         apply(&mut state, &log[..until.index(log.len() + 1)]);
         let from = from.index(until.index(log.len() + 1) + 1);
         let stored = checkpoint::encode(&state, &Default::default());
-        let (mut state, _) = checkpoint::decode(&stored).unwrap();
+        let (mut state, _) = checkpoint::decode(&stored, Arc::default()).unwrap();
         apply(&mut state, &log[from..]);
         prop_assert_eq!(state, whole);
     }

@@ -1,7 +1,7 @@
 //! Which transactional batches and markers a leader admits, whether earlier ones are committed or still in flight.
 
 use super::*;
-use crate::fixtures::{header, marker};
+use crate::fixtures::{header, marker, room};
 use crate::producers::checkpoint;
 
 const ID: i64 = 7;
@@ -212,53 +212,34 @@ fn plain(producer_id: i64, sequence: i32) -> Header {
     Header { attributes: 0, ..header(producer_id, 0, sequence) }
 }
 
-/// Tables in which producers have written `batches` each until one was refused, and the id of that one.
-fn filled(room: &Arc<Room>, batches: i32) -> (Tables, i64) {
-    let mut tables = Tables::new(Arc::clone(room));
-    for producer_id in 0..100_000 {
-        for sequence in 0..batches {
-            let batch = plain(producer_id, sequence);
-            let judgement = tables.judge(&batch, None, || false);
-            if judgement != APPEND {
-                assert_eq!(judgement, Err(Refused::Full { producer_id }));
-                return (tables, producer_id);
-            }
-            tables.apply(&batch, Offset(producer_id * i64::from(batches) + i64::from(sequence)));
-        }
-    }
-    panic!("no producer was refused");
-}
-
 #[test]
-fn a_full_partition_refuses_new_producers_and_still_knows_every_retry() {
-    let room = Arc::new(Room::new(1 << 20));
-    let (mut leader, refused) = filled(&room, 1);
-    assert!(refused > 3000, "only {refused} producers fit");
-    assert!(leader.producers.size().memory_bytes < 40 * usize::try_from(refused).unwrap());
+fn without_memory_no_producer_is_refused_and_every_retry_is_known_until_it_expires() {
+    const COUNT: i64 = 2000;
+    let dir = tempfile::tempdir().unwrap();
+    let room = room(dir.path(), 0);
+    let new = || Tables::new(Arc::clone(&room));
+    let (mut leader, mut follower, mut restarted) = (new(), new(), new());
+    for id in 0..COUNT {
+        assert_eq!(leader.judge(&plain(id, 0), None, || false), APPEND);
+        leader.apply(&plain(id, 0), Offset(id));
+        follower.apply(&plain(id, 0), Offset(id));
+    }
     let stored = checkpoint::encode(&leader.producers, &Default::default());
-    assert!(stored.len() <= 1 << 17);
-    let mut successor = Tables::new(room);
-    successor.replace(checkpoint::decode(&stored).unwrap().0, OpenTransactions::default());
-    for tables in [&mut leader, &mut successor] {
+    let (producers, _) = checkpoint::decode(&stored, Arc::clone(&room)).unwrap();
+    restarted.replace(producers, OpenTransactions::default());
+    assert_eq!(room.used_bytes(), 0);
+    for tables in [&mut leader, &mut follower, &mut restarted] {
         tables.expire(0);
-        for id in 0..refused {
+        tables.expire(0);
+        for id in (0..COUNT).step_by(7) {
             let seen = Seen { offset: Offset(id), timestamp: 0 };
             assert_eq!(tables.judge(&plain(id, 0), None, || false), Ok(Judgement::Duplicate(seen)));
         }
-        let full = Err(Refused::Full { producer_id: refused });
-        assert_eq!(tables.judge(&plain(refused, 0), None, || false), full);
+        assert_eq!(tables.judge(&plain(0, 1), None, || false), APPEND);
+        tables.expire(1);
+        assert_eq!(tables.producers.described(&tables.open).len(), 1);
     }
-}
-
-#[test]
-fn a_full_partition_serves_its_producers_and_forgets_the_silent_ones_early() {
-    let (mut tables, refused) = filled(&Arc::new(Room::new(1 << 20)), 2);
-    tables.expire(0);
-    assert_eq!(tables.judge(&plain(0, 2), None, || false), APPEND);
-    tables.apply(&plain(0, 2), Offset(1 << 20));
-    tables.expire(0);
-    assert_eq!(tables.producers.described(&tables.open).len(), 1);
-    assert_eq!(tables.judge(&plain(refused, 0), None, || false), APPEND);
+    assert_eq!(room.spilled_bytes(), 0);
 }
 
 #[test]
