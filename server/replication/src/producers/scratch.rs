@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - What is stored comes back unchanged, or the process ends. What the disk does not take stays in memory.
-//! - The file grows only if no block is free, and never into the disk reserve.
+//! - The file grows only if no block is free, and not while the disk is nearly full.
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use jangbu_base::resources::disk::{Disk, Priority};
+use jangbu_base::resources::disk::Disk;
 use jangbu_base::resources::spill::create_unlinked;
 use jangbu_panics::Critical;
 use jangbu_panics::sync::Mutex;
@@ -99,9 +99,11 @@ impl Scratch {
         blocks.file = Some(Arc::clone(&file));
         let position = match blocks.free.pop() {
             Some(position) => position,
+            // A grant could measure the engine, which must not be called under a partition's locks.
+            None if self.disk.is_short() => {
+                return Err(io::Error::other("the disk is nearly full"));
+            }
             None => {
-                let grant = self.disk.admit(Priority::Records, BLOCK_BYTES as u64);
-                let _grant = grant.map_err(|_| io::Error::other("the disk is nearly full"))?;
                 let position = blocks.end;
                 blocks.end += BLOCK_BYTES as u64;
                 position
