@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-headline bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -74,6 +74,9 @@ docs: ## Build the API documentation and check links and module headers
 
 reference: ## Regenerate docs/reference/generated from the code
 	@scripts/test reference
+
+bench-headline: build ## Measure capacity and the README's figures against Kafka with and without fsync, within 35 minutes
+	@$(BENCH) suites --headline $(OPTIONS)
 
 bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka with and without fsync; takes over an hour
 	@$(BENCH) suites $(OPTIONS)

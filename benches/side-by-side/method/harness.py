@@ -15,6 +15,7 @@ import re
 import subprocess
 import time
 from contextlib import ExitStack
+from functools import partial
 from http.client import HTTPException
 from typing import Any, Callable, NamedTuple
 
@@ -30,6 +31,8 @@ DEFAULT_BATCH = 1_000_000  # librdkafka's own batch.size
 WARM = 20_000  # records that a new topic gets before the clock starts
 MAX_BYTES_PER_S = 1_000_000_000  # times its duration, the most that a throughput workload may store on all replicas
 DELETION_TIMEOUT_S = 15
+HUNG_S = 45  # a step that fails after this long is left to the next run
+WARM_UP_DURATIONS_MAX = 12  # times the duration of a workload, for each one that is warmed up
 STEP_KEYS = ("part", "round", "step", "side")
 FAILURES = (RuntimeError, OSError, HTTPException, subprocess.SubprocessError, ValueError, KeyError, StopIteration, ZeroDivisionError)
 
@@ -71,6 +74,20 @@ class Journal:
         self.write("\n".join(json.dumps(row) for row in rows))
 
 
+class Jvms(ExitStack):
+    """The Kafkas that consecutive suites share, because a JVM takes minutes to warm up."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.started: dict[str, Side] = {}
+
+    def start(self, side: Side) -> Side:
+        """The running side of that name."""
+        if side.name not in self.started:
+            self.started[side.name] = self.enter_context(running(side))
+        return self.started[side.name]
+
+
 class Bench:
     """Loads, and how a client is called. Subclasses say which loads there are."""
 
@@ -83,7 +100,7 @@ class Bench:
         """Builds and starts nothing, so that a run can be planned first."""
         self.options, self.work, self.journal, self.results = options, work, journal, []
         self.sides, self.topics, self.clients = [], set(), []
-        self.cleanup = ExitStack()
+        self.cleanup, self.hung = ExitStack(), set()
 
     def chosen_sides(self):
         names = [name for name in self.options.sides if name in self.brokers and name != "baseline"]
@@ -96,11 +113,11 @@ class Bench:
         """Builds what the loads need, before any broker starts."""
         programs.librdkafka(self.work)
 
-    def run(self, sides):
-        """Measures the steps that the journal lacks, and leaves nothing running."""
+    def run(self, sides, jvms):
+        """Measures the steps that the journal lacks, and leaves nothing running but `jvms`."""
         with self.cleanup:
             self.prepare(sides)
-            self.start_sides(sides)
+            self.start_sides(sides, jvms)
             self.cleanup.callback(self.end_clients)
             self.warm_up(self.sides)
             self.rounds(self.sides)
@@ -158,19 +175,30 @@ class Bench:
             shapes = list(dict.fromkeys(shape for _, load, s in steps if s is side for shape in load.shapes))
             if not shapes:
                 continue
-            limit = self.warm_up_limit(side, len(shapes))
+            limit = min(self.options.seconds * len(shapes) * WARM_UP_DURATIONS_MAX, self.until_deadline())
+            if limit <= 0:
+                return
             progress(f"[{self.part}] warming up {side.name} for up to {duration(limit)}")
             try:
-                outcome = warmup.until_steady(self.warm_up_passes(side, shapes), limit)
+                passes = self.warm_up_passes(side, shapes)
+                outcome = warmup.until_steady({name: partial(self.retried, side, run) for name, run in passes.items()}, limit)
                 progress(f"  {outcome}")
                 self.journal.add([{"part": self.part, "side": side.name, **outcome._asdict()}])
             except FAILURES as error:
                 self.fail({"part": self.part, "step": "warm-up", "side": side.name}, error)
             self.clean_up(side)
 
-    def warm_up_limit(self, side: Side, count: int) -> float:
-        """Seconds for the warm-up of that many shapes."""
-        raise NotImplementedError
+    def retried(self, side: Side, run: Callable[[], warmup.Pass]) -> warmup.Pass:
+        """One failure must not end a warm-up, because the broker would be measured cold."""
+        try:
+            return run()
+        except FAILURES as error:
+            progress(f"  repeating a failed pass: {error}")
+            self.clean_up(side)
+            return run()
+
+    def until_deadline(self) -> float:
+        return self.options.deadline - time.time()
 
     def warm_up_passes(self, side, shapes):
         """{name: a function that runs one pass and returns a warmup.Pass}"""
@@ -198,15 +226,12 @@ class Bench:
         progress(f"  not measured: {reason}")
         self.journal.add([{**step, "error": reason[:300]}])
 
-    def start_side(self, side):
-        self.cleanup.enter_context(running(side))
-
-    def start_sides(self, sides):
+    def start_sides(self, sides, jvms):
         """The steps of a broker that does not start are recorded as failed."""
         for side in sides:
             try:
-                self.start_side(side)
-                self.sides.append(side)
+                is_jvm = side.name.startswith("kafka")
+                self.sides.append(jvms.start(side) if is_jvm else self.cleanup.enter_context(running(side)))
             except FAILURES as error:
                 for number, load, _ in self.plan([side]):
                     self.fail(dict(zip(STEP_KEYS, self.key(number, load, side))), error)
@@ -234,6 +259,8 @@ class Bench:
     def rounds(self, sides):
         steps = self.plan(sides)
         for at, (number, load, side) in enumerate(steps):
+            if (load.name, side.name) in self.hung:
+                continue
             left = seconds_left([self.key(*step) for step in steps[at:]], self.journal.took)
             told_left = f", about {duration(left)} left" if left else ""
             progress(f"[{self.part} {at + 1}/{len(steps)}{told_left}] {load.name} on {side.name}, "
@@ -244,11 +271,13 @@ class Bench:
         step = dict(zip(STEP_KEYS, self.key(number, load, side)))
         self.results, since = [], time.monotonic()
         try:
-            if self.options.deadline and time.time() + 2 * self.options.seconds > self.options.deadline:
+            if self.until_deadline() < 2 * self.options.seconds:
                 raise RuntimeError("the time limit was reached; rerun the command to resume")
             load.action(side)
         except FAILURES as error:
             self.fail(step, error)
+            if time.monotonic() - since > HUNG_S:
+                self.hung.add((load.name, side.name))
         else:
             rows = [{**step, **row} for row in self.results]
             self.journal.add([*rows, {**step, "took_s": round(time.monotonic() - since, 2)}])

@@ -1,10 +1,10 @@
 """The tables of the suites, with a row for each metric. Pure: figures in, text out."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from reports.markdown import markdown
-from reports.stats import Figures, digits, ratio, spread, told
+from reports.stats import RUN, Figures, digits, ratio, spread, told
 
 NOT_MEASURED = "Not measured in this run."
 # At a fixed rate, a broker with a higher p99 is overloaded: its latency measures the length of the run.
@@ -37,6 +37,7 @@ END_TO_END = (
     Metric("end_to_end_p50_ms", "p50, ms"),
     Metric("end_to_end_p99_ms", "p99, ms"),
 )
+SOURCE = Metric(RUN, "Run", None)
 DRAIN = Metric("drain_s", "Time to drain, s")
 READ = Metric("read_per_byte", "Bytes read from disk per byte", None)
 COLD = (Metric("cold_mb_per_s", "Cold reads, MB/s", True), READ)
@@ -129,7 +130,22 @@ def values(found: Figures, line: Line, metric: Metric) -> dict[str, list[float]]
 def cell(results: Sequence[float] | None, rounds: int) -> str:
     if not results:
         return "-"
-    return told(results) + (f", {len(results)} of {rounds} rounds" if len(results) < rounds else "")
+    return told(results) + shortfall(results, rounds)
+
+
+def shortfall(results: Sequence[float], rounds: int) -> str:
+    return f", {len(results)} of {rounds} rounds" if len(results) < rounds else ""
+
+
+def sourced(labels: Sequence[str], numbers: Sequence[str], rows: list[list[str]], sources: list[dict[str, Any]]) -> str:
+    """A table that names its runs, in a column if there are several. `sources` has each row's values of SOURCE."""
+    by_row = [sorted({run for runs in by_side.values() for run in runs}) for by_side in sources]
+    runs = sorted({run for each in by_row for run in each})
+    if len(runs) > 1:
+        numbers = [*numbers, SOURCE.title]
+        rows = [[*row, ", ".join(str(number) for number, _ in each)] for row, each in zip(rows, by_row, strict=True)]
+    named = " and ".join(f"run {number} (jangbu {version})" for number, version in runs)
+    return markdown(labels, numbers, rows) + (f"\n\nMeasured in {named}." if runs else "")
 
 
 def comparison(by_side: dict[str, list[float]], other: str, metric: Metric) -> str:
@@ -169,4 +185,4 @@ def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
         for line, metric, by_side in results
     ]
     columns = [*(NAMES[side] for side in sides), *(f"jangbu / {NAMES[other]}" for other in others)]
-    return markdown(["Workload", "Metric"], columns, rows)
+    return sourced(["Workload", "Metric"], columns, rows, [values(found, line, SOURCE) for line, _, _ in results])

@@ -1,4 +1,4 @@
-"""Publishes a run: rewrites the tables of docs/benchmarks.md and README.md, and keeps its results in docs/charts.
+"""Publishes a run: rewrites the tables of docs/benchmarks.md and README.md, and adds its results to those in docs/charts.
 
 Only the text between `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. The run needs three rounds.
 """
@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from reports import headline, summary
-from reports.stats import Row, figures
+from reports.stats import Row, figures, merged, parse
 from reports.tables import content, header, images
 
 ROUNDS_MIN = 3
@@ -46,11 +46,15 @@ def publish(rows: list[Row], root: Path) -> None:
     rounds = header(rows).get("rounds", 0)
     if rounds < ROUNDS_MIN:
         raise ValueError(f"published results need {ROUNDS_MIN} rounds, but this run has {rounds}")
+    kept = root / "docs/charts/raw.jsonl"
     rows = [row for row in rows if "header" in row or row["side"] != "baseline"]
+    rows = merged(parse(kept.read_text()) if kept.exists() else [], rows)
+    if not rows:
+        raise ValueError("the run has no results")
     texts, charts = content(rows)
     found = figures(rows)
-    readme = {"headline": summary.readme(found), "single-producer": summary.slow_disk(found)}
+    readme = {"headline": summary.readme(found, ROUNDS_MIN), "single-producer": summary.slow_disk(found)}
     for name, marked in (("docs/benchmarks.md", texts), ("README.md", readme)):
         (root / name).write_text(fill((root / name).read_text(), marked))
     write_charts(root / "docs/charts", charts)
-    (root / "docs/charts/raw.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    kept.write_text("".join(json.dumps(row) + "\n" for row in rows))

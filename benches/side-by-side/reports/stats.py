@@ -12,6 +12,7 @@ Figures = dict[tuple[str, str], dict[str, dict[str, list[float]]]]
 
 # What a row carries besides its figures.
 LABELS = ("part", "round", "step", "load", "side", "error")
+RUN = "run"
 
 
 def spread(values: Sequence[float]) -> tuple[float, float, float]:
@@ -73,13 +74,41 @@ def done(rows):
     return {(r["part"], r["round"], r["step"], r["side"]): r["took_s"] for r in rows if "took_s" in r}
 
 
-def figures(rows: Sequence[Row]) -> Figures:
-    """{(part, load): {figure: {side: [values]}}}, in the order in which they were measured."""
-    found = {}
+def runs(rows: Sequence[Row]) -> list[list[Row]]:
+    """The rows of each run, which begin with its header."""
+    found: list[list[Row]] = []
     for row in rows:
+        if "header" in row or not found:
+            found.append([])
+        found[-1].append(row)
+    return found
+
+
+def merged(earlier: Sequence[Row], later: Sequence[Row]) -> list[Row]:
+    """Each step keeps only the results of the last run that has any, so no comparison of sides spans two runs."""
+    by_header = {json.dumps(run[0]): run for run in (*runs(earlier), *runs(later))}
+    rows: list[Row] = []
+    for head, *run in reversed(by_header.values()):
+        replaced = {(row["part"], row["step"]) for row in rows if "load" in row and "step" in row}
+        kept = [row for row in run if (row["part"], row.get("step")) not in replaced]
+        parts = {row["part"] for row in kept if "load" in row and "step" in row}
+        rows = [*([head] if parts else []), *(row for row in kept if row["part"] in parts), *rows]
+    return rows
+
+
+def figures(rows: Sequence[Row]) -> Figures:
+    """{(part, load): {figure: {side: [values]}}}, in the order in which they were measured.
+
+    The figure RUN has the number of the run and its version of jangbu.
+    """
+    found, number, version = {}, 0, ""
+    for row in rows:
+        if "header" in row:
+            number, version = number + 1, row["header"]["versions"]["jangbu"].split()[0]
         if "load" not in row:
             continue
         into = found.setdefault((row.get("part", ""), row["load"]), {})
+        into.setdefault(RUN, {})[row["side"]] = [(number, version)]
         for figure, value in row.items():
             if figure not in LABELS and isinstance(value, (int, float)):
                 into.setdefault(figure, {}).setdefault(row["side"], []).append(value)

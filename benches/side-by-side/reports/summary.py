@@ -4,8 +4,7 @@ from typing import NamedTuple
 
 from reports import headline
 from reports.charts import bars
-from reports.headline import CPU, RATE, TOTAL_CPU, Line, Metric, cell, comparison
-from reports.markdown import markdown
+from reports.headline import CPU, RATE, SOURCE, TOTAL_CPU, Line, Metric, cell, comparison, shortfall, sourced
 from reports.stats import Figures, digits, ratio, spread
 
 
@@ -52,10 +51,10 @@ def pairings(found: Figures, rounds: int) -> str:
         return headline.NOT_MEASURED
 
     def cells(pairing: Pairing, load: str, metric: Metric) -> list[str]:
-        by_side = paired(found, pairing, load, metric)
+        by_side, runs = paired(found, pairing, load, metric), paired(found, pairing, load, SOURCE)
         return [
             *(cell(by_side.get(side), rounds) for side in ("kafka", "jangbu")),
-            comparison(by_side, "kafka", metric),
+            comparison(by_side, "kafka", metric) if runs.get("kafka") == runs.get("jangbu") else "",
         ]
 
     rows = [
@@ -64,7 +63,8 @@ def pairings(found: Figures, rounds: int) -> str:
         for at, (title, load) in enumerate(WORKLOADS.items())
     ]
     columns = ["Kafka, MB/s", "jangbu, MB/s", "Ratio", "Kafka, CPU µs/record", "jangbu, CPU µs/record", "Ratio"]
-    return markdown(["Pairing", "Workload"], columns, rows)
+    sources = [paired(found, pairing, load, SOURCE) for pairing in PAIRINGS for load in WORKLOADS.values()]
+    return sourced(["Pairing", "Workload"], columns, rows, sources)
 
 
 class Row(NamedTuple):
@@ -126,23 +126,23 @@ def worst_loss(found: Figures) -> list[Row]:
     return [max(behind, key=behind.__getitem__)] if max(behind.values(), default=0) > 1 else []
 
 
-def median(results: list[float] | None, unit: str) -> str:
-    return f"{digits(spread(results)[0])} {unit}" if results else "-"
+def median(results: list[float] | None, unit: str, rounds: int = 1) -> str:
+    return f"{digits(spread(results)[0])} {unit}{shortfall(results, rounds)}" if results else "-"
 
 
-def readme(found: Figures) -> str:
-    """The rows that the run has measured."""
+def readme(found: Figures, rounds: int = 1) -> str:
+    """The rows that have been measured."""
+    shown = [each for each in (*README, *worst_loss(found)) if headline.values(found, each.line, each.metric)]
     rows = [
         [
             each.title,
-            *(median(by_side.get(side), each.unit) for side in SIDES),
+            *(median(headline.values(found, each.line, each.metric).get(side), each.unit, rounds) for side in SIDES),
             *(headline.compared(found, each.line, each.metric, other) for other in KAFKAS),
         ]
-        for each in (*README, *worst_loss(found))
-        if (by_side := headline.values(found, each.line, each.metric))
+        for each in shown
     ]
     columns = [*(headline.NAMES[side] for side in SIDES), *(f"jangbu / {headline.NAMES[side]}" for side in KAFKAS)]
-    return markdown(["Workload"], columns, rows)
+    return sourced(["Workload"], columns, rows, [headline.values(found, each.line, SOURCE) for each in shown])
 
 
 def slow_disk(found: Figures) -> str:

@@ -5,7 +5,7 @@ import re
 from reports import headline, summary
 from reports.headline import NOT_MEASURED
 from reports.markdown import markdown
-from reports.stats import digits, failures, figures
+from reports.stats import digits, failures, figures, runs
 
 PARTS = {"capacity": "Capacity", "capacity-replicated": "Capacity, three replicas", "pairings": "Equal work", "common": "Common workloads", "traffic": "One node", "replicated": "Three replicas", "retention": "Retention"}
 
@@ -34,12 +34,12 @@ def header(rows):
     return next((row["header"] for row in rows if "header" in row), {})
 
 
-def about(head):
+def about(number, head):
     """When, where and how a run was made."""
     if not head:
         return NOT_MEASURED
     syncs = "; ".join(f"{size}: {median} / {worst}" for size, (median, worst) in head["fdatasync_ms"].items())
-    return markdown(["Run", head["date"]], [], [
+    return markdown([f"Run {number}", head["date"]], [], [
         ["Software", ", ".join(f"{name} {version}" for name, version in head["versions"].items())],
         ["Machine", f"{head['cpus']} CPUs ({head['model']}), Linux {head['kernel']}, {head['filesystem']}"],
         ["Write + `fdatasync`, p50 / p99, ms", syncs],
@@ -57,10 +57,10 @@ def warm_ups(rows):
 
 def content(rows):
     """({marker: Markdown}, {file name: SVG}) of the results page."""
-    found, head = figures(rows), header(rows)
-    rounds = head.get("rounds", 1)
+    found, rounds = figures(rows), min(header(run).get("rounds", 1) for run in runs(rows))
     charts = {"throughput.svg": svg} if (svg := summary.chart(found)) else {}
     texts = {"pairings": summary.pairings(found, rounds)}
     texts |= {name: headline.table(lines, found, rounds) for name, lines in headline.TABLES.items()}
-    texts["about"] = "\n\n".join(filter(None, [about(head), warm_ups(rows), failed(rows)]))
+    described = ([about(number, header(run)), warm_ups(run), failed(run)] for number, run in enumerate(runs(rows), 1))
+    texts["about"] = "\n\n".join(text for each in described for text in each if text)
     return texts, charts

@@ -51,9 +51,18 @@ COMMON = [
     Option("--smoke", None, False, "use minimal sizes, only to check that the benchmark works"),
     JSON,
 ]
-SHORT_PARTS = "capacity,capacity-replicated,pairings,replicated,traffic"
+SHORT_PARTS = "capacity-replicated,replicated,capacity,pairings,traffic"
+# The defaults with --headline. Of the default clients, it has those that jangbu is furthest behind with.
+HEADLINE_LOADS = [
+    "(replay-|cold-)?(keyed|16k)|1k|500k",
+    "eight-16k|sustained|gap-kill",
+    "(plain|zstd|stored)-json-16k|slow-json-(1k|16k)",
+    "java|eight-default|slow-tail-4",
+]
+HEADLINE = {"parts": f"{SHORT_PARTS},common", "loads": f"^({'|'.join(HEADLINE_LOADS)})$", "seconds": 3, "minutes": 34}
 SMOKE_LOADS = "^((slow|plain)-json-16k|(replay-|cold-)?keyed)$"
 SUITES = [
+    Option("--headline", None, False, "measure only the capacity suites and the README's figures, within 35 minutes"),
     Option("--list", None, False, "list the selected workloads without running them"),
     Option("--parts", some_of(suites.PARTS), SHORT_PARTS, ", ".join(suites.PARTS), "capacity,pairings,traffic"),
     Option("--loads", pattern, ".", "regular expression that selects workloads by name", SMOKE_LOADS),
@@ -101,7 +110,7 @@ MISSES = [
 ]
 SUITES_EXAMPLES = [
     "",
-    "--list",
+    "--headline --list",
     "--parts capacity --loads keyed",
     "--parts replicated --loads racks --rounds 1 --json",
     "--loads random --sides jangbu --baseline old/jangbu",
@@ -135,10 +144,10 @@ def add_option(parser: ArgumentParser, option: Option, smoke: bool) -> None:
     parser.add_argument(option.flag, type=option.type, default=default, choices=option.choices, help=about)
 
 
-def new_parser(smoke: bool) -> ArgumentParser:
+def new_parser(smoke: bool, headline: bool) -> ArgumentParser:
     epilog = examples(["suites", "schemas --json", "repair --smoke", "space --help"])
     parser = ArgumentParser("bench", description=ABOUT, epilog=epilog, formatter_class=RawDescriptionHelpFormatter)
-    parser.set_defaults(smoke=False, data=None)
+    parser.set_defaults(smoke=False, headline=False, data=None)
     commands = parser.add_subparsers(dest="command", required=True, title="commands")
     for name, command in COMMANDS.items():
         about = command.module.__doc__ or name
@@ -146,9 +155,12 @@ def new_parser(smoke: bool) -> ArgumentParser:
         own.description, own.epilog = about, examples([f"{name} {each}" for each in command.examples])
         for option in command.options:
             add_option(own, option, smoke)
+        if headline:
+            own.set_defaults(**HEADLINE)
     return parser
 
 
 def parse(arguments: Sequence[str]) -> Namespace:
-    """--smoke only changes defaults, so explicit options win wherever they stand."""
-    return new_parser(new_parser(False).parse_args(arguments).smoke).parse_args(arguments)
+    """--smoke and --headline only change defaults, so explicit options win wherever they stand."""
+    presets = new_parser(False, False).parse_args(arguments)
+    return new_parser(presets.smoke, presets.headline and not presets.smoke).parse_args(arguments)

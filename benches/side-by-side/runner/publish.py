@@ -1,6 +1,6 @@
 """Write the tables of docs/benchmarks.md and README.md from the results of `suites`.
 
-The run needs three rounds. Its results replace docs/charts/raw.jsonl.
+The run needs three rounds. In docs/charts/raw.jsonl, its results replace those of the same workloads; the others stay.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Run the side-by-side benchmark suites and write a report (`make bench-short`).
+"""Run the side-by-side benchmark suites and write a report (`make bench-headline`, `make bench-short`).
 
 Every result is a line of JSON in --raw (default: a file in target/bench, named after the binary's hash and the settings).
 Rerunning the same command resumes an interrupted run. `bench page` publishes its results.
@@ -6,10 +6,12 @@ Rerunning the same command resumes an interrupted run. `bench page` publishes it
 
 import datetime
 import hashlib
+import math
 import subprocess
 import time
 import traceback
 from contextlib import nullcontext
+from itertools import groupby
 from pathlib import Path
 
 from brokers import kafka
@@ -17,14 +19,13 @@ from generators import programs
 from host.machine import machine
 from host.memory import resident
 from host.tools import ROOT, progress, shell
-from method.harness import FAILURES, Journal
+from method.harness import FAILURES, Journal, Jvms
 from reports import page
 from reports.stats import duration, failures
 from runner.values import UsageError
 from workloads.suites import capacity, common, pairings, replicated, traffic
 
-# In this order.
-KINDS = (capacity.Capacity, capacity.ReplicatedCapacity, pairings.Pairings, replicated.Replicated, traffic.Traffic, common.Common, common.Retention)
+KINDS = (capacity.ReplicatedCapacity, replicated.Replicated, capacity.Capacity, pairings.Pairings, traffic.Traffic, common.Common, common.Retention)
 PARTS = {kind.part: kind for kind in KINDS}
 SIDES = traffic.Traffic.brokers
 
@@ -46,14 +47,17 @@ def head(options, work):
         "seconds": options.seconds, "versions": versions}}
 
 
-def run_part(bench, sides):
+def run_part(bench, sides, jvms):
     """Whether it went well. A part that fails does not stop the others."""
     if not bench.plan(sides):
         progress(f"{bench.part}: all requested workloads are already measured; delete the raw results to start over")
         return True
+    if bench.until_deadline() <= 0:
+        progress(f"{bench.part}: the time limit was reached; rerun the command to resume")
+        return True
     since = time.monotonic()
     try:
-        bench.run(sides)
+        bench.run(sides, jvms)
     except Exception as error:
         progress(f"{bench.part}: {error}" if isinstance(error, FAILURES) else traceback.format_exc())
         return False
@@ -80,7 +84,7 @@ def select(options, work, journal):
 
 
 def measure(options, work):
-    options.deadline = options.minutes and time.time() + 60 * options.minutes
+    options.deadline = time.time() + 60 * (options.minutes or math.inf)
     raw, out = outputs(options, work)
     journal = Journal(raw)
     chosen = select(options, work, journal)
@@ -93,10 +97,12 @@ def measure(options, work):
     progress(f"raw results: {raw} (if interrupted, rerun the same command to resume)")
     problems = []
     with nullcontext() if options.smoke else resident():
-        for at, (bench, sides) in enumerate(chosen.items(), 1):
-            progress(f"=== suite {at} of {len(chosen)}: {bench.part}")
-            if not run_part(bench, sides):
-                problems.append(f"the {bench.part} suite failed")
+        for _, alike in groupby(enumerate(chosen, 1), key=lambda each: each[1].replicas):
+            with Jvms() as jvms:
+                for at, bench in alike:
+                    progress(f"=== suite {at} of {len(chosen)}: {bench.part}")
+                    if not run_part(bench, chosen[bench], jvms):
+                        problems.append(f"the {bench.part} suite failed")
     text = page.write_report(journal.rows, out)
     if options.smoke:
         problems += [f"{step} was not measured on {side}" for _, step, side in failures(journal.rows)]

@@ -57,6 +57,13 @@ class Headline(unittest.TestCase):
         rates = [row(table, title)[1:3] for title in ("Neither", "Both", "Defaults", "The same")]
         self.assertEqual(rates, [["4", "9"], ["2", "8"], ["4", "8"], ["1", "8"]])
 
+    def test_a_pairing_of_two_runs_has_no_ratio(self):
+        found = result("plain-json-16k", "mb_per_s", "pairings", kafka=4)
+        found |= result("zstd-json-16k", "mb_per_s", "pairings", jangbu=8)
+        found["pairings", "plain-json-16k"]["run"] = {"kafka": [(2, "0.6.0")]}
+        found["pairings", "zstd-json-16k"]["run"] = {"jangbu": [(1, "0.5.0")]}
+        self.assertEqual(row(summary.pairings(found, 1), "Defaults")[1:], ["4", "8", "", "-", "-", "", "1, 2"])
+
     def test_latency_is_not_compared_with_an_overloaded_side(self):
         line = headline.Line("", "tail", ())
         found = result("tail", "p99_ms", "traffic", jangbu=10, kafka=20, kafka_fsync=4000)

@@ -154,6 +154,20 @@ class Page(unittest.TestCase):
             page.publish(stats.parse((root / "docs/charts/raw.jsonl").read_text()), root)
             self.assertEqual([(root / name).read_text() for name in names], first)
 
+    def test_a_later_run_replaces_only_the_workloads_that_it_measured_and_each_row_names_its_run(self):
+        earlier = [*ROWS, row("random", "jangbu", mb_per_s=5), row("java", "jangbu", mb_per_s=6)]
+        head = {"header": ROWS[0]["header"] | {"versions": {"jangbu": "2 (abc)"}}}
+        later = [head, row("json-1k", "jangbu", mb_per_s=7), {"part": "traffic", "step": "java", "side": "jangbu", "error": "no"}]
+        rows = stats.merged(earlier, later)
+        texts, _ = tables.content(rows)
+        self.assertIn("| Produce, 1 kB batches | MB/s | 7, 1 of 3 rounds | 2 |", texts["throughput"])
+        self.assertIn("random bytes | MB/s | 5, 1 of 3 rounds | 1 |", texts["throughput"])
+        self.assertIn("Measured in run 1 (jangbu 1) and run 2 (jangbu 2).", texts["throughput"])
+        self.assertEqual(texts["other-clients"], tables.content(earlier)[0]["other-clients"])
+        self.assertIn("| Run 2 |", texts["about"])
+        self.assertEqual([stats.merged(rows, again) for again in (earlier, later, rows)], [rows] * 3)
+        self.assertEqual(stats.merged(ROWS, later), later)
+
     def test_the_published_tables_are_those_of_the_published_results(self):
         texts, _ = tables.content(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
         published = (ROOT / "docs/benchmarks.md").read_text()

@@ -9,9 +9,7 @@ import unittest
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
-from host.tools import ROOT
-from reports import stats, summary
-from reports.tables import header
+from reports import headline, page, summary
 from runner.main import main
 from runner.options import COMMANDS, parse
 
@@ -35,15 +33,15 @@ class Runner(unittest.TestCase):
         for name in COMMANDS:
             self.assertIn(f"examples:\n  bench {name}", bench(name, "--help")[1])
 
-    def test_the_defaults_are_those_of_the_published_run(self):
-        options = parse(["suites", *BINARY])
-        published = header(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
-        self.assertEqual((options.rounds, options.seconds), (published["rounds"], published["seconds"]))
+    def test_the_headline_run_measures_the_capacity_table_and_the_readme(self):
+        listed = json.loads(bench("suites", "--headline", "--list", "--json", *BINARY)[1])["workloads"]
+        for line in (*headline.TABLES["capacity"], *headline.SLOW, *(row.line for row in summary.README)):
+            self.assertIn("gap-kill" if line == headline.FAILOVER else line.load, listed[line.suite])
 
     def test_the_default_run_measures_every_row_of_the_readme_beside_both_kafkas(self):
         options = parse(["suites", *BINARY])
         self.assertLessEqual({row.line.suite for row in summary.README}, set(options.parts))
-        self.assertEqual(options.sides, list(summary.SIDES))
+        self.assertEqual((options.sides, options.rounds), (list(summary.SIDES), page.ROUNDS_MIN))
 
     def test_explicit_options_win_over_presets(self):
         smoke = parse(["space", "--mib", "128", "--smoke", *BINARY])

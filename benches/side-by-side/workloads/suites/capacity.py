@@ -18,8 +18,7 @@ from workloads.suites.traffic import Traffic, Workload
 
 SHAPES = {shape.name: shape for shape in (KEYED, SMALL, MEDIUM, LARGE)}
 REPLAYED = (KEYED, MEDIUM)
-# Times the duration of a workload: 500 MB by default, on every broker.
-BACKLOG_BYTES_PER_S = 125e6
+BACKLOG_BYTES, SMOKE_BACKLOG_BYTES = 500e6, 20e6
 # With a sync for each batch, Kafka would take minutes to store a backlog.
 NO_FSYNC = {"flush.messages": str(2**63 - 1)}
 COLD = "cold-"
@@ -59,7 +58,7 @@ class Capacity(Traffic):
         return {**result, "bytes": size, "mb_per_s": size / result["seconds"] / 1e6}
 
     def replay_backlog(self, name: str, shape: Shape, side: Side) -> None:
-        size = self.duration * BACKLOG_BYTES_PER_S
+        size = SMOKE_BACKLOG_BYTES if self.options.smoke else BACKLOG_BYTES
         topic, produced = self.write(side, shape, self.client_timeout_s, size, syncs=False)
         self.settle()
         if name.startswith(COLD):

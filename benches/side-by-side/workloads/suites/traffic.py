@@ -8,7 +8,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 from brokers.cluster import ClusterSide
@@ -28,7 +28,6 @@ BRIEF = 0.75  # of the duration, for the secondary workloads
 SYNC_DELAY_MS = 2
 GAUGE_DELAY_S = 2  # until the compression backlog includes the last write
 COMPRESSION_TIMEOUT_S = 60
-WARM_UP_PASSES_MAX = 40  # of each workload
 
 
 class Workload(NamedTuple):
@@ -76,6 +75,14 @@ def await_compression(*nodes: Jangbu) -> float:
     return waited
 
 
+@cache
+def shared_files(work: str) -> tuple[str, SlowSync]:
+    """The payload and the control of syncs, which a broker of an earlier suite may still have mapped."""
+    payload = os.path.join(work, "events.jsonl")
+    events.write(payload)
+    return payload, SlowSync(work)
+
+
 class Traffic(Bench):
     part = "traffic"
     brokers: tuple[str, ...] = (*Bench.brokers, "baseline")
@@ -84,11 +91,9 @@ class Traffic(Bench):
         super().prepare(sides)
         self.duration: float = self.options.seconds
         self.client_timeout_s = 140 + 10 * self.duration
-        self.payload = os.path.join(self.work, "events.jsonl")
-        events.write(self.payload)
+        self.payload, self.slow_sync = shared_files(self.work)
         self.jvm = JavaLoad(self.payload, self.client_timeout_s)
         self.cleanup.callback(self.jvm.end)
-        self.slow_sync = SlowSync(self.work)
         for side in sides:
             side.environment |= self.slow_sync.environment
 
@@ -220,10 +225,6 @@ class Traffic(Bench):
             result["compression_wait_s"] = await_compression(node)
             node.stop()  # flushes the memtables
             return disk.size_of(node.directory, "data/store/*.sst", "data/payloads/*"), result
-
-    def warm_up_limit(self, side: Side, count: int) -> float:
-        """jangbu has no JIT compiler to wait for, and gets one pass of each workload."""
-        return self.duration * count * WARM_UP_PASSES_MAX if side.name.startswith("kafka") else 0
 
     def warm_up_passes(self, side: Side, shapes: Sequence[Workload]) -> dict[str, Callable[[], Pass]]:
         def one_pass(workload: Workload) -> Pass:
