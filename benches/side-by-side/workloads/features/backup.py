@@ -1,6 +1,7 @@
 """Benchmark backup, restore and tiered storage on one node and a SeaweedFS server.
 
-load     p99 of produce and of transactions at half of the peak rate, with a point every 5 s and without backup
+load     p99 of produce and of transactions at half of the peak rate, with a point every 5 s to a directory and without
+load-s3  the same with SeaweedFS
 read     a remote scan and a restore against parallel downloads, also with 30 ms added to each request
 trickle  PUTs per day when every partition gets a record between two points
 scale    memory and start time with ten times the remote data
@@ -28,7 +29,8 @@ from method.rounds import Loads, alternate
 from reports.markdown import markdown
 from reports.stats import Row, Sample, digits, medians
 
-PARTS = ("load", "read", "trickle", "scale")
+PARTS = ("load", "load-s3", "read", "trickle", "scale")
+STORES = {"load": "directory", "load-s3": "S3"}
 RECORD_BYTES, BATCH_BYTES, PARTITIONS, DOWNLOADS, INTERVAL_S = 10_000, 1_000_000, 4, 8, 5
 POINTS_PER_DAY, PUTS_PER_DAY_MAX = 2880, 30_000
 PUTS = r'jangbu_object_store_requests_total\{operation="put"\}'
@@ -80,7 +82,7 @@ class Bench:
 
         node.wait_until("its records were remote", is_remote)
 
-    def load(self) -> Iterator[Row]:
+    def load(self, store: str) -> Iterator[Row]:
         transactions, seconds = programs.go("transactions", self.work), self.options.seconds
         with running(self.node("peak", None)) as node:
             self.client("create", node, "data", PARTITIONS)
@@ -101,14 +103,13 @@ class Bench:
             with tempfile.TemporaryDirectory(dir=self.options.store_data or self.work) as folder:
                 return once(f"{INTERVAL_S}s", Path(folder).resolve().as_uri())
 
-        loads: Loads = {"S3": partial(once, f"{INTERVAL_S}s"), "directory": to_directory, "off": partial(once, None)}
-        stores = {name: medians(each) for name, each in alternate(self.options.rounds, loads).items()}
-        off = stores.pop("off")
-        for store, on in stores.items():
-            at = f"at {rate * RECORD_BYTES / 1e6:.0f} MB/s, {store}"
-            yield row(f"Upload of the backlog after a run {at}, s", on["lag_s"], INTERVAL_S, "Backup interval")
-            for name in ("Produce", "Transaction"):
-                yield row(f"{name} p99 {at}, ms", on[name], off[name], "Without backup")
+        backed_up = to_directory if store == "directory" else partial(once, f"{INTERVAL_S}s")
+        loads: Loads = {store: backed_up, "off": partial(once, None)}
+        on, off = map(medians, alternate(self.options.rounds, loads).values())
+        at = f"at {rate * RECORD_BYTES / 1e6:.0f} MB/s, {store}"
+        yield row(f"Upload of the backlog after a run {at}, s", on["lag_s"], INTERVAL_S, "Backup interval")
+        for name in ("Produce", "Transaction"):
+            yield row(f"{name} p99 {at}, ms", on[name], off[name], "Without backup")
 
     def download(self, prefix: str, keeps: bool) -> Sample:
         """Discards the objects, or `keeps` them in synced files, as a restore must."""
@@ -198,9 +199,10 @@ def measure(options: argparse.Namespace, work: str) -> Row:
             home = stack.enter_context(tempfile.TemporaryDirectory(dir=options.store_data or work))
             store = importlib.import_module("seaweed").running(Path(home, "seaweed"))
             # A real store takes no CPU from producers. This one inherits the priority of the thread that starts it.
-            with ThreadPoolExecutor(1, initializer=os.nice, initargs=(19 if part == "load" else 0,)) as starter:
+            with ThreadPoolExecutor(1, initializer=os.nice, initargs=(19 if part in STORES else 0,)) as starter:
                 proxy = starter.submit(stack.enter_context, store).result()
-            rows += getattr(Bench(options, work, proxy), part)()
+            bench = Bench(options, work, proxy)
+            rows += bench.load(STORES[part]) if part in STORES else getattr(bench, part)()
     return {"rows": rows}
 
 
