@@ -15,6 +15,7 @@ mod jobs;
 mod led;
 mod objects;
 mod plan;
+mod priority;
 mod round;
 mod source;
 mod tracked;
@@ -35,6 +36,7 @@ use jangbu_replication::partition;
 
 use self::objects::Objects;
 use self::plan::{Limits, Planner};
+use self::priority::Schedule;
 use self::round::Round;
 use self::tracked::Tracked;
 
@@ -93,6 +95,7 @@ pub struct Uploader {
     objects: Arc<Objects>,
     /// Locked for a whole round.
     planner: tokio::sync::Mutex<Planner>,
+    schedule: Mutex<Schedule>,
     /// That of the last round.
     birth: AtomicU64,
     /// The pinned log starts.
@@ -109,6 +112,7 @@ impl Uploader {
             limits,
             objects: Arc::new(Objects::new(store, limits.segment_bytes)),
             planner: tokio::sync::Mutex::new(Planner::new(limits)),
+            schedule: Mutex::default(),
             birth: AtomicU64::new(0),
             pins: Mutex::default(),
             tracked: Mutex::default(),
@@ -148,7 +152,12 @@ impl Uploader {
             self.tracked.lock().clear();
         }
         self.forget_others();
-        Box::pin(Round::new(self, birth, budget).run(targets, &mut planner)).await
+        let interval = Duration::from_millis(self.broker.config.backup_interval_ms);
+        let priority = self.schedule.lock().begin(interval, budget);
+        let round = Round::new(self, birth, budget, priority);
+        let outcomes = Box::pin(round.run(targets, &mut planner)).await;
+        self.schedule.lock().end();
+        outcomes
     }
 
     /// The lowest birth of the objects that a later round may add to a chain.

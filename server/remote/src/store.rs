@@ -20,6 +20,7 @@ mod refusals;
 mod server;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod window;
 
 use std::fmt;
@@ -56,6 +57,7 @@ pub struct Store {
     is_read_only: bool,
     /// How long a request is repeated while a server is unavailable.
     patience: Duration,
+    yields: bool,
 }
 
 impl fmt::Debug for Store {
@@ -91,7 +93,7 @@ impl Store {
 
     pub(crate) fn new(client: Client, prefix: Path) -> Self {
         let (client, prefix) = (Arc::new(client), Arc::new(prefix));
-        Self { client, prefix, is_read_only: false, patience: Duration::ZERO }
+        Self { client, prefix, is_read_only: false, patience: Duration::ZERO, yields: false }
     }
 
     /// The part of this root that belongs to a cluster.
@@ -109,6 +111,12 @@ impl Store {
     #[must_use]
     pub fn patient(&self, patience: Duration) -> Self {
         Self { patience, ..self.clone() }
+    }
+
+    /// With `yields`, a handle whose requests run at the lowest CPU priority.
+    #[must_use]
+    pub fn yielding(&self, yields: bool) -> Self {
+        Self { yields, ..self.clone() }
     }
 
     pub fn url(&self) -> String {

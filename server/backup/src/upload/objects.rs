@@ -12,6 +12,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use jangbu_base::platform;
+use jangbu_base::resources::background::{SPARE_NICE, make_way};
+use jangbu_base::resources::pool::Pool;
 use jangbu_engine::PartitionLog;
 use jangbu_remote::index::Index;
 use jangbu_remote::proto::Extent;
@@ -25,6 +27,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Failure;
 use super::damage::Damage;
+use super::priority::Priority;
 use super::source::Source;
 
 /// Memory is reserved in eighths of a full segment, which is a 32nd of `--memory`.
@@ -48,6 +51,7 @@ pub(super) struct Terms {
     is_required: bool,
     /// No object but the first is begun after this.
     deadline: Option<Instant>,
+    priority: Priority,
     has_begun: AtomicBool,
     has_failed: Arc<AtomicBool>,
 }
@@ -58,13 +62,14 @@ impl Terms {
             birth,
             is_required,
             deadline: None,
+            priority: Priority::of_job(),
             has_begun: false.into(),
             has_failed: Arc::default(),
         }
     }
 
-    pub(super) fn round(birth: u64, deadline: Instant) -> Self {
-        Self { deadline: Some(deadline), ..Self::job(birth, true) }
+    pub(super) fn round(birth: u64, deadline: Instant, priority: Priority) -> Self {
+        Self { deadline: Some(deadline), priority, ..Self::job(birth, true) }
     }
 
     fn may_begin(&self) -> bool {
@@ -107,18 +112,24 @@ pub(super) struct Objects {
     optional: Arc<Semaphore>,
     /// Leaves most reader threads to consumers.
     threads: Semaphore,
+    /// At the lowest priority. Their queue is bounded by the reservations of memory.
+    encoders: Pool,
     segment_bytes_max: u64,
     segment_bytes: AtomicU64,
 }
 
 impl Objects {
     pub(super) fn new(store: Store, segment_bytes: u64) -> Self {
+        let encoders = Pool::new("encoder", platform::cores(), |pool| {
+            pool.on_thread_start(|| make_way(SPARE_NICE))
+        });
         Self {
             index: Index::new(store),
             damage: Damage::default(),
             required: Arc::new(Semaphore::new(REQUIRED_UNITS)),
             optional: Arc::new(Semaphore::new(OPTIONAL_UNITS)),
             threads: Semaphore::new(platform::cores()),
+            encoders: encoders.expect("a pool needs nothing from the system until it is used"),
             segment_bytes_max: segment_bytes,
             segment_bytes: segment_bytes.into(),
         }
@@ -145,6 +156,15 @@ impl Objects {
         partition.export(work).await?
     }
 
+    /// Runs work at the lowest priority. It gets no log, because it must hold no lock that an append or a fetch needs.
+    pub(super) async fn encode<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let working = AbortOnDropHandle::new(self.encoders.spawn(work));
+        working.await.map_err(|_| partition::Error::Stopped)?
+    }
+
     /// Waits for memory, and returns it with the size that the object may have. `None` if the terms allow no more objects.
     async fn reserve(&self, terms: &Terms, units: u32) -> Option<(OwnedSemaphorePermit, u64)> {
         let memory = if terms.is_required { &self.required } else { &self.optional };
@@ -169,11 +189,14 @@ impl Objects {
     ) -> Put {
         let (objects, has_failed) = (Arc::clone(self), Arc::clone(&terms.has_failed));
         let mut retries = if terms.deadline.is_some() { 0 } else { earlier.min(RETRIES_MAX) };
+        let priority = terms.priority;
         Put(AbortOnDropHandle::new(platform::spawn(async move {
             let (_memory, object) = (memory, writer.finish());
             loop {
                 let began = Instant::now();
-                let result = objects.store().create(&object.name, object.payload.clone()).await;
+                let yields = priority.yields(object.payload.content_length());
+                let store = objects.store().yielding(yields);
+                let result = store.create(&object.name, object.payload.clone()).await;
                 objects.adapt(began.elapsed(), result.is_ok());
                 if retries == 0 || !matches!(result, Err(Error::Unavailable { .. })) {
                     has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
@@ -209,7 +232,7 @@ impl Objects {
         let (mut puts, mut unread) = (Vec::new(), None);
         while !range.is_empty() && unread.is_none() {
             let Some((memory, bytes_max)) = self.reserve(terms, units).await else { break };
-            match Box::pin(source.section(self, range.clone(), bytes_max)).await {
+            match Box::pin(source.section(self, range.clone(), bytes_max, terms.priority)).await {
                 Ok(section) => {
                     let mut writer = ObjectWriter::new(Kind::Segment, terms.birth);
                     let extent = writer.add(section);
@@ -245,7 +268,8 @@ impl Objects {
                     && let Some((at, start)) = queue.pop_front()
                 {
                     let (source, range) = &ranges[at];
-                    let section = source.section(self, start..range.end, bytes_max / 8);
+                    let section =
+                        source.section(self, start..range.end, bytes_max / 8, terms.priority);
                     reads.push_back(async move { (at, section.await) });
                 }
                 let Some((at, section)) = reads.next().await else { break };

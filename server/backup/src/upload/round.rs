@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::led::Led;
 use super::objects::Terms;
 use super::plan::{self, Planner, Task};
+use super::priority::Priority;
 use super::{Outcome, Target, Uploader, chain};
 
 /// Partitions whose chains are checked or folded at a time.
@@ -24,11 +25,17 @@ pub(super) struct Round<'a> {
     birth: u64,
     budget: Duration,
     deadline: Instant,
+    priority: Priority,
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn new(uploader: &'a Uploader, birth: u64, budget: Duration) -> Self {
-        Self { uploader, birth, budget, deadline: Instant::now() + budget }
+    pub(super) fn new(
+        uploader: &'a Uploader,
+        birth: u64,
+        budget: Duration,
+        priority: Priority,
+    ) -> Self {
+        Self { uploader, birth, budget, deadline: Instant::now() + budget, priority }
     }
 
     pub(super) async fn run(self, targets: Vec<Target>, planner: &mut Planner) -> Vec<Outcome> {
@@ -64,6 +71,10 @@ impl<'a> Round<'a> {
         outcomes
     }
 
+    fn terms(&self) -> Terms {
+        Terms::round(self.birth, self.deadline, self.priority)
+    }
+
     async fn await_jobs(&self, waiting: Vec<&mut Led>, patience: Duration) {
         let ends: Vec<_> = waiting.iter().filter_map(|led| Some(led.job()?.wait())).collect();
         // A later round adopts the rest.
@@ -74,7 +85,7 @@ impl<'a> Round<'a> {
     }
 
     async fn extend(&self, behind: Vec<&mut Led>) {
-        let (objects, terms) = (&self.uploader.objects, &Terms::round(self.birth, self.deadline));
+        let (objects, terms) = (&self.uploader.objects, &self.terms());
         let (mut small, mut large) = (Vec::new(), Vec::new());
         for led in behind {
             let fresh_bytes = led.fresh_bytes(objects).await;
@@ -95,7 +106,7 @@ impl<'a> Round<'a> {
     async fn pack(&self, behind: Vec<&mut Led>) {
         let ranges: Vec<_> =
             behind.iter().map(|led| (led.source(), led.chain.end..led.facts.end)).collect();
-        let terms = Terms::round(self.birth, self.deadline);
+        let terms = self.terms();
         let written = self.uploader.objects.packs(&ranges, &terms).await;
         behind.into_iter().zip(written).for_each(|(led, written)| led.add(written));
     }

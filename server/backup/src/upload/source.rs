@@ -18,6 +18,7 @@ use jangbu_remote::section::{Batch, Section, SectionIndex, SectionWriter, placeh
 use jangbu_replication::partition::Partition;
 
 use super::objects::Objects;
+use super::priority::Priority;
 use super::{Failure, chain, ends};
 
 /// The uncompressed bytes of one read, after which the thread is free for others.
@@ -52,11 +53,14 @@ struct Filling {
     /// The offsets that are still to be read.
     rest: Range<i64>,
     bytes_max: u64,
+    priority: Priority,
 }
 
 enum Step {
     Local(Filling),
     Stored(Filling),
+    /// Batches that are read, and are encoded at the lowest priority.
+    Encode(Filling, Vec<Bytes>),
     Done(Section),
 }
 
@@ -77,6 +81,19 @@ impl Filling {
         Ok(())
     }
 
+    /// Encodes the batches on this thread, unless that work yields the CPU.
+    fn accept(self, batches: Vec<Bytes>) -> Result<Step, Failure> {
+        if self.priority.yields(batches.iter().map(Bytes::len).sum()) {
+            return Ok(Step::Encode(self, batches));
+        }
+        self.encode(batches)
+    }
+
+    fn encode(mut self, batches: Vec<Bytes>) -> Result<Step, Failure> {
+        batches.into_iter().try_for_each(|batch| self.push(batch))?;
+        Ok(if self.is_done() { Step::Done(self.finish()) } else { Step::Local(self) })
+    }
+
     fn finish(mut self) -> Section {
         let end = self.rest.start;
         self.aborted.retain(|one| one.first.0 < end);
@@ -93,9 +110,10 @@ impl Source {
         objects: &Objects,
         range: Range<i64>,
         bytes_max: u64,
+        priority: Priority,
     ) -> Result<Section, Failure> {
         let writer = SectionWriter::new(self.key.clone(), range.start, now_ms());
-        let mut filling = Filling { writer, aborted: Vec::new(), rest: range, bytes_max };
+        let mut filling = Filling { writer, aborted: Vec::new(), rest: range, bytes_max, priority };
         if let Some(first) = self.trimmed.clone().filter(|first| filling.rest.start < first.end) {
             first.rest.into_iter().try_for_each(|batch| filling.push(batch))?;
             filling.rest.start = first.end;
@@ -112,6 +130,9 @@ impl Source {
                 Step::Stored(filling) => {
                     let read = Box::pin(self.read_stored(objects, filling)).await;
                     Step::Local(read.inspect_err(|failure| objects.note(failure))?)
+                }
+                Step::Encode(filling, batches) => {
+                    objects.encode(move || filling.encode(batches)).await?
                 }
                 Step::Done(section) => return Ok(section),
             };
@@ -131,8 +152,7 @@ impl Source {
             if batches.is_empty() {
                 filling.rest.start = until.0;
             }
-            batches.into_iter().try_for_each(|batch| filling.push(batch.payload))?;
-            return Ok(Step::Local(filling));
+            return filling.accept(batches.into_iter().map(|batch| batch.payload).collect());
         }
         if let Some(gap) = self.partition.tier_gap()
             && stored.is_none()
@@ -157,8 +177,7 @@ impl Source {
         *cursor = (*cursor).max(Some((last.next_offset(), last.index, ends::crc_of(last))));
         drop(cursor);
         filling.aborted.extend(aborted);
-        batches.into_iter().try_for_each(|batch| filling.push(payload_from(batch, start)))?;
-        Ok(if filling.is_done() { Step::Done(filling.finish()) } else { Step::Local(filling) })
+        filling.accept(batches.into_iter().map(|batch| payload_from(batch, start)).collect())
     }
 
     async fn read_stored(

@@ -7,6 +7,9 @@ pub fn make_way(nice: i32) {
     }
 }
 
+/// The lowest priority. Its work needs other threads to fall back on, because a busy machine leaves it almost no time.
+pub const SPARE_NICE: i32 = 19;
+
 /// The priority of flushes and reclamation. A lower one could not be raised again, and would starve them beside a busy program.
 pub const STORAGE_NICE: i32 = 10;
 

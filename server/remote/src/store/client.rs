@@ -1,7 +1,8 @@
 //! Runs one request: with a timeout that progress renews, a bound on concurrency, counters, a classified error, and retries.
 //!
-//! Requests run on threads of their own. So signing an upload, a slow resolver or a hung mount delays no other work, and
-//! shutdown does not wait for them. Reads and writes have separate slots, so that neither starves the other.
+//! Reads and writes have separate slots, so that neither starves the other.
+//!
+//! Not here: where requests run (`threads.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,13 +11,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use jangbu_base::platform;
-use jangbu_base::resources::background::make_way;
 use jangbu_base::resources::descriptors::Descriptors;
 use jangbu_panics::sync::Mutex;
 use object_store::list::PaginatedListStore;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryError};
-use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::credentials::NoCredentials;
 use super::refusals::Refusals;
 use super::server::Server;
+use super::threads::Threads;
 use super::window::Window;
 use super::{Store, directory};
 use crate::testing::Memory;
@@ -40,8 +40,6 @@ const WINDOW_MS: u64 = 16_000;
 const BYTES_PER_MS_MAX: u64 = 512;
 /// Smaller transfers do not wait for the window.
 const SMALL_BYTES: u64 = 16 << 10;
-/// Signing hashes every uploaded byte, and must not take a core from produce requests.
-const NICE: i32 = 10;
 /// The pause between the attempts of a patient handle doubles from the first to the second.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
 pub(super) const TRUNCATED: &str = "it is truncated";
@@ -107,7 +105,7 @@ pub(crate) struct Client {
     pub(super) origin: String,
     pub(super) backend: Backend,
     /// `None` for a store in memory, which runs on the caller's task.
-    runtime: Option<Runtime>,
+    threads: Option<Threads>,
     reads: Arc<Semaphore>,
     writes: Arc<Semaphore>,
     downloads: Arc<Window>,
@@ -124,7 +122,7 @@ impl Client {
         Self {
             origin,
             backend,
-            runtime: None,
+            threads: None,
             reads,
             writes,
             downloads,
@@ -135,15 +133,8 @@ impl Client {
     }
 
     pub(super) fn with_threads(mut self) -> Result<Self> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads((platform::cores() / 2).clamp(2, 8))
-            .max_blocking_threads(Descriptors::of_process().object_store())
-            .thread_name("object-store")
-            .on_thread_start(|| make_way(NICE))
-            .enable_all()
-            .build()
-            .map_err(|error| Error::Config(format!("cannot start threads: {error}")))?;
-        self.runtime = Some(runtime);
+        let failed = |error| Error::Config(format!("cannot start threads: {error}"));
+        self.threads = Some(Threads::start().map_err(failed)?);
         Ok(self)
     }
 
@@ -164,11 +155,12 @@ impl Client {
 
     /// Whether the request that `used` has failed for this reason is worth repeating with another client.
     async fn renew(&self, used: &Connection, refusal: &str) -> bool {
-        let (Backend::Server(server), Some(runtime)) = (&self.backend, &self.runtime) else {
+        let (Backend::Server(server), Some(threads)) = (&self.backend, &self.threads) else {
             return false;
         };
         let (server, refusal) = (Arc::clone(server), refusal.to_owned());
-        if let Ok(Err(error)) = runtime.spawn_blocking(move || server.renew(&refusal)).await {
+        let renewing = threads.runtime(false).spawn_blocking(move || server.renew(&refusal));
+        if let Ok(Err(error)) = renewing.await {
             jangbu_log::debug!(%error, "failed to read the keys of the object store again");
         }
         !Arc::ptr_eq(&used.objects, &self.connection().objects)
@@ -176,20 +168,22 @@ impl Client {
 
     /// `None` for a store in memory, which has no link.
     pub(super) fn window(&self, op: Op) -> Option<&Arc<Window>> {
-        self.runtime.as_ref().map(|_| if op.is_write() { &self.uploads } else { &self.downloads })
+        self.threads.as_ref().map(|_| if op.is_write() { &self.uploads } else { &self.downloads })
     }
 
     async fn run<T: Send + 'static>(
         &self,
         op: Op,
+        yields: bool,
         progress: Arc<Progress>,
         work: Work<T>,
     ) -> object_store::Result<T> {
-        let Some(runtime) = &self.runtime else { return work.await };
+        let Some(threads) = &self.threads else { return work.await };
         let slots = Arc::clone(if op.is_write() { &self.writes } else { &self.reads });
         let is_directory = matches!(self.backend, Backend::Directory(_));
+        let work = if is_directory { work } else { threads.with_drivers(work) };
         // In a task, so that a caller that is not polled holds no share.
-        let task = runtime.spawn(platform::task(async move {
+        let task = threads.runtime(yields).spawn(platform::task(async move {
             let mut share = None;
             if let Some(window) = progress.window.clone().filter(|_| progress.bytes > SMALL_BYTES) {
                 progress.is_queued.store(true, Ordering::Relaxed);
@@ -219,14 +213,6 @@ impl Client {
         }
         *outage = error.filter(|error| error.is_outage()).cloned();
         stats.errors += u64::from(outage.is_some() || error.is_some_and(Error::is_withheld));
-    }
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
     }
 }
 
@@ -376,7 +362,8 @@ impl Store {
         if self.is_read_only && op.is_write() {
             return Err(self.refused(name, "it is open for reading only"));
         }
-        let mut running = std::pin::pin!(self.client.run(op, Arc::clone(progress), work));
+        let mut running =
+            std::pin::pin!(self.client.run(op, self.yields, Arc::clone(progress), work));
         let timeout = if self.is_directory() { DIRECTORY_TIMEOUT } else { TIMEOUT };
         let (mut idle, mut steps) = (Duration::ZERO, 0);
         while let Some(left) =

@@ -98,6 +98,21 @@ async fn files_are_private_and_only_old_staging_files_are_swept() {
     assert_eq!(files.map(|file| file.exists()), [true, false, true]);
 }
 
+#[tokio::test]
+async fn only_a_yielding_handle_does_its_file_io_on_the_upload_threads() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = directory(dir.path());
+    store.yielding(true).create("a", vec![0_u8; 1 << 20]).await.unwrap();
+    for (yields, expected) in [(true, "upload"), (false, "object-store")] {
+        let handle = store.yielding(yields);
+        let name = handle.request(Op::List, "a", 0, |_| async {
+            let name = || std::thread::current().name().unwrap().to_owned();
+            Ok(tokio::task::spawn_blocking(name).await.unwrap())
+        });
+        assert_eq!(name.await.unwrap(), expected);
+    }
+}
+
 /// Opening a store sends no request.
 #[test]
 fn a_gcloud_login_is_accepted_and_googles_erasure_is_not_vouched_for() {
