@@ -141,7 +141,7 @@ def compatibility() -> list[Step]:
 
 
 def delivery() -> list[Step]:
-    smoke = ["schemas", "transactions", "queues", "security", "http", "repair"]
+    smoke = ["schemas", "transactions", "queues", "security", "http", "formats", "repair"]
     return [
         part("cluster demo", 'scripts/demo cluster_demo "$JANGBU"'),
         part("Debian package", 'scripts/test-deb "$JANGBU"'),

@@ -13,6 +13,7 @@ from runner.values import count, directory, executable, limit, output_file, patt
 from workloads.features import (
     aborts,
     backup,
+    formats,
     http_api,
     misses,
     queues,
@@ -99,6 +100,10 @@ MISSES = [
     Option("--check", None, False, "fail if a total is over a tenth above that in docs/benchmarks.md"),
     Option("--profiles", directory, None, "a directory that keeps the profiles, for callgrind_annotate"),
 ]
+FORMATS = [
+    Option("--records", count, 100_000, "the records of the large input", 100),
+    Option("--rounds", count, 3, "runs of which the median is reported", 1),
+]
 SUITES_EXAMPLES = [
     "",
     "--list",
@@ -114,6 +119,7 @@ COMMANDS = {
     "queues": Command(queues, COMMON + QUEUES, ["", "--parts rate --wait-ms 500"]),
     "security": Command(security, COMMON),
     "http": Command(http_api, COMMON),
+    "formats": Command(formats, COMMON + FORMATS, ["", "--records 1000000 --rounds 1 --json"]),
     "space": Command(space, COMMON + SPACE, ["", "--parts written"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
     "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
