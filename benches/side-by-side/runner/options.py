@@ -102,7 +102,7 @@ MISSES = [
 ]
 FORMATS = [
     Option("--records", count, 100_000, "the records of the large input", 100),
-    Option("--rounds", count, 3, "runs of which the median is reported", 1),
+    Option("--rounds", count, 2, "runs of which the median is reported", 1),
 ]
 SUITES_EXAMPLES = [
     "",
