@@ -10,6 +10,7 @@
     allow(dead_code, reason = "some shared code serves only the optional formats")
 )]
 
+pub mod parallel;
 pub mod read;
 pub mod write;
 

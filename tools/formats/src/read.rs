@@ -27,4 +27,5 @@ mod workbook;
 
 pub use command::Command;
 pub use flags::{Flags, InputEncoding, InputFormat};
+pub use json::compact_json;
 pub(crate) use records::from_base64;

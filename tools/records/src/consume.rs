@@ -18,10 +18,12 @@ use futures_util::future::LocalBoxFuture;
 use jangbu_cli::{ConsumeArgs, Start};
 use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Options, Position, Received, Topic};
 use jangbu_connection::connect;
+use jangbu_formats::parallel;
+use jangbu_formats::write::decoded::Decoded;
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_terminal::{incomplete, output, stop};
 
-use decode::Decoder;
+use decode::{Decoder, Outcome};
 use export::Export;
 use print::Printer;
 use spans::{AllGaps, Spans, spans};
@@ -61,8 +63,12 @@ impl Out {
         })
     }
 
-    async fn write(&mut self, received: &Received, decoder: &mut Decoder) -> anyhow::Result<()> {
-        let decoded = decoder.decode(received).await?;
+    async fn write(
+        &mut self,
+        received: &Received,
+        decoded: Decoded,
+        decoder: &Decoder,
+    ) -> anyhow::Result<()> {
         match self {
             Self::Print(printer) => Ok(printer.print(received, &decoded)?),
             Self::File(export) => export.write(received, decoded, decoder).await,
@@ -216,11 +222,14 @@ impl Run<'_> {
                     Vec::new()
                 }
             };
-            for received in &records {
-                if self.is_counted_out() {
-                    return Ok(());
+            for chunk in records.chunks(parallel::ITEMS_MAX) {
+                let mut values = self.decoder.values_ahead(chunk).into_iter();
+                for received in chunk {
+                    if self.is_counted_out() {
+                        return Ok(());
+                    }
+                    self.print(received, values.next().flatten()).await?;
                 }
-                self.print(received).await?;
             }
             self.leave_finished();
             let counted_out = self.is_counted_out();
@@ -284,11 +293,12 @@ impl Run<'_> {
         self.args.count.is_some_and(|count| self.printed >= count)
     }
 
-    async fn print(&mut self, received: &Received) -> anyhow::Result<()> {
+    async fn print(&mut self, received: &Received, value: Option<Outcome>) -> anyhow::Result<()> {
         let end = self.ends.get(&received.partition);
         let is_wanted = self.args.follow || end.is_some_and(|end| received.offset < *end);
         if is_wanted {
-            self.out.write(received, &mut self.decoder).await?;
+            let decoded = self.decoder.decode_rest(received, value).await?;
+            self.out.write(received, decoded, &self.decoder).await?;
             self.printed += 1;
         }
         Ok(())

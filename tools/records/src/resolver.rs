@@ -69,8 +69,8 @@ impl Resolver {
     /// # Errors
     /// As [`Self::resolve_subject`].
     pub(crate) async fn resolve_tag(&self, tag: Tag) -> anyhow::Result<Arc<Resolved>> {
-        if let Some(cached) = self.cache().by_tag.get(&tag) {
-            return Ok(Arc::clone(cached));
+        if let Some(cached) = self.cached(tag) {
+            return Ok(cached);
         }
         let wanted = match tag {
             Tag::Id(id) => api::Tag::Id(id),
@@ -78,6 +78,11 @@ impl Resolver {
         };
         let resolve = async { self.parse(tag, &*self.registry.schema(wanted).await?).await };
         resolve.await.with_context(|| format!("cannot load schema {wanted}"))
+    }
+
+    /// The schema of a tag, if that takes no request.
+    pub(crate) fn cached(&self, tag: Tag) -> Option<Arc<Resolved>> {
+        self.cache().by_tag.get(&tag).cloned()
     }
 
     async fn parse(&self, tag: Tag, definition: &Definition) -> api::Result<Arc<Resolved>> {

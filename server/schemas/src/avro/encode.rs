@@ -140,18 +140,22 @@ impl<'a> Encoder<'a> {
         depth: usize,
     ) -> Result<(), Fault> {
         check_depth(depth)?;
+        // Members that are in the order of the fields need no lookup.
+        let pairs = object.keys().zip(&record.fields);
+        let ordered = pairs.take_while(|(key, field)| key.as_str() == &*field.name).count();
         // As in Java, a default may have members that the record lacks.
         if how != Notation::Default {
             self.spend(object.len().min(record.fields.len()))?;
-            if let Some(key) = object.keys().find(|key| record.field(key).is_none()) {
+            if let Some(key) = object.keys().skip(ordered).find(|key| record.field(key).is_none()) {
                 let reason = format!("the record {} has no such field", clip(&record.name.full));
                 return Err(Fault::new(reason).in_field(key));
             }
         }
+        let mut values = object.values().take(ordered);
         for field in &record.fields {
             self.spend(field.name.len() / (8 * STEP_BYTES))?;
-            self.field(field, object.get(&*field.name), how, depth)
-                .map_err(|fault| fault.in_field(&field.name))?;
+            let value = values.next().or_else(|| object.get(&*field.name));
+            self.field(field, value, how, depth).map_err(|fault| fault.in_field(&field.name))?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use super::files::Input;
 use super::input::{Bad, Options, Reader, Row};
 use super::open;
+use crate::parallel::STACK_BYTES;
 use crate::read::Flags;
 
 /// Rows and bytes after which a batch is sent.
@@ -20,8 +21,6 @@ const ROWS: usize = 500;
 const BYTES: usize = 1 << 20;
 /// Batches that wait to be sent: 8 MiB, and a row of each that may be larger.
 const WAITING: usize = 8;
-/// As much as the main thread has, on which the same inputs were checked.
-const STACK_BYTES: usize = 8 << 20;
 
 /// Rows of one file that came together, with the flags applied.
 #[derive(Debug)]

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use jangbu_client::Record;
 use jangbu_terminal::explain::BadUsage;
 
-use super::encode::Encoder;
+use super::encode::{Encoder, Step, Unencoded, encoded};
 use super::input::{Bad, Options, Reader, Row, Text, encoding_hint, looks_binary};
 use super::records;
 use frame::Frame;
@@ -38,7 +38,7 @@ const TOTALS: [&str; 5] = ["total", "totals", "total:", "grand total", "sum"];
 /// Opens delimited text and reads its header.
 pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Reader>> {
     let source = if text.is_live() { Source::Pipe } else { Source::File };
-    Ok(Box::new(CsvRows::open(text, source, options)?))
+    Ok(encoded(CsvRows::open(text, source, options)?, options))
 }
 
 /// Opens a worksheet that was converted to CSV. Its rows may be shorter than the header.
@@ -46,7 +46,7 @@ pub(super) fn open_sheet(
     from: impl BufRead + 'static,
     options: &Options,
 ) -> anyhow::Result<Box<dyn Reader>> {
-    Ok(Box::new(CsvRows::open(from, Source::Sheet, options)?))
+    Ok(encoded(CsvRows::open(from, Source::Sheet, options)?, options))
 }
 
 /// The bytes that a cell of an exported record stands for.
@@ -171,13 +171,11 @@ impl<R: BufRead> CsvRows<R> {
         let record = Record::new(key, Bytes::copy_from_slice(&self.object));
         Ok(Row { record, partition: None, line })
     }
+}
 
-    fn encoded(&self, row: Row) -> Result<Row, String> {
-        match &self.options.encoder {
-            None => Ok(row),
-            Some(encoder) if self.are_records => encoder.exported(row),
-            Some(encoder) => encoder.csv(row),
-        }
+impl<R: BufRead> Unencoded for CsvRows<R> {
+    fn step(&self) -> Step {
+        if self.are_records { Encoder::exported } else { Encoder::csv }
     }
 }
 
@@ -187,8 +185,7 @@ impl<R: BufRead> Reader for CsvRows<R> {
         let keeps_blanks = self.columns.len() == 1 && self.source != Source::Sheet;
         while self.from.row(&mut self.cells, &self.options)? {
             if keeps_blanks || !self.cells.is_blank() {
-                let row = self.row().and_then(|row| self.encoded(row));
-                return row.map(Some).map_err(|reason| (self.cells.line, reason));
+                return self.row().map(Some).map_err(|reason| (self.cells.line, reason));
             }
         }
         if let Some(line) = self.total_line.take() {

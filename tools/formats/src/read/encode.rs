@@ -4,6 +4,7 @@
 
 mod adapt;
 mod exported;
+mod rows;
 mod target;
 
 use anyhow::bail;
@@ -17,6 +18,7 @@ use super::input::Row;
 use super::{json, records};
 use crate::read::Flags;
 use adapt::Adapter;
+pub(super) use rows::{Step, Unencoded, encoded};
 pub use target::Target;
 
 /// Values of a row, each with another form to try if the schema rejects the first.
@@ -43,6 +45,9 @@ pub struct Encoder {
 }
 
 impl Encoder {
+    /// The step of a row that needs none.
+    pub(super) const FINISHED: Step = |_, row| Ok(row);
+
     /// An encoder with the schemas of keys and values.
     ///
     /// # Errors
@@ -137,18 +142,18 @@ impl Encoder {
         self.has_tombstones && value.is_empty()
     }
 
-    /// Encodes a line of the JSON format.
-    pub(super) fn json_line(&self, text: Vec<u8>, line: u64) -> Result<Row, String> {
+    /// Refuses a line of the JSON format that is not one JSON value. Returns its row, and how that is encoded.
+    pub(super) fn json_line(&self, text: Vec<u8>, line: u64) -> Result<(Row, Step), String> {
         let key = self.key_column.as_deref();
         let is_object = text.trim_ascii_start().starts_with(b"{");
         if key.is_none() && self.value.is_some() && !(is_object && self.takes_exports()) {
+            // Only encoding it checks its syntax.
             let record = jangbu_client::Record::new(None::<Bytes>, text);
-            return self.document(Row { record, partition: None, line });
+            return Ok((self.document(Row { record, partition: None, line })?, Self::FINISHED));
         }
-        match json::parsed(text, key, line)? {
-            (row, true) => self.exported(row),
-            (row, false) => self.document(row),
-        }
+        let (row, is_export) = json::parsed(text, key, line)?;
+        let step: Step = if is_export { Self::exported } else { Self::document };
+        Ok((row, step))
     }
 
     /// Encodes a record that `jangbu consume` has exported. Null keys and values stay null.

@@ -1,6 +1,6 @@
 //! What the readers of all formats share: the `Reader` trait, its rows and its errors.
 //!
-//! A reader gets decoded `Text` or a seekable file, and [`Options`]. Its rows are finished: it has applied `--key` and the schemas.
+//! A reader gets decoded `Text` or a seekable file, and [`Options`]. It applies `--key`, and `encode/rows.rs` or the Parquet reader the schemas.
 //!
 //! Not here: how an input becomes a reader (`open.rs`).
 
@@ -13,6 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use jangbu_client::Record;
 pub(super) use jangbu_terminal::explain::BadRow;
+
+use super::limits::record_bytes;
+use crate::parallel;
 
 pub(super) use columns::Columns;
 pub(super) use options::FirstHeader;
@@ -65,6 +68,11 @@ pub struct Row {
     pub partition: Option<i32>,
     /// The line it began at, or its row number, counted from 1.
     pub line: u64,
+}
+
+/// What a finished row counts for in [`parallel::ahead`]. An error ends the input, so it fills the bound.
+pub(super) fn held_bytes(row: &Result<Row, Bad>) -> usize {
+    row.as_ref().map_or(parallel::BYTES_MAX, |row| record_bytes(&row.record))
 }
 
 /// How many bytes have been read.

@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use self::documents::{Documents, Rules};
-use super::encode::Encoder;
+use super::encode::{Encoder, Step, Unencoded, encoded};
 use super::input::{Bad, Options, Reader, Row, Text, encoding_hint, looks_binary};
 use super::{InputEncoding, records};
 
@@ -26,6 +26,7 @@ struct JsonRows {
     is_live: bool,
     /// Whether the first object is an exported record.
     has_records: OnceCell<bool>,
+    step: Step,
     options: Options,
 }
 
@@ -39,22 +40,33 @@ pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Read
         Rules { splits_arrays, bytes_max: options.row_bytes_max, too_long: options.too_long() };
     let is_live = text.is_live();
     let documents = Documents::new(text, rules);
-    Ok(Box::new(JsonRows {
-        documents,
-        is_live,
-        has_records: OnceCell::new(),
-        options: options.clone(),
-    }))
+    let (has_records, step) = (OnceCell::new(), Encoder::FINISHED);
+    let rows = JsonRows { documents, is_live, has_records, step, options: options.clone() };
+    Ok(encoded(rows, options))
+}
+
+/// Valid JSON without the white space between its tokens.
+pub fn compact_json(json: &str) -> String {
+    String::from_utf8(scan::compact(json.as_bytes())).expect("only ASCII is removed")
+}
+
+impl Unencoded for JsonRows {
+    fn step(&self) -> Step {
+        self.step
+    }
 }
 
 impl Reader for JsonRows {
     fn next(&mut self) -> Result<Option<Row>, Bad> {
-        self.documents.next(|text, line| {
+        let next = self.documents.next(|text, line| {
             self.has_records.get_or_init(|| {
                 self.options.key().is_none() && is_exported(text.trim_ascii_start())
             });
             row(text, line, &self.options)
-        })
+        })?;
+        let Some((row, step)) = next else { return Ok(None) };
+        self.step = step;
+        Ok(Some(row))
     }
 
     fn has_records(&self) -> bool {
@@ -66,7 +78,7 @@ impl Reader for JsonRows {
     }
 }
 
-fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<Row, String> {
+fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<(Row, Step), String> {
     let encoder = options.encoder.as_deref();
     if let Some(InputEncoding::Named(encoding)) = options.args.encoding
         && encoding != jangbu_wire::text::UTF_8
@@ -83,7 +95,7 @@ fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<Row, String> {
     }
     match encoder {
         Some(encoder) => encoder.json_line(text, line),
-        None => parsed(text, options.key(), line).map(|(row, _)| row),
+        None => parsed(text, options.key(), line).map(|(row, _)| (row, Encoder::FINISHED)),
     }
 }
 
@@ -232,11 +244,17 @@ impl<const N: usize> Visitor<'_> for PlaceIn<'_, N> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bad, Options, Record, Row, Text, open, parsed};
+    use super::{Bad, Options, Record, Row, Text, compact_json, open, parsed};
     use crate::read::input::Columns;
 
     fn row(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, Bad> {
         parsed(text, key, line).map(|(row, _)| row).map_err(|reason| (line, reason))
+    }
+
+    #[test]
+    fn only_whitespace_outside_strings_is_removed() {
+        let json = "{ \"a b\" :\n[1.10, \"\\\" \\\\\" , 2] }";
+        assert_eq!(compact_json(json), "{\"a b\":[1.10,\"\\\" \\\\\",2]}");
     }
 
     #[test]

@@ -43,7 +43,7 @@ impl SizeLimit {
 
     /// The record's size, or `None` if it is certain to be refused.
     pub(super) fn admit(self, record: &Record) -> Option<usize> {
-        let bytes = len(&record.key) + len(&record.value) + header_bytes(&record.headers);
+        let bytes = record_bytes(record);
         (bytes + self.overhead_bytes <= self.bytes).then_some(bytes)
     }
 
@@ -58,6 +58,11 @@ impl SizeLimit {
 
 fn len(field: &Option<Bytes>) -> usize {
     field.as_ref().map_or(0, Bytes::len)
+}
+
+/// The size of a record's key, value and headers.
+pub(super) fn record_bytes(record: &Record) -> usize {
+    len(&record.key) + len(&record.value) + header_bytes(&record.headers)
 }
 
 fn header_bytes(headers: &[Header]) -> usize {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use jangbu_client::Record;
 use jangbu_wire::text::{MARK, line_ends};
 
+use super::encode::{Encoder, Step, Unencoded, encoded};
 use super::input::{Bad, Options, Reader, Row, Text};
 use crate::read::InputEncoding;
 
@@ -15,12 +16,12 @@ use crate::read::InputEncoding;
 const INSPECTED_LINES: u64 = 100;
 
 pub(super) fn open(text: Text, options: &Options) -> Box<dyn Reader> {
-    Box::new(Lines::new(text, options))
+    encoded(Lines::new(text, options), options)
 }
 
 /// Reads one XML document, or one per line if the first line is valid by itself.
 pub(super) fn open_xml(text: Text, options: &Options) -> Box<dyn Reader> {
-    Box::new(Xml { lines: Lines::new(text, options), has_lines: None })
+    encoded(Xml { lines: Lines::new(text, options), has_lines: None }, options)
 }
 
 struct Lines {
@@ -98,7 +99,7 @@ impl Lines {
             return Ok(None);
         }
         let Some(separator) = &self.options.args.key_separator else {
-            return self.encoded(None, text.into(), self.number).map(Some);
+            return Ok(Some(self.record(None, text.into())));
         };
         let mut text = Bytes::from(text);
         // Concatenated files have a byte-order mark each, which would change the key.
@@ -108,19 +109,21 @@ impl Lines {
         match text.windows(separator.len()).position(|window| window == separator.as_bytes()) {
             Some(at) => {
                 let value = text.slice(at + separator.len()..);
-                self.encoded(Some(text.slice(..at)), value, self.number).map(Some)
+                Ok(Some(self.record(Some(text.slice(..at)), value)))
             }
             None if is_blank(&text) => Ok(None),
             None => Err(format!("key separator {separator:?} not found")),
         }
     }
 
-    fn encoded(&self, key: Option<Bytes>, value: Bytes, line: u64) -> Result<Row, String> {
-        let row = Row { record: Record::new(key, value), partition: None, line };
-        match &self.options.encoder {
-            Some(encoder) => encoder.document(row),
-            None => Ok(row),
-        }
+    fn record(&self, key: Option<Bytes>, value: Bytes) -> Row {
+        Row { record: Record::new(key, value), partition: None, line: self.number }
+    }
+}
+
+impl Unencoded for Lines {
+    fn step(&self) -> Step {
+        Encoder::document
     }
 }
 
@@ -159,6 +162,12 @@ struct Xml {
     has_lines: Option<bool>,
 }
 
+impl Unencoded for Xml {
+    fn step(&self) -> Step {
+        self.lines.step()
+    }
+}
+
 impl Reader for Xml {
     fn next(&mut self) -> Result<Option<Row>, Bad> {
         let lines = &mut self.lines;
@@ -182,7 +191,7 @@ impl Reader for Xml {
         if text.len() > lines.bytes_max {
             return Err((1, lines.options.too_long()));
         }
-        lines.encoded(None, text.into(), 1).map(Some).map_err(|reason| (1, reason))
+        Ok(Some(lines.record(None, text.into())))
     }
 
     fn is_at_hand(&self) -> bool {

@@ -25,8 +25,9 @@ use jangbu_client::Record;
 use serde_json::{Map, Value};
 
 use super::encode::{Encoder, Fields};
-use super::input::{Bad, Options, Reader, Row};
+use super::input::{Bad, Options, Reader, Row, held_bytes};
 use super::records;
+use crate::parallel::{self, Ahead};
 use batches::Batches;
 use leaf::Scalar;
 use plain::Plain;
@@ -56,20 +57,26 @@ impl From<String> for Fault {
     }
 }
 
+/// The room for the JSON text of a row, before it grows.
+const TEXT_BYTES: usize = 1024;
+
 struct ParquetRows {
-    options: Options,
     batches: Batches,
+    converter: Converter,
+    batch: Option<RecordBatch>,
+    /// The rows of `batch` that are still to come, or their indexes.
+    rows: Ahead<usize, Result<Row, Bad>>,
+    /// The rows before `batch`.
+    rows_before: u64,
+}
+
+/// Turns the rows of a batch into records.
+struct Converter {
+    options: Options,
     members: Vec<Member>,
     /// The Hive partition columns that the file does not have itself.
     constants: Vec<(String, Value)>,
     are_records: bool,
-    batch: Option<RecordBatch>,
-    /// The next row of `batch`.
-    index: usize,
-    /// The number of the last row, from 1.
-    number: u64,
-    /// Reused for the JSON text of each row.
-    text: Vec<u8>,
 }
 
 /// Reads the footer and checks that the key column exists.
@@ -90,45 +97,54 @@ pub(super) fn open(file: File, options: &Options) -> anyhow::Result<Box<dyn Read
     if let Some(key) = options.key().filter(|key| !names.contains(key)) {
         bail!("column {key:?} not found; available columns: {}", names.join(", "));
     }
-    Ok(Box::new(ParquetRows {
-        options: options.clone(),
-        batches,
-        members,
-        constants,
-        are_records,
-        batch: None,
-        index: 0,
-        number: 0,
-        text: Vec::new(),
-    }))
+    let converter = Converter { options: options.clone(), members, constants, are_records };
+    let rows = Ahead::default();
+    Ok(Box::new(ParquetRows { batches, converter, batch: None, rows, rows_before: 0 }))
 }
 
 impl Reader for ParquetRows {
     fn next(&mut self) -> Result<Option<Row>, Bad> {
-        self.number += 1;
-        if self.batch.as_ref().is_none_or(|batch| self.index >= batch.num_rows()) {
-            // The old batch's pages are freed before the next ones are read.
-            (self.batch, self.index) = (None, 0);
-            self.batch = self.batches.next().map_err(|reason| (self.number, reason))?;
+        if self.rows.as_slice().is_empty() {
+            self.read_batch()?;
         }
-        let Some(batch) = &self.batch else { return Ok(None) };
-        let group = Group { members: &self.members, arrays: batch.columns(), index: self.index };
-        let mut text = std::mem::take(&mut self.text);
-        let row = match self.options.encoder.as_deref() {
-            _ if self.are_records => self.exported(group),
-            Some(encoder) => self.encoded(group, encoder),
-            None => self.plain(group, &mut text),
-        };
-        (self.text, self.index) = (text, self.index + 1);
-        row.map(Some).map_err(|fault| (self.number, self.reason(fault)))
+        let (Some(batch), Some(row)) = (&self.batch, self.rows.next()) else { return Ok(None) };
+        row.unwrap_or_else(|index| self.converter.row(batch, index, self.rows_before)).map(Some)
     }
 
     fn has_records(&self) -> bool {
-        self.are_records
+        self.converter.are_records
     }
 }
 
 impl ParquetRows {
+    fn read_batch(&mut self) -> Result<(), Bad> {
+        // The old batch's pages are freed before the next ones are read.
+        self.rows_before += self.batch.take().map_or(0, |batch| batch.num_rows() as u64);
+        let (converter, before) = (&self.converter, self.rows_before);
+        self.batch = self.batches.next().map_err(|reason| (before + 1, reason))?;
+        if let Some(batch) = &self.batch {
+            self.rows = parallel::ahead(
+                (0..batch.num_rows()).collect(),
+                |index| converter.row(batch, index, before),
+                held_bytes,
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Converter {
+    fn row(&self, batch: &RecordBatch, index: usize, rows_before: u64) -> Result<Row, Bad> {
+        let group = Group { members: &self.members, arrays: batch.columns(), index };
+        let line = rows_before + index as u64 + 1;
+        let row = match self.options.encoder.as_deref() {
+            _ if self.are_records => self.exported(group, line),
+            Some(encoder) => self.encoded(group, line, encoder),
+            None => self.plain(group, line),
+        };
+        row.map_err(|fault| (line, self.reason(fault)))
+    }
+
     fn reason(&self, fault: Fault) -> String {
         match fault {
             Fault::TooLong => self.options.too_long(),
@@ -136,9 +152,9 @@ impl ParquetRows {
         }
     }
 
-    fn plain(&self, group: Group<'_>, text: &mut Vec<u8>) -> Result<Row, Fault> {
-        text.clear();
-        Plain::new(text, self.options.row_bytes_max).row(group, &self.constants)?;
+    fn plain(&self, group: Group<'_>, line: u64) -> Result<Row, Fault> {
+        let mut text = Vec::with_capacity(TEXT_BYTES);
+        Plain::new(&mut text, self.options.row_bytes_max).row(group, &self.constants)?;
         let key = match self.options.key() {
             None => None,
             Some(name) => match group.get(name) {
@@ -146,8 +162,8 @@ impl ParquetRows {
                 None => self.constant(name),
             },
         };
-        let record = Record::new(key, Bytes::copy_from_slice(text));
-        Ok(Row { record, partition: None, line: self.number })
+        let record = Record::new(key, Bytes::copy_from_slice(&text));
+        Ok(Row { record, partition: None, line })
     }
 
     fn constant(&self, name: &str) -> Option<Bytes> {
@@ -155,9 +171,10 @@ impl ParquetRows {
         typed::bytes(value)
     }
 
-    fn encoded(&self, group: Group<'_>, encoder: &Encoder) -> Result<Row, Fault> {
+    fn encoded(&self, group: Group<'_>, line: u64, encoder: &Encoder) -> Result<Row, Fault> {
         let mut typed = Typed::new(self.options.row_bytes_max, encoder.writes_json());
-        let (mut object, mut record) = (Map::new(), Record::default());
+        let mut object = Map::with_capacity(self.members.len() + self.constants.len());
+        let mut record = Record::default();
         for (Member { name, .. }, cell) in group.iter() {
             let value = typed.column(cell, || encoder.wants_text(name));
             object.insert(name.clone(), value.map_err(|fault| fault.in_column(name))?);
@@ -172,12 +189,12 @@ impl ParquetRows {
             };
         }
         let (value, alternatives) = (Value::Object(object), typed.alternatives);
-        let row = Row { record, partition: None, line: self.number };
+        let row = Row { record, partition: None, line };
         Ok(encoder.table(row, Fields { value, is_text: false, alternatives })?)
     }
 
     /// A record as `jangbu consume` exports it, also after another tool has saved the file again.
-    fn exported(&self, group: Group<'_>) -> Result<Row, Fault> {
+    fn exported(&self, group: Group<'_>, line: u64) -> Result<Row, Fault> {
         let bytes_max = self.options.row_bytes_max;
         let field = |name: &str, cell: Cell<'_>| -> Result<Option<Bytes>, Fault> {
             match (name, cell.node()?) {
@@ -190,7 +207,7 @@ impl ParquetRows {
                 _ => plain::bytes(cell, bytes_max),
             }
         };
-        let row = records::row(self.number, |name| match group.get(name) {
+        let row = records::row(line, |name| match group.get(name) {
             Some(cell) => field(name, cell).map_err(|fault| self.reason(fault.in_column(name))),
             None => Ok(None),
         })?;

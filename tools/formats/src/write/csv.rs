@@ -43,7 +43,7 @@ pub(super) fn line<'a>(
         match cell {
             None => {}
             Some(text) if text.is_empty() || text.bytes().any(needs_quotes) => {
-                write!(out, "\"{}\"", text.replace('"', "\"\""))?;
+                out.write_all(&quoted(text))?;
             }
             Some(text) => out.write_all(text.as_bytes())?,
         }
@@ -51,9 +51,28 @@ pub(super) fn line<'a>(
     out.write_all(b"\n")
 }
 
+/// The text in quotes, with its own quotes doubled.
+fn quoted(text: &str) -> Vec<u8> {
+    // Every byte that is skipped stays a quote, so the loop needs no branch.
+    let (mut cell, mut end) = (vec![b'"'; 2 * text.len() + 2], 1);
+    for byte in text.bytes() {
+        cell[end] = byte;
+        end += 1 + usize::from(byte == b'"');
+    }
+    cell.truncate(end + 1);
+    cell
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{inert, is_formula};
+    use super::{inert, is_formula, quoted};
+
+    #[test]
+    fn quotes_are_doubled() {
+        for text in ["", "\"", "a\"\"é,\""] {
+            assert_eq!(quoted(text), format!("\"{}\"", text.replace('"', "\"\"")).into_bytes());
+        }
+    }
 
     #[test]
     fn formulas_are_encoded_and_other_text_is_not() {

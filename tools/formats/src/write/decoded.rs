@@ -8,7 +8,6 @@ use jangbu_client::{Received, schema as api};
 use jangbu_schemas::Column;
 use jangbu_schemas::frame::Tag;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use crate::Resolved;
 
@@ -17,8 +16,8 @@ use crate::Resolved;
 pub struct Part {
     /// What named its schema.
     pub tag: Tag,
-    /// Its content, on one line.
-    pub json: Box<RawValue>,
+    /// Its content as valid JSON, on one line.
+    pub json: String,
     /// Its schema.
     pub resolved: Arc<Resolved>,
     /// Its bytes after the tag.
@@ -60,7 +59,7 @@ impl Decoded {
     /// The record with JSON text in place of its decoded parts.
     pub fn apply<'a>(&self, received: &'a Received) -> Cow<'a, Received> {
         let mut received = Cow::Borrowed(received);
-        let text = |part: &Part| Some(Bytes::copy_from_slice(part.json.get().as_bytes()));
+        let text = |part: &Part| Some(Bytes::copy_from_slice(part.json.as_bytes()));
         if let Some(key) = &self.key {
             received.to_mut().record.key = text(key);
         }

@@ -4,64 +4,69 @@ use std::io::{self, Write};
 
 use jangbu_base::protocol::bytes_in_json::text_or_base64;
 use jangbu_client::Received;
-use serde::Serializer;
-use serde::ser::SerializeMap;
-use serde_json::{Value, json};
+use serde_json::{Value, to_writer};
 
 use super::decoded::Decoded;
+use super::text::headers;
 
 /// Writes a record as an object, with its decoded parts as nested JSON.
 ///
 /// # Errors
 /// When `out` cannot be written.
 pub fn write_json(out: &mut impl Write, received: &Received, decoded: &Decoded) -> io::Result<()> {
-    write_object(out, &to_json(received), decoded)
+    write_delivery(out, received, decoded, None)
 }
 
-/// Writes the object of [`to_json`], with the decoded parts in place of the stored ones.
+/// As [`write_json`], with the delivery count of a share group if there is one.
 ///
 /// # Errors
 /// When `out` cannot be written.
-pub fn write_object(out: &mut impl Write, stored: &Value, decoded: &Decoded) -> io::Result<()> {
-    let mut serializer = serde_json::Serializer::new(out);
-    let mut object = serializer.serialize_map(None)?;
-    for (name, value) in stored.as_object().into_iter().flatten() {
-        match (name.as_str(), decoded) {
-            ("key", Decoded { key: Some(part), .. })
-            | ("value", Decoded { value: Some(part), .. }) => {
-                object.serialize_entry(name, &part.json)?;
-            }
-            _ => object.serialize_entry(name, value)?,
+pub fn write_delivery(
+    out: &mut impl Write,
+    received: &Received,
+    decoded: &Decoded,
+    delivery_count: Option<u16>,
+) -> io::Result<()> {
+    let record = &received.record;
+    out.write_all(br#"{"topic":"#)?;
+    to_writer(&mut *out, &*received.topic)?;
+    member(out, "partition", &received.partition.into())?;
+    member(out, "offset", &received.offset.into())?;
+    member(out, "timestamp", &record.timestamp_ms.into())?;
+    for (name, part, stored) in
+        [("key", &decoded.key, &record.key), ("value", &decoded.value, &record.value)]
+    {
+        match part {
+            Some(part) => write!(out, ",\"{name}\":{}", part.json)?,
+            None => member(out, name, &text_or_base64(stored.as_ref()))?,
         }
+    }
+    member(out, "headers", &headers(received))?;
+    if let Some(count) = delivery_count {
+        member(out, "delivery_count", &count.into())?;
     }
     for (name, part) in [("key_schema_id", &decoded.key), ("value_schema_id", &decoded.value)] {
         if let Some(part) = part {
-            object.serialize_entry(name, &part.schema_id())?;
+            member(out, name, &part.schema_id())?;
         }
     }
     if let Some(error) = &decoded.error {
-        object.serialize_entry("decode_error", error)?;
+        member(out, "decode_error", &error.as_str().into())?;
     }
-    Ok(object.end()?)
+    out.write_all(b"}")
+}
+
+/// A member after the first, whose name needs no escapes.
+fn member(out: &mut impl Write, name: &str, value: &Value) -> io::Result<()> {
+    [",\"", name, "\":"].iter().try_for_each(|text| out.write_all(text.as_bytes()))?;
+    Ok(to_writer(out, value)?)
 }
 
 /// A record as an object.
 pub fn to_json(received: &Received) -> Value {
-    let record = &received.record;
-    let headers: Vec<Value> = record
-        .headers
-        .iter()
-        .map(|header| json!([header.name, text_or_base64(header.value.as_ref())]))
-        .collect();
-    json!({
-        "topic": &*received.topic,
-        "partition": received.partition,
-        "offset": received.offset,
-        "timestamp": record.timestamp_ms,
-        "key": text_or_base64(record.key.as_ref()),
-        "value": text_or_base64(record.value.as_ref()),
-        "headers": headers,
-    })
+    let mut text = Vec::new();
+    write_json(&mut text, received, &Decoded::default()).expect("a vector takes every write");
+    serde_json::from_slice(&text).expect("the text is JSON")
 }
 
 #[cfg(test)]

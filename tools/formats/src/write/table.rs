@@ -8,22 +8,23 @@
 
 mod cell;
 mod csv;
+mod members;
 #[cfg(feature = "parquet")]
 mod parquet;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 use jangbu_client::Received;
 use jangbu_schemas::frame::Tag;
 use jangbu_schemas::{Column, ColumnType};
 use jangbu_terminal::output::{self, visible};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use super::decoded::{Decoded, Part};
 use super::text::{self, Text};
 use super::{PART, Parts};
+use members::{Layout, Members};
 
 /// The columns that describe the record. The schema's columns come after the first [`LEADING`].
 pub(crate) const COLUMNS: [&str; 9] = [
@@ -95,16 +96,7 @@ struct Row {
     /// A value that is not spread over columns.
     value: Option<String>,
     /// One that is, as a JSON object.
-    object: Option<Box<RawValue>>,
-}
-
-/// The members of a row's object that are not in a column yet.
-type Members<'a> = BTreeMap<String, &'a RawValue>;
-
-impl Row {
-    fn members(&self) -> serde_json::Result<Members<'_>> {
-        self.object.as_ref().map_or(Ok(Members::new()), |json| serde_json::from_str(json.get()))
-    }
+    object: Option<String>,
 }
 
 /// A table that is being written.
@@ -197,7 +189,7 @@ impl Table {
     pub fn write(&mut self, received: &Received, decoded: Decoded) {
         let record = &received.record;
         let cell = |part: &Option<Part>, stored: &Option<bytes::Bytes>| match part {
-            Some(part) => Some(text::cell(Some(&cell::text(&part.json).into()))),
+            Some(part) => Some(text::cell(Some(&cell::text(&part.json).into_owned().into()))),
             None => stored.as_ref().map(|bytes| text::cell(Some(bytes))),
         };
         let id = |part: &Part| part.schema_id().to_string().replace('"', "");
@@ -215,7 +207,7 @@ impl Table {
         };
         let texts = [&row.key, &row.headers, &row.value].into_iter().flatten().map(String::len);
         self.bytes += ROW_BYTES + 2 * self.fields.len() + texts.sum::<usize>();
-        self.bytes += row.object.as_ref().map_or(0, |json| json.get().len());
+        self.bytes += row.object.as_ref().map_or(0, String::len);
         self.rows.push(row);
     }
 
@@ -232,7 +224,7 @@ impl Table {
             self.types.insert(record_type, has_columns);
             has_columns
         });
-        has_columns && part.json.get().starts_with('{')
+        has_columns && part.json.starts_with('{')
     }
 
     /// Whether the rows in memory should be written.

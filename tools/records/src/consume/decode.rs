@@ -13,12 +13,13 @@ use anyhow::bail;
 use bytes::Bytes;
 use jangbu_cli::{Brokers, RegistryArgs};
 use jangbu_client::{Header, Received, schema as api};
-use jangbu_formats::Resolved;
+use jangbu_formats::read::compact_json;
 use jangbu_formats::write::decoded::{Decoded, Part};
+use jangbu_formats::{Resolved, parallel};
 use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
 use jangbu_schemas::{Column, SchemaType};
 use jangbu_terminal::{incomplete, output};
-use serde_json::value::{RawValue, to_raw_value};
+use serde::de::IgnoredAny;
 
 use crate::resolver::{self, Resolver};
 
@@ -29,6 +30,9 @@ const UNKNOWN_MAX: usize = 10_000;
 const UNKNOWN_AGE: Duration = Duration::from_secs(5);
 /// The newest versions of a subject that contribute columns before a record uses them.
 const VERSIONS_MAX: usize = 100;
+
+/// A decoded key or value, or why it is invalid.
+pub(super) type Outcome = Result<Part, String>;
 
 /// Decodes records with `--decode`, and otherwise suggests that flag once on a terminal.
 #[derive(Debug)]
@@ -68,20 +72,50 @@ impl Decoder {
     /// # Errors
     /// If the registry is unreachable or fails.
     pub(crate) async fn decode(&mut self, received: &Received) -> anyhow::Result<Decoded> {
+        self.decode_rest(received, None).await
+    }
+
+    /// Decodes values whose schemas are cached, on several threads. The result may be shorter than `records`.
+    pub(super) fn values_ahead(&self, records: &[Received]) -> Vec<Option<Outcome>> {
+        let Some(resolver) = &self.resolver else { return Vec::new() };
+        let framed = records.iter().map(|Received { record, .. }| {
+            let (tag, payload) =
+                unframe(record.value.as_ref(), &record.headers, VALUE_HEADER).ok()??;
+            Some((tag, resolver.cached(tag)?, payload))
+        });
+        let values = parallel::ahead(
+            framed.collect(),
+            |framed: Option<(Tag, Arc<Resolved>, Bytes)>| {
+                framed.map(|(tag, resolved, payload)| decode_part(tag, resolved, payload))
+            },
+            |value: &Option<Outcome>| value.iter().flatten().map(|part| part.json.len()).sum(),
+        );
+        values.map(|value| value.ok().flatten()).collect()
+    }
+
+    /// As [`Self::decode`], given the record's result of [`Self::values_ahead`].
+    pub(super) async fn decode_rest(
+        &mut self,
+        received: &Received,
+        value: Option<Outcome>,
+    ) -> anyhow::Result<Decoded> {
         let mut decoded = Decoded::default();
         if self.resolver.is_none() && !self.may_hint {
             return Ok(decoded);
         }
         let (record, mut errors) = (&received.record, Vec::new());
         let parts = [
-            ("key", &record.key, KEY_HEADER, &mut decoded.key),
-            ("value", &record.value, VALUE_HEADER, &mut decoded.value),
+            ("key", &record.key, KEY_HEADER, None, &mut decoded.key),
+            ("value", &record.value, VALUE_HEADER, value, &mut decoded.value),
         ];
-        for (name, bytes, header, part) in parts {
-            let outcome = match unframe(bytes.as_ref(), &record.headers, header) {
-                Ok(None) => continue,
-                Ok(Some((tag, payload))) => self.part(tag, payload).await?,
-                Err(reason) => Err(reason),
+        for (name, bytes, header, ahead, part) in parts {
+            let outcome = match ahead {
+                Some(outcome) => outcome.map(Some),
+                None => match unframe(bytes.as_ref(), &record.headers, header) {
+                    Ok(None) => continue,
+                    Ok(Some((tag, payload))) => self.part(tag, payload).await?,
+                    Err(reason) => Err(reason),
+                },
             };
             match outcome {
                 Ok(found) => *part = found,
@@ -116,10 +150,7 @@ impl Decoder {
             return Ok(Err(reason.clone()));
         }
         match resolver.resolve_tag(tag).await {
-            Ok(resolved) => {
-                Ok(json(&resolved, &payload)
-                    .map(|json| Some(Part { tag, json, resolved, payload })))
-            }
+            Ok(resolved) => Ok(decode_part(tag, resolved, payload).map(Some)),
             Err(error) if is_unusable(&error) => {
                 if self.unknown.len() >= UNKNOWN_MAX {
                     self.unknown.clear();
@@ -224,37 +255,26 @@ fn unframe(
     }
 }
 
-fn json(resolved: &Resolved, payload: &[u8]) -> Result<Box<RawValue>, String> {
-    let text = match resolved.schema.kind() {
+fn decode_part(tag: Tag, resolved: Arc<Resolved>, payload: Bytes) -> Outcome {
+    let json = match resolved.schema.kind() {
         // Parsing and printing would round long numbers.
-        SchemaType::Json if let Ok(text) = serde_json::from_slice::<&RawValue>(payload) => {
-            RawValue::from_string(compact(text.get()))
+        SchemaType::Json
+            if let Ok(text) = std::str::from_utf8(&payload)
+                && serde_json::from_str::<IgnoredAny>(text).is_ok() =>
+        {
+            compact_json(text)
         }
-        _ => to_raw_value(&resolved.schema.decode(payload).map_err(|error| error.to_string())?),
+        _ => {
+            let value = resolved.schema.decode(&payload).map_err(|error| error.to_string())?;
+            serde_json::to_string(&value).map_err(|error| error.to_string())?
+        }
     };
-    text.map_err(|error| error.to_string())
-}
-
-/// Valid JSON without the whitespace between its tokens.
-pub(crate) fn compact(json: &str) -> String {
-    let (mut in_string, mut is_escaped) = (false, false);
-    let keep = |letter: &char| {
-        in_string ^= *letter == '"' && !is_escaped;
-        is_escaped = *letter == '\\' && !is_escaped;
-        in_string || !letter.is_ascii_whitespace()
-    };
-    json.chars().filter(keep).collect()
+    Ok(Part { tag, json, resolved, payload })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, Header, Tag, VALUE_HEADER, compact, unframe};
-
-    #[test]
-    fn only_whitespace_outside_strings_is_removed() {
-        let json = "{ \"a b\" :\n[1.10, \"\\\" \\\\\" , 2] }";
-        assert_eq!(compact(json), "{\"a b\":[1.10,\"\\\" \\\\\",2]}");
-    }
+    use super::{Bytes, Header, Tag, VALUE_HEADER, unframe};
 
     #[test]
     fn a_header_overrides_the_prefix_and_small_integers_are_not_framed() {

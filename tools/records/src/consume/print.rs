@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Stdout, Write};
 use jangbu_cli::{ConsumeArgs, OutputFormat};
 use jangbu_client::{Acquired, Received};
 use jangbu_formats::write::decoded::Decoded;
-use jangbu_formats::write::json::{to_json, write_object};
+use jangbu_formats::write::json::write_delivery;
 use jangbu_formats::write::template::Template;
 use jangbu_formats::write::terminal::{self, Escaping};
 use jangbu_terminal::output;
@@ -81,13 +81,7 @@ impl Printer {
                 self.out.write_all(b"\t")?;
                 self.out.write_all(record.value.as_deref().unwrap_or_default())?;
             }
-            OutputFormat::Json => {
-                let mut stored = to_json(received);
-                if let Some(count) = delivery_count {
-                    stored["delivery_count"] = count.into();
-                }
-                write_object(&mut self.out, &stored, decoded)?;
-            }
+            OutputFormat::Json => write_delivery(&mut self.out, received, decoded, delivery_count)?,
         }
         self.out.write_all(b"\n")
     }

@@ -272,7 +272,8 @@ impl Search<'_> {
                 let view: View = serde_json::from_str(&event.data).with_context(malformed)?;
                 if self.last.get(&view.partition).is_none_or(|last| *last < view.offset) {
                     let received = view.into_received(&self.topic)?;
-                    self.out.write(&received, &mut self.decoder).await?;
+                    let decoded = self.decoder.decode(&received).await?;
+                    self.out.write(&received, decoded, &self.decoder).await?;
                     self.last.insert(received.partition, received.offset);
                     self.printed += 1;
                 }

@@ -6,11 +6,11 @@ use anyhow::anyhow;
 use bytes::Bytes;
 use jangbu_cli::GetArgs;
 use jangbu_client::{Client, KeyQuery, KeySearch, Received};
+use jangbu_formats::read::compact_json;
 use jangbu_formats::read::encode::Target;
 use jangbu_schemas::SchemaType;
 use jangbu_schemas::frame::{KEY_HEADER, split_prefix};
 
-use crate::consume::decode::compact;
 use crate::resolver;
 
 /// The newest versions of the subject that are tried.
@@ -90,7 +90,7 @@ fn forms_of(framed: &[u8], kind: SchemaType) -> Vec<Form> {
     let prefix = &framed[..framed.len() - payload.len()];
     let mut spellings = vec![payload.to_vec()];
     if let (SchemaType::Json, Ok(text)) = (kind, std::str::from_utf8(payload)) {
-        let compact = compact(text);
+        let compact = compact_json(text);
         spellings.extend([spaced(&compact), compact.into_bytes()]);
     }
     let both = spellings.into_iter().flat_map(|payload| {

@@ -12,28 +12,34 @@ pub(super) fn is_table_row(row: &Value) -> bool {
     TABLE_COLUMNS.iter().all(|name| row.get(name).is_some())
 }
 
+/// Where a column that describes the record is, by its name without the underscore.
+fn position(name: &str) -> Option<usize> {
+    TABLE_COLUMNS.iter().position(|column| column.strip_prefix('_') == Some(name))
+}
+
 /// Moves the record's own columns from `fields` to `row`. Returns whether the remaining fields are its value.
 pub(super) fn restore(row: &mut Row, fields: &mut Fields) -> Result<bool, String> {
     let Value::Object(object) = &mut fields.value else { return Ok(false) };
-    let mut own = Map::new();
-    for name in TABLE_COLUMNS {
-        own.extend(
-            object.shift_remove_entry(name).filter(|(_, cell)| !cell.is_null() && cell != ""),
-        );
-    }
-    *row = records::row(row.line, |name| match (name, own.get(&format!("_{name}"))) {
-        (_, None) => Ok(None),
-        (_, Some(Value::String(cell))) => csv_rows::bytes(cell),
-        (_, Some(other)) => Ok(Some(other.to_string().into())),
+    let mut cells: [Option<Value>; TABLE_COLUMNS.len()] = Default::default();
+    object.retain(|name, cell| {
+        let Some(index) = name.strip_prefix('_').and_then(position) else { return true };
+        cells[index] = Some(cell.take()).filter(|cell| !cell.is_null() && cell != "");
+        false
+    });
+    let own = |name: &str| position(name).and_then(|index| cells[index].as_ref());
+    *row = records::row(row.line, |name| match own(name) {
+        None => Ok(None),
+        Some(Value::String(cell)) => csv_rows::bytes(cell),
+        Some(other) => Ok(Some(other.to_string().into())),
     })?;
-    match own.remove("_extra") {
-        Some(Value::Object(extra)) => object.extend(extra),
+    match own("extra") {
+        Some(Value::Object(extra)) => object.extend(extra.clone()),
         Some(Value::String(text)) => {
-            let extra: Map<_, _> = serde_json::from_str(&text)
+            let extra: Map<_, _> = serde_json::from_str(text)
                 .map_err(|error| format!("_extra is not a JSON object: {error}"))?;
             object.extend(extra);
         }
         _ => {}
     }
-    Ok(own.contains_key("_schema_id") && row.record.value.is_none())
+    Ok(own("schema_id").is_some() && row.record.value.is_none())
 }

@@ -79,9 +79,11 @@ impl Target {
     /// Empties blank CSV cells of fields that are not text, and refuses a number as a date.
     pub(super) fn check_cells(&self, cells: &mut Map<String, Value>) -> Result<(), String> {
         for (name, kind) in self.typed_columns() {
+            if matches!(kind, ColumnType::String | ColumnType::Json) {
+                continue;
+            }
             let Some(Value::String(cell)) = cells.get_mut(name) else { continue };
             match kind {
-                ColumnType::String | ColumnType::Json => {}
                 _ if cell.trim().is_empty() => cell.clear(),
                 ColumnType::Date if cell.trim().parse::<f64>().is_ok() => {
                     let reason = format!(

@@ -6,6 +6,8 @@ use jangbu_base::protocol::bytes_in_json::base64;
 use serde::Deserializer;
 use serde::de::{Error, Visitor};
 
+use super::scan::string_length;
+
 /// The object with `{"base64": ...}` for each such string that is one of its fields or is in its `headers`.
 ///
 /// `None` if other bytes are not UTF-8, or such a string is malformed.
@@ -32,18 +34,6 @@ pub(super) fn as_base64(mut object: &[u8]) -> Option<String> {
         }
     }
     Some(text)
-}
-
-/// The length of the string that `text` begins with, including its quotes.
-fn string_length(text: &[u8]) -> Option<usize> {
-    let mut at = 1;
-    loop {
-        match text.get(at)? {
-            b'"' => return Some(at + 1),
-            b'\\' => at += 2,
-            _ => at += 1,
-        }
-    }
 }
 
 struct Base64;

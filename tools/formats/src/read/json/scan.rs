@@ -56,25 +56,42 @@ impl Scan {
 pub(super) fn compact(text: &[u8]) -> Vec<u8> {
     let is_structural = |byte: u8| matches!(byte, b'{' | b'}' | b'[' | b']' | b':' | b',');
     let mut out: Vec<u8> = Vec::with_capacity(text.len());
-    let (mut in_string, mut is_escaped, mut after_space) = (false, false, false);
-    for &byte in text {
-        if in_string {
-            in_string = is_escaped || byte != b'"';
-            is_escaped = !is_escaped && byte == b'\\';
-        } else if matches!(byte, b' ' | b'\t' | b'\n' | b'\r') {
-            after_space = true;
-            continue;
-        } else {
-            // `1 2` must not become `12`.
-            if after_space
-                && !is_structural(byte)
-                && out.last().is_some_and(|last| !is_structural(*last))
-            {
-                out.push(b' ');
-            }
-            (in_string, after_space) = (byte == b'"', false);
+    let mut rest = text;
+    while let Some(&first) = rest.first() {
+        let length = unspaced_length(rest);
+        // `1 2` must not become `12`.
+        if length > 0
+            && !is_structural(first)
+            && out.last().is_some_and(|last| !is_structural(*last))
+        {
+            out.push(b' ');
         }
-        out.push(byte);
+        out.extend_from_slice(&rest[..length]);
+        rest = &rest[length.max(1)..];
     }
     out
+}
+
+/// The length of `text` up to the first white space outside a string.
+fn unspaced_length(text: &[u8]) -> usize {
+    let mut at = 0;
+    loop {
+        at += match text.get(at) {
+            None | Some(b' ' | b'\t' | b'\n' | b'\r') => return at,
+            Some(b'"') => string_length(&text[at..]).unwrap_or(text.len() - at),
+            Some(_) => 1,
+        };
+    }
+}
+
+/// The length of the string that `text` begins with, including its quotes.
+pub(super) fn string_length(text: &[u8]) -> Option<usize> {
+    let mut at = 1;
+    loop {
+        match text.get(at)? {
+            b'"' => return Some(at + 1),
+            b'\\' => at += 2,
+            _ => at += 1,
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! A decoded JSON value as a value of a typed column.
 
+use std::borrow::Cow;
+
 use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use jangbu_schemas::ColumnType;
 use serde_json::value::RawValue;
@@ -18,10 +20,12 @@ pub(super) enum Cell {
 }
 
 /// A string's content, or the JSON text of any other value.
-pub(super) fn text(value: &RawValue) -> String {
-    let json = value.get();
-    let content = json.starts_with('"').then(|| serde_json::from_str(json).ok());
-    content.flatten().unwrap_or_else(|| json.to_owned())
+pub(super) fn text(json: &str) -> Cow<'_, str> {
+    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(content) if !content.contains('\\') => Cow::Borrowed(content),
+        Some(_) => serde_json::from_str::<String>(json).map_or(Cow::Borrowed(json), Cow::Owned),
+        None => Cow::Borrowed(json),
+    }
 }
 
 /// The cell for a value that is not null, and whether it is exact. `None` if the type has no such value.
@@ -33,26 +37,26 @@ pub(super) fn convert(value: &RawValue, kind: ColumnType) -> Option<(Cell, bool)
         ColumnType::Int64 => Cell::Int64(unscaled(json, 0)?.try_into().ok()?),
         ColumnType::UInt64 => Cell::Int64(u64::try_from(unscaled(json, 0)?).ok()?.cast_signed()),
         ColumnType::Float => {
-            let float: f32 = text(value).parse().ok()?;
+            let float: f32 = text(json).parse().ok()?;
             let is_exact =
                 is_same(json, &float.to_string()) || is_same(json, &f64::from(float).to_string());
             return Some((Cell::Float(float), is_exact));
         }
         ColumnType::Double => {
-            let float: f64 = text(value).parse().ok()?;
+            let float: f64 = text(json).parse().ok()?;
             return Some((Cell::Double(float), is_same(json, &float.to_string())));
         }
-        ColumnType::String => Cell::Bytes(text(value).into_bytes()),
+        ColumnType::String => Cell::Bytes(text(json).into_owned().into_bytes()),
         ColumnType::Json => Cell::Bytes(json.into()),
         ColumnType::Bytes if json.starts_with('"') => {
-            Cell::Bytes(from_base64(&text(value)).ok()?.into())
+            Cell::Bytes(from_base64(&text(json)).ok()?.into())
         }
         ColumnType::Bytes => return None,
-        ColumnType::Date => Cell::Int32(text(value).parse::<NaiveDate>().ok()?.to_epoch_days()),
-        ColumnType::TimestampMillis => return timestamp(&text(value), 1_000_000),
-        ColumnType::TimestampMicros => return timestamp(&text(value), 1_000),
+        ColumnType::Date => Cell::Int32(text(json).parse::<NaiveDate>().ok()?.to_epoch_days()),
+        ColumnType::TimestampMillis => return timestamp(&text(json), 1_000_000),
+        ColumnType::TimestampMicros => return timestamp(&text(json), 1_000),
         ColumnType::Decimal { precision, scale } => {
-            let number = unscaled(&text(value), scale)?;
+            let number = unscaled(&text(json), scale)?;
             let fits = number.unsigned_abs() < 10_u128.checked_pow(precision)?;
             Cell::Bytes(fits.then(|| number.to_be_bytes())?.into())
         }

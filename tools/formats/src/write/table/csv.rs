@@ -2,9 +2,12 @@
 //!
 //! A field that a spreadsheet would evaluate gets an apostrophe in its column, and its exact value goes to `_extra`.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
-use super::{COLUMNS, Extras, Field, LEADING, Members, Row, cell};
+use serde_json::value::RawValue;
+
+use super::{COLUMNS, Extras, Field, LEADING, Layout, Members, Row, cell};
 use crate::write::csv::{inert, is_formula, line};
 
 /// Whether a field's name can be a cell of the header. A name like `@timestamp` calls no function.
@@ -25,29 +28,31 @@ pub(super) fn write(
         let names = leading.iter().copied().chain(fields.iter().map(|field| &*field.name));
         line(out, names.chain(trailing.iter().copied()).map(Some))?;
     }
+    let layout = Layout::new(fields);
     for row in rows {
-        let mut members = row.members()?;
-        let mut cells = vec![
+        let (values, mut members) = layout.split(row)?;
+        let leading = [
             Some(row.partition.to_string()),
             Some(row.offset.to_string()),
             row.timestamp_ms.map(|ms| ms.to_string()),
             row.key.clone().map(inert),
         ];
-        cells.extend(fields.iter().map(|field| take(&mut members, &field.name)));
+        let own = fields.iter().zip(values);
+        let own: Vec<_> = own.map(|(field, json)| Some(text(field, json?, &mut members))).collect();
         let (value, extra) = (row.value.clone().map(inert), extras.cell(&members)?);
         let trailing = [&row.key_schema_id, &row.schema_id, &row.headers, &value, &extra];
-        line(out, cells.iter().chain(trailing).map(Option::as_deref))?;
+        let cells = leading.iter().map(Option::as_deref).chain(own.iter().map(Option::as_deref));
+        line(out, cells.chain(trailing.map(Option::as_deref)))?;
     }
     Ok(())
 }
 
-/// The cell of a member, which is removed if the cell holds it exactly.
-fn take(members: &mut Members<'_>, name: &str) -> Option<String> {
-    let (name, json) = members.remove_entry(name).filter(|(_, json)| json.get() != "null")?;
-    let text = cell::text(json);
+/// The cell of a field, which is added to `members` unless the cell holds it exactly.
+fn text<'a>(field: &Field, json: &'a RawValue, members: &mut Members<'a>) -> Cow<'a, str> {
+    let text = cell::text(json.get());
     if !is_formula(&text) {
-        return Some(text);
+        return text;
     }
-    members.insert(name, json);
-    Some(format!("'{text}"))
+    members.insert(field.name.clone(), json);
+    format!("'{text}").into()
 }

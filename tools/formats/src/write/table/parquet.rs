@@ -11,7 +11,7 @@ use parquet::data_type::{
 use parquet::schema::types::{Type, TypePtr};
 
 use super::cell::{self, Cell};
-use super::{COLUMNS, Extras, Field, LEADING, Row};
+use super::{COLUMNS, Extras, Field, LEADING, Layout, Row};
 use crate::write::parquet::{Group, Parts, column};
 
 /// The types of [`COLUMNS`].
@@ -91,8 +91,9 @@ pub(super) fn write(
     let types = columns.into_iter().map(|(name, kind)| column_type(name, kind));
     let types = types.collect::<anyhow::Result<Vec<_>>>()?;
     let mut values: Vec<_> = types.iter().map(|_| Values::default()).collect();
+    let layout = Layout::new(fields);
     for row in rows {
-        for (values, cell) in values.iter_mut().zip(cells(row, fields, extras)?) {
+        for (values, cell) in values.iter_mut().zip(cells(row, fields, &layout, extras)?) {
             values.push(cell);
         }
     }
@@ -103,18 +104,22 @@ pub(super) fn write(
     })
 }
 
-fn cells(row: &Row, fields: &[Field], extras: &mut Extras) -> anyhow::Result<Vec<Option<Cell>>> {
+fn cells(
+    row: &Row,
+    fields: &[Field],
+    layout: &Layout<'_>,
+    extras: &mut Extras,
+) -> anyhow::Result<Vec<Option<Cell>>> {
     let text = |text: &Option<String>| text.clone().map(|text| Cell::Bytes(text.into_bytes()));
     let mut cells = Vec::with_capacity(COLUMNS.len() + fields.len());
     cells.extend([Some(Cell::Int32(row.partition)), Some(Cell::Int64(row.offset))]);
     cells.extend([row.timestamp_ms.map(Cell::Int64), text(&row.key)]);
-    let mut members = row.members()?;
-    for field in fields {
-        let member = members.remove_entry(&field.name).filter(|(_, json)| json.get() != "null");
-        cells.push(member.and_then(|(name, json)| {
+    let (values, mut members) = layout.split(row)?;
+    for (field, value) in fields.iter().zip(values) {
+        cells.push(value.and_then(|json| {
             let converted = cell::convert(json, field.kind);
             if !matches!(converted, Some((_, true))) {
-                members.insert(name, json);
+                members.insert(field.name.clone(), json);
             }
             converted.map(|(cell, _)| cell)
         }));
