@@ -62,6 +62,10 @@ pub struct Budget {
     /// When the node's traffic was last sampled, its bytes appended, and its disk reads.
     pub sample: Option<(Instant, u64, u64)>,
     pub is_busy: bool,
+    /// The node's disk reads, and when they were last seen to rise.
+    pub(crate) backlog: Option<(u64, Instant)>,
+    /// A moment, and how old the last complete pass was then.
+    pub(crate) last_pass: Option<(Instant, Duration)>,
 }
 
 #[derive(Debug, Default)]

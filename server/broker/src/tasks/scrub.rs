@@ -61,6 +61,8 @@ async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
     let age_ms = last_pass_ms.and_then(|ms| u64::try_from(now_ms().saturating_sub(ms)).ok());
     // The marks on logs that differ are kept in memory only, so a restart must renew them soon.
     let age = age_ms.filter(|_| !has_findings).map_or(Duration::MAX, Duration::from_millis);
+    let is_first = last_pass_ms.is_none() && !has_findings;
+    pace::note_pass(broker, if is_first { Duration::ZERO } else { age });
     let delay = if broker.replicas.count() == 0 { EMPTY_DELAY } else { START_DELAY };
     pace::wait(broker, started, |settings: Settings| match position {
         Some(_) => RESUME_DELAY.min(settings.interval),
@@ -71,6 +73,7 @@ async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
     loop {
         pass.run().await;
         let is_urgent = std::mem::take(&mut has_lost_findings);
+        pace::note_pass(broker, if is_urgent { Duration::MAX } else { Duration::ZERO });
         let cost_bytes = if is_urgent { 0 } else { pass.progress.cost_bytes };
         pace::wait(broker, Instant::now(), |settings| settings.pause(cost_bytes)).await;
     }

@@ -21,6 +21,10 @@ const BUSY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A node is busy from this many bytes appended, or fetches read from the disk, per second.
 const BUSY_BYTES: f64 = 1_048_576.0;
 const BUSY_READS: f64 = 10.0;
+/// While consumers read from the disk, the rate is divided by this, until the last complete pass is one interval old.
+const BACKLOG_FACTOR: u32 = 16;
+/// They count as reading for this long after a fetch, because slow ones pause between fetches.
+const BACKLOG_TIME: Duration = Duration::from_secs(10);
 /// Keeps deadlines within the range of the clock.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 
@@ -81,12 +85,34 @@ pub(super) async fn wait(broker: &Broker, since: Instant, delay: impl Fn(Setting
     }
 }
 
+/// Notes how old the last complete pass is now.
+pub(super) fn note_pass(broker: &Broker, age: Duration) {
+    broker.scrub.budget.lock().last_pass = Some((Instant::now(), age));
+}
+
 /// Counts a step that has just read `bytes` in the time `took`, and returns how long the next must wait.
 pub(super) fn charge(broker: &Broker, bytes: u64, took: Duration) -> Duration {
     broker.scrub.count(|totals| totals.bytes += bytes);
     let Some(settings) = Settings::of(broker) else { return Duration::ZERO };
     let traffic = (broker.engine.stats().appended_bytes, broker.metrics.disk_reads.get());
     spend(&mut broker.scrub.budget.lock(), settings, (bytes, took), traffic, Instant::now())
+}
+
+/// The time that a step is charged so that a backlog has the disk; zero without one.
+fn backlog_charge(
+    budget: &mut Budget,
+    settings: Settings,
+    bytes: u64,
+    reads: u64,
+    now: Instant,
+) -> Duration {
+    if reads > budget.backlog.map_or(0, |(before, _)| before) {
+        budget.backlog = Some((reads, now));
+    }
+    let has_backlog = budget.backlog.is_some_and(|(_, at)| now - at < BACKLOG_TIME);
+    let Some((at, age)) = budget.last_pass.filter(|_| has_backlog) else { return Duration::ZERO };
+    let until_due = settings.interval.saturating_sub(age.saturating_add(now - at));
+    (settings.time_for(cost(bytes)) * BACKLOG_FACTOR).min(until_due)
 }
 
 fn spend(
@@ -106,7 +132,9 @@ fn spend(
     }
     let paid_at = budget.paid_at.filter(|(_, rate)| *rate == settings.rate);
     let owed = paid_at.map_or(Duration::ZERO, |(at, _)| at.saturating_duration_since(now));
-    let owed = (owed + settings.charge(bytes, took, budget.is_busy) - took).min(WAIT_MAX);
+    let yielded = backlog_charge(budget, settings, bytes, reads, now);
+    let owed =
+        (owed + settings.charge(bytes, took, budget.is_busy).max(yielded) - took).min(WAIT_MAX);
     budget.paid_at = Some((now + owed, settings.rate));
     owed
 }
@@ -135,5 +163,19 @@ mod tests {
         assert_eq!(step(DEFAULTS, 0, 0), ms(400));
         assert_eq!(step(Settings { rate: 1 << 30, ..DEFAULTS }, 0, 0), ms(0));
         assert_eq!(step(DEFAULTS, 100 << 20, 1000), ms(1500));
+    }
+
+    #[test]
+    fn steps_yield_to_a_slow_consumer_until_the_pass_is_due() {
+        let (start, seconds) = (Instant::now(), Duration::from_secs);
+        let age = DEFAULTS.interval - seconds(100);
+        let mut budget = Budget { last_pass: Some((start, age)), ..Budget::default() };
+        let mut step = |reads, at| {
+            let step = (4 << 20, Duration::ZERO);
+            spend(&mut budget, DEFAULTS, step, (0, reads), start + seconds(at)).as_millis()
+        };
+        assert_eq!(step(0, 0), 250);
+        assert_eq!([step(1, 1), step(1, 6), step(1, 20)], [4000, 4000, 250]);
+        assert_eq!([step(2, 99), step(3, 101)], [1000, 250]);
     }
 }
