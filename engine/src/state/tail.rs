@@ -7,11 +7,14 @@
 use std::collections::VecDeque;
 
 use crate::encoding::entry::Entry;
-use crate::encoding::record;
+use crate::encoding::record::{self, RECORD_HEADER_BYTES};
 use crate::ids::{Index, Offset};
 
-/// What an entry costs beside its payload.
-const ENTRY_BYTES: usize = 160;
+/// What an entry costs beside its buffer: its place in a queue that is half empty, and the buffer's reference count.
+const ENTRY_BYTES: usize = 2 * size_of::<Cached>() + 48;
+/// From this size class on, jemalloc adds a page to each allocation.
+const LARGE_CLASS_BYTES: usize = 16 << 10;
+const PAGE_BYTES: usize = 4 << 10;
 
 #[derive(Debug)]
 struct Cached {
@@ -26,8 +29,14 @@ pub(crate) struct Tail {
     entries: VecDeque<Cached>,
 }
 
+/// The memory that jemalloc takes for `bytes`. It has four size classes for each power of two.
+fn allocated(bytes: usize) -> usize {
+    let class = bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(16));
+    if class < LARGE_CLASS_BYTES { class } else { class + PAGE_BYTES }
+}
+
 fn cost(entry: &Entry) -> usize {
-    entry.payload.len() + ENTRY_BYTES
+    allocated(RECORD_HEADER_BYTES + entry.payload.len()) + ENTRY_BYTES
 }
 
 /// Frees the capacity that a queue no longer needs, and all of it when the queue is empty.
@@ -147,5 +156,16 @@ impl Tail {
         }
         shrink(&mut self.entries);
         freed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_counts_with_its_size_class() {
+        let sizes = [36, 1024, 1025, 14_336, 16_000, 16_385, 600_000];
+        assert_eq!(sizes.map(allocated), [48, 1024, 1280, 14_336, 20_480, 24_576, 659_456]);
     }
 }

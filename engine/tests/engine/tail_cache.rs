@@ -29,7 +29,7 @@ fn written(count: u64) -> (Engine, PartitionLog, PartitionLog, TempDir) {
 #[test]
 fn only_leaders_borrow_and_only_what_the_read_cache_leaves() {
     let (engine, leader, follower, _dir) = written(60);
-    assert!(!leader.is_cached(Offset(0)) && leader.is_cached(Offset(25)));
+    assert!(!leader.is_cached(Offset(0)) && leader.is_cached(Offset(28)));
     assert!(!follower.is_cached(Offset(50)) && follower.is_cached(Offset(59)));
 
     for at in 0..30 {
@@ -37,7 +37,7 @@ fn only_leaders_borrow_and_only_what_the_read_cache_leaves() {
     }
     assert!(engine.read_cache_bytes() >= 300 * KIB);
     assert!(engine.stats().cache_bytes + engine.read_cache_bytes() <= OWN + LOAN + KIB);
-    assert!(!leader.is_cached(Offset(25)) && leader.is_cached(Offset(50)));
+    assert!(!leader.is_cached(Offset(28)) && leader.is_cached(Offset(53)));
 }
 
 #[test]
