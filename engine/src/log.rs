@@ -18,7 +18,6 @@ pub(crate) mod handle;
 pub(crate) mod locate;
 pub(crate) mod logs;
 mod positions;
-mod prefetch;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod restore;
@@ -26,7 +25,6 @@ pub(crate) mod shared_read;
 pub(crate) mod size;
 pub(crate) mod table;
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -34,7 +32,7 @@ use bytes::Bytes;
 
 use self::aborted::transactional_data;
 use self::handle::Handle;
-use self::read::{Deferred, Walk, Want};
+use self::read::{Walk, Want};
 use crate::encoding::entry::{Entry, EntryKind, Epoch, LogId, LogState, PayloadPart};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::record::Head;
@@ -317,12 +315,23 @@ impl PartitionLog {
     /// [`crate::Error::OffsetOutOfRange`] below the log start or above `until`,
     /// [`crate::Error::Corrupt`], [`crate::Error::Storage`], [`crate::Error::Deleted`].
     pub fn read(&self, from: Offset, until: Offset, bytes_max: usize) -> Result<Vec<Entry>> {
+        self.read_batches(from, until, bytes_max, false)
+    }
+
+    /// See [`PartitionLog::read`] and [`Walk::is_shared`].
+    fn read_batches(
+        &self,
+        from: Offset,
+        until: Offset,
+        bytes_max: usize,
+        is_shared: bool,
+    ) -> Result<Vec<Entry>> {
         self.check_open()?;
         loop {
             let mut budget = Budget::new(bytes_max);
             let (mut settled, next) = self.read_settled(from, until, &mut budget)?;
             let Some(next) = next else { return Ok(settled) };
-            let behind = self.read_behind(next, until, budget, None)?;
+            let behind = self.read_behind(next, until, budget, is_shared)?;
             // What was settled meanwhile may have been purged, and would lie in neither.
             let is_whole = self.partition.live()?.table.settled <= next;
             match (settled.is_empty(), is_whole) {
@@ -348,19 +357,19 @@ impl PartitionLog {
         }
     }
 
-    /// Batches behind the settled part; see [`Walk::deferred`].
+    /// Batches behind the settled part.
     fn read_behind(
         &self,
         from: Offset,
         until: Offset,
         left: Budget,
-        deferred: Option<&RefCell<Vec<Deferred>>>,
+        is_shared: bool,
     ) -> Result<Vec<Entry>> {
         loop {
             let bytes_max = left.left;
             let Some(start) = self.start(from, until, bytes_max)? else { return Ok(Vec::new()) };
             let mut budget = left.clone();
-            let walk = Walk { deferred, ..self.walk(start.generation, start.bytes).over_gaps() };
+            let walk = Walk { is_shared, ..self.walk(start.generation, start.bytes).over_gaps() };
             let taken = walk.run(start.index, start.end, |head| {
                 if head.kind != EntryKind::Batch || head.next_offset() <= from {
                     Want::Skip

@@ -7,8 +7,8 @@
 //!
 //! Not here: where a read best begins and ends (`sparse.rs`).
 
-use std::cell::RefCell;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 
@@ -22,7 +22,7 @@ use crate::ids::Index;
 use crate::log::cursor::Rows;
 use crate::state::partition::Partition;
 use crate::store::db::Db;
-use crate::store::payload::Reader;
+use crate::store::payload::{Reader, are_interleaved};
 use crate::store::read_gate::Place;
 use crate::write::core::Core;
 
@@ -57,16 +57,8 @@ pub(crate) struct Walk<'a> {
     pub(crate) fills_cache: bool,
     /// Whether a run of lost rows is offered as one head (`locate.rs`). It then fails the read only if it is taken.
     pub(crate) offers_gaps: bool,
-    /// Set for a prefetch, which gets empty payloads for the batches in payload files, and their pointers here. Its inline batches
-    /// share allocations.
-    pub(crate) deferred: Option<&'a RefCell<Vec<Deferred>>>,
-}
-
-/// A batch that is yet to be read from a payload file.
-pub(crate) struct Deferred {
-    pub(crate) index: Index,
-    pub(crate) bucket: BucketId,
-    pub(crate) pointer: Pointer,
+    /// Whether it reads for the read cache. It then uses the extents of payload files, and its inline batches share allocations.
+    pub(crate) is_shared: bool,
 }
 
 /// Whether a read goes on behind what it has seen.
@@ -82,6 +74,8 @@ struct Unread {
     /// Their places among the entries taken.
     places: Vec<usize>,
     pointers: Vec<Pointer>,
+    /// Whether they are near damage, which no cache may hide.
+    is_suspect: bool,
 }
 
 /// Copies batches into shared allocations, which grow with the read so that at most half is unused.
@@ -129,7 +123,7 @@ impl<'a> Walk<'a> {
             uses_caches: true,
             fills_cache: true,
             offers_gaps: false,
-            deferred: None,
+            is_shared: false,
         }
     }
 
@@ -276,19 +270,19 @@ impl<'a> Walk<'a> {
         place: &mut Place<'_>,
         taken: &mut Vec<Entry>,
     ) -> Result<()> {
+        // One batch says nothing about the distances between them.
+        if self.is_shared && unread.pointers.len() != 1 {
+            let is_interleaved = are_interleaved(&unread.pointers);
+            self.partition.is_interleaved.store(is_interleaved, Ordering::Relaxed);
+        }
         if unread.places.is_empty() {
             return Ok(());
         }
-        if let Some(deferred) = self.deferred {
-            let batches = unread.places.iter().zip(unread.pointers.iter().cloned());
-            let defer =
-                |(at, pointer): (&usize, _)| Deferred { index: taken[*at].index, bucket, pointer };
-            deferred.borrow_mut().extend(batches.map(defer));
-            return Ok(());
-        }
+        let extents =
+            (self.is_shared && !unread.is_suspect).then(|| self.core.read_cache.extents());
         let mut filled = 0;
         let read = self.payload_file(db, bucket).and_then(|file| {
-            file.batches(&unread.pointers, |batch| {
+            file.batches(&unread.pointers, extents, |batch| {
                 place.read(batch.len());
                 taken[unread.places[filled]].payload = batch;
                 filled += 1;
@@ -311,7 +305,7 @@ impl<'a> Walk<'a> {
         (taken, unread): (&mut Vec<Entry>, &mut Unread),
     ) -> Result<Next> {
         let mut rows = Rows::new(self, db, segment.bucket, range.clone());
-        let mut copies = Copies::new(if self.deferred.is_some() { self.bytes } else { 0 });
+        let mut copies = Copies::new(if self.is_shared { self.bytes } else { 0 });
         for index in (range.start.0..range.end.0).map(Index) {
             let Some(head) = rows.advance()?.filter(|head| head.index == index) else {
                 let what = format!("entry (missing from {})", segment.bucket.family());
@@ -330,6 +324,7 @@ impl<'a> Walk<'a> {
                     (Body::External(pointer), PayloadPart::Full) => {
                         unread.places.push(taken.len());
                         unread.pointers.push(pointer);
+                        unread.is_suspect |= rows.is_suspect();
                         Bytes::new()
                     }
                 };

@@ -4,7 +4,7 @@
 //! come from verified reads, and are used only in the version of the log that held before and after that read. Truncation, purge,
 //! reset, compaction, a change of faults, repair, giving up and deletion each end a version; the log start is checked on every read.
 //!
-//! Not here: eviction (`state/read_cache.rs`), prefetching (`prefetch.rs`), coalescing concurrent misses and choosing what to prefetch (the server).
+//! Not here: eviction (`state/read_cache.rs`), coalescing concurrent misses and choosing what to prefetch (the server).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -119,6 +119,26 @@ impl PartitionLog {
         read.records().map_or_else(|| self.read_records(from, until, bytes_max), Ok)
     }
 
+    /// Reads batches into the read cache, where they stay until they are served: for two seconds at least, and for up to
+    /// a minute while the cache has room. The caller limits [`PartitionLog::prefetched_bytes`].
+    ///
+    /// # Errors
+    /// As [`PartitionLog::read`].
+    pub fn prefetch(&self, from: Offset, until: Offset, bytes_max: usize) -> Result<()> {
+        let version = self.version(&self.partition.state.lock());
+        if self.handle.core.read_cache.get(version, from).is_none() {
+            let run = Arc::new(self.read_batches(from, until, bytes_max, true)?);
+            self.keep(version, from, &run, true);
+        }
+        Ok(())
+    }
+
+    /// Whether the last shared read from the disk found this log's batches among those of others. Such logs are best read in step.
+    #[must_use]
+    pub fn is_interleaved(&self) -> bool {
+        self.partition.is_interleaved.load(Ordering::Relaxed)
+    }
+
     /// The first offset from `from` on that is not in the read cache, unless at least `bytes` are cached before it.
     #[must_use]
     pub fn first_uncached(&self, mut from: Offset, mut bytes: usize) -> Option<Offset> {
@@ -185,7 +205,7 @@ impl PartitionLog {
     }
 
     fn load_rest(&self, read: &mut Gathered) -> Result<()> {
-        let run = match self.read(read.rest.start, read.rest.end, read.left()) {
+        let run = match self.read_batches(read.rest.start, read.rest.end, read.left(), true) {
             Ok(batches) => Arc::new(batches),
             // The next read begins at the error.
             Err(_) if read.bytes > 0 => return Ok(()),
@@ -199,13 +219,7 @@ impl PartitionLog {
     }
 
     /// Caches `run` and returns true, if the log is still in the version in which the read began.
-    pub(super) fn keep(
-        &self,
-        version: Version,
-        from: Offset,
-        run: &Run,
-        is_prefetched: bool,
-    ) -> bool {
+    fn keep(&self, version: Version, from: Offset, run: &Run, is_prefetched: bool) -> bool {
         let is_current = self.version(&self.partition.state.lock()) == version;
         if is_current {
             let core = &self.handle.core;

@@ -46,7 +46,7 @@ pub(crate) struct Partition {
     pub(crate) serial: u64,
     /// The number of the replica whose log this is; changed only by `renumber.rs`.
     pub(crate) replica: AtomicU32,
-    /// Whether the last prefetch found its batches among those of other logs in a payload file.
+    /// Whether the last shared read found its batches among those of other logs in a payload file.
     pub(crate) is_interleaved: AtomicBool,
     /// Held by what changes the table step by step: cleaning, entering old records, trimming. Never by a reader or an append.
     pub(crate) maintaining: Mutex<()>,

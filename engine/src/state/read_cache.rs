@@ -2,7 +2,8 @@
 //!
 //! A run moves through FIFO queues: prefetched, waiting if its consumer is slow, served, and evicted, where only its range is
 //! remembered. The capacity for served runs follows the reuse distance, which is the bytes served between a run's first use and a
-//! later one. A lone consumer leaves it at the minimum. Waiting runs may take the rest of the limit.
+//! later one. A lone consumer leaves it at the minimum. Waiting runs may take the rest of the limit, and at least half of it.
+//! The extent cache borrows what all runs leave.
 //!
 //! Invariant: a run is returned only for the [`Version`] of the log in which it was read.
 //!
@@ -16,6 +17,7 @@ use jangbu_panics::sync::Mutex;
 
 use crate::encoding::entry::Entry;
 use crate::ids::Offset;
+use crate::store::payload::extents::Extents;
 
 /// The capacity without reuse, unless the limit is lower.
 const CAPACITY_MIN: usize = 4 << 20;
@@ -141,11 +143,16 @@ impl Runs {
         }
     }
 
+    fn unused_bytes(&self) -> usize {
+        self.bytes_max.saturating_sub(self.waiting.bytes + self.served.bytes)
+    }
+
     /// Returns what it evicts, to be freed without the lock.
     fn evict(&mut self, now: Instant) -> Vec<Run> {
         let distance = self.distances[0].max(self.distances[1]);
         let capacity = distance.saturating_mul(2).max(CAPACITY_MIN).min(self.bytes_max);
-        self.expire(now, self.bytes_max - capacity);
+        self.expire(now, (self.bytes_max - capacity).max(self.bytes_max / 2));
+        let capacity = capacity.min(self.bytes_max - self.waiting.bytes);
         let mut freed = Vec::new();
         while self.served.bytes > capacity
             && let Some(key) = self.served.oldest()
@@ -173,21 +180,27 @@ pub(crate) struct Hit {
 
 /// The runs of all logs.
 #[derive(Debug)]
-pub(crate) struct ReadCache(Mutex<Runs>);
+pub(crate) struct ReadCache {
+    runs: Mutex<Runs>,
+    extents: Extents,
+}
 
 impl Default for ReadCache {
     fn default() -> Self {
-        Self(Mutex::new(Runs { bytes_max: DEFAULT_LIMIT, ..Runs::default() }))
+        let runs = Runs { bytes_max: DEFAULT_LIMIT, ..Runs::default() };
+        Self { runs: Mutex::new(runs), extents: Extents::default() }
     }
 }
 
 impl ReadCache {
     /// Runs `change` and restores the bounds.
     fn change<T>(&self, change: impl FnOnce(&mut Runs) -> T) -> T {
-        let mut runs = self.0.lock();
+        let mut runs = self.runs.lock();
         let result = change(&mut runs);
         let _freed = runs.evict(Instant::now());
+        let room = runs.unused_bytes();
         drop(runs);
+        self.extents.set_room(room);
         result
     }
 
@@ -195,27 +208,28 @@ impl ReadCache {
         self.change(|runs| runs.bytes_max = bytes_max);
     }
 
-    pub(crate) fn limit(&self) -> usize {
-        self.0.lock().bytes_max
+    pub(crate) fn extents(&self) -> &Extents {
+        &self.extents
     }
 
-    /// The bytes of prefetched runs, and of those that count against the limit.
+    /// The bytes of prefetched runs, and of all that counts against the limit.
     pub(crate) fn bytes(&self) -> (usize, usize) {
         // First, since nothing else may have expired runs for a while.
         self.change(|_| ());
-        let runs = self.0.lock();
-        (runs.prefetched.bytes, runs.waiting.bytes + runs.served.bytes)
+        let borrowed = self.extents.borrowed_bytes();
+        let runs = self.runs.lock();
+        (runs.prefetched.bytes, runs.waiting.bytes + runs.served.bytes + borrowed)
     }
 
     /// What is left of the limit.
     pub(crate) fn unused_bytes(&self) -> usize {
-        let runs = self.0.lock();
-        runs.bytes_max.saturating_sub(runs.waiting.bytes + runs.served.bytes)
+        let borrowed = self.extents.borrowed_bytes();
+        self.runs.lock().unused_bytes().saturating_sub(borrowed)
     }
 
     /// The run that covers `offset`.
     pub(crate) fn get(&self, version: Version, offset: Offset) -> Option<Hit> {
-        let runs = &mut *self.0.lock();
+        let runs = &mut *self.runs.lock();
         runs.is_used = true;
         let (key, slot) = runs.slots.range(..=(version.log, offset)).next_back()?;
         if slot.version != version || slot.end <= offset {
@@ -272,6 +286,7 @@ impl ReadCache {
 
     /// Ends a period: forgets the reuse of the period before, and everything if nothing was looked up or is unserved.
     pub(crate) fn age(&self) {
+        self.extents.age();
         let is_used = self.change(|runs| {
             runs.distances = [0, runs.distances[0]];
             std::mem::take(&mut runs.is_used) || runs.prefetched.bytes + runs.waiting.bytes > 0
@@ -282,6 +297,7 @@ impl ReadCache {
     }
 
     pub(crate) fn clear(&self) {
+        self.extents.clear();
         self.change(|runs| {
             let empty = Runs { bytes_max: runs.bytes_max, ..Runs::default() };
             std::mem::replace(runs, empty)
@@ -312,14 +328,14 @@ mod tests {
             runs.prefetched.push((0, Offset(at)), &mut slot);
             runs.slots.insert((0, Offset(at)), slot);
         }
-        ReadCache(Mutex::new(runs))
+        ReadCache { runs: Mutex::new(runs), extents: Extents::default() }
     }
 
     #[test]
     fn prefetched_runs_wait_for_a_slow_consumer_outside_the_prefetch_budget() {
         let now = Instant::now();
         let cache = prefetched(12, now);
-        cache.0.lock().evict(now + PREFETCH_TIMEOUT);
+        cache.runs.lock().evict(now + PREFETCH_TIMEOUT);
         cache.age();
         assert_eq!(cache.bytes(), (0, 12 * MIB));
         (0..12).for_each(|at| cache.mark_served(&cache.get(VERSION, Offset(at)).unwrap()));
@@ -327,12 +343,22 @@ mod tests {
     }
 
     #[test]
+    fn reuse_leaves_half_of_the_limit_to_waiting_runs() {
+        let now = Instant::now();
+        let cache = prefetched(40, now);
+        let mut runs = cache.runs.lock();
+        runs.distances[0] = DEFAULT_LIMIT;
+        runs.evict(now + PREFETCH_TIMEOUT);
+        assert_eq!((runs.waiting.bytes, runs.served.bytes), (8 * MIB, 8 * MIB));
+    }
+
+    #[test]
     fn waiting_runs_are_bounded_in_size_and_age() {
         let now = Instant::now();
         let cache = prefetched(40, now);
-        cache.0.lock().evict(now + PREFETCH_TIMEOUT);
+        cache.runs.lock().evict(now + PREFETCH_TIMEOUT);
         assert_eq!((cache.bytes(), cache.unused_bytes()), ((0, DEFAULT_LIMIT), 0));
-        cache.0.lock().evict(now + WAIT_TIMEOUT);
+        cache.runs.lock().evict(now + WAIT_TIMEOUT);
         cache.age();
         assert_eq!(cache.bytes(), (0, 0));
     }

@@ -9,12 +9,13 @@
 //! - RocksDB gets a pointer only after the batch is synced.
 //! - A batch that is read is checked against its CRC and the header in its row.
 //!
-//! Not here: the layout (`payload/frame.rs`), startup (`payload/recovery.rs`), which batches go here (`writer/placement.rs`).
+//! Not here: the layout (`payload/frame.rs`), startup (`payload/recovery.rs`), when neighbors are read too (`payload/extents.rs`),
+//! which batches go here (`writer/placement.rs`).
 
 pub(crate) mod buffer;
+pub(crate) mod extents;
 pub(crate) mod frame;
 pub(crate) mod holes;
-mod joint;
 pub(crate) mod recovery;
 
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ use jangbu_panics::sync::Mutex;
 use rustix::fs::OFlags;
 
 use self::buffer::{BLOCK_BYTES, Buffers};
-use self::joint::Lender;
+use self::extents::{EXTENT_BYTES, Extents};
 use crate::encoding::at_rest;
 use crate::encoding::keys::BucketId;
 use crate::encoding::record::{Pointer, stated_bytes};
@@ -60,22 +61,15 @@ pub(crate) struct Payloads {
     holes_free_space: AtomicBool,
     sizes: Mutex<BTreeMap<BucketId, u64>>,
     buffers: Buffers,
-    lender: Lender,
 }
 
 impl Payloads {
     /// Lists the payload files of `data_dir`, and changes nothing.
     pub(crate) fn open(data_dir: &Path, is_direct: bool) -> Result<Self, Error> {
-        let (sizes, buffers, lender) = Default::default();
+        let (sizes, buffers) = Default::default();
         let holes_free_space = holes::free_space_in(data_dir).into();
-        let payloads = Self {
-            data_dir: data_dir.to_owned(),
-            is_direct,
-            holes_free_space,
-            sizes,
-            buffers,
-            lender,
-        };
+        let payloads =
+            Self { data_dir: data_dir.to_owned(), is_direct, holes_free_space, sizes, buffers };
         match payloads.list() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 let reason = format!("{DIRECTORY}: {error}");
@@ -201,18 +195,18 @@ impl Payloads {
     /// Opens a bucket's file for one read of the log.
     pub(crate) fn reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
         let file = self.options().read(true).open(self.path(bucket))?;
-        Ok(Reader { file, payloads: self, may_switch: self.is_direct })
+        Ok(Reader { file, bucket, payloads: self, may_switch: self.is_direct })
     }
 
     /// As [`Payloads::reader`], past the page cache even if direct I/O is off.
     pub(crate) fn uncached_reader(&self, bucket: BucketId) -> io::Result<Reader<'_>> {
-        Ok(Reader { file: open_uncached(&self.path(bucket))?, payloads: self, may_switch: false })
+        let file = open_uncached(&self.path(bucket))?;
+        Ok(Reader { file, bucket, payloads: self, may_switch: false })
     }
 
     /// Frees the read buffers that are not in use.
     pub(crate) fn release_memory(&self) {
         self.buffers.release();
-        self.lender.release();
     }
 }
 
@@ -220,6 +214,7 @@ impl Payloads {
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     file: File,
+    bucket: BucketId,
     payloads: &'a Payloads,
     /// Whether the file is open for direct I/O, which [`Reader::batches`] may turn off.
     may_switch: bool,
@@ -255,18 +250,27 @@ impl Reader<'_> {
         read().or_else(|_| read())
     }
 
-    /// Reads and verifies batches and passes them to `each`, in order, up to the first error. Neighbors share a request.
+    /// Reads and verifies batches and passes them to `each`, in order, up to the first error. Neighbors share a request,
+    /// and with `extents` so do the short runs of different reads.
     pub(crate) fn batches(
         self,
         mut pointers: &[Pointer],
+        extents: Option<&Extents>,
         mut each: impl FnMut(Bytes),
     ) -> io::Result<()> {
         let mut is_buffered = false;
         while !pointers.is_empty() {
             let run;
             (run, pointers) = pointers.split_at(adjacent(pointers));
-            self.switch(&mut is_buffered, suits_page_cache(run))?;
-            let mut together = self.read_run(run, is_buffered).unwrap_or_default().into_iter();
+            let shared = extents.and_then(|it| self.read_shared(run, it, &mut is_buffered));
+            let together = match shared {
+                Some(batches) => batches,
+                None => {
+                    self.switch(&mut is_buffered, suits_page_cache(run))?;
+                    self.read_run(run, is_buffered).unwrap_or_default()
+                }
+            };
+            let mut together = together.into_iter();
             for pointer in run {
                 if let Some(batch) = together.next().and_then(|batch| verified(pointer, batch).ok())
                 {
@@ -279,6 +283,37 @@ impl Reader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Copies a short run from its extent, unless it is better read alone. The file's last, incomplete extent is never cached.
+    fn read_shared(
+        &self,
+        run: &[Pointer],
+        extents: &Extents,
+        is_buffered: &mut bool,
+    ) -> Option<Vec<Bytes>> {
+        let (first, bytes) = (run.first()?.position, run_bytes(run));
+        let start = first - first % EXTENT_BYTES as u64;
+        let end = start.checked_add(EXTENT_BYTES as u64)?;
+        let is_within = run.last()?.end() <= end && end <= self.payloads.size(self.bucket)?;
+        if !is_within || bytes >= RUN_BYTES_MIN || run.iter().any(is_compressed) {
+            return None;
+        }
+        let contents = extents.get((self.bucket, start), bytes, |buffer| {
+            self.switch(is_buffered, false)?;
+            let positions = (start..end).step_by(REQUEST_BYTES_MAX);
+            for (at, request) in positions.zip(buffer.chunks_mut(REQUEST_BYTES_MAX)) {
+                read_at_least(&self.file, request, at, REQUEST_BYTES_MAX)?;
+            }
+            Ok(())
+        })?;
+        let Some(Some(buffer)) = contents.get() else { return None };
+        let extent: &[u8] = buffer.as_ref();
+        let copy = |at: &Pointer| {
+            let offset = usize::try_from(at.position.checked_sub(start)?).ok()?;
+            Some(Bytes::copy_from_slice(extent.get(offset..)?.get(..at.bytes)?))
+        };
+        run.iter().map(copy).collect()
     }
 
     /// Switches between direct and buffered I/O, which needs no second descriptor.
@@ -365,8 +400,11 @@ fn adjacent(pointers: &[Pointer]) -> usize {
 pub(crate) fn are_interleaved(pointers: &[Pointer]) -> bool {
     let is_gap = |pair: &&[Pointer]| pair[1].position > pair[0].end() + GAP_BYTES_MAX;
     let gaps = pointers.windows(2).filter(is_gap).count();
-    gaps * RUN_BYTES_MIN > pointers.iter().map(|at| at.bytes).sum()
-        && !pointers.iter().any(is_compressed)
+    gaps * RUN_BYTES_MIN > run_bytes(pointers) && !pointers.iter().any(is_compressed)
+}
+
+fn run_bytes(run: &[Pointer]) -> usize {
+    run.iter().map(|at| at.bytes).sum()
 }
 
 fn is_compressed(pointer: &Pointer) -> bool {
@@ -376,7 +414,7 @@ fn is_compressed(pointer: &Pointer) -> bool {
 /// Filling the page cache costs several times the CPU of a large direct read. That pays for short requests, and for batches that
 /// are compressed at rest, whose decompression costs more still.
 fn suits_page_cache(run: &[Pointer]) -> bool {
-    run.iter().map(|at| at.bytes).sum::<usize>() < DIRECT_BYTES_MIN || run.iter().all(is_compressed)
+    run_bytes(run) < DIRECT_BYTES_MIN || run.iter().all(is_compressed)
 }
 
 fn verified(pointer: &Pointer, stored: Bytes) -> io::Result<Bytes> {

@@ -70,43 +70,25 @@ fn the_cache_grows_only_with_reuse_and_shrinks_without_it() {
     assert_eq!(log.prefetched_bytes(), 0);
 }
 
-/// Six logs that append a batch in turn, so that no two of one log are neighbors in the payload file.
-fn interleaved(engine: &Engine) -> Vec<(PartitionLog, Offset, Offset, usize)> {
-    let reads: Vec<_> = (1..=6).map(|id| (log(engine, id), Offset(0), END, 2 * MIB)).collect();
-    for at in 0..20 {
-        for (log, ..) in &reads {
+/// Six logs that append a batch in turn, so that no two of one log are neighbors. They fill more than two extents.
+fn interleaved(engine: &Engine) -> Vec<PartitionLog> {
+    let logs: Vec<_> = (1..=6).map(|id| log(engine, id)).collect();
+    for at in 0..24 {
+        for log in &logs {
             let bytes = LARGE + 100 * log.id().0 as usize + usize::try_from(at).unwrap();
             append(log, vec![batch_entry(at, 1, 1, bytes)]);
         }
     }
     engine.rest().unwrap();
-    reads
+    logs
 }
 
-fn cached_run(log: &PartitionLog) -> Vec<Entry> {
+fn prefetched_run(log: &PartitionLog) -> Vec<Entry> {
+    log.prefetch(Offset(0), END, 2 * MIB).unwrap();
     (0..).map_while(|from| hit(log, from)?.pop()).collect()
 }
 
-#[test]
-fn logs_that_are_prefetched_together_get_their_own_batches() {
-    let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
-    let reads = interleaved(&engine);
-    assert!(reads.iter().all(|(log, ..)| hit(log, 0).is_none() && !log.is_interleaved()));
-    PartitionLog::prefetch_together(&reads);
-    for (log, ..) in &reads {
-        assert!(log.is_interleaved());
-        let expected = log.read(Offset(0), END, 2 * MIB).unwrap();
-        assert!(expected.len() == 20 && cached_run(log) == expected, "log {}", log.id());
-    }
-}
-
-#[test]
-fn a_joint_prefetch_ends_a_run_before_a_damaged_batch_and_no_other_run() {
-    let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
-    let reads = interleaved(&engine);
-    let batch = reads[2].0.read(Offset(7), END, 1).unwrap().remove(0);
+fn damage(dir: &TempDir, batch: &Entry) {
     for path in payload_files(dir.path()) {
         let bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes.windows(100).position(|at| at == &batch.payload[..100]) {
@@ -114,10 +96,35 @@ fn a_joint_prefetch_ends_a_run_before_a_damaged_batch_and_no_other_run() {
             file.write_all_at(&[!bytes[at + 5000]], at as u64 + 5000).unwrap();
         }
     }
-    PartitionLog::prefetch_together(&reads);
-    let lengths: Vec<_> = reads.iter().map(|(log, ..)| cached_run(log).len()).collect();
-    assert_eq!(lengths, [20, 20, 7, 20, 20, 20]);
-    reads[2].0.prefetch(Offset(7), END, MIB).unwrap_err();
+}
+
+#[test]
+fn interleaved_logs_get_their_own_batches_from_shared_reads_of_the_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
+    let logs = interleaved(&engine);
+    let expected: Vec<_> =
+        logs.iter().map(|log| log.read(Offset(0), END, 2 * MIB).unwrap()).collect();
+    for (log, expected) in logs.iter().zip(&expected) {
+        assert!(hit(log, 0).is_none() && !log.is_interleaved());
+        if log.id().0 == 6 {
+            // The other logs have read it, so the disk is not asked again.
+            damage(&dir, &expected[3]);
+        }
+        assert!(expected.len() == 24 && prefetched_run(log) == *expected, "log {}", log.id());
+        assert!(log.is_interleaved());
+    }
+}
+
+#[test]
+fn a_damaged_batch_in_a_shared_extent_ends_its_own_run_and_no_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
+    let logs = interleaved(&engine);
+    damage(&dir, &logs[4].read(Offset(7), END, 1).unwrap()[0]);
+    let lengths: Vec<_> = logs.iter().map(|log| prefetched_run(log).len()).collect();
+    assert_eq!(lengths, [24, 24, 24, 24, 7, 24]);
+    logs[4].prefetch(Offset(7), END, MIB).unwrap_err();
 }
 
 struct Case {

@@ -54,7 +54,6 @@ pub use keys::Wanted;
 pub(crate) use loads::Loads;
 use machine::{PartitionMachine, Progress};
 pub use mirror::{MirrorCommit, MirrorTail};
-pub use prefetch::Prefetch;
 pub use quick::Quick;
 pub use readers::Readers;
 pub use seed::{Seed, SeedPlan};

@@ -13,7 +13,6 @@ use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::isolation::Isolation;
 use jangbu_engine::{Entry, Offset};
 use jangbu_replication::partition::Error;
-use jangbu_replication::partition::Prefetch;
 use kafka_protocol::ResponseError;
 
 use super::chunk::Chunk;
@@ -249,7 +248,7 @@ impl SharePartition {
         let end = Offset(chunk.offsets.end);
         if !plan.is_redelivery && self.log.has_after(end) {
             let bytes = (2 * plan.bytes).clamp(PREFETCH_BYTES_MIN, READ_BYTES_MAX);
-            Prefetch::default().add(&self.log, end, bytes, bytes);
+            self.log.prefetch(end, bytes, bytes);
         }
         Ok(Some(chunk))
     }

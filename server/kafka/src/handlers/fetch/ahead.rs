@@ -7,7 +7,6 @@
 //! Not here: what bounds the pieces over all clients (`server/replication/src/partition/prefetch.rs`).
 
 use jangbu_engine::Offset;
-use jangbu_replication::partition::Prefetch;
 
 use super::read::{Read, Records};
 use super::source::Source;
@@ -38,7 +37,7 @@ pub(super) fn read_ahead(read: &Read, sources: &[Source<'_>], rotates: bool) {
     if rotates {
         next.sort_by_key(|(_, end)| end.is_some());
     }
-    let (mut left, mut prefetch) = (WINDOW_BYTES, Prefetch::default());
+    let mut left = WINDOW_BYTES;
     for (source, end) in next {
         let from = end.unwrap_or(Offset(source.fetch.fetch_offset));
         let Some(partition) = source.partition().filter(|_| from < source.end()) else { continue };
@@ -49,7 +48,7 @@ pub(super) fn read_ahead(read: &Read, sources: &[Source<'_>], rotates: bool) {
         let records = usize::try_from(source.end().0 - from.0).unwrap_or(usize::MAX);
         let lag = records.saturating_mul(record_bytes).saturating_add(PIECE_BYTES_MIN);
         let bytes_max = bytes_max.min(lag.saturating_add(lag / 4));
-        if left == 0 || !prefetch.add(partition, from, enough, bytes_max) {
+        if left == 0 || !partition.prefetch(from, enough, bytes_max) {
             return;
         }
         left = left.saturating_sub(bytes_max);

@@ -117,7 +117,7 @@ pub(super) async fn read_all(
 }
 
 /// Gives equal shares of `bytes` to the partitions whose batches lie among each other on disk. If some filled the response, they would
-/// run ahead, and no read could serve them all.
+/// run ahead of the others by more than the extent cache holds.
 fn keep_in_step(sources: &mut [Source<'_>], bytes: usize) {
     let is_interleaved = |source: &Source<'_>| {
         source.is_ready() && source.partition().is_some_and(|it| it.is_interleaved())
