@@ -114,6 +114,7 @@ impl<'a> Item<'a> {
     /// Expands a QName that refers to a component.
     pub(super) fn expand(self, qname: &'a str) -> Option<Name<'a>> {
         let (namespace, local) = match qname.split_once(':') {
+            Some(("xml", local)) => (roxmltree::NS_XML_URI, local),
             Some((prefix, local)) => (self.node.lookup_namespace_uri(Some(prefix))?, local),
             None => (self.node.lookup_namespace_uri(None).unwrap_or(""), qname),
         };

@@ -44,7 +44,7 @@ pub(super) fn parse(text: &str) -> Result<Document<'_>, String> {
     Document::parse(text).map_err(|error| format!("not well-formed XML: {error}"))
 }
 
-/// Refuses what would make a walk of the tree recurse deeply, or its parser take quadratic time.
+/// Refuses what would make the tree parser recurse deeply or take quadratic time.
 fn check_shape(text: &str) -> Result<(), String> {
     let mut reader = Reader::from_str(text);
     // For each open element, the namespace declarations up to it.

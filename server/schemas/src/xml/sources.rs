@@ -243,7 +243,7 @@ fn set(item: Item<'_>, name: &str, value: &str) -> Option<(Range<usize>, String)
     let find = |from: usize, any_of: &[char]| Some(from + text.get(from..)?.find(any_of)?);
     match item.node.attribute_node(name) {
         Some(attribute) => {
-            let open = find(attribute.range().start, &['"', '\''])?;
+            let open = find(attribute.position(), &['"', '\''])?;
             let close = find(open + 1, &[char::from(text.as_bytes()[open])])?;
             Some((open + 1..close, value.to_owned()))
         }
