@@ -112,8 +112,11 @@ impl PartitionLog {
     /// them. Effective for readers on return, ordered before later appends on disk.
     ///
     /// # Errors
-    /// [`crate::Error::InvalidAppend`] below the purged index, [`crate::Error::Closed`].
+    /// [`crate::Error::InvalidAppend`] below the purged index or [`PartitionLog::cleaned_until`], [`crate::Error::Closed`].
     pub fn truncate_after(&self, last: Option<Index>) -> Result<()> {
+        // A step of the cleaner relies on the entries below its bound, which counts only once the step has ended.
+        let is_keyed = self.partition.is_keyed.load(Ordering::Relaxed);
+        let _maintaining = is_keyed.then(|| self.partition.maintaining.lock());
         let state = self.partition.live()?;
         let (first, next, table) = (state.first, state.next_index(), state.table);
         let purged = state.purged.map(|row| row.purged.index);
@@ -132,6 +135,12 @@ impl PartitionLog {
         }
         let last = last.filter(|last| *last >= first);
         let from = last.map_or(first, |last| Index(last.0.saturating_add(1)));
+        let is_cleaning = table.keyed && table.settled < table.pass_until;
+        if is_cleaning && from < next && self.end_after(last)? < table.pass_until {
+            return refused(
+                "compaction has removed or marked records that later entries supersede",
+            );
+        }
         let (mut rows, mut unread) =
             if table.keyed { self.indexed_after(last, from..next)? } else { Default::default() };
         self.change(last, |state, head| {
@@ -564,9 +573,14 @@ impl PartitionLog {
             Err(Error::Corrupt { .. }) => self.barrier()?,
             rows => return Ok((rows?, Vec::new())),
         }
-        let held = self.partition.live()?.held().offsets;
-        let start = self.head(last)?.1.map_or(held.start, |head| head.next_offset());
-        Ok((Vec::new(), self.delete_key_rows(&(start..held.end))?))
+        let end = self.partition.live()?.held().offsets.end;
+        Ok((Vec::new(), self.delete_key_rows(&(self.end_after(last)?..end))?))
+    }
+
+    /// The end offset that a truncation after `last`, which is held, leaves.
+    fn end_after(&self, last: Option<Index>) -> Result<Offset> {
+        let start = self.partition.live()?.held().offsets.start;
+        Ok(self.head(last)?.1.map_or(start, |head| head.next_offset()))
     }
 
     /// The rows of the key index that the entries `from..next` added.

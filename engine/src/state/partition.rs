@@ -48,7 +48,7 @@ pub(crate) struct Partition {
     pub(crate) replica: AtomicU32,
     /// Whether the last prefetch found its batches among those of other logs in a payload file.
     pub(crate) is_interleaved: AtomicBool,
-    /// Held by what changes the table step by step: cleaning, entering old records, trimming. Never by a reader or an append.
+    /// Held by what changes the table step by step: cleaning, entering old records, trimming; and by a truncation. Never by a reader or an append.
     pub(crate) maintaining: Mutex<()>,
     /// Held while committed transactional batches are entered into the key index.
     pub(crate) indexing: Mutex<()>,

@@ -4,7 +4,8 @@
 //! and no key is kept. Batches of which every record is known to go need not be read (`clean/ahead.rs`).
 //!
 //! Invariants:
-//! - What is known stays true until the pass has settled it: all of it is committed. What is not known is looked up.
+//! - What is known stays true until the pass has settled it, or the log is truncated, which discards the survey: a relaxed topic can
+//!   lose committed records. What is not known is looked up.
 //! - Memory has a bound, and the rows that are read are a multiple of the records to be settled, however many keys there are: when
 //!   the list of superseded records is full, reading pauses until they are marked (`clean/spill.rs`).
 
@@ -40,6 +41,7 @@ pub(crate) enum Fate {
 pub(crate) struct Survey {
     log: Weak<Partition>,
     epoch: u64,
+    truncated_seq: u64,
     /// The row with which reading goes on, until it has ended.
     next: Option<Vec<u8>>,
     rows_left: usize,
@@ -52,7 +54,7 @@ impl Survey {
     /// Whether this is of the pass of `log` that `view` is in, and covers what is settled next.
     pub(crate) fn is_of(&self, log: &Arc<Partition>, view: &View) -> bool {
         std::ptr::eq(self.log.as_ptr(), Arc::as_ptr(log))
-            && self.epoch == view.epoch
+            && (self.epoch, self.truncated_seq) == (view.epoch, view.truncated_seq)
             && self.fates.pass == view.pass()
             && self.fates.covered.contains(&view.floor())
     }
@@ -65,6 +67,7 @@ impl Survey {
         Self {
             log: Arc::downgrade(log),
             epoch: view.epoch,
+            truncated_seq: view.truncated_seq,
             next: Some(row::all_rows(view.area).0),
             rows_left: fates.count() * ROWS_PER_RECORD,
             is_spilling: false,

@@ -11,6 +11,8 @@ use crate::ids::{Index, Offset, PartitionId};
 pub(crate) struct View {
     pub(crate) area: Area,
     pub(crate) epoch: u64,
+    /// Changes with each truncation.
+    pub(crate) truncated_seq: u64,
     pub(crate) table: TableRow,
     pub(crate) log_start: Offset,
     pub(crate) first: Index,
@@ -27,6 +29,7 @@ impl View {
         Self {
             area: state.area(id),
             epoch: state.table_epoch,
+            truncated_seq: state.truncated_seq,
             table: state.table,
             log_start: state.log_start,
             first: state.first,

@@ -1,7 +1,7 @@
 //! Spilling: a survey that has found more superseded records than it may remember has them marked before settling begins.
 //!
-//! Invariant: the marks are written together with the pass's bound, below which the newer records lie. A survey that is begun
-//! again marks the same records again, which the sweep tolerates even if they are gone.
+//! Invariant: the marks are written together with the pass's bound, below which the newer records lie and no truncation
+//! reaches. A survey that is begun again marks the same records again, which the sweep tolerates even if they are gone.
 
 use super::View;
 use crate::encoding::rows::TableRow;

@@ -153,13 +153,8 @@ fn rows_of_records_that_went_stay_until_compaction_and_no_longer() {
 #[test]
 fn a_refreshed_table_with_more_keys_than_a_survey_remembers_is_cleaned_across_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (engine, log) = open(dir.path());
-    log.set_keyed(true).expect("it gets an index");
-    append(&log, 0..1, &(0..3000));
-    clean(&log, 3000);
-    append(&log, 1..2, &(0..3000));
-    let (until, kept, bytes_max) = (Offset(6000), Vec::new(), 1 << 20);
-    let rules = CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept, bytes_max };
+    let (engine, log, rules) = refreshed(dir.path());
+    let until = rules.until;
     while log.cleanliness(until).unwrap().marked == 0 {
         assert!(!log.clean(&rules).unwrap().is_finished);
     }
@@ -171,6 +166,49 @@ fn a_refreshed_table_with_more_keys_than_a_survey_remembers_is_cleaned_across_a_
     assert_eq!(batches.iter().map(|batch| batch.base_offset).collect::<Vec<_>>(), [Offset(3000)]);
     assert_eq!(log.cleanliness(until).unwrap().marked, 0);
     assert_eq!(newest(&log), [Some(1); 10]);
+}
+
+/// A table whose 3,000 settled records are all superseded by a second batch, and rules that clean both.
+fn refreshed(dir: &std::path::Path) -> (Engine, PartitionLog, CleanRules) {
+    let (engine, log) = open(dir);
+    log.set_keyed(true).expect("it gets an index");
+    append(&log, 0..1, &(0..3000));
+    clean(&log, 3000);
+    append(&log, 1..2, &(0..3000));
+    let (until, kept, bytes_max) = (Offset(6000), Vec::new(), 1 << 20);
+    (engine, log, CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept, bytes_max })
+}
+
+#[test]
+fn records_for_which_others_are_marked_cannot_be_truncated() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (engine, log, rules) = refreshed(dir.path());
+    while log.cleanliness(rules.until).unwrap().marked == 0 {
+        log.clean(&rules).unwrap();
+    }
+    append(&log, 2..3, &KEYS);
+    engine.close().expect("it closes");
+    let (_engine, log) = open(dir.path());
+    assert!(log.truncate_after(Some(Index(0))).is_err());
+    log.truncate_after(Some(Index(1))).expect("it lies beyond the bound");
+    clean(&log, 6000);
+    assert_eq!(newest(&log), [Some(1); 10]);
+}
+
+#[test]
+fn a_survey_of_truncated_records_removes_nothing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_engine, log, rules) = refreshed(dir.path());
+    log.clean(&rules).unwrap();
+    log.truncate_after(Some(Index(0))).expect("nothing is marked yet");
+    append(&log, 1..2, &(3000..6000));
+    loop {
+        let step = log.clean(&rules).unwrap();
+        assert_eq!(step.removed, 0);
+        if step.is_finished {
+            break;
+        }
+    }
 }
 
 #[test]

@@ -427,7 +427,7 @@ impl<L: Log> Applier<L> {
     /// no longer applied. May read the disk.
     ///
     /// # Errors
-    /// When one of those entries was purged, compacted or changed the members.
+    /// When one of those entries was purged or compacted, has superseded a compacted record, or changed the members.
     pub(crate) fn roll_back(&self, first: Index) -> io::Result<Offset> {
         let refused =
             |why: &str| io::Error::other(format!("cannot roll back entry {first}: {why}"));
@@ -437,7 +437,8 @@ impl<L: Log> Applier<L> {
             Some(purged) if purged.index == kept => Boundary::at_purged(&self.log, purged)?,
             _ => Boundary::at(&self.log, kept)?,
         };
-        if self.log.settled().is_some_and(|settled| settled.upto.index >= first) {
+        let is_settled = self.log.settled().is_some_and(|settled| settled.upto.index >= first);
+        if is_settled || self.log.cleaned_until() > kept.next_offset {
             return Err(refused("it is compacted"));
         }
         let mut state = self.shared.lock();

@@ -94,6 +94,8 @@ pub trait Log: Clone + Debug + Send + Sync + 'static {
     fn clean(&self, rules: &CleanRules) -> Result<CleanStep>;
     /// See [`PartitionLog::settled`].
     fn settled(&self) -> Option<Settled>;
+    /// See [`PartitionLog::cleaned_until`].
+    fn cleaned_until(&self) -> Offset;
     /// See [`PartitionLog::settled_batches`].
     fn settled_batches(&self, from: Offset, until: Offset, bytes_max: usize) -> Result<Vec<Entry>>;
     /// See [`PartitionLog::stage`].
@@ -242,6 +244,10 @@ impl Log for PartitionLog {
 
     fn settled(&self) -> Option<Settled> {
         self.settled()
+    }
+
+    fn cleaned_until(&self) -> Offset {
+        self.cleaned_until()
     }
 
     fn settled_batches(&self, from: Offset, until: Offset, bytes_max: usize) -> Result<Vec<Entry>> {

@@ -407,6 +407,10 @@ impl Log for DiskLog {
         Some(Settled { upto, next_offset, bytes: 0 })
     }
 
+    fn cleaned_until(&self) -> Offset {
+        self.disk.inner.lock().memory.settled.end()
+    }
+
     fn settled_batches(&self, from: Offset, until: Offset, bytes: usize) -> Result<Vec<Entry>> {
         let end = self.disk.inner.lock().memory.settled.end();
         self.read(from, until.min(end), bytes)
