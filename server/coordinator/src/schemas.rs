@@ -26,6 +26,7 @@ mod records;
 mod register;
 mod request;
 mod route;
+mod similar;
 mod source;
 mod submission;
 mod table;

@@ -1,4 +1,5 @@
-//! What a node caches of the registry: responses to look-ups by id, their subjects, and parsed schemas for checking records.
+//! What a node caches of the registry: responses to look-ups by id, their subjects, and parsed schemas for checking records
+//! and compatibility.
 //!
 //! An entry counts only in the generation in which its fetch began. An outdated one still saves parsing its schema again.
 //! That something is missing is never cached.
@@ -23,6 +24,8 @@ use super::source::Source;
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// What an entry counts at least.
 const ENTRY_BYTES: usize = 4 << 10;
+/// The generation of an entry that only saves parsing.
+const OUTDATED: u64 = u64::MAX;
 
 /// A schema's text and those of its imports, by name.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +33,20 @@ struct Texts {
     kind: SchemaType,
     text: String,
     imports: Vec<(String, String)>,
+}
+
+impl Texts {
+    fn of(source: &Source) -> Self {
+        let imports = source.imports.0.iter();
+        let imports =
+            imports.map(|(name, stored)| (name.clone(), stored.text.to_string())).collect();
+        Self { kind: source.stored.schema_type, text: source.stored.text.to_string(), imports }
+    }
+
+    fn bytes(&self) -> usize {
+        let imports = self.imports.iter().map(|(name, text)| name.len() + text.len());
+        self.text.len() + imports.sum::<usize>()
+    }
 }
 
 /// The leader's response to [`Query::Binding`].
@@ -42,11 +59,7 @@ pub(super) struct Described {
 
 impl Described {
     pub(super) fn new(id: i32, source: &Source, subjects: BTreeSet<String>) -> Self {
-        let imports = source.imports.0.iter();
-        let imports =
-            imports.map(|(name, stored)| (name.clone(), stored.text.to_string())).collect();
-        let (kind, text) = (source.stored.schema_type, source.stored.text.to_string());
-        Self { id, texts: Texts { kind, text, imports }, subjects }
+        Self { id, texts: Texts::of(source), subjects }
     }
 }
 
@@ -139,6 +152,24 @@ impl Cache {
     pub(super) fn binding(&self, wanted: &Wanted) -> Option<Arc<Binding>> {
         self.bindings.lock().get(wanted, self.generation())
     }
+
+    /// The schema of an entry of any generation, if it was parsed from `texts`.
+    fn reusable(&self, wanted: &Wanted, texts: &Texts) -> Option<Arc<Schema>> {
+        let old = self.bindings.lock().entries.get(wanted).map(|entry| Arc::clone(&entry.0));
+        old.filter(|old| old.texts == *texts).map(|old| Arc::clone(&old.schema))
+    }
+
+    /// The stored schema `id`, which is parsed unless it is cached.
+    pub(super) fn parsed(&self, id: i32, source: &Source) -> Result<Arc<Schema>, Error> {
+        let (wanted, texts) = (Wanted::Id(id), Texts::of(source));
+        if let Some(schema) = self.reusable(&wanted, &texts) {
+            return Ok(schema);
+        }
+        let (schema, bytes) = (Arc::new(parse(&texts)?), 2 * texts.bytes());
+        let binding = Binding { id, schema: Arc::clone(&schema), subjects: BTreeSet::new(), texts };
+        self.bindings.lock().put(wanted, Arc::new(binding), OUTDATED, bytes);
+        Ok(schema)
+    }
 }
 
 impl Registry {
@@ -156,9 +187,8 @@ impl Registry {
         let malformed = |error| Code::Store.error(format!("malformed response: {error}"));
         let Described { id, texts, subjects } =
             serde_json::from_slice(&response).map_err(malformed)?;
-        let old = cache.bindings.lock().entries.peek(wanted).map(|entry| Arc::clone(&entry.0));
-        let (schema, texts) = match old.filter(|old| old.texts == texts) {
-            Some(old) => (Arc::clone(&old.schema), texts),
+        let (schema, texts) = match cache.reusable(wanted, &texts) {
+            Some(schema) => (schema, texts),
             None => self.compute(|| Ok((Arc::new(parse(&texts)?), texts))).await?,
         };
         let binding = Arc::new(Binding { id, schema, subjects, texts });
@@ -176,7 +206,34 @@ fn parse(texts: &Texts) -> Result<Schema, Error> {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
+    use crate::schemas::model::Stored;
+    use crate::schemas::source::Imports;
+
+    fn source(text: &str) -> Source {
+        let stored = Stored {
+            schema_type: SchemaType::Avro,
+            digest: Uuid::nil(),
+            guid: Uuid::nil(),
+            references: Vec::new(),
+            metadata: None,
+            rule_set: None,
+            text: text.into(),
+        };
+        Source { stored: Arc::new(stored), imports: Imports::default() }
+    }
+
+    #[test]
+    fn a_version_is_parsed_once_for_all_comparisons_and_binds_no_record() {
+        let cache = Cache::default();
+        let first = cache.parsed(1, &source(r#""int""#)).unwrap();
+        assert!(cache.binding(&Wanted::Id(1)).is_none());
+        cache.invalidate();
+        assert!(Arc::ptr_eq(&first, &cache.parsed(1, &source(r#""int""#)).unwrap()));
+        assert_eq!(cache.parsed(1, &source(r#""long""#)).unwrap().text(), r#""long""#);
+    }
 
     #[test]
     fn a_response_that_was_fetched_before_an_invalidation_is_not_served() {

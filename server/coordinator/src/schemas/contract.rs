@@ -11,6 +11,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::model::Config;
+use super::similar::hash;
 
 /// The size of a schema's `metadata`, and of its `ruleSet`.
 pub const CONTRACT_BYTES_MAX: usize = 256 << 10;
@@ -80,6 +81,19 @@ impl Contract {
     pub(super) fn canonical(self) -> Self {
         let [metadata, rule_set] = canonical([self.metadata, self.rule_set]);
         Self { metadata, rule_set }
+    }
+
+    /// The form that is equal for all spellings and version numbers.
+    pub(super) fn comparable(self) -> Self {
+        self.numbered(None).canonical()
+    }
+
+    /// A hash of the [comparable](Self::comparable) form.
+    pub(super) fn fingerprint(&self) -> u64 {
+        let Self { metadata, rule_set } = self.clone().comparable();
+        let mut both = Value::Array(vec![metadata, rule_set]);
+        both.sort_all_objects();
+        hash(both.to_string())
     }
 }
 

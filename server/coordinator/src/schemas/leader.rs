@@ -37,8 +37,10 @@ impl Registry {
                 self.compute(work).await
             }
             Request::Test { subject, candidate, against, is_verbose } => {
-                let work =
-                    move || register::test(&store, &subject, &candidate, against, is_verbose);
+                let cache = Arc::clone(&self.cache);
+                let work = move || {
+                    register::test(&store, &cache, &subject, &candidate, against, is_verbose)
+                };
                 self.compute(work).await
             }
             Request::Search { subject, properties, visibility, form } => {
@@ -48,8 +50,9 @@ impl Registry {
             }
             Request::Register { subject, candidate } => {
                 let link = self.broker.controller.image().schema_link().map(str::to_owned);
+                let cache = Arc::clone(&self.cache);
                 let plan = move |store: &Store| {
-                    register::plan(store, &subject, &candidate, link.as_deref())
+                    register::plan(store, &cache, &subject, &candidate, link.as_deref())
                 };
                 self.write(store, plan).await
             }

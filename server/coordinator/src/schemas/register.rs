@@ -10,6 +10,7 @@ use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use super::cache::Cache;
 use super::changes::Plan;
 use super::contract::{CONTRACT_BYTES_MAX, Contract};
 use super::copies;
@@ -64,12 +65,13 @@ fn render(
 
 pub(super) fn test(
     store: &Store,
+    cache: &Cache,
     subject: &str,
     candidate: &Candidate,
     against: Option<Selector>,
     is_verbose: bool,
 ) -> Result<Vec<u8>, Error> {
-    let messages = match objections(store, subject, candidate, against) {
+    let messages = match objections(store, cache, subject, candidate, against) {
         Err(error) if is_verbose && error.is(Code::InvalidSchema) => vec![error.message],
         messages => messages?,
     };
@@ -82,6 +84,7 @@ pub(super) fn test(
 
 fn objections(
     store: &Store,
+    cache: &Cache,
     subject: &str,
     candidate: &Candidate,
     against: Option<Selector>,
@@ -98,7 +101,7 @@ fn objections(
     let is_registered =
         submission.find(store, &similar, counts_as_given(candidate, &submission))?.is_some();
     if !is_registered {
-        submission.check_new(&similar)?;
+        submission.check_new(store, subject)?;
     }
     let versions = match chosen {
         Some(versions) => versions,
@@ -106,14 +109,17 @@ fn objections(
         None if is_registered => Vec::new(),
         None => in_reach(store, subject, &submission)?,
     };
-    compare(store, &submission, &versions)
+    compare(store, cache, &submission, &versions)
 }
 
 /// The versions among which [`compare`] finds those that the subject's level covers.
 fn in_reach(store: &Store, subject: &str, submission: &Submission) -> Result<Vec<Entry>, Error> {
     let reach = submission.config.level.unwrap_or_default().reach();
-    let is_grouped = reach > 0 && submission.config.compatibility_group.is_some();
-    Entry::list(store, subject, Visibility::Live, if is_grouped { usize::MAX } else { reach })
+    let newest = Entry::list(store, subject, Visibility::Live, reach)?;
+    if newest.len() < reach || newest.iter().all(|entry| submission.is_grouped_with(entry)) {
+        return Ok(newest);
+    }
+    Entry::list(store, subject, Visibility::Live, usize::MAX)
 }
 
 /// Whether a registration may return a version that lacks what it would inherit. It may not evade the config's rules.
@@ -124,14 +130,12 @@ fn counts_as_given(candidate: &Candidate, submission: &Submission) -> bool {
 /// How a schema breaks its subject's compatibility level, for the first of `versions` in its group with which it does.
 fn compare(
     store: &Store,
+    cache: &Cache,
     submission: &Submission,
     versions: &[Entry],
 ) -> Result<Vec<String>, Error> {
-    let Submission { schema: new, config, inherited, .. } = submission;
-    let is_in_group = |entry: &&Entry| {
-        let group = config.compatibility_group.as_ref();
-        group.is_none_or(|name| entry.contract().property(name) == inherited.property(name))
-    };
+    let Submission { schema: new, config, .. } = submission;
+    let is_in_group = |entry: &&Entry| submission.is_grouped_with(entry);
     let level = config.level.unwrap_or_default();
     let policy = match config.policy {
         Some(Policy::Lenient) => jangbu_schemas::Policy::Lenient,
@@ -139,10 +143,11 @@ fn compare(
     };
     let mut messages = Vec::new();
     for Entry { number, version, .. } in versions.iter().filter(is_in_group).take(level.reach()) {
-        let old = store.read(|table| Source::of(table, version.id))?.parse()?;
+        let old = cache.parsed(version.id, &store.read(|table| Source::of(table, version.id))?)?;
+        let old = &*old;
         let (new_name, old_name) = ("the new schema".to_owned(), format!("version {number}"));
-        let backward = level.is_backward().then_some((new, &new_name, &old, &old_name));
-        let forward = level.is_forward().then_some((&old, &old_name, new, &new_name));
+        let backward = level.is_backward().then_some((new, &new_name, old, &old_name));
+        let forward = level.is_forward().then_some((old, &old_name, new, &new_name));
         for (reader, reader_name, writer, writer_name) in backward.into_iter().chain(forward) {
             let found = reader.incompatibilities(writer, policy).into_iter();
             messages.extend(
@@ -162,6 +167,7 @@ fn compare(
 /// `link` is one whose source assigns the ids.
 pub(super) fn plan(
     store: &Store,
+    cache: &Cache,
     subject: &str,
     candidate: &Candidate,
     link: Option<&str>,
@@ -185,7 +191,7 @@ pub(super) fn plan(
     let contract = if imported.is_some() {
         submission.given.clone()
     } else {
-        admit(store, subject, &submission)?;
+        admit(store, cache, subject, &submission)?;
         submission.inherited.clone().numbered(Some(number))
     };
     let mut records = Vec::new();
@@ -218,9 +224,14 @@ fn mode_for(table: &Table, subject: &str, candidate: &Candidate) -> Mode {
 }
 
 /// The checks that an import skips.
-fn admit(store: &Store, subject: &str, submission: &Submission) -> Result<(), Error> {
-    submission.check_new(&submission.similar(store, subject, Visibility::Live)?)?;
-    let messages = compare(store, submission, &in_reach(store, subject, submission)?)?;
+fn admit(
+    store: &Store,
+    cache: &Cache,
+    subject: &str,
+    submission: &Submission,
+) -> Result<(), Error> {
+    submission.check_new(store, subject)?;
+    let messages = compare(store, cache, submission, &in_reach(store, subject, submission)?)?;
     if messages.is_empty() {
         return Ok(());
     }
@@ -307,9 +318,9 @@ fn identify(
     contract: &Contract,
     imported: Option<i32>,
 ) -> Result<(i32, Option<Arc<Stored>>), Error> {
-    let digest = submission.digest(contract);
+    let (digest, fingerprint) = (submission.digest(contract), contract.fingerprint());
     let (known, last_id) = store.read(|table| {
-        let ids = imported.map_or_else(|| table.ids_by_digest(digest).collect(), |id| vec![id]);
+        let ids = imported.map_or_else(|| table.similar().ids(digest, fingerprint), |id| vec![id]);
         let known = ids.into_iter().filter_map(|id| Some((id, Arc::clone(table.schema(id).ok()?))));
         Ok((known.collect::<Vec<_>>(), table.last_id()))
     })?;

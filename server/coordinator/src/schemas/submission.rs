@@ -20,6 +20,7 @@ use super::machine::Store;
 use super::model::{Config, Reference, Stored, Version};
 use super::records::json;
 use super::request::{Candidate, Visibility};
+use super::similar::Shape;
 use super::source::{Imports, Source, pin};
 use super::table::Table;
 
@@ -147,31 +148,51 @@ impl Submission {
         })
     }
 
-    /// The versions of `subject` that may have this schema, with whatever contract, newest first.
+    /// The versions of `subject` that may have this schema with the given or the inherited contract, newest first.
     pub(super) fn similar(
         &self,
         store: &Store,
         subject: &str,
         visibility: Visibility,
     ) -> Result<Vec<Entry>, Error> {
-        let marks = (self.digest(&Contract::default()), self.outline);
+        let mut fingerprints = vec![self.given.fingerprint(), self.inherited.fingerprint()];
+        fingerprints.dedup();
+        let spellings = store.read(|table| {
+            let ids = fingerprints.iter().flat_map(|it| table.similar().spellings(subject, *it));
+            ids.map(|id| table.schema(id).cloned()).collect::<Result<Vec<_>, Error>>()
+        })?;
+        let contracts = spellings.iter().map(|stored| Contract::new(stored.contract()));
+        let contracts = contracts.chain([Contract::default()]);
+        let mut shapes: Vec<_> = contracts.map(|it| Shape::Digest(self.digest(&it))).collect();
+        if let Some(outline) = self.outline {
+            shapes.push(Shape::outline(outline, &self.references));
+            shapes.extend(self.references.is_empty().then_some(Shape::Resolvable));
+        }
         store.read(|table| {
-            let similar = table.similar_versions(subject, marks, visibility).into_iter().rev();
-            similar.map(|version| Entry::of(table, version)).collect()
+            let similar = table.similar_versions(subject, &fingerprints, &shapes, visibility);
+            similar.into_iter().rev().map(|version| Entry::of(table, version)).collect()
         })
     }
 
-    /// The rules that only a schema that is new to its subject must follow. `versions` are the [similar](Self::similar) ones.
-    pub(super) fn check_new(&self, versions: &[Entry]) -> Result<(), Error> {
-        let is_known = || versions.iter().any(|entry| self.has_schema_of(&entry.stored));
-        match self.schema.check_new() {
-            Err(error) if self.config.validate_new_schemas != Some(false) && !is_known() => {
-                Err(Code::InvalidSchema.error(format!(
-                    "Invalid schema: {error}; to accept it, set validateNewSchemas to false in the config"
-                )))
-            }
-            _ => Ok(()),
+    /// The rules that only a schema that is new to its subject must follow.
+    pub(super) fn check_new(&self, store: &Store, subject: &str) -> Result<(), Error> {
+        let is_checked = self.config.validate_new_schemas != Some(false);
+        let Some(error) = self.schema.check_new().err().filter(|_| is_checked) else {
+            return Ok(());
+        };
+        let versions = Entry::list(store, subject, Visibility::Live, usize::MAX)?;
+        if versions.iter().any(|entry| self.has_schema_of(&entry.stored)) {
+            return Ok(());
         }
+        Err(Code::InvalidSchema.error(format!(
+            "Invalid schema: {error}; to accept it, set validateNewSchemas to false in the config"
+        )))
+    }
+
+    /// Whether a version belongs to the compatibility group of a new one.
+    pub(super) fn is_grouped_with(&self, entry: &Entry) -> bool {
+        let group = self.config.compatibility_group.as_ref();
+        group.is_none_or(|name| entry.contract().property(name) == self.inherited.property(name))
     }
 
     fn hash(&self, contract: Option<&Contract>) -> Uuid {
@@ -222,13 +243,13 @@ impl Submission {
                 it == entry.number || entry.contract().property(VERSION) == Some(it.to_string())
             })
         };
-        let comparable = |contract: Contract| contract.numbered(None).canonical();
         let given = Some(&self.given).filter(|given| as_given && **given != self.inherited);
-        let contracts = || given.into_iter().chain([&self.inherited]).cloned().map(comparable);
+        let contracts =
+            || given.into_iter().chain([&self.inherited]).cloned().map(Contract::comparable);
         let tries = Likeness::ALL.into_iter().flat_map(|how| contracts().map(move |it| (how, it)));
         for (likeness, wanted) in tries {
             let alike = || {
-                versions.iter().filter(|it| has_number(it) && comparable(it.contract()) == wanted)
+                versions.iter().filter(|it| has_number(it) && it.contract().comparable() == wanted)
             };
             if let Some(entry) = alike().find(|entry| self.has_schema_of(&entry.stored)) {
                 return Ok(Some(entry));

@@ -11,6 +11,7 @@ use super::error::{Code, Error};
 use super::model::{Config, Level, Mode, Stored, Version};
 use super::records::Record;
 use super::request::{Selector, Visibility};
+use super::similar::{Shape, Similar};
 
 /// The subject under which global settings are stored.
 pub(super) const GLOBAL: &str = "";
@@ -31,8 +32,7 @@ pub struct Table {
     by_digest: BTreeSet<(Uuid, i32)>,
     by_guid: BTreeSet<(Uuid, i32)>,
     by_outline: BTreeSet<(Option<u64>, i32)>,
-    /// The schemas that no digest or outline finds: those with rules, and Avro schemas with references.
-    unindexed: BTreeSet<i32>,
+    similar: Similar,
     /// Id, subject and version.
     uses: BTreeSet<(i32, String, i32)>,
     /// Subject, version, and the id of a schema that refers to it.
@@ -72,7 +72,8 @@ impl Table {
             self.by_digest.remove(&(old.digest, id));
             self.by_guid.remove(&(old.guid, id));
             self.by_outline.remove(&(old.outline(), id));
-            self.unindexed.remove(&id);
+            self.index_versions(id, false);
+            self.similar.remove_schema(id, &old);
             for reference in &old.references {
                 self.referrers.remove(&(reference.subject.clone(), reference.version, id));
             }
@@ -81,12 +82,20 @@ impl Table {
         self.bytes += new.bytes() + ENTRY_BYTES;
         self.by_digest.insert((new.digest, id));
         self.by_guid.insert((new.guid, id));
-        self.by_outline.insert((new.outline(), id));
-        if new.rule_set.is_some() || new.is_resolvable() {
-            self.unindexed.insert(id);
-        }
+        let outline = new.outline();
+        self.by_outline.insert((outline, id));
+        self.similar.add_schema(id, &new, outline);
+        self.index_versions(id, true);
         self.referrers.extend(new.references.iter().map(|r| (r.subject.clone(), r.version, id)));
         self.schemas.insert(id, new);
+    }
+
+    /// In a compacted log, a schema may follow its versions.
+    fn index_versions(&mut self, id: i32, exists: bool) {
+        let from = self.uses.range((id, String::new(), i32::MIN)..);
+        for (_, subject, number) in from.take_while(|(used, ..)| *used == id) {
+            self.similar.set_version(subject, *number, id, exists);
+        }
     }
 
     fn set_version(&mut self, subject: String, number: i32, version: Option<Version>) {
@@ -94,11 +103,13 @@ impl Table {
         let versions = self.subjects.entry(subject.clone()).or_default();
         if let Some(old) = versions.remove(&number) {
             self.bytes -= bytes;
+            self.similar.set_version(&subject, number, old.id, false);
             self.uses.remove(&(old.id, subject.clone(), number));
         }
         if let Some(new) = version {
             versions.insert(number, new);
             self.bytes += bytes;
+            self.similar.set_version(&subject, number, new.id, true);
             self.uses.insert((new.id, subject, number));
         } else if versions.is_empty() {
             self.subjects.remove(&subject);
@@ -169,25 +180,23 @@ impl Table {
             .filter(move |(_, version)| visibility.shows(version.deleted))
     }
 
-    /// The versions of a subject that may equal a schema with this outline and this digest without rules, oldest first.
-    /// The cost follows the number of similar schemas or that of the subject's versions, whichever is smaller.
+    pub(super) fn similar(&self) -> &Similar {
+        &self.similar
+    }
+
+    /// The versions of a subject that have one of these contract fingerprints and one of these shapes, oldest first.
     pub(super) fn similar_versions(
         &self,
         subject: &str,
-        (digest, outline): (Uuid, Option<u64>),
+        fingerprints: &[u64],
+        shapes: &[Shape],
         visibility: Visibility,
     ) -> BTreeMap<i32, Version> {
         let Some(all) = self.subjects.get(subject) else { return BTreeMap::new() };
-        let outlined = outline.into_iter().flat_map(|outline| self.ids_by_outline(outline));
-        let ids = self.ids_by_digest(digest).chain(outlined).chain(self.unindexed.iter().copied());
-        let ids: Vec<_> = ids.take(all.len()).collect();
-        if ids.len() == all.len() {
-            return self.versions(subject, visibility).collect();
-        }
-        let bound = |id: i32, number: i32| (id, subject.to_owned(), number);
-        ids.into_iter()
-            .flat_map(|id| self.uses.range(bound(id, i32::MIN)..=bound(id, i32::MAX)))
-            .filter_map(|(.., number)| Some((*number, *all.get(number)?)))
+        (fingerprints.iter())
+            .flat_map(|fingerprint| shapes.iter().map(move |shape| (*fingerprint, *shape)))
+            .flat_map(|(fingerprint, shape)| self.similar.numbers(subject, fingerprint, shape))
+            .filter_map(|number| Some((number, *all.get(&number)?)))
             .filter(|(_, version)| visibility.shows(version.deleted))
             .collect()
     }
@@ -292,33 +301,79 @@ fn set<T>(map: &mut HashMap<String, T>, total: &mut usize, subject: String, valu
 #[cfg(test)]
 mod tests {
     use jangbu_schemas::{InlineAvro, SchemaType};
+    use serde_json::value::RawValue;
 
     use super::*;
+    use crate::schemas::contract::Contract;
+    use crate::schemas::model::Reference;
+
+    fn text(id: i32) -> String {
+        format!(r#"{{"type":"record","name":"R","doc":"{id}","fields":[]}}"#)
+    }
+
+    fn digest(id: i32) -> Uuid {
+        Uuid::from_u128(id.unsigned_abs().into())
+    }
+
+    fn rules(id: i32) -> String {
+        format!(r#"{{"domainRules":[{{"name":"r","expr":"{id}"}}]}}"#)
+    }
+
+    fn fingerprint(id: i32) -> u64 {
+        Contract::new([None, Some(rules(id).as_str())]).fingerprint()
+    }
+
+    fn references(version: i32) -> Vec<Reference> {
+        vec![Reference { name: "D".to_owned(), subject: "d".to_owned(), version }]
+    }
+
+    /// 100 versions, of which the ninth is deleted. `parts` chooses the text, rules and references of each.
+    fn table(schema_type: SchemaType, parts: fn(i32) -> [i32; 3]) -> Table {
+        let mut table = Table::default();
+        for id in 1..=100 {
+            let [own, rule, reference] = parts(id);
+            let stored = Stored {
+                schema_type,
+                digest: digest(id),
+                guid: digest(id),
+                references: references(reference),
+                metadata: None,
+                rule_set: Some(RawValue::from_string(rules(rule)).unwrap()),
+                text: text(own).into(),
+            };
+            let version = Version { id, deleted: id == 9 };
+            let mut records = [
+                Record::Schema(id, Some(Arc::new(stored))),
+                Record::Version("s".to_owned(), id, Some(version)),
+            ];
+            records.rotate_left(usize::from(id % 2 == 0));
+            records.into_iter().for_each(|record| table.apply(record));
+        }
+        table
+    }
 
     #[test]
     fn a_schema_is_compared_only_with_similar_versions_of_its_subject() {
-        let text = |id: i32| format!(r#"{{"type":"record","name":"R","doc":"{id}","fields":[]}}"#);
-        let digest = |id: i32| Uuid::from_u128(id.unsigned_abs().into());
-        let mut table = Table::default();
-        for id in 1..=100 {
-            let stored = Stored {
-                schema_type: SchemaType::Avro,
-                digest: digest(id),
-                guid: digest(id),
-                references: Vec::new(),
-                metadata: None,
-                rule_set: None,
-                text: text(id).into(),
+        let series: [fn(i32) -> [i32; 3]; 3] = [|id| [id, 1, 1], |id| [1, id, 1], |id| [1, 1, id]];
+        for parts in series {
+            let mut table = table(SchemaType::Avro, parts);
+            table.apply(Record::Version("s".to_owned(), 10, None));
+            let similar = |id: i32| -> Vec<i32> {
+                let [own, rule, reference] = parts(id);
+                let shape = Shape::outline(InlineAvro::outline(&text(own)), &references(reference));
+                let found =
+                    table.similar_versions("s", &[fingerprint(rule)], &[shape], Visibility::Live);
+                found.into_keys().collect()
             };
-            table.apply(Record::Schema(id, Some(Arc::new(stored))));
-            let version = Version { id, deleted: id == 9 };
-            table.apply(Record::Version("s".to_owned(), id, Some(version)));
+            assert_eq!([7, 8].map(similar), [[7], [8]]);
+            assert!([9, 10, 101].map(similar).iter().all(Vec::is_empty));
         }
-        let similar = |by_digest: i32, by_outline: i32| -> Vec<i32> {
-            let marks = (digest(by_digest), Some(InlineAvro::outline(&text(by_outline))));
-            table.similar_versions("s", marks, Visibility::Live).into_keys().collect()
-        };
-        assert_eq!(similar(7, 8), [7, 8]);
-        assert!(similar(9, 101).is_empty());
+    }
+
+    #[test]
+    fn versions_with_the_same_rules_take_one_digest_to_search() {
+        let table = table(SchemaType::Json, |id| [id, id % 2, 1]);
+        assert_eq!(table.similar().spellings("s", fingerprint(1)), [1]);
+        assert!(table.similar().spellings("other", fingerprint(1)).is_empty());
     }
 }
