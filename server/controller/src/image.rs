@@ -214,8 +214,8 @@ pub struct Data {
     pub replica_changes: Journal<PartitionId>,
     /// The topics that were created or deleted, or whose partitions, replicas or configs changed.
     pub topic_changes: Journal<Uuid>,
-    /// Changes when topics are deleted.
-    pub deletions: u64,
+    /// The id and name of each topic that was deleted or replaced.
+    pub deletions: Journal<(Uuid, String)>,
     pub visits: visits::Visits,
     index: index::Index,
     /// The topic names that contain a dot, each after its form with underscores.
@@ -255,7 +255,10 @@ impl Data {
         self.logins = Arc::clone(&old.logins);
         self.logins.end_outdated(&old.users, &self.users);
         let has_deletions = old.names.keys().any(|id| !self.names.contains_key(id));
-        self.deletions = old.deletions + u64::from(has_deletions);
+        self.deletions = old.deletions;
+        if has_deletions {
+            self.deletions.invalidate();
+        }
         (self.replica_changes, self.topic_changes) = (old.replica_changes, old.topic_changes);
         self.replica_changes.invalidate();
         self.topic_changes.invalidate();
@@ -509,7 +512,7 @@ impl Data {
     pub(super) fn rename(&mut self, id: Uuid, renamed: Topic) {
         if let Some(old) = self.names.remove(&id).and_then(|name| self.topics.remove(&name)) {
             self.topic_changes.push(id);
-            self.deletions += 1;
+            self.deletions.push((id, old.name.clone()));
             self.dotted.remove(&(old.name.replace('.', "_"), old.name.clone()));
             self.topics.insert(renamed.name.clone(), old);
             self.insert(renamed);
@@ -523,7 +526,7 @@ impl Data {
         };
         self.last_term = self.last_term.max(last_term).max(topic.term_floor());
         self.topic_changes.push(id);
-        self.deletions += 1;
+        self.deletions.push((id, topic.name.clone()));
         self.dotted.remove(&(topic.name.replace('.', "_"), topic.name.clone()));
         for partition in &topic.partitions {
             self.reindex(Some(partition), None);

@@ -33,6 +33,7 @@ mod machine;
 mod member;
 mod offsets;
 mod pending;
+mod readers;
 mod rebalance;
 mod records;
 pub mod replies;

@@ -19,7 +19,7 @@ pub struct Journal<K> {
     end: u64,
 }
 
-impl<K: Copy + Ord> Journal<K> {
+impl<K: Clone + Ord> Journal<K> {
     pub fn push(&mut self, key: K) {
         if self.keys.len() == CHANGES_MAX {
             self.keys.pop_front();
@@ -38,7 +38,7 @@ impl<K: Copy + Ord> Journal<K> {
     pub fn since(&self, cursor: &mut Cursor) -> Option<BTreeSet<K>> {
         let unread = self.end.checked_sub(cursor.0.replace(self.end)?)?;
         let first = self.keys.len().checked_sub(usize::try_from(unread).ok()?)?;
-        Some(self.keys.range(first..).copied().collect())
+        Some(self.keys.range(first..).cloned().collect())
     }
 }
 

@@ -2,12 +2,14 @@
 //!
 //! Not here: running the shards (`runtime.rs`), what handlers do with one (`shard.rs`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
 use jangbu_engine::clock;
 use kafka_protocol::ResponseError;
+use uuid::Uuid;
 
 use super::driver::Shared;
 use super::streams::Creations;
@@ -15,6 +17,7 @@ use super::trend::Trends;
 use super::{Kept, Limits, Machine, Shard, check_interval};
 use crate::runtime::{Shards, WriteLimit};
 use jangbu_base::protocol::STRING_BYTES_MAX;
+use jangbu_base::resources::journal::Cursor;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::OFFSETS_TOPIC;
 
@@ -77,7 +80,7 @@ impl Coordinator {
     }
 
     /// The partitions of the offsets topic whose groups this node coordinates.
-    pub fn led_shards(&self) -> std::collections::BTreeSet<i32> {
+    pub fn led_shards(&self) -> BTreeSet<i32> {
         self.shards.led()
     }
 
@@ -91,16 +94,19 @@ impl Coordinator {
     async fn maintain(&self) {
         let broker = &self.shared.broker;
         let mut changes = broker.controller.changes();
-        let mut seen = broker.controller.image().deletions;
+        let mut seen = Cursor::default();
+        broker.controller.image().deletions.since(&mut seen);
         let mut cleaned = clock::monotonic();
         loop {
             self.shared.reload_limits();
             let interval = check_interval(broker.controller.image().own_configs());
             let is_due = clock::monotonic() >= cleaned.saturating_add(interval);
-            let deletions = broker.controller.image().deletions;
-            if std::mem::replace(&mut seen, deletions) != deletions || is_due {
+            let deleted = broker.controller.image().deletions.since(&mut seen).filter(|_| !is_due);
+            if deleted.is_none() {
                 cleaned = clock::monotonic();
-                self.clean().await;
+            }
+            if deleted.as_ref().is_none_or(|deleted| !deleted.is_empty()) {
+                self.clean(deleted.as_ref()).await;
             }
             tokio::select! {
                 () = broker.draining.cancelled() => return,
@@ -110,8 +116,8 @@ impl Coordinator {
         }
     }
 
-    /// Has every group coordinated here forget offsets that have expired, and those of topics that are no more.
-    async fn clean(&self) {
+    /// Has the groups coordinated here forget the `deleted` topics; with `None`, all deleted topics and all expired offsets.
+    async fn clean(&self, deleted: Option<&BTreeSet<(Uuid, String)>>) {
         // Metadata that lags would take new topics for deleted ones.
         if self.shared.broker.controller.linearize().await.is_err() {
             return;
@@ -121,7 +127,13 @@ impl Coordinator {
                 // Read while the shard is locked: no commit in it can be for a topic that came later.
                 ask.machine.learn(self.shared.catalog(true));
                 let history = self.shared.broker.engine.clock_history();
-                ask.machine.expire_offsets(ask.table, (&history, ask.now), ask.limits, ask.fx);
+                let (table, clock) = (ask.table, (&history, ask.now));
+                match deleted {
+                    Some(deleted) => {
+                        ask.machine.forget_topics(deleted, table, clock, ask.limits, ask.fx);
+                    }
+                    None => ask.machine.expire_offsets(table, clock, ask.limits, ask.fx),
+                }
             });
             if let Err(code) = cleaned {
                 jangbu_log::trace!(?code, "skipping offset expiry: not the coordinator");

@@ -2,9 +2,11 @@
 //!
 //! Not here: groups of the consumer protocol (`consumer/machine.rs`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jangbu_engine::clock::History;
+use uuid::Uuid;
 
 use super::consumer::Catalog;
 use super::consumer::kind::{Consumer, Kind};
@@ -46,20 +48,79 @@ impl Machine {
     pub(crate) fn expire_offsets(
         &mut self,
         table: &Table,
+        clock: (&History, Now),
+        limits: &Limits,
+        fx: &mut Effects,
+    ) {
+        let ids = self.groups.keys().chain(self.consumers.keys()).chain(self.streams.keys());
+        let ids: Vec<String> = ids.chain(self.shares.keys()).cloned().collect();
+        self.expire_groups(&ids, table, clock, limits, fx);
+    }
+
+    /// As [`Self::expire_offsets`], but visits only what is stored of the `deleted` topics, and the groups that have nothing else.
+    pub(crate) fn forget_topics(
+        &mut self,
+        deleted: &BTreeSet<(Uuid, String)>,
+        table: &Table,
+        clock: (&History, Now),
+        limits: &Limits,
+        fx: &mut Effects,
+    ) {
+        let mut readers = BTreeMap::<&str, BTreeSet<&str>>::new();
+        for topic in deleted {
+            for id in table.readers(topic) {
+                readers.entry(id).or_default().insert(topic.1.as_str());
+            }
+        }
+        let mut emptied = Vec::new();
+        for (id, names) in readers {
+            let Some(stored) = table.get(id) else { continue };
+            let is_gone = |topic: &str| names.contains(topic) || self.topics.id(topic).is_none();
+            if stored.share.is_some() || stored.partitions().all(|(topic, _)| is_gone(topic)) {
+                emptied.push(id.to_owned());
+            } else {
+                self.forget_offsets(id, stored, &names, fx);
+            }
+        }
+        self.expire_groups(&emptied, table, clock, limits, fx);
+    }
+
+    /// Deletes the offsets that a group has for former topics with these names.
+    fn forget_offsets(&self, id: &str, stored: &Stored, names: &BTreeSet<&str>, fx: &mut Effects) {
+        let is_committing = self.groups.get(id).is_some_and(|group| group.committing > 0)
+            || self.consumers.get(id).is_some_and(|group| group.committing > 0)
+            || self.streams.get(id).is_some_and(|group| group.committing > 0);
+        let mut records = Vec::new();
+        for topic in names {
+            for partition in stored.partitions_of(topic) {
+                let mut values = stored.values(topic, partition);
+                if values.all(|it| may_go(&self.topics, topic, it, is_committing, || false)) {
+                    records.push(offset_tombstone(id, topic, partition));
+                }
+            }
+        }
+        if !records.is_empty() {
+            write_all(records, Then::Nothing, fx);
+        }
+    }
+
+    fn expire_groups(
+        &mut self,
+        ids: &[String],
+        table: &Table,
         (history, now): (&History, Now),
         limits: &Limits,
         fx: &mut Effects,
     ) {
-        let ids: Vec<String> = self.groups.keys().cloned().collect();
         let topics = Arc::clone(&self.topics);
         let history = now.since_load(history, self.loaded_ms);
         let retention =
             Retention { history, now_ms: now.wall_ms, retention_ms: limits.retention_ms };
-        self.expire_reconciled_offsets::<Consumer>(table, &retention, fx);
-        self.expire_reconciled_offsets::<Streams>(table, &retention, fx);
-        self.remove_deleted_share_topics(fx);
+        self.expire_reconciled_offsets::<Consumer>(ids, table, &retention, fx);
+        self.expire_reconciled_offsets::<Streams>(ids, table, &retention, fx);
+        self.remove_deleted_share_topics(ids, fx);
         for id in ids {
-            let (Some(group), stored) = (self.groups.get(&id), table.get(&id)) else { continue };
+            let (Some(group), stored) = (self.groups.get(id), table.get(id)) else { continue };
             let expired = |topic: &str, partition: i32, offset: &Committed| {
                 let has_expired = || {
                     !is_pending(stored, topic, partition)
@@ -67,17 +128,17 @@ impl Machine {
                 };
                 may_go(&topics, topic, offset, group.committing > 0, has_expired)
             };
-            let mut records = tombstones(&id, stored, expired);
+            let mut records = tombstones(id, stored, expired);
             records.retain(|record| matches!(record, Record::Offset { .. }));
             let is_last = |stored: &Stored| stored.partitions().count() == records.len();
             if group.is_nothing() && stored.is_some_and(is_last) {
-                let records = tombstones(&id, stored, |_, _, _| true);
-                self.forget(&id);
-                write_all(records, Then::Deleted { group: id, token: None }, fx);
+                let records = tombstones(id, stored, |_, _, _| true);
+                self.forget(id);
+                write_all(records, Then::Deleted { group: id.clone(), token: None }, fx);
             } else if !records.is_empty() {
                 write_all(records, Then::Nothing, fx);
             } else if stored.is_none() {
-                self.settle(&id, table);
+                self.settle(id, table);
             }
         }
     }
@@ -149,18 +210,17 @@ pub(super) fn tombstones(
     let gone = stored.partitions().filter(|&(topic, partition)| {
         stored.values(topic, partition).all(|value| chosen(topic, partition, value))
     });
-    let offset = |(topic, partition): (&str, i32)| Record::Offset {
-        group: id.to_owned(),
-        topic: topic.to_owned(),
-        partition,
-        value: None,
-    };
-    let mut records: Vec<Record> = gone.map(offset).collect();
+    let mut records: Vec<Record> =
+        gone.map(|(topic, partition)| offset_tombstone(id, topic, partition)).collect();
     if stored.group.is_some() {
         records.push(Record::group(id, None));
     }
     records.extend(remains(id, stored, None));
     records
+}
+
+fn offset_tombstone(id: &str, topic: &str, partition: i32) -> Record {
+    Record::Offset { group: id.to_owned(), topic: topic.to_owned(), partition, value: None }
 }
 
 /// The tombstones of what is stored of a consumer or streams group, except of the type that is `kept`.

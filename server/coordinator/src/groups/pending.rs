@@ -50,6 +50,11 @@ impl Pending {
         })
     }
 
+    /// The partitions of one topic that have pending offsets.
+    pub(super) fn of(&self, topic: &str) -> Option<&BTreeMap<i32, Vec<PendingOffset>>> {
+        self.topics.get(topic)
+    }
+
     /// Adds the newest offset of a partition. Returns the producer's earlier one, which it replaces.
     pub(super) fn add(
         &mut self,

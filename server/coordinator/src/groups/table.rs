@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::consumer::stored::Stored as Pieces;
 use super::offsets::{Committed, Offsets};
 use super::pending::{self, Pending};
+use super::readers::Readers;
 use super::records::{GroupValue, Record};
 use super::share::{self, Piece};
 use super::streams::Streams;
@@ -52,6 +53,20 @@ impl Stored {
         committed.chain(self.pending.partitions().filter(is_new))
     }
 
+    /// Those of [`Self::partitions`] that belong to one topic.
+    pub(super) fn partitions_of(&self, topic: &str) -> BTreeSet<i32> {
+        let committed = self.offsets.topics().get(topic).into_iter().flat_map(BTreeMap::keys);
+        let pending = self.pending.of(topic).into_iter().flat_map(BTreeMap::keys);
+        committed.chain(pending).copied().collect()
+    }
+
+    /// Whether it has an offset or a share group's origin under this name.
+    fn names(&self, topic: &str) -> bool {
+        self.offsets.topics().contains_key(topic)
+            || self.pending.of(topic).is_some()
+            || self.share.as_ref().is_some_and(|share| share.has_origin(topic))
+    }
+
     /// The committed and the pending offsets of a partition.
     pub(super) fn values(&self, topic: &str, partition: i32) -> impl Iterator<Item = &Committed> {
         let pending = self.pending.get(topic, partition).iter().map(|offset| &offset.value);
@@ -66,6 +81,10 @@ pub struct Table {
     /// The group, topic and partition of each pending offset, by producer id.
     transactions: BTreeMap<i64, BTreeSet<(String, String, i32)>>,
     pending_bytes: usize,
+    /// Of offsets, and of the origins of share groups.
+    readers_by_name: Readers<String>,
+    /// Of delivery states.
+    readers_by_id: Readers<Uuid>,
 }
 
 impl Table {
@@ -82,6 +101,7 @@ impl Table {
                         stored.pending.delete(&topic, partition)
                     };
                     stored.offsets.set(&topic, partition, value);
+                    self.readers_by_name.set(topic.as_str(), &group, stored.names(&topic));
                     self.forget_nothing(&group);
                     self.release(&(group, topic, partition), &deleted);
                 }
@@ -103,14 +123,28 @@ impl Table {
                 Pieces::apply_to(&mut self.groups.entry(group.clone()).or_default().streams, piece);
                 self.forget_nothing(&group);
             }
-            Record::Share { group, piece } => {
-                let stored = self.groups.entry(group.clone()).or_default();
-                stored.share.get_or_insert_default().apply(piece);
-                if stored.share.take_if(|pieces| pieces.is_empty()).is_some() {
-                    self.forget_nothing(&group);
-                }
-            }
+            Record::Share { group, piece } => self.apply_share(&group, piece),
             Record::Unknown => {}
+        }
+    }
+
+    fn apply_share(&mut self, group: &str, piece: Piece) {
+        let (name, id) = match &piece {
+            Piece::Origin(name, _) => (Some(name.clone()), None),
+            Piece::State(id, ..) => (None, Some(*id)),
+            _ => (None, None),
+        };
+        let stored = self.groups.entry(group.to_owned()).or_default();
+        let share = stored.share.get_or_insert_default();
+        share.apply(piece);
+        if let Some(id) = id {
+            self.readers_by_id.set(&id, group, share.has_states(id));
+        }
+        if let Some(name) = name {
+            self.readers_by_name.set(name.as_str(), group, stored.names(&name));
+        }
+        if stored.share.take_if(|pieces| pieces.is_empty()).is_some() {
+            self.forget_nothing(group);
         }
     }
 
@@ -122,6 +156,7 @@ impl Table {
         if let Some(replaced) = stored.pending.add(producer_id, &topic, partition, value) {
             self.pending_bytes -= pending::bytes(&group, &topic, &replaced);
         }
+        self.readers_by_name.set(topic.as_str(), &group, true);
         self.transactions.entry(producer_id).or_default().insert((group, topic, partition));
     }
 
@@ -142,6 +177,7 @@ impl Table {
             if is_commit && !ended.is_superseded {
                 stored.offsets.set(&topic, partition, Some(ended.value));
             }
+            self.readers_by_name.set(topic.as_str(), &group, stored.names(&topic));
             self.forget_nothing(&group);
             groups.insert(group);
         }
@@ -188,6 +224,12 @@ impl Table {
     /// What is stored of a group.
     pub fn get(&self, group: &str) -> Option<&Stored> {
         self.groups.get(group)
+    }
+
+    /// The groups that have something stored under the id or the name of a topic.
+    pub(super) fn readers(&self, (id, name): &(Uuid, String)) -> BTreeSet<&str> {
+        let both = [self.readers_by_id.of(id), self.readers_by_name.of(name)];
+        both.into_iter().flatten().flatten().map(String::as_str).collect()
     }
 
     /// Empties every group, so that none waits for the members of a restore point, and restarts the retention of its offsets.

@@ -332,6 +332,33 @@ fn offsets_go_with_their_topic_though_the_group_commits() {
 }
 
 #[test]
+fn a_deletion_visits_only_the_offsets_of_its_topic() {
+    let mut world = World::new();
+    ["t", "u", "v"].into_iter().for_each(|name| world.topic(name, 1));
+    for group in ["both", "only"] {
+        assert_eq!(world.commit(group, "", -1, 7), Ok(()));
+    }
+    let mut value = world.table.get("both").unwrap().offsets.get("t", 0).unwrap().clone();
+    value.topic_id = uuid::Uuid::nil();
+    let (group, topic) = ("both".to_owned(), "u".to_owned());
+    world.table.apply(super::records::Record::Offset {
+        group,
+        topic,
+        partition: 0,
+        value: Some(value),
+    });
+    // A visit would find every offset expired.
+    world.pass(world.limits.retention_ms.unsigned_abs());
+    world.delete_topic("v");
+    assert_eq!((world.offset("both"), world.offset("only")), (Some(7), Some(7)));
+    world.delete_topic("t");
+    assert_eq!((world.offset("both"), world.state("only")), (None, None));
+    assert!(world.table.get("both").unwrap().offsets.get("u", 0).is_some());
+    world.delete_topic("u");
+    assert_eq!(world.table, super::Table::default());
+}
+
+#[test]
 fn offsets_of_a_topic_that_was_created_again_go_unless_they_are_new() {
     let mut world = World::new();
     for (commits, left) in [(false, None), (true, Some(8))] {

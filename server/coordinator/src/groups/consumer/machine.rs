@@ -177,14 +177,14 @@ impl Machine {
     /// is left.
     pub(in crate::groups) fn expire_reconciled_offsets<P: Kind>(
         &mut self,
+        ids: &[String],
         table: &Table,
         retention: &Retention,
         fx: &mut Effects,
     ) {
-        let ids: Vec<String> = P::groups(self).keys().cloned().collect();
         let topics = Arc::clone(&self.topics);
         for id in ids {
-            let Some(group) = P::groups(self).get(&id) else { continue };
+            let Some(group) = P::groups(self).get(id) else { continue };
             let is_committing = group.committing > 0;
             let names = P::reads(group);
             let is_old = |topic: &str, offset: &Committed| {
@@ -192,18 +192,18 @@ impl Machine {
             };
             let goes = |topic: &str, partition: i32, offset: &Committed| {
                 let has_expired =
-                    || is_old(topic, offset) && !is_pending(table.get(&id), topic, partition);
+                    || is_old(topic, offset) && !is_pending(table.get(id), topic, partition);
                 may_go(&topics, topic, offset, is_committing, has_expired)
             };
-            let mut records = tombstones(&id, table.get(&id), goes);
+            let mut records = tombstones(id, table.get(id), goes);
             records.retain(|record| matches!(record, Record::Offset { .. }));
             let count = |stored: &Stored| stored.partitions().count();
-            let is_last = table.get(&id).map_or(0, count) == records.len();
+            let is_last = table.get(id).map_or(0, count) == records.len();
             let is_used = is_committing || !group.members.is_empty();
             if is_last && !is_used && group.is_level() {
-                records.extend(group.tombstones(table.get(&id)));
-                self.forget(&id);
-                write_all(records, Then::Deleted { group: id, token: None }, fx);
+                records.extend(group.tombstones(table.get(id)));
+                self.forget(id);
+                write_all(records, Then::Deleted { group: id.clone(), token: None }, fx);
             } else if !records.is_empty() {
                 write_all(records, Then::Nothing, fx);
             }

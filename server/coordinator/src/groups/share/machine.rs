@@ -205,8 +205,13 @@ impl Machine {
     }
 
     /// The catalog must know every existing topic that has a state.
-    pub(in crate::groups) fn remove_deleted_share_topics(&mut self, fx: &mut Effects) {
-        for group in self.shares.values_mut() {
+    pub(in crate::groups) fn remove_deleted_share_topics(
+        &mut self,
+        ids: &[String],
+        fx: &mut Effects,
+    ) {
+        for id in ids {
+            let Some(group) = self.shares.get_mut(id) else { continue };
             group.remove_deleted_topics(&self.topics);
             group.flush(None, fx);
         }

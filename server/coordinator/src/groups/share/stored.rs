@@ -55,6 +55,14 @@ impl Stored {
         members.chain(self.currents.keys().cloned().map(Key::Current))
     }
 
+    pub(in crate::groups) fn has_origin(&self, topic: &str) -> bool {
+        self.origins.contains_key(topic)
+    }
+
+    pub(in crate::groups) fn has_states(&self, topic: Uuid) -> bool {
+        self.states.range((topic, i32::MIN)..=(topic, i32::MAX)).next().is_some()
+    }
+
     pub(in crate::groups) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -392,8 +392,7 @@ fn state_and_redrive_progress_expire_only_with_their_topic() {
     world.expire_offsets();
     assert_eq!(world.committed_state().unwrap().next, 10);
     assert_eq!(world.offset("jangbu-redrive-g"), Some(4));
-    world.topic("t", 0);
-    world.expire_offsets();
+    world.delete_topic("t");
     assert_eq!((world.committed_state(), world.offset("jangbu-redrive-g")), (None, None));
 }
 

@@ -323,6 +323,17 @@ impl World {
         self.store_all();
     }
 
+    /// Deletes a topic, and tells the coordinator which.
+    pub(super) fn delete_topic(&mut self, name: &str) {
+        let deleted = BTreeSet::from([(self.topics[name].id, name.to_owned())]);
+        self.topic(name, 0);
+        self.history.observe(self.now.ms.cast_signed(), self.now.wall_ms);
+        let (mut fx, clock) = (Effects::default(), (&self.history, self.now));
+        self.machine.forget_topics(&deleted, &self.table, clock, &self.limits, &mut fx);
+        self.take(fx);
+        self.store_all();
+    }
+
     pub(super) fn state(&self, group: &str) -> Option<State> {
         Some(self.machine.get(group)?.state)
     }
