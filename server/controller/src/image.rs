@@ -216,6 +216,8 @@ pub struct Data {
     pub topic_changes: Journal<Uuid>,
     /// The id and name of each topic that was deleted or replaced.
     pub deletions: Journal<(Uuid, String)>,
+    /// Changes whenever the settings of a group may have.
+    pub group_settings_version: u64,
     pub visits: visits::Visits,
     index: index::Index,
     /// The topic names that contain a dot, each after its form with underscores.
@@ -252,6 +254,7 @@ impl Data {
     pub(super) fn replace(&mut self, new: Self) {
         let old = std::mem::replace(self, new);
         self.layout = old.layout + 1;
+        self.group_settings_version = old.group_settings_version + 1;
         self.logins = Arc::clone(&old.logins);
         self.logins.end_outdated(&old.users, &self.users);
         let has_deletions = old.names.keys().any(|id| !self.names.contains_key(id));
@@ -309,6 +312,7 @@ impl Data {
         for topic in self.topics.values_mut() {
             Arc::make_mut(topic).resolve(&self.own_configs);
         }
+        self.group_settings_version += 1;
         self.share_defaults = ShareSettings::new(&BTreeMap::new(), &self.own_configs);
         for (group, configs) in &self.group_configs {
             self.share_settings
@@ -333,6 +337,7 @@ impl Data {
 
     /// Replaces what is set for a group.
     pub(super) fn set_group_configs(&mut self, group: String, configs: BTreeMap<String, String>) {
+        self.group_settings_version += 1;
         if configs.is_empty() {
             self.group_configs.remove(&group);
             self.share_settings.remove(&group);

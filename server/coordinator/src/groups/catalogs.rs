@@ -1,7 +1,7 @@
 //! What the metadata says of topics, made into what groups use of it, once for each version of it that a group of the consumer
 //! protocol meets.
 //!
-//! A catalog shares the topics that did not change with the one before. Classic groups, which hardly need it, make do with the last.
+//! A catalog shares the topics and the group settings that did not change with the one before. Classic groups, which hardly need it, make do with the last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,6 +40,8 @@ pub struct Catalogs {
 struct Newest {
     catalog: Arc<Catalog>,
     cursor: Cursor,
+    /// `None` if the catalog has no settings of groups yet.
+    settings_version: Option<u64>,
     racks: BTreeMap<i32, Arc<str>>,
 }
 
@@ -64,19 +66,29 @@ impl Catalogs {
             let pending = image.restores.pending.iter();
             catalog.restoring = pending.map(|(name, it)| (name.clone(), id_of(it))).collect();
             catalog.write_limit = WriteLimit::of(image, OFFSETS_TOPIC);
-            let rules = |group: &String| (group.clone(), Rules::from(image.share_settings(group)));
-            catalog.share_overrides = image.group_configs().keys().map(rules).collect();
-            // No group has an empty id.
-            catalog.share_defaults = image.share_settings("").into();
-            let settings = |set| StreamsSettings::new(set, image.own_configs());
-            let configs = image.group_configs().iter();
-            let own = configs.filter(|(_, set)| set.keys().any(|it| it.starts_with("streams.")));
-            catalog.streams_overrides = own.map(|(id, set)| (id.clone(), settings(set))).collect();
-            catalog.streams_defaults = StreamsSettings::new(&BTreeMap::new(), image.own_configs());
+            let version = image.group_settings_version;
+            if newest.settings_version.replace(version) != Some(version) {
+                read_settings(image, &mut catalog);
+            }
             newest.catalog = Arc::new(catalog);
         }
         Arc::clone(&newest.catalog)
     }
+}
+
+fn read_settings(image: &Image<'_>, catalog: &mut Catalog) {
+    let configs = image.group_configs();
+    catalog.overrides =
+        Arc::new(configs.iter().map(|(group, set)| (group.clone(), overrides(set))).collect());
+    let rules = |group: &String| (group.clone(), Rules::from(image.share_settings(group)));
+    catalog.share_overrides = Arc::new(configs.keys().map(rules).collect());
+    // No group has an empty id.
+    catalog.share_defaults = image.share_settings("").into();
+    let settings = |set| StreamsSettings::new(set, image.own_configs());
+    let own = configs.iter().filter(|(_, set)| set.keys().any(|it| it.starts_with("streams.")));
+    catalog.streams_overrides =
+        Arc::new(own.map(|(id, set)| (id.clone(), settings(set))).collect());
+    catalog.streams_defaults = StreamsSettings::new(&BTreeMap::new(), image.own_configs());
 }
 
 fn read(image: &Image<'_>, last: &mut Newest) -> Catalog {
@@ -98,15 +110,14 @@ fn read(image: &Image<'_>, last: &mut Newest) -> Catalog {
         };
         (topic.name.clone(), facts)
     };
-    let overrides =
-        image.group_configs().iter().map(|(group, set)| (group.clone(), overrides(set))).collect();
     let changed = image.topic_changes.since(&mut last.cursor).filter(|_| racks == last.racks);
     let Some(changed) = changed else {
         last.racks.clone_from(&racks);
-        return Catalog::new(image.layout, image.topics().map(facts).collect(), overrides);
+        last.settings_version = None;
+        return Catalog::new(image.layout, image.topics().map(facts).collect(), BTreeMap::new());
     };
     let mut catalog = Catalog::clone(&last.catalog);
-    (catalog.layout, catalog.overrides) = (image.layout, overrides);
+    catalog.layout = image.layout;
     // First, because a new topic may have the name of a deleted one.
     changed.iter().for_each(|id| catalog.remove(*id));
     for (name, facts) in changed.iter().filter_map(|id| image.topic_by_id(*id)).map(facts) {

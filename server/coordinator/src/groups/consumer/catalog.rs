@@ -50,12 +50,12 @@ pub struct Catalog {
     names: SharedMap<Uuid, String>,
     /// The names and ids of the topics that are being restored. They do not exist yet, but their positions stay.
     pub(crate) restoring: BTreeMap<String, Uuid>,
-    pub(crate) overrides: BTreeMap<String, Overrides>,
+    pub(crate) overrides: Arc<BTreeMap<String, Overrides>>,
     /// For the share groups that have configs of their own.
-    pub(crate) share_overrides: BTreeMap<String, Rules>,
+    pub(crate) share_overrides: Arc<BTreeMap<String, Rules>>,
     pub(crate) share_defaults: Rules,
     /// For the groups that have streams configs of their own.
-    pub(crate) streams_overrides: BTreeMap<String, StreamsSettings>,
+    pub(crate) streams_overrides: Arc<BTreeMap<String, StreamsSettings>>,
     pub(crate) streams_defaults: StreamsSettings,
 }
 
@@ -65,7 +65,7 @@ impl Catalog {
         topics: BTreeMap<String, TopicFacts>,
         overrides: BTreeMap<String, Overrides>,
     ) -> Self {
-        let mut catalog = Self { layout, overrides, ..Self::default() };
+        let mut catalog = Self { layout, overrides: Arc::new(overrides), ..Self::default() };
         topics.into_iter().for_each(|(name, facts)| catalog.insert(name, facts));
         catalog
     }
