@@ -214,8 +214,10 @@ pub struct Data {
     pub replica_changes: Journal<PartitionId>,
     /// The topics that were created or deleted, or whose partitions, replicas or configs changed.
     pub topic_changes: Journal<Uuid>,
-    /// Changes when topics are deleted.
-    pub deletions: u64,
+    /// The id and name of each topic that was deleted or replaced.
+    pub deletions: Journal<(Uuid, String)>,
+    /// Changes whenever the settings of a group may have.
+    pub group_settings_version: u64,
     pub visits: visits::Visits,
     index: index::Index,
     /// The topic names that contain a dot, each after its form with underscores.
@@ -252,10 +254,14 @@ impl Data {
     pub(super) fn replace(&mut self, new: Self) {
         let old = std::mem::replace(self, new);
         self.layout = old.layout + 1;
+        self.group_settings_version = old.group_settings_version + 1;
         self.logins = Arc::clone(&old.logins);
         self.logins.end_outdated(&old.users, &self.users);
         let has_deletions = old.names.keys().any(|id| !self.names.contains_key(id));
-        self.deletions = old.deletions + u64::from(has_deletions);
+        self.deletions = old.deletions;
+        if has_deletions {
+            self.deletions.invalidate();
+        }
         (self.replica_changes, self.topic_changes) = (old.replica_changes, old.topic_changes);
         self.replica_changes.invalidate();
         self.topic_changes.invalidate();
@@ -306,6 +312,7 @@ impl Data {
         for topic in self.topics.values_mut() {
             Arc::make_mut(topic).resolve(&self.own_configs);
         }
+        self.group_settings_version += 1;
         self.share_defaults = ShareSettings::new(&BTreeMap::new(), &self.own_configs);
         for (group, configs) in &self.group_configs {
             self.share_settings
@@ -330,6 +337,7 @@ impl Data {
 
     /// Replaces what is set for a group.
     pub(super) fn set_group_configs(&mut self, group: String, configs: BTreeMap<String, String>) {
+        self.group_settings_version += 1;
         if configs.is_empty() {
             self.group_configs.remove(&group);
             self.share_settings.remove(&group);
@@ -509,7 +517,7 @@ impl Data {
     pub(super) fn rename(&mut self, id: Uuid, renamed: Topic) {
         if let Some(old) = self.names.remove(&id).and_then(|name| self.topics.remove(&name)) {
             self.topic_changes.push(id);
-            self.deletions += 1;
+            self.deletions.push((id, old.name.clone()));
             self.dotted.remove(&(old.name.replace('.', "_"), old.name.clone()));
             self.topics.insert(renamed.name.clone(), old);
             self.insert(renamed);
@@ -523,7 +531,7 @@ impl Data {
         };
         self.last_term = self.last_term.max(last_term).max(topic.term_floor());
         self.topic_changes.push(id);
-        self.deletions += 1;
+        self.deletions.push((id, topic.name.clone()));
         self.dotted.remove(&(topic.name.replace('.', "_"), topic.name.clone()));
         for partition in &topic.partitions {
             self.reindex(Some(partition), None);
