@@ -68,7 +68,7 @@ impl Machine {
     ) {
         let mut readers = BTreeMap::<&str, BTreeSet<&str>>::new();
         for topic in deleted {
-            for id in table.readers(topic) {
+            for id in table.groups_of(topic) {
                 readers.entry(id).or_default().insert(topic.1.as_str());
             }
         }

@@ -227,7 +227,7 @@ impl Table {
     }
 
     /// The groups that have something stored under the id or the name of a topic.
-    pub(super) fn readers(&self, (id, name): &(Uuid, String)) -> BTreeSet<&str> {
+    pub(super) fn groups_of(&self, (id, name): &(Uuid, String)) -> BTreeSet<&str> {
         let both = [self.readers_by_id.of(id), self.readers_by_name.of(name)];
         both.into_iter().flatten().flatten().map(String::as_str).collect()
     }
