@@ -107,7 +107,8 @@ impl PartitionLog {
     }
 
     /// Removes every entry after `last` (all of them for `None`); the end offset moves back with
-    /// them. Effective for readers on return, ordered before later appends on disk.
+    /// them. Effective for readers on return, ordered before later appends on disk. May block: it reads the disk, and in a
+    /// keyed log waits for a step of the cleaner.
     ///
     /// # Errors
     /// [`crate::Error::InvalidAppend`] below the purged index or [`PartitionLog::cleaned_until`], [`crate::Error::Closed`].
@@ -133,7 +134,7 @@ impl PartitionLog {
         }
         let last = last.filter(|last| *last >= first);
         let from = last.map_or(first, |last| Index(last.0.saturating_add(1)));
-        let is_cleaning = table.keyed && table.settled < table.pass_until;
+        let is_cleaning = table.settled < table.pass_until;
         if is_cleaning && from < next && self.end_after(last)? < table.pass_until {
             return refused(
                 "compaction has removed or marked records that later entries supersede",

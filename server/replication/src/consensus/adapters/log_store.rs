@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::{Stream, stream};
+use jangbu_base::platform::spawn_blocking;
 use jangbu_engine::{Error as EngineError, Index, LogId as EngineLogId, PayloadPart};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -304,11 +305,16 @@ impl<L: Log> RaftLogStorage<Types> for LogStore<L> {
         self.log.append(entries, done).map_err(to_io)
     }
 
+    /// No later write can overtake this: openraft's core awaits it to the end, and a shutdown waits for the core.
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        while let Err(error) = self.log.truncate_after(last.map(|id| Index(id.index))) {
+        loop {
+            let log = self.log.clone();
+            let truncate = move || log.truncate_after(last.map(|id| Index(id.index)));
+            let truncated =
+                if L::IN_MEMORY { truncate() } else { spawn_blocking(truncate).await? };
+            let Err(error) = truncated else { return Ok(()) };
             self.patience.wait(self.log.id(), to_io(error)).await?;
         }
-        Ok(())
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {

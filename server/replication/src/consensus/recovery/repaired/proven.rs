@@ -12,7 +12,7 @@ use jangbu_engine::inspect::Rebuilt;
 use jangbu_engine::{Engine, Index, LogId, Offset, PartitionLog, Result};
 use prost::Message;
 
-use crate::consensus::shared::boundary::Memberships;
+use crate::consensus::shared::boundary::{Boundary, Memberships};
 use crate::consensus::shared::codec::{self, Checkpoint};
 use crate::consensus::shared::log::holds;
 
@@ -74,8 +74,17 @@ fn usable_end(log: &PartitionLog, rebuilt: &Rebuilt, checkpoint: &Checkpoint) ->
     let end = limits.fold(after(state.last), Index::min);
     let is_usable = (after(state.purged)..=end).contains(&after(applied))
         && applied.is_none_or(|applied| holds(log, applied))
-        && log.settled().is_none_or(|settled| settled.upto.index < end);
+        && log.settled().is_none_or(|settled| settled.upto.index < end)
+        && (end == after(state.last) || keeps_cleaned(log, checkpoint, end));
     is_usable.then_some(end)
+}
+
+/// Whether a cut at `end` keeps all records for the sake of which compaction has removed or marked others.
+fn keeps_cleaned(log: &PartitionLog, checkpoint: &Checkpoint, end: Index) -> bool {
+    let until = log.cleaned_until();
+    let last = end.0.checked_sub(1).map(Index);
+    Offset(checkpoint.next_offset) >= until
+        || last.is_some_and(|last| Boundary::at(log, last).is_ok_and(|it| it.next_offset >= until))
 }
 
 /// Whether the log has transactional batches between its boundary and the checkpoint.
