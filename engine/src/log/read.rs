@@ -282,8 +282,7 @@ impl<'a> Walk<'a> {
             (self.is_shared && !unread.is_suspect).then(|| self.core.read_cache.extents());
         let mut filled = 0;
         let read = self.payload_file(db, bucket).and_then(|file| {
-            file.batches(&unread.pointers, extents, |batch| {
-                place.read(batch.len());
+            file.batches(&unread.pointers, extents, place, |batch| {
                 taken[unread.places[filled]].payload = batch;
                 filled += 1;
             })

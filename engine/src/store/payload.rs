@@ -39,6 +39,7 @@ use crate::ids::{Index, PartitionId};
 use crate::platform::DIRECT;
 use crate::store::direct_io::open_uncached;
 use crate::store::read_error::is_file_damage;
+use crate::store::read_gate::Place;
 
 const DIRECTORY: &str = "payloads";
 /// The most that one request reads: a sync waits for it.
@@ -251,23 +252,26 @@ impl Reader<'_> {
     }
 
     /// Reads and verifies batches and passes them to `each`, in order, up to the first error. Neighbors share a request,
-    /// and with `extents` so do the short runs of different reads.
+    /// and with `extents` so do the short runs of different reads. What is read from the file is counted at `place`.
     pub(crate) fn batches(
         self,
         mut pointers: &[Pointer],
         extents: Option<&Extents>,
+        place: &mut Place<'_>,
         mut each: impl FnMut(Bytes),
     ) -> io::Result<()> {
         let mut is_buffered = false;
         while !pointers.is_empty() {
             let run;
             (run, pointers) = pointers.split_at(adjacent(pointers));
-            let shared = extents.and_then(|it| self.read_shared(run, it, &mut is_buffered));
+            let shared = extents.and_then(|it| self.read_shared(run, it, place, &mut is_buffered));
             let together = match shared {
                 Some(batches) => batches,
                 None => {
                     self.switch(&mut is_buffered, suits_page_cache(run))?;
-                    self.read_run(run, is_buffered).unwrap_or_default()
+                    let batches = self.read_run(run, is_buffered).unwrap_or_default();
+                    place.read(batches.iter().map(Bytes::len).sum());
+                    batches
                 }
             };
             let mut together = together.into_iter();
@@ -279,6 +283,7 @@ impl Reader<'_> {
                     // Alone and from the disk, which locates a bad sector.
                     self.switch(&mut is_buffered, false)?;
                     each(self.batch(pointer)?);
+                    place.read(pointer.bytes);
                 }
             }
         }
@@ -290,6 +295,7 @@ impl Reader<'_> {
         &self,
         run: &[Pointer],
         extents: &Extents,
+        place: &mut Place<'_>,
         is_buffered: &mut bool,
     ) -> Option<Vec<Bytes>> {
         let (first, bytes) = (run.first()?.position, run_bytes(run));
@@ -299,7 +305,9 @@ impl Reader<'_> {
         if !is_within || bytes >= RUN_BYTES_MIN || run.iter().any(is_compressed) {
             return None;
         }
+        let mut has_filled = false;
         let contents = extents.get((self.bucket, start), bytes, |buffer| {
+            has_filled = true;
             self.switch(is_buffered, false)?;
             let positions = (start..end).step_by(REQUEST_BYTES_MAX);
             for (at, request) in positions.zip(buffer.chunks_mut(REQUEST_BYTES_MAX)) {
@@ -307,6 +315,10 @@ impl Reader<'_> {
             }
             Ok(())
         })?;
+        // Only now: this may wait at the gate for reads that wait for the extent.
+        if has_filled {
+            place.read(EXTENT_BYTES);
+        }
         let Some(Some(buffer)) = contents.get() else { return None };
         let extent: &[u8] = buffer.as_ref();
         let copy = |at: &Pointer| {
