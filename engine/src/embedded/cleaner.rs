@@ -134,7 +134,7 @@ impl Cleaner {
             now_ms: now_ms(),
             delete_retention_ms: options.policy().delete_retention_ms,
             // So that readers reach the end.
-            kept: vec![Offset(job.seen.high_watermark.0 - 1)],
+            kept: [Offset(job.seen.high_watermark.0 - 1)].into(),
             bytes_max,
         };
         let step = partition.clean(&rules).map_err(|error| job.log.error(error))?;

@@ -3,6 +3,7 @@
 pub(crate) mod row;
 pub(crate) mod unpacked;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -74,7 +75,7 @@ pub struct CleanRules {
     pub delete_retention_ms: i64,
     /// The last offsets of batches that must stay, if need be without records: the last one of each producer.
     /// Ascending. A marker among them stays whole, and an aborted batch loses its records all the same.
-    pub kept: Vec<Offset>,
+    pub kept: Arc<[Offset]>,
     /// How many bytes of batches a step reads, about. It writes less: an eighth, or 512 KiB.
     pub bytes_max: u64,
 }

@@ -101,7 +101,7 @@ pub(crate) fn compact(table: &PartitionLog) {
         until,
         now_ms: 1,
         delete_retention_ms: 1,
-        kept: Vec::new(),
+        kept: [].into(),
         bytes_max: 1 << 20,
     };
     while !table.clean(&rules).unwrap().is_finished {}

@@ -375,7 +375,7 @@ fn the_key_index_forgets_unreadable_records_that_are_truncated_or_given_up() {
         until: Offset(4),
         now_ms: 2,
         delete_retention_ms: 1,
-        kept: Vec::new(),
+        kept: [].into(),
         bytes_max: 1 << 20,
     };
     while !log.clean(&rules).unwrap().is_finished {}

@@ -223,7 +223,7 @@ impl Case {
                     until,
                     now_ms: 2,
                     delete_retention_ms: 1,
-                    kept,
+                    kept: kept.into(),
                     bytes_max: 50_000,
                 };
                 for _ in 0..3 {

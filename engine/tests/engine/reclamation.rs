@@ -184,7 +184,7 @@ impl Case {
             until,
             now_ms: 1,
             delete_retention_ms: 0,
-            kept: Vec::new(),
+            kept: [].into(),
             bytes_max: 8 << 20,
         };
         while !log.clean(&rules).unwrap().is_finished {}

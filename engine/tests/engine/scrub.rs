@@ -72,7 +72,7 @@ fn fill_compacted(log: &PartitionLog) {
         let records: Vec<keyed::Keyed> = (0..100).map(record).collect();
         append(log, vec![keyed::entry(index, 1, keyed::batch(&records, 1, Compression::None))]);
     }
-    let (until, kept) = (Offset(4000), Vec::new());
+    let (until, kept) = (Offset(4000), [].into());
     let rules = CleanRules { until, now_ms: 2, delete_retention_ms: 1, kept, bytes_max: 1 << 20 };
     while !log.clean(&rules).unwrap().is_finished {}
 }

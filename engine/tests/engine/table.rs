@@ -191,7 +191,7 @@ impl Case {
             until: Offset(until),
             now_ms: self.model.now_ms,
             delete_retention_ms: RETENTION_MS,
-            kept: if keep { kept.step_by(3).collect() } else { Vec::new() },
+            kept: if keep { kept.step_by(3).collect() } else { [].into() },
             bytes_max: 3000,
         }
     }

@@ -66,7 +66,7 @@ fn a_batch_without_a_timestamp_is_retained_for_its_time() {
 
 /// Cleans log 1, and returns whether it still has a tombstone.
 fn keeps_tombstone(engine: &Engine) -> bool {
-    let (log, kept) = (log(engine, 1), Vec::new());
+    let (log, kept) = (log(engine, 1), [].into());
     let (until, now_ms) = (Offset(2), clock::now_ms());
     let rules =
         CleanRules { until, now_ms, delete_retention_ms: HOUR_MS, kept, bytes_max: 1 << 20 };

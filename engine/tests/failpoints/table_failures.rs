@@ -52,7 +52,7 @@ fn fill(log: &PartitionLog) {
 }
 
 fn rules(now_ms: i64) -> CleanRules {
-    CleanRules { until: END, now_ms, delete_retention_ms: 100, kept: Vec::new(), bytes_max: 100 }
+    CleanRules { until: END, now_ms, delete_retention_ms: 100, kept: [].into(), bytes_max: 100 }
 }
 
 /// Opens an engine whose failures are expected.

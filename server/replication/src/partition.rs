@@ -264,6 +264,11 @@ impl<L: Log> Partition<L> {
         self.group.save_checkpoint();
     }
 
+    /// The same, unless the checkpoint is large and covers less than its own size.
+    pub fn save_cheap_checkpoint(&self) {
+        self.group.save_cheap_checkpoint();
+    }
+
     /// Whether the group sleeps.
     pub fn is_asleep(&self) -> bool {
         self.group.is_asleep()
@@ -416,8 +421,8 @@ impl<L: Log> Partition<L> {
 
     /// The last offsets of the batches that stay when the log is cleaned up to `until`, ascending: of each producer's last
     /// one, so that its sequences can be told from the log, and of the last one of all, so that readers reach the end.
-    /// For `read_committed` readers the end is the last stable offset.
-    pub fn kept(&self, until: Offset) -> Vec<Offset> {
+    /// For `read_committed` readers the end is the last stable offset. May read the disk.
+    pub fn kept(&self, until: Offset) -> Arc<[Offset]> {
         let mut kept = self.progress.last_offsets();
         for end in [until, until.min(self.last_stable())] {
             let last = Offset(end.0 - 1);
@@ -425,7 +430,7 @@ impl<L: Log> Partition<L> {
                 kept.insert(at, last);
             }
         }
-        kept
+        kept.into()
     }
 
     /// Notifies `notify` whenever the high watermark or the last stable offset moves, until the result is dropped.
@@ -454,7 +459,7 @@ impl<L: Log> Partition<L> {
         Ok(self.group.linearize().await?)
     }
 
-    /// The producers whose batches are applied here, by their ids.
+    /// The producers whose batches are applied here, by their ids. May read the disk.
     pub fn described_producers(&self) -> Vec<crate::producers::Described> {
         self.progress.described()
     }

@@ -161,7 +161,7 @@ impl Producers {
 
     /// Returns an offset below which every remembered batch was recorded before the previous call.
     pub(crate) fn mark(&mut self) -> Offset {
-        let last = self.table.iter().filter_map(|(_, producer)| producer.last_offset()).max();
+        let last = self.table.last_offset();
         let end = last.map_or(Offset(0), |last| Offset(last.0.saturating_add(1)));
         std::mem::replace(&mut self.marked, end)
     }
@@ -174,7 +174,7 @@ impl Producers {
         since_ms: i64,
         is_kept: impl Fn(i64) -> bool,
     ) {
-        self.table.retain(|id, producer, has_in_flight| {
+        self.table.retain(Some(since_ms), |id, producer, has_in_flight| {
             has_in_flight
                 || producer.last_timestamp >= since_ms
                 || producer.last_offset().is_none_or(|last| last >= end)
@@ -184,7 +184,7 @@ impl Producers {
 
     /// Ends a restored log at `end`. Transactional producers are forgotten, because a restore has ended their transactions.
     pub(crate) fn restore(&mut self, end: Offset) {
-        self.table.retain(|_, producer, _| {
+        self.table.retain(None, |_, producer, _| {
             if producer.last_offset() >= Some(end) {
                 return true;
             }
@@ -208,7 +208,7 @@ impl Producers {
     /// in flight, unless that was of an earlier epoch.
     pub fn truncate(&mut self, end: Offset) {
         self.marked = self.marked.min(end);
-        self.table.retain(|_, producer, _| producer.truncate(end));
+        self.table.retain(None, |_, producer, _| producer.truncate(end));
     }
 
     /// Whether a marker or another batch without a sequence is remembered at `offset` or after it.

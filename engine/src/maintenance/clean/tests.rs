@@ -122,7 +122,7 @@ fn count_rows(log: &PartitionLog) -> usize {
 }
 
 fn clean(log: &PartitionLog, until: i64) {
-    let (now_ms, delete_retention_ms, kept, bytes_max) = (0, 0, Vec::new(), 1 << 20);
+    let (now_ms, delete_retention_ms, kept, bytes_max) = (0, 0, [].into(), 1 << 20);
     let until = Offset(until);
     let rules = CleanRules { until, now_ms, delete_retention_ms, kept, bytes_max };
     while !log.clean(&rules).expect("it is cleaned").is_finished {}
@@ -175,7 +175,7 @@ fn refreshed(dir: &std::path::Path) -> (Engine, PartitionLog, CleanRules) {
     append(&log, 0..1, &(0..3000));
     clean(&log, 3000);
     append(&log, 1..2, &(0..3000));
-    let (until, kept, bytes_max) = (Offset(6000), Vec::new(), 1 << 20);
+    let (until, kept, bytes_max) = (Offset(6000), [].into(), 1 << 20);
     (engine, log, CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept, bytes_max })
 }
 
@@ -193,6 +193,17 @@ fn records_for_which_others_are_marked_cannot_be_truncated() {
     log.truncate_after(Some(Index(1))).expect("it lies beyond the bound");
     clean(&log, 6000);
     assert_eq!(newest(&log), [Some(1); 10]);
+}
+
+#[test]
+fn the_bound_of_a_pass_outlasts_the_key_index() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_engine, log, rules) = refreshed(dir.path());
+    while log.cleanliness(rules.until).unwrap().marked == 0 {
+        log.clean(&rules).unwrap();
+    }
+    log.set_keyed(false).expect("it loses its index");
+    assert!(log.truncate_after(Some(Index(0))).is_err());
 }
 
 #[test]
@@ -246,7 +257,7 @@ fn a_deleted_key_does_not_return_when_the_journal_is_replayed() {
     wait(|done| log.append(vec![tombstone], done)).unwrap();
     append(&log, 2..3, &(1..2));
     for now_ms in [0, 10] {
-        let (until, kept, bytes_max) = (Offset(3), Vec::new(), 1 << 20);
+        let (until, kept, bytes_max) = (Offset(3), [].into(), 1 << 20);
         let rules = CleanRules { until, now_ms, delete_retention_ms: 5, kept, bytes_max };
         while !log.clean(&rules).unwrap().is_finished {}
         if now_ms == 0 {

@@ -163,7 +163,7 @@ fn a_batch_that_was_kept_stays_while_less_is_known_to_be_committed() {
     case.ready();
     case.append(&[vec![(vec![1], Some(vec![1]))], vec![(vec![1], None)]], 0, false);
     let clean = |case: &Case, until, kept| {
-        let rules = CleanRules { kept: vec![Offset(kept)], ..case.rules(until, false) };
+        let rules = CleanRules { kept: [Offset(kept)].into(), ..case.rules(until, false) };
         while !case.log().clean(&rules).unwrap().is_finished {}
     };
     clean(&case, 2, 1);
@@ -274,7 +274,7 @@ fn batches_of_which_nothing_stays_are_not_read() {
     let all = |round| (0..10).map(|key| (vec![key], Some(vec![round; 10_000]))).collect();
     let rounds: Vec<Vec<Keyed>> = (0..50).map(all).collect();
     case.append(&rounds, 0, false);
-    let kept = vec![Offset(259)];
+    let kept = [Offset(259)].into();
     let rules = CleanRules { bytes_max: 1 << 20, kept, ..case.rules(case.model.end(), false) };
     let (mut read, mut removed) = (0, 0);
     loop {

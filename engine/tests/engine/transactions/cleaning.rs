@@ -81,7 +81,7 @@ fn an_aborted_record_goes_even_if_it_is_named_as_the_last() {
     replica.put(Some(1), 0, 1);
     replica.end(1, false);
     replica.index();
-    let rules = CleanRules { until: Offset(1), kept: vec![Offset(0)], ..replica.rules() };
+    let rules = CleanRules { until: Offset(1), kept: [Offset(0)].into(), ..replica.rules() };
     while !replica.log().clean_keeping_last_record(&rules).unwrap().is_finished {}
     assert_eq!(data(&replica), [(0, 0)]);
     replica.restart();

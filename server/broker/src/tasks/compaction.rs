@@ -338,7 +338,7 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
     let id = dirt.partition.id();
     // Read after `until`, so that it names the last batch of every producer that has none after `until`. It ends with the last
     // committed record.
-    let kept: Vec<Offset> = dirt.partition.kept(dirt.seen.high_watermark);
+    let kept = dirt.partition.read_kept(dirt.seen.high_watermark).await?;
     let (mut step_bytes, mut reported) = (SMALL_STEP_BYTES, Instant::now());
     loop {
         if reported.elapsed() > REPORT {
@@ -356,7 +356,7 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
             until: dirt.until,
             now_ms: now_ms(),
             delete_retention_ms: topic.settings.delete_retention_ms,
-            kept: kept.clone(),
+            kept: Arc::clone(&kept),
             bytes_max,
         };
         let work = Work::begin(&broker.engine);

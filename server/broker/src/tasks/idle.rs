@@ -22,7 +22,7 @@ const PRODUCERS_EVERY: Duration = Duration::from_secs(600);
 /// How often the read cache shrinks to what its readers need.
 const READ_CACHE_EVERY: Duration = Duration::from_secs(10);
 /// Partitions make checkpoints each time this much was appended over all of them: what a restart applies
-/// again, at most, beside what one second brings.
+/// again, at most, beside what one second brings and the size of checkpoints that are too large to repeat.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
 /// The journal's prefilled files are deleted after this many idle periods with fewer than this many syncs. Background tasks cause a
 /// few even on an idle node.
@@ -90,7 +90,7 @@ async fn save_checkpoints(broker: &Arc<Broker>, seen: &mut Seen) {
     let partitions = broker.replicas.all();
     // The engine's queue may be full, and then this waits for room.
     let saving = spawn_blocking(move || {
-        partitions.iter().for_each(|partition| partition.save_checkpoint());
+        partitions.iter().for_each(|partition| partition.save_cheap_checkpoint());
     });
     if let Err(error) = saving.await {
         jangbu_log::error!(%error, "failed to save checkpoints; the next startup will replay more entries");

@@ -9,6 +9,7 @@ use kafka_protocol::messages::describe_producers_response::{
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 use crate::call::Call;
+use jangbu_base::platform::spawn_blocking;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::topics::is_valid_name;
@@ -25,7 +26,8 @@ pub(crate) async fn handle(
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut seen = BTreeSet::new();
-    let topics = request.topics.into_iter().map(|mut asked| {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for mut asked in request.topics {
         let topic = match is_valid_name(&asked.name) {
             true => broker.authorized_topic(call.access(), Operation::Read, &asked.name),
             false => Err(ResponseError::InvalidTopicException),
@@ -33,21 +35,20 @@ pub(crate) async fn handle(
         let topic = topic.as_deref().map_err(|code| *code);
         // A partition may have far more producers than its number has bytes.
         asked.partition_indexes.retain(|index| seen.insert((asked.name.clone(), *index)));
-        let of = |index: &i32| match producers(broker, topic, *index) {
-            Ok(known) => PartitionResponse::default()
-                .with_partition_index(*index)
-                .with_active_producers(known.into_iter().map(entry).collect()),
-            Err(code) => PartitionResponse::default()
-                .with_partition_index(*index)
-                .with_error_code(code.code()),
-        };
-        let partitions = asked.partition_indexes.iter().map(of).collect();
-        TopicResponse::default().with_name(asked.name).with_partitions(partitions)
-    });
-    DescribeProducersResponse::default().with_topics(topics.collect())
+        let mut partitions = Vec::with_capacity(asked.partition_indexes.len());
+        for index in asked.partition_indexes {
+            let response = PartitionResponse::default().with_partition_index(index);
+            partitions.push(match producers(broker, topic, index).await {
+                Ok(known) => response.with_active_producers(known.into_iter().map(entry).collect()),
+                Err(code) => response.with_error_code(code.code()),
+            });
+        }
+        topics.push(TopicResponse::default().with_name(asked.name).with_partitions(partitions));
+    }
+    DescribeProducersResponse::default().with_topics(topics)
 }
 
-fn producers(
+async fn producers(
     broker: &Broker,
     topic: Result<&Topic, ResponseError>,
     index: i32,
@@ -55,7 +56,8 @@ fn producers(
     match broker.partition(topic?, index) {
         Lookup::Here(partition) => {
             partition.check_leader(ANY_EPOCH).map_err(|error| partition_code(&error))?;
-            Ok(partition.described_producers())
+            let describing = spawn_blocking(move || partition.described_producers());
+            describing.await.map_err(|_| ResponseError::UnknownServerError)
         }
         Lookup::Fenced => Err(ResponseError::KafkaStorageError),
         Lookup::Elsewhere => Err(ResponseError::NotLeaderOrFollower),

@@ -435,6 +435,11 @@ impl<L: Log> Group<L> {
         self.replica.save_checkpoint();
     }
 
+    /// The same, unless the checkpoint is large and covers less than its own size.
+    pub(crate) fn save_cheap_checkpoint(&self) {
+        self.replica.save_cheap_checkpoint();
+    }
+
     /// Queues a checkpoint before any later write to the log. False if it cannot now.
     pub(crate) fn force_checkpoint(&self) -> bool {
         self.replica.applier.force_checkpoint()

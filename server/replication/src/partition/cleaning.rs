@@ -62,6 +62,16 @@ impl Partition {
         self.on_disk(move |log| cleaning::dirt(&log, end, lag_ms, now_ms)).await
     }
 
+    /// [`Partition::kept`], on a thread for blocking work.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`].
+    #[boxed]
+    pub async fn read_kept(self: &Arc<Self>, until: Offset) -> Result<Arc<[Offset]>, Error> {
+        let partition = Arc::clone(self);
+        self.on_disk(move |_| Ok(partition.kept(until))).await
+    }
+
     /// One step of cleaning; `None` while another replica is sent what is settled, or while that is uploaded and space is not
     /// short (`pressed`).
     ///

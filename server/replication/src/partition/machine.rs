@@ -120,11 +120,12 @@ impl Progress {
     /// The producers whose batches are applied, by their ids.
     pub(super) fn described(&self) -> Vec<Described> {
         let tables = self.tables.lock();
-        tables.producers.described(&tables.open)
+        let (producers, open) = (tables.producers.clone(), tables.open.clone());
+        drop(tables);
+        producers.described(&open)
     }
 
-    /// What is known of producers by what is applied.
-    #[cfg(test)]
+    /// A copy of the producers, which can be scanned without the lock. It shares the spilled ones.
     pub(super) fn producers(&self) -> crate::producers::Producers {
         self.tables.lock().producers.clone()
     }
@@ -136,7 +137,7 @@ impl Progress {
 
     /// The last offset of each producer's last committed batch, ascending.
     pub(super) fn last_offsets(&self) -> Vec<Offset> {
-        self.tables.lock().producers.last_offsets()
+        self.producers().last_offsets()
     }
 
     fn advance(&self, next_offset: Offset, stable: Offset) {

@@ -1,6 +1,6 @@
 //! The spilled producers of one partition: sorted by id, encoded as in a checkpoint, and cut into pages of one block each.
 //!
-//! Only the pages' ranges of ids are in memory. Ids rise with time, so that of a new producer is usually in none of them.
+//! Only the pages' ranges of ids, and what expiry needs to skip a page, are in memory. Ids rise with time, so that of a new producer is usually in none of them.
 //!
 //! Invariant: no page is empty, and no two ranges overlap.
 
@@ -8,19 +8,23 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use jangbu_engine::Offset;
+
 use super::checkpoint;
 use super::entry::Producer;
 use super::room::Room;
 use super::scratch::{BLOCK_BYTES, Stored};
 
 /// About what a page takes in memory, with its part of the tree.
-const PAGE_MEMORY_BYTES: usize = 128;
+const PAGE_MEMORY_BYTES: usize = 160;
 
 #[derive(Debug, Clone)]
 struct Page {
     last_id: i64,
     count: usize,
     encoded_bytes: usize,
+    last_offset_max: Option<Offset>,
+    last_timestamp_min: i64,
     stored: Arc<Stored>,
 }
 
@@ -84,6 +88,11 @@ impl Pages {
         self.by_first_id.values().flat_map(Page::read)
     }
 
+    /// The largest last offset of a producer. Reads no page.
+    pub(super) fn last_offset(&self) -> Option<Offset> {
+        self.by_first_id.values().filter_map(|page| page.last_offset_max).max()
+    }
+
     /// Appends the producers to a checkpoint.
     pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
         for page in self.by_first_id.values() {
@@ -91,13 +100,17 @@ impl Pages {
         }
     }
 
-    /// Removes the producers for which `is_kept` is false. It may change the others.
+    /// Removes the producers for which `is_kept` is false. It may change the others. Skips the pages whose producers all have a
+    /// last timestamp of `spared_ms` or later.
     pub(super) fn retain(
         &mut self,
         room: &Room,
+        spared_ms: Option<i64>,
         mut is_kept: impl FnMut(i64, &mut Producer) -> bool,
     ) {
-        let first_ids: Vec<_> = self.by_first_id.keys().copied().collect();
+        let is_due = |page: &Page| spared_ms.is_none_or(|ms| page.last_timestamp_min < ms);
+        let due = self.by_first_id.iter().filter(|(_, page)| is_due(page));
+        let first_ids: Vec<_> = due.map(|(first_id, _)| *first_id).collect();
         for first_id in first_ids {
             let before = self.by_first_id[&first_id].read();
             let mut after = before.clone();
@@ -140,6 +153,11 @@ impl Pages {
         self.count += count;
         self.encoded_bytes += encoded_bytes;
         self.memory_bytes += PAGE_MEMORY_BYTES + stored.memory_bytes();
-        self.by_first_id.insert(first_id, Page { last_id, count, encoded_bytes, stored });
+        let last_offset_max = producers.iter().filter_map(|(_, it)| it.last_offset()).max();
+        let last_timestamp_min =
+            producers.iter().map(|(_, it)| it.last_timestamp).fold(i64::MAX, i64::min);
+        let page =
+            Page { last_id, count, encoded_bytes, last_offset_max, last_timestamp_min, stored };
+        self.by_first_id.insert(first_id, page);
     }
 }

@@ -52,14 +52,20 @@ impl Table {
         if entry.has_in_flight() || entry.committed.is_some() {
             self.make_room();
             self.entries.insert(id, entry);
-            self.account();
         }
+        self.account();
         result
     }
 
     /// The committed producers, in the order of [`Table::encode`].
     pub(super) fn iter(&self) -> impl Iterator<Item = (i64, Producer)> {
         self.pages.iter().chain(self.in_memory())
+    }
+
+    /// The largest last offset of a committed producer. Takes no I/O.
+    pub(super) fn last_offset(&self) -> Option<Offset> {
+        let in_memory = self.in_memory().filter_map(|(_, producer)| producer.last_offset());
+        in_memory.max().max(self.pages.last_offset())
     }
 
     fn in_memory(&self) -> impl Iterator<Item = (i64, Producer)> {
@@ -85,14 +91,18 @@ impl Table {
     }
 
     /// Forgets the committed state for which `is_kept` is false. It may change the rest. Its last argument says whether something
-    /// is in flight.
-    pub(super) fn retain(&mut self, mut is_kept: impl FnMut(i64, &mut Producer, bool) -> bool) {
+    /// is in flight. It need not be called for a producer with a last timestamp of `spared_ms` or later.
+    pub(super) fn retain(
+        &mut self,
+        spared_ms: Option<i64>,
+        mut is_kept: impl FnMut(i64, &mut Producer, bool) -> bool,
+    ) {
         self.entries.retain(|id, entry| {
             let has_in_flight = entry.has_in_flight();
             entry.committed.take_if(|producer| !is_kept(*id, producer, has_in_flight));
             has_in_flight || entry.committed.is_some()
         });
-        self.pages.retain(&self.share.room, |id, producer| is_kept(id, producer, false));
+        self.pages.retain(&self.share.room, spared_ms, |id, producer| is_kept(id, producer, false));
         self.shrink();
     }
 

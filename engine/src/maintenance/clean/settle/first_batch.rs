@@ -74,7 +74,7 @@ impl PartitionLog {
     fn settle_first(&self, view: &View, batch: &Entry, position: u64) -> Result<()> {
         let until = view.until;
         let rules =
-            CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept: Vec::new(), bytes_max: 0 };
+            CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept: [].into(), bytes_max: 0 };
         let mut settling = Settling::new(self, view, &rules);
         (settling.table.position, settling.table.settled) = (position, until);
         settling.last = Some(LogId { term: batch.term, index: batch.index });

@@ -39,6 +39,8 @@ use crate::consensus::shared::types::{
 const CHECKPOINT_ENTRIES_MAX: u32 = 4096;
 /// ... or after this much batch data, whichever comes first.
 const CHECKPOINT_BYTES_MAX: i64 = 16 << 20;
+/// A checkpoint up to this size is cheap, however little it covers.
+const SMALL_CHECKPOINT_BYTES: u64 = 1 << 20;
 /// Bounds the time of [`State::recover_tail`].
 const RECOVERED_ENTRIES_MAX: u64 = 1 << 22;
 
@@ -223,9 +225,13 @@ impl State {
         let is_due = self.entries_since_checkpoint >= CHECKPOINT_ENTRIES_MAX
             || self.bytes_since_checkpoint >= CHECKPOINT_BYTES_MAX;
         // A checkpoint must not cost more than the entries that it covers.
-        let bytes = ENTRY_BYTES * u64::from(self.entries_since_checkpoint)
-            + self.bytes_since_checkpoint.unsigned_abs();
-        is_due && bytes >= self.machine.checkpoint_bytes()
+        is_due && self.covered_bytes() >= self.machine.checkpoint_bytes()
+    }
+
+    /// The size of the entries since the last checkpoint.
+    fn covered_bytes(&self) -> u64 {
+        ENTRY_BYTES * u64::from(self.entries_since_checkpoint)
+            + self.bytes_since_checkpoint.unsigned_abs()
     }
 }
 
@@ -342,6 +348,12 @@ impl<L: Log> Applier<L> {
     pub(crate) fn save_due_checkpoint(&self) -> io::Result<()> {
         let due = self.shared.lock().checkpoint_is_due();
         if due { self.save_checkpoint() } else { Ok(()) }
+    }
+
+    /// Whether a checkpoint would be small, or no larger than the entries that it covers.
+    pub(crate) fn checkpoint_is_cheap(&self) -> bool {
+        let state = self.shared.lock();
+        state.machine.checkpoint_bytes() <= state.covered_bytes().max(SMALL_CHECKPOINT_BYTES)
     }
 
     /// Stores a checkpoint even if nothing was applied since the last. False if it cannot now.

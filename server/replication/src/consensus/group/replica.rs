@@ -183,6 +183,13 @@ impl<L: Log> Replica<L> {
         }
     }
 
+    /// Stores a checkpoint that only shortens the next start, if it is worth its size.
+    pub(super) fn save_cheap_checkpoint(&self) {
+        if self.applier.checkpoint_is_cheap() {
+            self.save_checkpoint();
+        }
+    }
+
     /// Stores a checkpoint if anything was applied since the last.
     pub(super) fn save_checkpoint(&self) {
         if let Err(error) = self.applier.save_checkpoint() {

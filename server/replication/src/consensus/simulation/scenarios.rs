@@ -66,7 +66,7 @@ async fn committed(world: &World, replica: &Replica) -> Vec<i64> {
 }
 
 fn clean(replica: &Replica, until: i64) {
-    let (until, kept) = (Offset(until), Vec::new());
+    let (until, kept) = (Offset(until), [].into());
     let rules = CleanRules { until, now_ms: 0, delete_retention_ms: 0, kept, bytes_max: u64::MAX };
     replica.clean(&rules).unwrap().unwrap();
 }

@@ -33,6 +33,7 @@ fn spilling_changes_no_result() {
         assert!(room.spilled_bytes() > 0);
         assert_eq!(room.used_bytes(), 0);
         assert!(small == large);
+        assert_eq!(small.table.last_offset(), large.table.last_offset());
         assert_eq!(small.table.count(), large.table.count());
         for batch in (0..COUNT).step_by(13).map(|id| header(id, 0, 0)) {
             assert_eq!(small.duplicate(&batch), large.duplicate(&batch));
@@ -42,6 +43,20 @@ fn spilling_changes_no_result() {
     }
     small.forget_silent(Offset(i64::MAX), i64::MAX, |_| false);
     assert_eq!((small.table.count(), small.checkpoint_bytes(), room.spilled_bytes()), (0, 0, 0));
+}
+
+#[test]
+fn expiry_skips_pages_without_an_old_producer() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut producers = Producers::new(room(dir.path(), 0));
+    write(&mut producers);
+    let Table { pages, share, .. } = &mut producers.table;
+    let oldest = pages.iter().map(|(_, it)| it.last_timestamp).min().unwrap();
+    pages.retain(&share.room, Some(oldest), |_, _| false);
+    let before = pages.count;
+    assert!(before > 0);
+    pages.retain(&share.room, Some(oldest + 1), |_, _| false);
+    assert!(pages.count < before);
 }
 
 #[test]

@@ -98,7 +98,7 @@ impl<L: Log> Switch<L> {
         }
         replica.pace.lock().quiesced = Some(Instant::now());
         self.network.write_gate.pass(self.log()).await;
-        replica.save_checkpoint();
+        replica.save_cheap_checkpoint();
         if !is_unchanged() || steady.open().is_none() {
             // A failure is logged, and leaves the replica broken.
             let _ = self.resume(&steady).await;
