@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use super::files::Input;
-use super::input::{Bad, Options, Reader, Row};
+use super::input::{Bad, Options, Reader, Row, catching};
 use super::open;
 use crate::parallel::STACK_BYTES;
 use crate::read::Flags;
@@ -79,13 +79,12 @@ fn send_rows(
     let (at_once, mut line) = (rows_at_once(&options.args), 0);
     loop {
         let mut rows = Vec::with_capacity(at_once);
-        let filled = catch_unwind(AssertUnwindSafe(|| fill(&mut rows, at_once, reader, options)));
-        if let Some(last) = rows.last() {
-            line = last.line;
+        let filled = fill(&mut rows, at_once, &mut line, reader, options);
+        if !rows.is_empty() {
             let batch = Batch { name: options.name.clone(), rows };
             batches.blocking_send(Ok(batch)).map_err(|_| anyhow!("the run has ended"))?;
         }
-        match filled.unwrap_or_else(|_| Err((line + 1, open::PANICKED.to_owned()))) {
+        match filled {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             Err((line, reason)) => return Err(options.bad(line, reason)),
@@ -93,15 +92,17 @@ fn send_rows(
     }
 }
 
-/// Reads the rows of one batch. Returns whether more may follow.
+/// Reads the rows of one batch, which follow the row at `line`. Returns whether more may follow.
 fn fill(
     rows: &mut Vec<Row>,
     at_once: usize,
+    line: &mut u64,
     reader: &mut dyn Reader,
     options: &Options,
 ) -> Result<bool, Bad> {
     let (args, mut bytes) = (&*options.args, 0);
-    while let Some(mut row) = reader.next()? {
+    while let Some(mut row) = catching(*line + 1, || reader.next())? {
+        *line = row.line;
         bytes += options.limit.admit(&row.record).ok_or_else(|| (row.line, options.too_long()))?;
         if args.tombstones && row.record.value.as_ref().is_some_and(Bytes::is_empty) {
             row.record.value = None;

@@ -190,7 +190,7 @@ impl<R: BufRead> Reader for CsvRows<R> {
         }
         if let Some(line) = self.total_line.take() {
             self.options.warn(&format!(
-                "line {line} looks like a row of totals, but is loaded like any other row"
+                "line {line} looks like a row of totals, but is treated like any other row"
             ));
         }
         Ok(None)

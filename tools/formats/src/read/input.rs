@@ -8,6 +8,7 @@ mod columns;
 mod options;
 mod text;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -58,6 +59,14 @@ pub(super) trait Reader {
 
 /// The line and the reason of a bad row.
 pub(super) type Bad = (u64, String);
+
+/// The reason for a reader that panicked.
+pub(super) const PANICKED: &str = "the data is corrupt or not supported: its decoder failed";
+
+/// Makes a panic of `work` the error of the row at `line`, so that the rows before it are still delivered.
+pub(super) fn catching<T>(line: u64, work: impl FnOnce() -> Result<T, Bad>) -> Result<T, Bad> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err((line, PANICKED.to_owned())))
+}
 
 /// A row to be sent.
 #[derive(Debug, PartialEq, Eq)]

@@ -17,16 +17,13 @@ use flate2::read::MultiGzDecoder;
 use super::archive::Archive;
 use super::detect::{self, Content};
 use super::files::{self, Input};
-use super::input::{Counter, Options, Reader, Text};
+use super::input::{Counter, Options, PANICKED, Reader, Text};
 use super::source::{Counted, Source};
 use super::{csv_rows, decode, json, lines};
 use crate::read::{InputEncoding, InputFormat};
 
 /// Layers of compression and archives around a file.
 const DEPTH_MAX: u8 = 4;
-
-/// The reason for a reader that panicked.
-pub(super) const PANICKED: &str = "the data is corrupt or not supported: its decoder failed";
 
 /// Takes each reader. An error ends the visit.
 pub(super) type Visit<'a> = dyn FnMut(Box<dyn Reader>, &Options) -> anyhow::Result<()> + 'a;

@@ -25,7 +25,7 @@ use jangbu_client::Record;
 use serde_json::{Map, Value};
 
 use super::encode::{Encoder, Fields};
-use super::input::{Bad, Options, Reader, Row, held_bytes};
+use super::input::{Bad, Options, Reader, Row, catching, held_bytes};
 use super::records;
 use crate::parallel::{self, Ahead};
 use batches::Batches;
@@ -137,12 +137,12 @@ impl Converter {
     fn row(&self, batch: &RecordBatch, index: usize, rows_before: u64) -> Result<Row, Bad> {
         let group = Group { members: &self.members, arrays: batch.columns(), index };
         let line = rows_before + index as u64 + 1;
-        let row = match self.options.encoder.as_deref() {
+        let convert = || match self.options.encoder.as_deref() {
             _ if self.are_records => self.exported(group, line),
             Some(encoder) => self.encoded(group, line, encoder),
             None => self.plain(group, line),
         };
-        row.map_err(|fault| (line, self.reason(fault)))
+        catching(line, || convert().map_err(|fault| (line, self.reason(fault))))
     }
 
     fn reason(&self, fault: Fault) -> String {

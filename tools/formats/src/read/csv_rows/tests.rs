@@ -214,7 +214,7 @@ fn a_row_of_totals_gets_a_warning() {
     let rows = records(super::open(Text::of("item,n\nbox,2\nTotal,2\n"), &options));
     assert_eq!(rows.unwrap().len(), 2);
     let wanted =
-        ["warning: file: line 3 looks like a row of totals, but is loaded like any other row"];
+        ["warning: file: line 3 looks like a row of totals, but is treated like any other row"];
     assert_eq!(options.warnings(), wanted);
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Encoder;
 use crate::parallel::{self, Ahead, ITEMS_MAX};
-use crate::read::input::{Bad, Options, Reader, Row, held_bytes};
+use crate::read::input::{Bad, Options, Reader, Row, catching, held_bytes};
 use crate::read::limits::record_bytes;
 
 /// The bytes after which no further row is read ahead.
@@ -29,7 +29,7 @@ pub(in crate::read) fn encoded(
     options: &Options,
 ) -> Box<dyn Reader> {
     let Some(encoder) = options.encoder.clone() else { return Box::new(from) };
-    Box::new(Encoded { from, encoder, rows: Ahead::default(), at_once: 1, end: None })
+    Box::new(Encoded { from, encoder, rows: Ahead::default(), at_once: 1, line: 0, end: None })
 }
 
 struct Encoded<R> {
@@ -38,21 +38,24 @@ struct Encoded<R> {
     rows: Ahead<(Row, Step), Result<Row, Bad>>,
     /// Grows from 1, because the check of a file needs only its first row.
     at_once: usize,
+    /// Of the last row that was read.
+    line: u64,
     /// How the input ended, after `rows`.
     end: Option<Result<(), Bad>>,
 }
 
 fn encode(encoder: &Encoder, (row, step): (Row, Step)) -> Result<Row, Bad> {
     let line = row.line;
-    step(encoder, row).map_err(|reason| (line, reason))
+    catching(line, || step(encoder, row).map_err(|reason| (line, reason)))
 }
 
 impl<R: Unencoded> Encoded<R> {
     fn read_ahead(&mut self) {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while self.end.is_none() {
-            match self.from.next() {
+            match catching(self.line + 1, || self.from.next()) {
                 Ok(Some(row)) => {
+                    self.line = row.line;
                     bytes += record_bytes(&row.record);
                     rows.push((row, self.from.step()));
                 }
@@ -94,8 +97,9 @@ mod tests {
 
     use super::{Bad, Encoder, Options, Reader, Row, Step, Unencoded, encoded};
     use crate::read::Flags;
+    use crate::read::input::PANICKED;
 
-    /// Rows 1 to 999 and then a syntax error. The schema refuses row 900.
+    /// The schema refuses row 900, and row 1000 has a syntax error. The encoder panics at row 1100, the reader at row 1200.
     struct Numbers {
         line: u64,
         is_live: bool,
@@ -105,7 +109,11 @@ mod tests {
         fn next(&mut self) -> Result<Option<Row>, Bad> {
             self.line += 1;
             let row = Row { record: Record::default(), partition: None, line: self.line };
-            if row.line < 1000 { Ok(Some(row)) } else { Err((row.line, "syntax".to_owned())) }
+            match row.line {
+                1000 => Err((row.line, "syntax".to_owned())),
+                1200 => panic!("a reader has a bug"),
+                _ => Ok(Some(row)),
+            }
         }
 
         fn is_at_hand(&self) -> bool {
@@ -115,7 +123,11 @@ mod tests {
 
     impl Unencoded for Numbers {
         fn step(&self) -> Step {
-            |_, row| if row.line == 900 { Err("schema".to_owned()) } else { Ok(row) }
+            |_, row| match row.line {
+                900 => Err("schema".to_owned()),
+                1100 => panic!("an encoder has a bug"),
+                _ => Ok(row),
+            }
         }
     }
 
@@ -127,7 +139,8 @@ mod tests {
 
     #[test]
     fn the_first_error_comes_after_all_rows_before_it() {
-        for (start, end, reason) in [(0, 900, "schema"), (900, 1000, "syntax")] {
+        let panics = [(1000, 1100, PANICKED), (1100, 1200, PANICKED)];
+        for (start, end, reason) in [[(0, 900, "schema"), (900, 1000, "syntax")], panics].concat() {
             let mut rows = open(start, false);
             for line in start + 1..end {
                 assert_eq!(rows.next().unwrap().unwrap().line, line);
