@@ -101,12 +101,15 @@ impl Coordinator {
             self.shared.reload_limits();
             let interval = check_interval(broker.controller.image().own_configs());
             let is_due = clock::monotonic() >= cleaned.saturating_add(interval);
-            let deleted = broker.controller.image().deletions.since(&mut seen).filter(|_| !is_due);
-            if deleted.is_none() {
-                cleaned = clock::monotonic();
-            }
-            if deleted.as_ref().is_none_or(|deleted| !deleted.is_empty()) {
-                self.clean(deleted.as_ref()).await;
+            let mut read = seen;
+            let deleted = broker.controller.image().deletions.since(&mut read).filter(|_| !is_due);
+            let has_work = deleted.as_ref().is_none_or(|deleted| !deleted.is_empty());
+            // After a failure, the next look finds the same work.
+            if has_work && self.clean(deleted.as_ref()).await {
+                seen = read;
+                if deleted.is_none() {
+                    cleaned = clock::monotonic();
+                }
             }
             tokio::select! {
                 () = broker.draining.cancelled() => return,
@@ -117,16 +120,19 @@ impl Coordinator {
     }
 
     /// Has the groups coordinated here forget the `deleted` topics; with `None`, all deleted topics and all expired offsets.
-    async fn clean(&self, deleted: Option<&BTreeSet<(Uuid, String)>>) {
+    /// Returns `false`, and does nothing, if the metadata may lag.
+    async fn clean(&self, deleted: Option<&BTreeSet<(Uuid, String)>>) -> bool {
+        let broker = &self.shared.broker;
         // Metadata that lags would take new topics for deleted ones.
-        if self.shared.broker.controller.linearize().await.is_err() {
-            return;
+        let linearized = broker.draining.run_until_cancelled(broker.controller.linearize()).await;
+        if linearized.is_none_or(|linearized| linearized.is_err()) {
+            return false;
         }
         for shard in self.shards() {
             let cleaned = shard.act(|ask| {
                 // Read while the shard is locked: no commit in it can be for a topic that came later.
                 ask.machine.learn(self.shared.catalog(true));
-                let history = self.shared.broker.engine.clock_history();
+                let history = broker.engine.clock_history();
                 let (table, clock) = (ask.table, (&history, ask.now));
                 match deleted {
                     Some(deleted) => {
@@ -139,5 +145,6 @@ impl Coordinator {
                 jangbu_log::trace!(?code, "skipping offset expiry: not the coordinator");
             }
         }
+        true
     }
 }
