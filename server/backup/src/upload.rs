@@ -17,6 +17,7 @@ mod objects;
 mod plan;
 mod priority;
 mod round;
+mod sizing;
 mod source;
 mod tracked;
 

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -28,6 +28,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Failure;
 use super::damage::Damage;
 use super::priority::Priority;
+use super::sizing::Sizing;
 use super::source::Source;
 
 /// Memory is reserved in eighths of a full segment, which is a 32nd of `--memory`.
@@ -37,9 +38,6 @@ const REQUIRED_UNITS: usize = 48;
 const OPTIONAL_UNITS: usize = 16;
 /// The sections of a pack that are read at a time.
 const PARALLEL_SECTIONS: usize = 4;
-/// Objects shrink after a PUT that takes this long, down to [`OBJECT_BYTES_MIN`], and grow after quick ones.
-const SLOW_PUT: Duration = Duration::from_secs(10);
-const OBJECT_BYTES_MIN: u64 = 64 << 10;
 /// A job is all or nothing, so it repeats a PUT for each object that it has begun before, at most this often.
 const RETRIES_MAX: usize = 8;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -114,8 +112,7 @@ pub(super) struct Objects {
     threads: Semaphore,
     /// At the lowest priority. Their queue is bounded by the reservations of memory.
     encoders: Pool,
-    segment_bytes_max: u64,
-    segment_bytes: AtomicU64,
+    sizing: Sizing,
 }
 
 impl Objects {
@@ -130,8 +127,7 @@ impl Objects {
             optional: Arc::new(Semaphore::new(OPTIONAL_UNITS)),
             threads: Semaphore::new(platform::cores()),
             encoders: encoders.expect("a pool needs nothing from the system until it is used"),
-            segment_bytes_max: segment_bytes,
-            segment_bytes: segment_bytes.into(),
+            sizing: Sizing::new(segment_bytes),
         }
     }
 
@@ -169,8 +165,7 @@ impl Objects {
     async fn reserve(&self, terms: &Terms, units: u32) -> Option<(OwnedSemaphorePermit, u64)> {
         let memory = if terms.is_required { &self.required } else { &self.optional };
         let permit = Arc::clone(memory).acquire_many_owned(units).await.ok()?;
-        let segment_bytes =
-            self.segment_bytes.load(Ordering::Relaxed).min(self.store().upload_window());
+        let segment_bytes = self.sizing.bytes().min(self.store().upload_window());
         let unit_bytes = segment_bytes / u64::from(SEGMENT_UNITS);
         terms.may_begin().then_some((permit, unit_bytes * u64::from(units)))
     }
@@ -193,11 +188,11 @@ impl Objects {
         Put(AbortOnDropHandle::new(platform::spawn(async move {
             let (_memory, object) = (memory, writer.finish());
             loop {
-                let began = Instant::now();
-                let yields = priority.yields(object.payload.content_length());
-                let store = objects.store().yielding(yields);
+                let attempt =
+                    objects.sizing.begin(priority.yields(object.payload.content_length()));
+                let store = objects.store().yielding(attempt.yields);
                 let result = store.create(&object.name, object.payload.clone()).await;
-                objects.adapt(began.elapsed(), result.is_ok());
+                objects.sizing.end(attempt, result.is_ok());
                 if retries == 0 || !matches!(result, Err(Error::Unavailable { .. })) {
                     has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
                     return result;
@@ -208,17 +203,6 @@ impl Objects {
         })))
     }
 
-    fn adapt(&self, took: Duration, is_stored: bool) {
-        let bytes = match self.segment_bytes.load(Ordering::Relaxed) {
-            bytes if took >= SLOW_PUT => (bytes / 2).max(OBJECT_BYTES_MIN),
-            bytes if is_stored && took < SLOW_PUT / 4 => {
-                (bytes + bytes / 2).min(self.segment_bytes_max)
-            }
-            _ => return,
-        };
-        self.segment_bytes.store(bytes, Ordering::Relaxed);
-    }
-
     /// Writes `range` as segments. A small `expected_bytes` lets more PUTs run at a time.
     pub(super) async fn segments(
         self: &Arc<Self>,
@@ -227,7 +211,7 @@ impl Objects {
         expected_bytes: u64,
         terms: &Terms,
     ) -> Written {
-        let units = expected_bytes / (self.segment_bytes_max / u64::from(2 * SEGMENT_UNITS)) + 1;
+        let units = expected_bytes / (self.sizing.bytes_max / u64::from(2 * SEGMENT_UNITS)) + 1;
         let mut units = u32::try_from(units).unwrap_or(u32::MAX).min(SEGMENT_UNITS);
         let (mut puts, mut unread) = (Vec::new(), None);
         while !range.is_empty() && unread.is_none() {

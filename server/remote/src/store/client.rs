@@ -134,7 +134,8 @@ impl Client {
 
     pub(super) fn with_threads(mut self) -> Result<Self> {
         let failed = |error| Error::Config(format!("cannot start threads: {error}"));
-        self.threads = Some(Threads::start().map_err(failed)?);
+        let is_directory = matches!(self.backend, Backend::Directory(_));
+        self.threads = Some(Threads::start(is_directory).map_err(failed)?);
         Ok(self)
     }
 

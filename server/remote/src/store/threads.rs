@@ -8,6 +8,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use jangbu_base::platform;
@@ -51,9 +52,14 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    pub(super) fn start() -> io::Result<Self> {
+    pub(super) fn start(is_directory: bool) -> io::Result<Self> {
         let mut with_drivers = Builder::new_multi_thread();
         with_drivers.enable_all();
+        if !is_directory {
+            // A thread that a yielding request starts for a DNS look-up inherits its priority, so it must not stay for other
+            // requests. Those of a directory need no drivers, and block on the threads of their own runtime.
+            with_drivers.thread_keep_alive(Duration::ZERO);
+        }
         Ok(Self {
             normal: Arc::new(Detached::start(with_drivers, "object-store", NICE)?),
             yielding: Detached::start(Builder::new_multi_thread(), "upload", SPARE_NICE)?,
@@ -80,8 +86,6 @@ impl Threads {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn thread_name() -> String {
@@ -90,7 +94,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_yielding_request_leaves_its_timers_and_connections_to_the_normal_threads() {
-        let threads = Threads::start().unwrap();
+        let threads = Threads::start(false).unwrap();
         let request = threads.with_drivers(Box::pin(async {
             tokio::time::sleep(Duration::ZERO).await;
             [thread_name(), platform::spawn(async { thread_name() }).await.unwrap()]
