@@ -114,7 +114,7 @@ fn read(image: &Image<'_>, last: &mut Newest) -> Catalog {
     let Some(changed) = changed else {
         last.racks.clone_from(&racks);
         last.settings_version = None;
-        return Catalog::new(image.layout, image.topics().map(facts).collect(), BTreeMap::new());
+        return Catalog::new(image.layout, image.topics().map(facts).collect());
     };
     let mut catalog = Catalog::clone(&last.catalog);
     catalog.layout = image.layout;

@@ -20,7 +20,7 @@ use super::error::{Code, Error};
 use super::request::{Form, Query, Request, Wanted};
 use super::source::Source;
 
-/// The size of each of the three caches. A parsed schema counts as twice its text.
+/// The size of each of the three caches.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// What an entry counts at least.
 const ENTRY_BYTES: usize = 4 << 10;
@@ -70,6 +70,15 @@ pub(super) struct Binding {
     pub(super) schema: Arc<Schema>,
     pub(super) subjects: BTreeSet<String>,
     texts: Texts,
+}
+
+impl Binding {
+    /// An estimate: the texts count once, and again for each parsed form. JSON Schema compiles a second validator on first use.
+    fn bytes(&self) -> usize {
+        let forms = if self.texts.kind == SchemaType::Json { 2 } else { 1 };
+        let subjects = self.subjects.iter().map(|subject| subject.len() + size_of::<String>());
+        (1 + forms) * self.texts.bytes() + subjects.sum::<usize>()
+    }
 }
 
 /// A least-recently-used cache that is bounded in bytes.
@@ -165,8 +174,9 @@ impl Cache {
         if let Some(schema) = self.reusable(&wanted, &texts) {
             return Ok(schema);
         }
-        let (schema, bytes) = (Arc::new(parse(&texts)?), 2 * texts.bytes());
+        let schema = Arc::new(parse(&texts)?);
         let binding = Binding { id, schema: Arc::clone(&schema), subjects: BTreeSet::new(), texts };
+        let bytes = binding.bytes();
         self.bindings.lock().put(wanted, Arc::new(binding), OUTDATED, bytes);
         Ok(schema)
     }
@@ -192,7 +202,7 @@ impl Registry {
             None => self.compute(|| Ok((Arc::new(parse(&texts)?), texts))).await?,
         };
         let binding = Arc::new(Binding { id, schema, subjects, texts });
-        let bytes = 2 * response.len();
+        let bytes = binding.bytes();
         cache.bindings.lock().put(wanted.clone(), Arc::clone(&binding), generation, bytes);
         cache.is_in_use.store(true, Ordering::SeqCst);
         Ok(Some(binding))

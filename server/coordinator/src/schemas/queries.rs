@@ -139,9 +139,10 @@ fn id_of(table: &Table, guid: Uuid) -> Result<i32, Error> {
 
 /// The subjects of the schema that `guid` resolves to. An import may have given another schema the same GUID.
 fn subjects_of_guid(table: &Table, guid: Uuid) -> Result<BTreeSet<&str>, Error> {
-    let stored = table.schema(id_of(table, guid)?)?;
+    let id = id_of(table, guid)?;
+    let stored = table.schema(id)?;
     let is_same = |id: &i32| table.schema(*id).is_ok_and(|it| it.contract() == stored.contract());
-    let ids = table.ids_by_digest(stored.digest).filter(is_same);
+    let ids = table.similar().ids_like(id, stored).into_iter().filter(is_same);
     Ok(ids.flat_map(|id| table.uses(id, Visibility::All)).map(|(subject, _)| subject).collect())
 }
 

@@ -86,6 +86,12 @@ impl Similar {
         self.ids.range(range).map(|(.., id)| *id).collect()
     }
 
+    /// The ids with the digest and the contract fingerprint of `stored`, which is the schema `id`.
+    pub(super) fn ids_like(&self, id: i32, stored: &Stored) -> Vec<i32> {
+        let known = self.schemas.get(&id);
+        known.map_or_else(Vec::new, |(fingerprint, _)| self.ids(stored.digest, *fingerprint))
+    }
+
     /// The numbers of a subject's versions with a contract fingerprint and a shape.
     pub(super) fn numbers(&self, subject: &str, fingerprint: u64, shape: Shape) -> Vec<i32> {
         let scope = hash((subject, fingerprint));

@@ -29,7 +29,6 @@ pub struct Table {
     aliases: BTreeSet<(String, String)>,
     modes: HashMap<String, Mode>,
     last_id: i32,
-    by_digest: BTreeSet<(Uuid, i32)>,
     by_guid: BTreeSet<(Uuid, i32)>,
     by_outline: BTreeSet<(Option<u64>, i32)>,
     similar: Similar,
@@ -69,7 +68,6 @@ impl Table {
         self.last_id = self.last_id.max(id);
         if let Some(old) = self.schemas.remove(&id) {
             self.bytes -= old.bytes() + ENTRY_BYTES;
-            self.by_digest.remove(&(old.digest, id));
             self.by_guid.remove(&(old.guid, id));
             self.by_outline.remove(&(old.outline(), id));
             self.index_versions(id, false);
@@ -80,7 +78,6 @@ impl Table {
         }
         let Some(new) = stored else { return };
         self.bytes += new.bytes() + ENTRY_BYTES;
-        self.by_digest.insert((new.digest, id));
         self.by_guid.insert((new.guid, id));
         let outline = new.outline();
         self.by_outline.insert((outline, id));
@@ -133,11 +130,6 @@ impl Table {
     pub(super) fn schema(&self, id: i32) -> Result<&Arc<Stored>, Error> {
         let missing = || Code::SchemaNotFound.error(format!("Schema {id} not found"));
         self.schemas.get(&id).ok_or_else(missing)
-    }
-
-    /// The ids of a schema. There are several if they were imported or differ in metadata.
-    pub(super) fn ids_by_digest(&self, digest: Uuid) -> impl Iterator<Item = i32> {
-        self.by_digest.range((digest, i32::MIN)..=(digest, i32::MAX)).map(|(_, id)| *id)
     }
 
     /// Newest first.

@@ -112,7 +112,7 @@ pub(super) mod tests {
                 TopicFacts { id: topic(number), partitions: *count, racks: racks.collect() };
             (format!("t{number}"), facts)
         };
-        Catalog::new(1, (0..).zip(partitions).map(facts).collect(), BTreeMap::new())
+        Catalog::new(1, (0..).zip(partitions).map(facts).collect())
     }
 
     pub(in super::super) fn sharer(topics: &[u128]) -> Sharer {

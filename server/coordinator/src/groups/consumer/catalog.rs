@@ -60,12 +60,8 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    pub fn new(
-        layout: u64,
-        topics: BTreeMap<String, TopicFacts>,
-        overrides: BTreeMap<String, Overrides>,
-    ) -> Self {
-        let mut catalog = Self { layout, overrides: Arc::new(overrides), ..Self::default() };
+    pub fn new(layout: u64, topics: BTreeMap<String, TopicFacts>) -> Self {
+        let mut catalog = Self { layout, ..Self::default() };
         topics.into_iter().for_each(|(name, facts)| catalog.insert(name, facts));
         catalog
     }
@@ -170,7 +166,7 @@ mod tests {
 
     fn catalog(topics: &[(&str, TopicFacts)]) -> Catalog {
         let topics = topics.iter().map(|(name, facts)| ((*name).to_owned(), facts.clone()));
-        Catalog::new(1, topics.collect(), BTreeMap::new())
+        Catalog::new(1, topics.collect())
     }
 
     #[test]

@@ -99,7 +99,6 @@ fn unquoted(expression: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use proptest::prelude::*;
 
@@ -110,7 +109,7 @@ mod tests {
         let facts = TopicFacts { id: uuid::Uuid::nil(), partitions: 1, racks: Vec::new() };
         let names = ["metrics.cpu", "metrics.ram", "logs", "metricsXcpu"];
         let topics = names.map(|name| (name.to_owned(), facts.clone()));
-        let topics = Catalog::new(1, topics.into(), BTreeMap::new());
+        let topics = Catalog::new(1, topics.into());
         let matched = resolve(expression, &topics).map_err(|refusal| refusal.code)?;
         Ok(matched.into_iter().collect())
     }

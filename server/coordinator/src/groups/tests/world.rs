@@ -347,7 +347,8 @@ impl World {
             let facts = TopicFacts { id, partitions, racks: Vec::new() };
             self.topics.insert(name.to_owned(), facts);
         }
-        let mut catalog = Catalog::new(layout, self.topics.clone(), self.overrides.clone());
+        let mut catalog = Catalog::new(layout, self.topics.clone());
+        catalog.overrides = Arc::new(self.overrides.clone());
         catalog.is_restricted = self.is_restricted;
         catalog.streams_defaults = self.catalog.streams_defaults.clone();
         self.catalog = Arc::new(catalog);
