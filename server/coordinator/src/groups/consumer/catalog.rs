@@ -31,7 +31,7 @@ impl TopicFacts {
 
 /// What is set for one group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Overrides {
+pub(crate) struct Overrides {
     pub session_timeout_ms: Option<i32>,
     pub(crate) heartbeat_interval_ms: Option<i32>,
     pub(crate) assignment_interval_ms: Option<i32>,
