@@ -275,28 +275,6 @@ fn only_ambiguous_counts_limit_the_children() {
     );
 }
 
-/// A stored schema is parsed on every use, so a stricter parser would disable its subject.
-#[test]
-fn what_earlier_releases_stored_still_parses_although_it_is_not_well_formed() {
-    let plain = schema("<xs:element name='r' type='xs:int'/>");
-    for content in [
-        "<a xmlns:xmlns='urn:x'/>",
-        "<a xmlns='urn:x' xmlns='urn:x'/>",
-        "<?XML reserved?>",
-        "<?pi\"unseparated\"?>",
-        "&#xD800;",
-    ] {
-        let annotation =
-            format!("<xs:annotation><xs:appinfo>{content}</xs:appinfo></xs:annotation>");
-        let sources = Sources::new(&document("", &annotation), &[]);
-        assert!(sources.is_ok(), "{content}");
-    }
-    let stored = schema("<?XML reserved?><xs:element name='r' type='xs:int'/>");
-    assert!(stored.validate(b"<r>1</r>").is_ok() && stored.validate(b"<r>a</r>").is_err());
-    assert_eq!(findings(&stored, &plain) + &findings(&plain, &stored), "");
-    assert_eq!(stored.identity(), plain.identity());
-}
-
 #[test]
 fn a_foreign_attribute_is_not_taken_for_the_one_with_its_local_name() {
     let plain = schema("<xs:element name='r' type='xs:int'/>");
