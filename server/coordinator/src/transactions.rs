@@ -72,7 +72,12 @@ impl Coordinator {
     /// `bytes_max` is the memory budget of all transactional ids.
     pub fn new(broker: Arc<Broker>, bytes_max: usize) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let shared = Arc::new(Shared { broker: Arc::clone(&broker), jobs: sender, bytes_max });
+        let shared = Arc::new(Shared {
+            broker: Arc::clone(&broker),
+            jobs: sender,
+            bytes_max,
+            warned: Mutex::default(),
+        });
         Self {
             shards: Shards::new(Arc::clone(&broker), shared),
             jobs: Mutex::new(Some(receiver)),

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::machine::{self, Effects, Limits, Machine, Reply, Step, Then};
@@ -17,6 +19,8 @@ use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
 use jangbu_controller::Topic;
+
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// A prepared transaction whose markers are to be sent.
 #[derive(Debug)]
@@ -34,6 +38,8 @@ pub struct Shared {
     pub(super) jobs: mpsc::UnboundedSender<Job>,
     /// Divided evenly among the partitions, since a node may hold a replica of each.
     pub(super) bytes_max: usize,
+    /// When an eviction was last logged.
+    pub(super) warned: Mutex<Option<Instant>>,
 }
 
 /// What the broker configs say about transactions.
@@ -63,6 +69,15 @@ impl Shared {
         let limits =
             Limits { timeout_ms_max, expiration_ms, bytes_max: self.bytes_max / partitions.max(1) };
         Step { table, limits, now, fx }
+    }
+
+    fn warn_of_eviction(&self, ids: usize, first: &str) {
+        let mut warned = self.warned.lock();
+        if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+            *warned = Some(Instant::now());
+            let first = format!("{first:.100}");
+            jangbu_log::warn!(ids, first, "too many transactional ids; expiring idle ones early");
+        }
     }
 }
 
@@ -123,6 +138,9 @@ impl Driver {
         let Request { machine: driver, table, context, now, fx, .. } = request;
         let result = work(&mut driver.machine, &mut context.step(table, now, fx));
         driver.send_jobs(context);
+        if let Some((ids, first)) = driver.machine.evicted.take() {
+            context.warn_of_eviction(ids, &first);
+        }
         result
     }
 

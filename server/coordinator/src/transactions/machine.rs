@@ -114,6 +114,8 @@ pub(super) struct Machine {
     creators: Creators,
     /// When ids may be evicted again, on the same clock.
     evict_at: u64,
+    /// How many ids were evicted last, and the first of them. The caller takes it for the log.
+    pub(super) evicted: Option<(usize, Arc<str>)>,
     /// Transactions whose markers are to be sent. The caller takes them, and reports with [`Self::markers_written`].
     pub(super) prepared: Vec<(Arc<str>, Arc<Transaction>)>,
 }
@@ -234,10 +236,7 @@ impl Machine {
         };
         let ids =
             self.creators.victims(step.table, asking, sixteenth.min(EXPIRED_BYTES_MAX), idle_ms);
-        if let Some(first) = ids.first() {
-            let (ids, first) = (ids.len(), format!("{first:.100}"));
-            jangbu_log::warn!(ids, first, "too many transactional ids; expiring idle ones early");
-        }
+        self.evicted = ids.first().map(|first| (ids.len(), Arc::clone(first)));
         ids.into_iter().for_each(|id| self.remove(id, step));
     }
 
