@@ -19,7 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(files, ["proto"])?;
     prost_build::Config::new()
         .btree_map(["."])
-        .bytes([".jangbu.peer", ".jangbu.get"])
+        .bytes([".jangbu.peer", ".jangbu.get", ".jangbu.consensus.Checkpoint.machine"])
         .skip_debug([".jangbu.metadata.Credential", ".jangbu.remote.Point"])
         .compile_fds(descriptors)?;
     Ok(())

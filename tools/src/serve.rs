@@ -16,7 +16,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use jangbu_engine::inspect::awaits_salvage;
 use jangbu_server::config::security::split_list;
-use jangbu_server::{BoundListener, Config, DRAIN_TIMEOUT, ExitOnPanic, HAND_OVER_TIMEOUT, Node};
+use jangbu_server::{
+    BoundListener, Config, DRAIN_TIMEOUT, ExitOnPanic, HAND_OVER_TIMEOUT, Memory, Node,
+};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use serde_json::json;
@@ -59,10 +61,12 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     loop {
         let was_due = awaits_salvage(&data);
         let starting = systemd::starting(has_peers, signalled());
+        let watching = memory::watch(Memory::starting(&config))?;
         let started = match &startup {
             Some(startup) => startup.start(config.clone(), starting, STOP_TIMEOUT).await,
             None => Node::start(config.clone(), starting).await.map_err(Into::into),
         };
+        drop(watching);
         match started {
             Ok(None) => return Ok(()),
             Ok(Some(node)) => {

@@ -149,8 +149,9 @@ pub(crate) fn segments(db: &Db, id: PartitionId) -> Result<Vec<Segment>> {
 /// A row of the caller's bytes.
 pub(crate) fn opaque(db: &Db, id: PartitionId, tag: Tag) -> Result<Option<Bytes>> {
     let Some(value) = db.row(&keys::one(tag, id))? else { return Ok(None) };
+    let value = Bytes::from(value);
     let bytes = rows::decode_opaque(&value).ok_or_else(|| corrupt(id, Index(0), "row version"))?;
-    Ok(Some(Bytes::copy_from_slice(bytes)))
+    Ok(Some(value.slice_ref(bytes)))
 }
 
 fn rows_of<T>(

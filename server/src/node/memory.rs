@@ -4,6 +4,7 @@
 
 use std::sync::{Arc, Weak};
 
+use jangbu_base::config::Config;
 use jangbu_base::config::memory::Sizes;
 use jangbu_broker::Broker;
 
@@ -17,6 +18,12 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// The memory of a node that is starting: it has no replicas and no caches yet.
+    #[must_use]
+    pub fn starting(config: &Config) -> Self {
+        Self { broker: Weak::new(), sizes: Sizes::of(config) }
+    }
+
     /// The most that a process with only this node is to have resident, in bytes. It follows the number of replicas.
     #[must_use]
     pub fn bound(&self) -> usize {

@@ -139,7 +139,9 @@ impl<L: Log> Group<L> {
         machine: Box<dyn StateMachine>,
         network: &Network,
     ) -> Result<Self, String> {
+        let restoring = network.restoring.lock().await;
         let applier = Applier::recover(machine, log).map_err(|e| e.to_string())?;
+        drop(restoring);
         let (group, first_vote) = (applier.log().id().0, stored_vote(applier.log()));
         let (turns, first_last) = (Arc::<Turns>::default(), applier.log().state().last);
         let flags = Arc::<Flags>::default();

@@ -79,9 +79,11 @@ impl Share {
         }
     }
 
-    /// Whether a map of `bytes` may become twice as large.
+    /// Whether a map of `bytes` may become twice as large. Maps leave an eighth of the room to the indexes of pages, which grow
+    /// without asking.
     pub(super) fn may_double(&self, bytes: usize) -> bool {
-        2 * bytes <= REPLICA_BYTES || self.room.used_bytes() + bytes <= self.room.bytes_max
+        let bytes_max = self.room.bytes_max - self.room.bytes_max / 8;
+        2 * bytes <= REPLICA_BYTES || self.room.used_bytes() + bytes <= bytes_max
     }
 
     /// Whether the replica should give back what it does not need, so that busier ones can grow.

@@ -239,8 +239,8 @@ impl State {
 ///
 /// # Errors
 /// Why it cannot be installed.
-pub(crate) fn check_snapshot(meta: &SnapshotMeta, data: &[u8]) -> Result<Offset, String> {
-    let held = Checkpoint::decode(data).map_err(|e| e.to_string())?;
+pub(crate) fn check_snapshot(meta: &SnapshotMeta, data: &Bytes) -> Result<Offset, String> {
+    let held = Checkpoint::decode(data.clone()).map_err(|e| e.to_string())?;
     if held.applied != meta.last_log_id
         || held.membership != meta.last_membership
         || held.next_offset < 0
@@ -255,8 +255,8 @@ pub(crate) fn check_snapshot(meta: &SnapshotMeta, data: &[u8]) -> Result<Offset,
 }
 
 /// The offset behind a snapshot that this node has made.
-pub(crate) fn next_offset(snapshot: &[u8]) -> Result<Offset, String> {
-    let held = Checkpoint::decode(snapshot).map_err(|error| error.to_string())?;
+pub(crate) fn next_offset(snapshot: &Bytes) -> Result<Offset, String> {
+    let held = Checkpoint::decode(snapshot.clone()).map_err(|error| error.to_string())?;
     Ok(Offset(held.next_offset))
 }
 
@@ -278,7 +278,7 @@ impl<L: Log> Applier<L> {
     pub(crate) fn recover(machine: Box<dyn StateMachine>, log: L) -> io::Result<Self> {
         let mut state = State::new(machine);
         if let Some(bytes) = log.checkpoint().map_err(to_io)? {
-            let checkpoint = Checkpoint::decode(&bytes)?;
+            let checkpoint = Checkpoint::decode(bytes.clone())?;
             if let Some(applied) = checkpoint.applied.as_ref().map(codec::engine_log_id)
                 && !log::holds(&log, applied)
             {
@@ -544,7 +544,7 @@ impl<L: Log> RaftStateMachine<Types> for Applier<L> {
         snapshot: Bytes,
     ) -> Result<(), io::Error> {
         let Some(_tenure) = self.tenure.enter().await else { return Ok(()) };
-        let checkpoint = Checkpoint::decode(&snapshot)?;
+        let checkpoint = Checkpoint::decode(snapshot.clone())?;
         if let Some(last) = meta.last_log_id
             && self.is_idempotent()
             && log::holds(&self.log, codec::engine_log_id(&last))

@@ -23,6 +23,8 @@ pub struct Network {
     pub(super) host: Arc<Host>,
     router: Arc<Router>,
     pub(super) write_gate: Arc<WriteGate>,
+    /// Held while a starting group reads its checkpoint, so that one is in memory at a time.
+    pub(super) restoring: Arc<tokio::sync::Mutex<()>>,
     pub disks: Arc<Disks>,
     pub repairs: Arc<Repairs>,
     pub floors: Arc<Floors>,
@@ -58,6 +60,7 @@ impl Network {
             write_gate,
             disks: Arc::clone(&outbound.disks),
             repairs: Arc::clone(&outbound.repairs),
+            restoring: Arc::default(),
             floors: Arc::default(),
             conflicts: Arc::default(),
             outbound,

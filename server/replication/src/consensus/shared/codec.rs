@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use jangbu_engine::{Index, LogId as EngineLogId, Offset, Term};
 use prost::Message;
 
@@ -130,7 +130,7 @@ impl Checkpoint {
             membership_id: self.membership.log_id().as_ref().map(proto_log_id),
             membership: Some(proto_membership(self.membership.membership())),
             next_offset: self.next_offset,
-            machine: self.machine.to_vec(),
+            machine: self.machine.clone(),
             boundary,
             memberships: self.memberships.iter().map(proto_stored).collect(),
         }
@@ -138,7 +138,8 @@ impl Checkpoint {
         .into()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
+    /// Given [`Bytes`], it does not copy the machine's state.
+    pub(crate) fn decode(bytes: impl Buf) -> io::Result<Self> {
         let stored = proto::Checkpoint::decode(bytes).map_err(|e| invalid("checkpoint", e))?;
         let (id, membership) = (stored.membership_id, stored.membership);
         let boundary = stored.boundary.and_then(|boundary| {
@@ -151,7 +152,7 @@ impl Checkpoint {
             applied: stored.applied.map(from_proto_log_id),
             membership: from_proto_stored(proto::StoredMembership { id, membership })?,
             next_offset: stored.next_offset,
-            machine: stored.machine.into(),
+            machine: stored.machine,
             boundary,
             memberships: memberships?,
         })
@@ -211,8 +212,15 @@ mod tests {
     }
 
     #[test]
+    fn decoding_a_checkpoint_does_not_copy_the_state() {
+        let stored = Checkpoint { machine: vec![7; 100].into(), ..checkpoint() }.encode();
+        let machine = Checkpoint::decode(stored.clone()).unwrap().machine;
+        assert!(stored.as_ptr_range().contains(&machine.as_ptr()));
+    }
+
+    #[test]
     fn a_checkpoint_comes_back() {
-        let (is, was) = (Checkpoint::decode(&checkpoint().encode()).unwrap(), checkpoint());
+        let (is, was) = (Checkpoint::decode(checkpoint().encode()).unwrap(), checkpoint());
         assert_eq!((is.applied, is.next_offset), (was.applied, was.next_offset));
         assert_eq!((is.membership, is.machine), (was.membership, was.machine));
     }

@@ -83,6 +83,14 @@ fn a_producer_with_a_batch_in_flight_is_not_spilled() {
 }
 
 #[test]
+fn maps_leave_room_for_the_indexes_of_pages() {
+    let dir = tempfile::tempdir().unwrap();
+    let share = Share::new(room(dir.path(), 8 * REPLICA_BYTES));
+    assert!(share.may_double(7 * REPLICA_BYTES));
+    assert!(!share.may_double(8 * REPLICA_BYTES));
+}
+
+#[test]
 fn silent_producers_leave_a_crowded_room_to_others() {
     let dir = tempfile::tempdir().unwrap();
     let room = room(dir.path(), 4 * REPLICA_BYTES);
