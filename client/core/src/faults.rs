@@ -57,6 +57,27 @@ async fn a_batch_that_was_given_up_is_fenced_by_the_epoch_of_the_next() {
 }
 
 #[tokio::test]
+async fn a_request_that_is_too_large_fails_no_record_and_later_ones_are_smaller() {
+    let [mock] = Mock::cluster().await;
+    mock.state().topics.insert("t", 4);
+    mock.state().produce_bytes_max = Some(500_000);
+    let producer = connect(&mock).await.producer(ProducerConfig::default().with_linger(HOUR));
+    // The refused request and one for each batch; then two of half its size.
+    for (bytes, requests) in [(200_000, 5), (190_000, 7)] {
+        let mut deliveries = Vec::new();
+        for partition in 0..4 {
+            let record = Record::new(None::<&str>, "x".repeat(bytes));
+            deliveries.push(producer.send_to("t", Some(partition), record).await.unwrap());
+        }
+        timeout(PATIENCE, producer.flush()).await.unwrap();
+        for delivery in deliveries {
+            delivery.await.unwrap();
+        }
+        assert_eq!(mock.count::<ProduceRequest>(), requests);
+    }
+}
+
+#[tokio::test]
 async fn coordinators_are_reached_at_the_address_in_the_response_and_not_in_the_metadata() {
     let ([old], [moved]) = (Mock::cluster().await, Mock::cluster().await);
     let client = connect(&old).await;

@@ -54,6 +54,8 @@ pub(crate) struct State {
     pub(crate) coordinator: u16,
     /// The errors of the next Produce requests; later ones succeed.
     pub(crate) produce_errors: VecDeque<ErrorCode>,
+    /// A Produce request with more bytes of batches is refused as a whole.
+    pub(crate) produce_bytes_max: Option<usize>,
     /// The producer id and epoch of the first batch in each Produce request.
     pub(crate) producers: Vec<(i64, i16)>,
     /// For Produce responses.
@@ -208,16 +210,23 @@ impl State {
             .with_topics(names.into_iter().map(topic).collect())
     }
 
-    /// Always for partition 0 of `t`.
+    /// Always for `t`, with one result for all partitions.
     fn produce(&mut self, request: &ProduceRequest) -> ProduceResponse {
-        let batch = request.topic_data[0].partition_data[0].records.as_ref().unwrap();
+        let partitions = &request.topic_data[0].partition_data;
+        let batch = partitions[0].records.as_ref().unwrap();
         let mut identity = &batch[PRODUCER_ID_AT..];
         self.producers.push((identity.get_i64(), identity.get_i16()));
-        let code = self.produce_errors.pop_front().map_or(0, |error| error.code());
-        let partition = PartitionProduceResponse::default().with_error_code(code);
+        let bytes: usize = partitions.iter().map(|it| it.records.as_ref().unwrap().len()).sum();
+        let error = match self.produce_bytes_max {
+            Some(max) if bytes > max => Some(ErrorCode::MessageTooLarge),
+            _ => self.produce_errors.pop_front(),
+        };
+        let code = error.map_or(0, |error| error.code());
+        let result = PartitionProduceResponse::default().with_error_code(code);
+        let results = partitions.iter().map(|it| result.clone().with_index(it.index)).collect();
         let topic = TopicProduceResponse::default()
             .with_name(topic_name("t"))
-            .with_partition_responses(vec![partition]);
+            .with_partition_responses(results);
         ProduceResponse::default()
             .with_responses(vec![topic])
             .with_throttle_time_ms(self.throttle_time_ms)

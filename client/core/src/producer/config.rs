@@ -23,7 +23,8 @@ pub struct ProducerConfig {
     pub batch_bytes_max: usize,
     /// librdkafka's `message.max.bytes`: the largest record that `send` accepts. Default: 1 MiB.
     pub record_bytes_max: usize,
-    /// `max.request.size`: the most bytes in one request. Default: 8 MiB.
+    /// `max.request.size`: the most bytes in one request. Requests get smaller if a broker refuses one for its size.
+    /// Default: 8 MiB.
     pub request_bytes_max: usize,
     /// `buffer.memory`: the bytes of unacknowledged records at which `send` waits. Default: 32 MiB.
     pub buffer_bytes: usize,

@@ -38,6 +38,8 @@ pub(super) struct Batch {
     pub(super) in_doubt: bool,
     /// Whether those who wait were told that it is given up, while it was in flight.
     pub(super) is_abandoned: bool,
+    /// Whether it was in a request that was too large, and shares none any more.
+    pub(super) needs_own_request: bool,
     /// Why the last attempt that was answered failed.
     pub(super) refused: Option<Arc<Error>>,
 }
@@ -95,6 +97,7 @@ impl Batch {
             attempts: 0,
             in_doubt: false,
             is_abandoned: false,
+            needs_own_request: false,
             refused: None,
         }
     }

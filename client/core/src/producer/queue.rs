@@ -15,6 +15,7 @@
 //!   sequence of a producer it does not know, so the second batch could get in before the first.
 //! - If a batch is given up, the sequences behind it can never be accepted (KIP-360). The partition
 //!   then takes a new identity, normally a higher epoch, and batches that may be in the log under the old one are given up too.
+//! - A batch is split or given up for its size only if the refusal was its own, and not that of a request which it shared.
 //! - A batch that is too large for the broker goes in parts, and nothing behind it before its last part is acknowledged.
 //! - Whoever waits for a batch is told at its deadline, also while it is in flight. The batch stays there until
 //!   its answer says whether it has left a gap.
@@ -82,6 +83,8 @@ pub(super) enum Answer {
     OutOfOrder(Error),
     /// It is not, and only smaller ones are taken.
     TooLarge(Error),
+    /// It is not, and the refusal may be for the size of the request that it shared with others.
+    RequestTooLarge(Error),
     /// It is not and never will be.
     Refused(Error),
 }
@@ -96,6 +99,7 @@ impl Answer {
             }
             Self::OutOfOrder(error) => Self::OutOfOrder(error.at(address)),
             Self::TooLarge(error) => Self::TooLarge(error.at(address)),
+            Self::RequestTooLarge(error) => Self::RequestTooLarge(error.at(address)),
             Self::Refused(error) => Self::Refused(error.at(address)),
         }
     }
@@ -161,6 +165,11 @@ impl Queue {
     /// Whether a closed batch can be sent behind those in flight.
     pub(super) fn has_next(&self) -> bool {
         !self.is_blocked() && self.ready.front().is_some_and(|batch| !batch.is_sealing())
+    }
+
+    /// The closed batch that is sent next.
+    pub(super) fn waiting(&self) -> Option<&Batch> {
+        self.failed.iter().min_by_key(|batch| batch.id).or(self.ready.front())
     }
 
     /// The oldest identity that may be used for what comes next.
@@ -310,6 +319,10 @@ impl Queue {
             }
             Answer::TryAgain { error, in_doubt } => {
                 batch.in_doubt |= in_doubt;
+                self.try_again(batch, &error, limits, outcome);
+            }
+            Answer::RequestTooLarge(error) => {
+                batch.needs_own_request = true;
                 self.try_again(batch, &error, limits, outcome);
             }
             Answer::OutOfOrder(error) if self.misses_one_before(&batch) => {

@@ -336,8 +336,7 @@ impl Queues {
         if let Some(at) = queue.retry_at.filter(|at| *at > now) {
             return Due::At(at);
         }
-        let waiting = queue.failed.iter().min_by_key(|batch| batch.id).or(queue.ready.front());
-        if let Some(batch) = waiting {
+        if let Some(batch) = queue.waiting() {
             if batch.is_sealing() {
                 return Due::Never;
             }

@@ -27,11 +27,19 @@ pub(super) struct Load {
     pub(super) batches: Vec<Sent>,
     topics: HashMap<Arc<str>, Vec<(i32, Stamped)>>,
     pub(super) bytes: usize,
+    /// Whether its batch needs a request of its own.
+    pub(super) is_exclusive: bool,
 }
 
 impl Load {
     pub(super) fn new(connection: Arc<Connection>) -> Self {
-        Self { connection, batches: Vec::new(), topics: HashMap::new(), bytes: 0 }
+        Self {
+            connection,
+            batches: Vec::new(),
+            topics: HashMap::new(),
+            bytes: 0,
+            is_exclusive: false,
+        }
     }
 
     pub(super) fn add(&mut self, topic: Arc<str>, partition: i32, index: usize, taken: Taken) {
@@ -177,6 +185,13 @@ pub(super) fn failed(error: Error, topic: &str, partition: i32) -> Answer {
     }
 }
 
+/// Whether a request of several batches may have been refused as a whole for its size. If one of them has another result,
+/// the broker has judged each by itself.
+pub(super) fn is_too_large(response: &ProduceResponse) -> bool {
+    let partitions = || response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    partitions().count() > 1 && partitions().all(|it| matches!(judge(it, ""), Answer::TooLarge(_)))
+}
+
 /// What the answer says of one partition's batch.
 pub(super) fn read_answer(response: &ProduceResponse, topic: &str, partition: i32) -> Answer {
     let found = response
@@ -256,11 +271,11 @@ mod tests {
     use kafka_protocol::messages::ProduceRequest;
     use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
     use kafka_protocol::messages::produce_response::{
-        BatchIndexAndErrorMessage, PartitionProduceResponse,
+        BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
     };
     use kafka_protocol::protocol::Encodable;
 
-    use super::{Acks, body, message};
+    use super::{Acks, ErrorCode, ProduceResponse, body, is_too_large, message};
     use crate::batch::{Builder, Identity, Stamped};
     use crate::client::topic_name;
     use crate::{Compression, Record};
@@ -269,6 +284,21 @@ mod tests {
         let mut builder = Builder::new();
         builder.push(&Record::new(None::<Bytes>, value.repeat(200)), 7);
         builder.seal(Compression::None, None).unwrap().stamp(Identity::NONE, -1)
+    }
+
+    #[test]
+    fn a_refusal_is_that_of_the_request_only_if_all_of_several_batches_get_it() {
+        let is_whole = |codes: &[i16]| {
+            let topic = |code: &i16| {
+                let partition = PartitionProduceResponse::default().with_error_code(*code);
+                TopicProduceResponse::default().with_partition_responses(vec![partition])
+            };
+            let topics = codes.iter().map(topic).collect();
+            is_too_large(&ProduceResponse::default().with_responses(topics))
+        };
+        let large = ErrorCode::MessageTooLarge.code();
+        assert!(is_whole(&[large, large]));
+        assert!(!is_whole(&[large]) && !is_whole(&[large, 0]));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use self::brokers::Broker;
 use super::gate::{Addition, Session};
 use super::outgoing::Outcome;
 use super::queue::{Answer, Due, Lease, Limits, Queue};
-use super::request::{Load, Sent, failed, read_answer};
+use super::request::{Load, Sent, failed, is_too_large, read_answer};
 use super::{Shared, add};
 use crate::batch::{Identity, Sealed};
 use crate::client::millis;
@@ -29,6 +29,9 @@ use crate::{Error, ErrorCode, Result, logging};
 
 /// Time that the network may add to what the broker is allowed for one Produce.
 const GRACE: Duration = Duration::from_secs(5);
+
+/// Brokers accept requests of this size, so the refusal of one is no reason to send smaller ones.
+const SMALL_REQUEST_BYTES: usize = 512 << 10;
 
 pub(super) struct Sender {
     shared: Arc<Shared>,
@@ -46,6 +49,8 @@ pub(super) struct Sender {
     /// When all topics were last asked about.
     looked: Instant,
     turn: usize,
+    /// As configured, or half of the smallest request that was too large.
+    request_bytes_max: usize,
 }
 
 /// How something that may fail and is done one at a time stands.
@@ -66,6 +71,7 @@ enum Event {
     Produced {
         broker: BrokerId,
         batches: Vec<Sent>,
+        bytes: usize,
         result: Result<Option<ProduceResponse>>,
     },
     Connected {
@@ -113,6 +119,7 @@ impl Sender {
         Self {
             session,
             lease: (!shared.config.idempotent).then_some(lease),
+            request_bytes_max: shared.config.request_bytes_max,
             shared,
             events,
             notify,
@@ -252,7 +259,9 @@ impl Sender {
                 continue;
             };
             let Some(load) = self.load_for(broker, &mut loads, now, wake) else { continue };
-            if !load.batches.is_empty() && load.bytes + bytes > shared.config.request_bytes_max {
+            let is_exclusive = queue.waiting().is_some_and(|batch| batch.needs_own_request);
+            let fits = load.bytes + bytes <= self.request_bytes_max;
+            if !load.batches.is_empty() && (is_exclusive || load.is_exclusive || !fits) {
                 more = true;
                 continue;
             }
@@ -262,6 +271,7 @@ impl Sender {
                     shared.cluster.config.metrics.count(Count::ProduceRetries, 1);
                 }
                 load.add(topic, partition, index, taken);
+                load.is_exclusive = is_exclusive;
                 more |= queues.all[index].has_next();
             }
         }
@@ -320,6 +330,7 @@ impl Sender {
 
     fn send(&mut self, broker: BrokerId, load: Load) {
         let timeout_ms = millis(self.shared.cluster.config.request_timeout);
+        let bytes = load.bytes;
         let (pending, batches) =
             load.submit(self.shared.config.acks, timeout_ms, GRACE, self.session.as_ref());
         self.brokers.entry(broker).or_default().in_flight += 1;
@@ -329,7 +340,7 @@ impl Sender {
                 Ok(end) => end.come().await,
                 Err(error) => Err(error),
             };
-            let _ = notify.send(Event::Produced { broker, batches, result });
+            let _ = notify.send(Event::Produced { broker, batches, bytes, result });
         });
     }
 
@@ -409,10 +420,10 @@ impl Sender {
                 self.shared.queues().sealed(index, id, result, &mut outcome);
                 self.settle(&outcome);
             }
-            Event::Produced { broker, batches, result } => {
+            Event::Produced { broker, batches, bytes, result } => {
                 let broker_state = self.brokers.entry(broker).or_default();
                 broker_state.in_flight = broker_state.in_flight.saturating_sub(1);
-                self.produced(broker, &batches, result);
+                self.produced(broker, &batches, bytes, result);
             }
         }
     }
@@ -489,10 +500,15 @@ impl Sender {
         &mut self,
         broker: BrokerId,
         batches: &[Sent],
+        bytes: usize,
         result: Result<Option<ProduceResponse>>,
     ) {
         if let Err(error) = &result {
             logging::warn!(%error, batches = batches.len(), "produce request failed");
+        }
+        let is_refused_whole = matches!(&result, Ok(Some(response)) if is_too_large(response));
+        if is_refused_whole && bytes > SMALL_REQUEST_BYTES {
+            self.request_bytes_max = self.request_bytes_max.min(bytes / 2);
         }
         let shared = Arc::clone(&self.shared);
         let mut queues = shared.queues();
@@ -502,7 +518,10 @@ impl Sender {
             let Some(queue) = queues.all.get(*index) else { continue };
             let topic = Arc::clone(&queue.topic);
             let mut answer = match &result {
-                Ok(Some(response)) => read_answer(response, &topic, queue.partition),
+                Ok(Some(response)) => match read_answer(response, &topic, queue.partition) {
+                    Answer::TooLarge(error) if is_refused_whole => Answer::RequestTooLarge(error),
+                    answer => answer,
+                },
                 Ok(None) => Answer::Acknowledged(None),
                 Err(error) => failed(error.clone(), &topic, queue.partition),
             };

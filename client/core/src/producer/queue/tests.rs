@@ -193,6 +193,19 @@ fn a_batch_that_is_too_large_is_sent_in_parts_before_what_follows_it() {
 }
 
 #[test]
+fn a_batch_of_a_request_that_was_too_large_is_sent_again_whole_and_in_order() {
+    let mut driver = Driver::proven(0);
+    driver.push(1, 4);
+    driver.push(2, 1);
+    let first = (driver.take(), driver.take());
+    driver.answer(1, Answer::RequestTooLarge(refusal(ErrorCode::MessageTooLarge)));
+    assert_eq!(driver.take(), None, "batch 2 has to be answered first");
+    driver.answer(2, out_of_order());
+    assert_eq!((driver.take(), driver.take()), first);
+    assert_eq!(driver.outcome.failed, 0);
+}
+
+#[test]
 fn a_batch_that_may_be_in_the_log_is_never_sent_under_another_identity() {
     let mut driver = Driver::proven(3);
     for _ in 0..2 {
