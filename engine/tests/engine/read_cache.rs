@@ -122,9 +122,9 @@ fn a_damaged_batch_in_a_shared_extent_ends_its_own_run_and_no_other() {
     let engine = open(dir.path(), Options { cache_bytes_max: 0, ..Options::default() });
     let logs = interleaved(&engine);
     damage(&dir, &logs[4].read(Offset(7), END, 1).unwrap()[0]);
-    let lengths: Vec<_> = logs.iter().map(|log| prefetched_run(log).len()).collect();
-    assert_eq!(lengths, [24, 24, 24, 24, 7, 24]);
-    logs[4].prefetch(Offset(7), END, MIB).unwrap_err();
+    let read = |log: &PartitionLog| log.read_shared(Offset(0), END, 2 * MIB).unwrap().len();
+    assert_eq!(logs.iter().map(read).collect::<Vec<_>>(), [24, 24, 24, 24, 7, 24]);
+    logs[4].read_shared(Offset(7), END, MIB).unwrap_err();
 }
 
 struct Case {
