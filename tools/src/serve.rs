@@ -61,13 +61,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     loop {
         let was_due = awaits_salvage(&data);
         let starting = systemd::starting(has_peers, signalled());
-        let watching = memory::watch(Memory::starting(&config))?;
-        let started = match &startup {
-            Some(startup) => startup.start(config.clone(), starting, STOP_TIMEOUT).await,
-            None => Node::start(config.clone(), starting).await.map_err(Into::into),
-        };
-        drop(watching);
-        match started {
+        match start(config.clone(), startup.as_ref(), starting).await {
             Ok(None) => return Ok(()),
             Ok(Some(node)) => {
                 let _watching = memory::watch(node.memory())?;
@@ -111,6 +105,19 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
         );
         salvages.push(Instant::now());
         tracing::warn!("restarting the node to salvage its store");
+    }
+}
+
+/// Starts a node within its memory bound. `None` if `stop` ends first.
+async fn start(
+    config: Config,
+    startup: Option<&Startup>,
+    stop: impl Future<Output = ()> + Send,
+) -> anyhow::Result<Option<Node>> {
+    let _watching = memory::watch(Memory::starting(&config))?;
+    match startup {
+        Some(startup) => startup.start(config, stop, STOP_TIMEOUT).await,
+        None => Ok(Node::start(config, stop).await?),
     }
 }
 
