@@ -75,7 +75,7 @@ docs: ## Build the API documentation and check links and module headers
 reference: ## Regenerate docs/reference/generated from the code
 	@scripts/test reference
 
-bench-headline: build ## Measure capacity and the README's figures against Kafka with and without fsync, within 35 minutes
+bench-headline: build ## Measure capacity and the README's figures against Kafka with and without fsync, in about 40 minutes
 	@$(BENCH) suites --headline $(OPTIONS)
 
 bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka with and without fsync; takes over an hour

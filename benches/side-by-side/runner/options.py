@@ -60,10 +60,10 @@ HEADLINE_LOADS = [
     "(plain|zstd|stored)-json-16k|slow-json-(1k|16k)",
     "java|eight-default|slow-tail-4",
 ]
-HEADLINE = {"parts": f"{SHORT_PARTS},common", "loads": f"^({'|'.join(HEADLINE_LOADS)})$", "seconds": 3, "minutes": 34}
+HEADLINE = {"parts": f"{SHORT_PARTS},common", "loads": f"^({'|'.join(HEADLINE_LOADS)})$", "seconds": 3, "minutes": 50}
 SMOKE_LOADS = "^((slow|plain)-json-16k|(replay-|cold-)?keyed)$"
 SUITES = [
-    Option("--headline", None, False, "measure only the capacity suites and the README's figures, within 35 minutes"),
+    Option("--headline", None, False, "measure only the capacity suites and the README's figures, in about 40 minutes"),
     Option("--list", None, False, "list the selected workloads without running them"),
     Option("--parts", some_of(suites.PARTS), SHORT_PARTS, ", ".join(suites.PARTS), "capacity,pairings,traffic"),
     Option("--loads", pattern, ".", "regular expression that selects workloads by name", SMOKE_LOADS),
