@@ -15,25 +15,21 @@ use prost::Message;
 
 use crate::cluster::Scope;
 use crate::connection::Connection;
-use crate::{BrokerId, Client, Committed, Config, Error, Result, Security, TopicPartition};
+use crate::{
+    BrokerId, Client, Committed, Config, Error, ErrorCode, Result, Security, TopicPartition,
+};
 
 const KEY: i16 = 10_005;
 const NAME: &str = "ManageLinks";
 /// Links, topics, partitions, transactions and texts in a response.
 const ELEMENTS_MAX: usize = 1 << 20;
-const REPEATED: [&[u32]; 11] = [
-    &[3],
-    &[4],
-    &[5],
-    &[6, 1],
-    &[6, 3],
-    &[3, 6],
-    &[3, 7],
-    &[3, 8],
-    &[3, 9],
-    &[3, 7, 8],
-    &[3, 7, 8, 8, 4],
+#[rustfmt::skip]
+const REPEATED: [&[u32]; 22] = [
+    &[4], &[5], &[6, 1], &[6, 3], &[6, 4], &[8], &[8, 8], &[9], &[9, 8],
+    &[3], &[3, 7], &[3, 7, 8], &[3, 7, 8, 8, 4], &[3, 8], &[3, 8, 8], &[3, 9],
+    &[11, 7], &[11, 7, 8], &[11, 7, 8, 8, 4], &[11, 8], &[11, 8, 8], &[11, 9],
 ];
+const GROUP_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The first version of Fetch that names topics by id, so that a new topic is not taken for a deleted one.
 const FETCH_BY_ID: i16 = 13;
 
@@ -42,7 +38,7 @@ pub fn client(config: Config, security: Security) -> Client {
     Client::unconnected(config, security)
 }
 
-/// Sends one request to any broker.
+/// Sends one request to any broker. A response with `obstacles` or `reversed` is returned despite its error code.
 ///
 /// # Errors
 /// [`Error::Broker`] with the reason, [`Error::Unsupported`], and those of the connection.
@@ -59,6 +55,9 @@ pub fn manage<'a>(
         }
         let response =
             links::Response::decode(body).map_err(|error| malformed(error.to_string()))?;
+        if !response.obstacles.is_empty() || response.reversed.is_some() {
+            return Ok(response);
+        }
         let code = i16::try_from(response.error_code).unwrap_or(-1);
         let about = || {
             if request.name.is_empty() {
@@ -69,6 +68,27 @@ pub fn manage<'a>(
         };
         Error::check(code, response.error_message.as_deref(), about).map(|()| response)
     })
+}
+
+/// The link that makes `group` read-only. Also `None` if the broker does not say.
+pub fn group_link<'a>(client: &'a Client, group: &'a str) -> BoxFuture<'a, Option<String>> {
+    Box::pin(async move {
+        let action = links::request::Action::DescribeGroup.into();
+        let request = links::Request { action, name: group.to_owned(), ..Default::default() };
+        let response = tokio::time::timeout(GROUP_LOOKUP_TIMEOUT, manage(client, &request)).await;
+        Some(response.ok()?.ok()?.group_link).filter(|link| !link.is_empty())
+    })
+}
+
+/// Precedes a change of `group`, which would be retried until its timeout if the group is mirrored.
+///
+/// # Errors
+/// POLICY_VIOLATION, with the name of the link.
+pub async fn check_group(client: &Client, group: &str) -> Result<()> {
+    let Some(link) = group_link(client, group).await else { return Ok(()) };
+    let text =
+        format!("it is mirrored by link {link}, and read-only until a promotion or failover");
+    Error::check(ErrorCode::PolicyViolation.code(), Some(&text), || format!("group {group}"))
 }
 
 /// The metadata of all topics or of one, from `broker` or any, without retries.

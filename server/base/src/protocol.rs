@@ -8,8 +8,10 @@ pub mod extra_versions;
 pub mod frame;
 mod key;
 pub mod layouts;
+pub mod link_findings;
 pub mod link_status;
 pub mod otlp;
+pub(crate) mod pattern;
 pub mod proto;
 pub mod version;
 

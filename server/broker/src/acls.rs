@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 
 use super::Broker;
 use super::access::Access;
-use super::topics::Refusal;
+use super::topics::{Refusal, mirror};
 use jangbu_base::security::acl::{Acl, AclSet, Permission, ResourceType};
 use jangbu_boxed::boxed;
 use jangbu_controller::{Data, Error};
@@ -38,6 +38,7 @@ pub fn validate(broker: &Broker, acl: &Acl) -> Result<(), Refusal> {
 #[boxed]
 pub async fn create(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
     acls.iter().try_for_each(|acl| validate(broker, acl))?;
+    mirror::check_grants(broker, acls)?;
     store(broker, access, acls).await
 }
 
@@ -57,6 +58,7 @@ pub(crate) async fn store(broker: &Broker, access: &Access, acls: &[&Acl]) -> Re
 /// Deletes all of `acls` or none.
 #[boxed]
 pub async fn delete(broker: &Broker, access: &Access, acls: &[&Acl]) -> Result<(), Refusal> {
+    mirror::check_removal(broker, acls)?;
     if !acls.is_empty() {
         let may_revoke = acls.iter().any(|acl| is_on_cluster(acl));
         let check =

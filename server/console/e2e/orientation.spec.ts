@@ -143,8 +143,8 @@ test('a mirror is marked, and offers writes only after its promotion', async ({
 }) => {
   const login = await cluster.createUser('tenant');
   await cluster.allow('tenant', 'all', 'topic', 'copied');
-  await withSource(async (source, produce) => {
-    produce('copied', 'a\n');
+  await withSource(async (source, cli) => {
+    cli(['produce', 'copied'], 'a\n');
     await cluster.api('POST', '/cluster/links', { name: 'dr', source, skip_schemas: true });
     await page.goto('/ui/topics');
     await logIn(page, login);

@@ -7,14 +7,15 @@
 //! Not here: what a mirror's state may become (`server/links`).
 
 mod kept;
+mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jangbu_base::protocol::link_status;
-use jangbu_base::protocol::proto::links::State;
+use jangbu_base::protocol::proto::links::{Spec, State};
 pub use jangbu_base::protocol::proto::metadata::change_link::{
-    AddMirror, CopyAcls, Create, SetAside, SetMirrors, Step, set_mirrors::One,
+    AddMirror, ClaimGroups, Create, SetAside, SetMirrors, Step, claim_groups, set_mirrors::One,
 };
 pub use jangbu_base::protocol::proto::metadata::{Hold, Link, LinkCheckpoint, Mirror, Tail};
 use jangbu_base::protocol::version;
@@ -25,6 +26,9 @@ use prost::Message;
 use uuid::Uuid;
 
 pub use self::kept::{Item, keep, kept};
+pub use self::owners::{
+    Claim, GROUPS_MAX, GroupClaim, claim, copy_acls, is_locked, own_acls, owned_acls,
+};
 use super::{Command, Controller, Data, Error, Topic, acls, machine, outcome, proto};
 
 pub const LINKS_MAX: usize = 32;
@@ -59,21 +63,6 @@ impl Data {
     pub fn mirrors_of<'a>(&'a self, link: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> {
         self.topics().filter(move |topic| topic.mirror.as_ref().is_some_and(|it| it.link == link))
     }
-
-    /// A link whose source assigns the schema ids.
-    pub fn schema_link(&self) -> Option<&str> {
-        let follows = |link: &Link| {
-            link.has_schemas
-                && !link.is_ended
-                && link.spec.as_ref().is_some_and(|it| !it.skips_schemas)
-        };
-        self.links.iter().find(|(_, link)| follows(link)).map(|(name, _)| name.as_str())
-    }
-}
-
-/// The ACLs that a link has created or taken over.
-pub fn owned_acls(link: &Link) -> BTreeSet<Acl> {
-    link.acls.iter().filter_map(acls::from_proto).collect()
 }
 
 /// ACLs as [`Link::acls`] holds them.
@@ -89,11 +78,6 @@ pub fn encode_acls(acls: &[&Acl]) -> Vec<Vec<u8>> {
 /// The reverse of [`encode_acls`], without what is no ACL.
 pub fn decode_acls(encoded: &[Vec<u8>]) -> BTreeSet<Acl> {
     encoded.iter().filter_map(|one| acls::from_proto(&proto::Acl::decode(&one[..]).ok()?)).collect()
-}
-
-/// The step that creates and deletes these ACLs.
-pub fn copy_acls(create: &[&Acl], delete: &[&Acl]) -> Step {
-    Step::CopyAcls(CopyAcls { create: Some(acls::list(create)), delete: Some(acls::list(delete)) })
 }
 
 /// Gives `topic` this mirror, if it has not changed meanwhile.
@@ -114,16 +98,25 @@ impl Controller {
     /// As [`Self::change_link`].
     #[boxed]
     pub async fn fail_incomplete_mirror(&self, group: PartitionId) -> Result<(), Error> {
-        let failed = |image: &Data| {
+        let steps = |image: &Data| {
             let (topic, index) = image.partition(group)?;
-            let old = topic.mirror.as_deref().filter(|it| it.state() == State::Mirroring)?;
+            let old = topic.mirror.as_deref().filter(|it| !link_status::is_decided(it.state()))?;
             let reason = format!("lost records of {}-{index} were given up here", topic.name);
             let (state, cuts) = (State::Failed.into(), Vec::new());
             let mirror = Mirror { state, reason, cuts, has_diverged: true, ..old.clone() };
-            Some((old.link.clone(), image.links.get(&old.link)?.id, replacement(topic, mirror)))
+            let failure = SetMirrors { topics: vec![replacement(topic, mirror)] };
+            let incomplete = keep(&[Item::IncompleteTopic(topic.name.clone(), topic.id)], &[]);
+            let steps = [
+                (old.state() == State::Mirroring).then_some(Step::SetMirrors(failure)),
+                (image.metadata_version >= version::LINK_CLAIMS).then_some(Step::Keep(incomplete)),
+            ];
+            Some((old.link.clone(), image.links.get(&old.link)?.id, steps))
         };
-        let Some((name, id, one)) = failed(&self.image()) else { return Ok(()) };
-        self.change_link(&name, id, Step::SetMirrors(SetMirrors { topics: vec![one] })).await
+        let Some((name, id, steps)) = steps(&self.image()) else { return Ok(()) };
+        for step in steps.into_iter().flatten() {
+            self.change_link(&name, id, step).await?;
+        }
+        Ok(())
     }
 
     /// Changes the link that has this name and id.
@@ -140,6 +133,11 @@ impl Controller {
 
 fn first_version(step: &Step) -> u32 {
     let is_later = match step {
+        Step::OwnAcls(_)
+        | Step::ClaimGroups(_)
+        | Step::HasOwners(_)
+        | Step::HasListedTopics(_)
+        | Step::Reversed(_) => return version::LINK_CLAIMS,
         Step::Keep(_) | Step::Checkpoint(_) | Step::SetAside(_) => true,
         Step::Define(spec) => spec.retention_min_ms > 0,
         Step::Create(Create { link, .. }) => {
@@ -155,27 +153,55 @@ pub(super) fn apply(data: &mut Data, command: proto::ChangeLink) -> Result<(), o
     let step = step.filter(|step| data.metadata_version >= first_version(step));
     match (step.ok_or(outcome::Error::Stale)?, data.links.get_mut(&name)) {
         (Step::Create(new), None) => return create(data, name, new),
+        (Step::Create(new), Some(old)) if old.is_reversed => return create(data, name, new),
         (_, None) => return Err(outcome::Error::Stale),
         (_, Some(other)) if other.id != id => return Err(outcome::Error::Stale),
         (Step::Create(_), Some(_)) => {}
-        (Step::Define(spec), Some(link)) => link.spec = Some(spec),
+        (Step::Define(spec), Some(link)) => define(link, spec),
         (Step::Pause(is_paused), Some(link)) => link.is_paused = is_paused,
         (Step::End(_), Some(link)) => link.is_ended = true,
         (Step::HasSchemas(_), Some(link)) => link.has_schemas = true,
         (Step::Keep(change), Some(link)) => kept::change(link, change),
         (Step::Checkpoint(checkpoint), Some(link)) => link.checkpoint = Some(checkpoint),
-        (Step::Delete(_), Some(_)) => return delete(data, &name),
+        (Step::ClaimGroups(change), Some(link)) => owners::claim_groups(link, change),
+        (Step::HasOwners(_), Some(link)) => {
+            link.has_owners = true;
+            kept::change(link, keep(&[], &[]));
+        }
+        (Step::HasListedTopics(spec), Some(link)) => {
+            link.has_listed_topics |= link.spec == Some(spec);
+        }
+        (Step::Delete(_), Some(_)) => return delete(data, &name).map(drop),
+        (Step::Reversed(_), Some(_)) => {
+            let Link { spec, source_cluster_id, .. } = delete(data, &name)?;
+            let spec = spec.map(|it| Spec { source: it.source, ..Spec::default() });
+            let ended = Link { is_ended: true, is_reversed: true, ..Link::default() };
+            data.links.insert(name, Link { id, spec, source_cluster_id, ..ended });
+        }
         (Step::SetMirrors(set), Some(_)) => return set_mirrors(data, set),
         (_, Some(link)) if link.is_ended => return Err(outcome::Error::Stale),
         (Step::AddMirror(new), Some(_)) => return add_mirror(data, new),
         (Step::SetAside(change), Some(_)) => return set_aside(data, change),
-        (Step::CopyAcls(change), Some(_)) => return change_acls(data, &name, change),
+        (Step::CopyAcls(change), Some(_)) => return owners::change_acls(data, &name, change),
+        (Step::OwnAcls(change), Some(_)) => return owners::change_owner(data, &name, change),
     }
     Ok(())
 }
 
+fn define(link: &mut Link, spec: Spec) {
+    let is_same =
+        |old: &Spec| (&old.topics, &old.exclude_topics) == (&spec.topics, &spec.exclude_topics);
+    link.has_listed_topics &= link.spec.as_ref().is_some_and(is_same);
+    // Other credentials must not be sent to them.
+    link.checkpoint.iter_mut().for_each(|it| it.brokers.clear());
+    link.spec = Some(spec);
+}
+
 /// Both clusters count producer ids from 0, and a producer that moves here keeps its id.
 fn create(data: &mut Data, name: String, new: Create) -> Result<(), outcome::Error> {
+    if data.links.len() >= LINKS_MAX {
+        data.links.retain(|_, link| !link.is_reversed);
+    }
     if data.links.len() >= LINKS_MAX {
         return Err(outcome::Error::Exhausted);
     }
@@ -187,7 +213,7 @@ fn create(data: &mut Data, name: String, new: Create) -> Result<(), outcome::Err
     Ok(())
 }
 
-fn delete(data: &mut Data, name: &str) -> Result<(), outcome::Error> {
+fn delete(data: &mut Data, name: &str) -> Result<Link, outcome::Error> {
     let topics: Vec<_> = data.mirrors_of(name).cloned().collect();
     if topics.iter().any(|topic| topic.is_mirror()) {
         return Err(outcome::Error::InUse);
@@ -196,8 +222,7 @@ fn delete(data: &mut Data, name: &str) -> Result<(), outcome::Error> {
         topic.mirror.iter_mut().for_each(|mirror| Arc::make_mut(mirror).link.clear());
         data.insert(topic);
     }
-    data.links.remove(name);
-    Ok(())
+    data.links.remove(name).ok_or(outcome::Error::Stale)
 }
 
 fn add_mirror(
@@ -277,6 +302,10 @@ pub(super) fn note_deletion(data: &mut Data, id: Uuid) {
         let id = if mirror.has_source_id { id } else { Uuid::nil() };
         return kept::change(link, keep(&[Item::DeletedTopic(topic.name.clone(), id)], &[]));
     }
+    let has_output = mirror.state() != State::Failed || mirror.has_diverged;
+    if has_output && data.metadata_version >= version::LINK_CLAIMS {
+        kept::change(link, keep(&[Item::IncompleteTopic(topic.name.clone(), id)], &[]));
+    }
     link.has_removed_records |= mirror.has_diverged || mirror.state() == State::Adopting;
     if link.deleted_mirrors.len() >= DELETED_MIRRORS_MAX {
         link.deleted_mirrors.remove(0);
@@ -296,149 +325,5 @@ fn set_mirrors(data: &mut Data, set: SetMirrors) -> Result<(), outcome::Error> {
     Ok(())
 }
 
-fn change_acls(data: &mut Data, name: &str, change: CopyAcls) -> Result<(), outcome::Error> {
-    let mut owned = data.links.get(name).map(owned_acls).unwrap_or_default();
-    let mut created = acls::parse(data, &change.create.unwrap_or_default())?;
-    let mut deleted = acls::parse(data, &change.delete.unwrap_or_default())?;
-    created.retain(|acl| !data.acls.contains(acl));
-    deleted.retain(|acl| owned.remove(acl));
-    acls::create(data, &acls::list(&Vec::from_iter(&created)))?;
-    acls::delete(data, &acls::list(&Vec::from_iter(&deleted)))?;
-    owned.extend(created);
-    if let Some(link) = data.links.get_mut(name) {
-        link.acls = acls::list(&Vec::from_iter(&owned)).acls;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::acls::tests::reading;
-    use crate::healing::tests::cluster;
-
-    fn step(data: &mut Data, step: Step) -> Result<(), outcome::Error> {
-        apply(data, proto::ChangeLink { name: "old".to_owned(), id: 7, step: Some(step) })
-    }
-
-    fn linked() -> Data {
-        let mut data = cluster(3, &[], &[]);
-        data.metadata_version = version::LINKS;
-        let link = Some(Link { id: 7, ..Link::default() });
-        step(&mut data, Step::Create(Create { link, producer_gap: 1000 })).unwrap();
-        data
-    }
-
-    fn mirror(state: State) -> Option<Mirror> {
-        Some(Mirror { link: "old".to_owned(), state: state.into(), ..Mirror::default() })
-    }
-
-    fn add(name: &str, id: u8) -> Step {
-        let partitions = vec![proto::Replicas { brokers: vec![1] }];
-        let (name, id) = (name.to_owned(), vec![id; 16]);
-        let topic = Some(proto::CreateTopic { name, id, partitions, configs: BTreeMap::new() });
-        Step::AddMirror(AddMirror { topic, mirror: mirror(State::Mirroring) })
-    }
-
-    #[test]
-    fn a_link_is_deleted_only_without_mirrors_and_takes_none_once_it_has_ended() {
-        let mut data = linked();
-        step(&mut data, add("a.b", 9)).unwrap();
-        for taken in [add("a_b", 8), add("c", 9)] {
-            assert_eq!(step(&mut data, taken), Err(outcome::Error::TopicExists));
-        }
-        let mut data = Data::decode(&data.encode()).unwrap();
-        assert_eq!(data.producer_id_floor, 1000);
-        assert_eq!(step(&mut data, Step::Delete(true)), Err(outcome::Error::InUse));
-        step(&mut data, Step::End(true)).unwrap();
-        assert_eq!(step(&mut data, add("c", 8)), Err(outcome::Error::Stale));
-        let promote = |seen| {
-            let one = One { id: vec![9; 16], partitions: 1, seen, mirror: mirror(State::Promoted) };
-            Step::SetMirrors(SetMirrors { topics: vec![one] })
-        };
-        assert_eq!(step(&mut data, promote(mirror(State::Failed))), Err(outcome::Error::Stale));
-        step(&mut data, promote(mirror(State::Mirroring))).unwrap();
-        step(&mut data, Step::Delete(true)).unwrap();
-        assert!(data.links.is_empty() && !data.topic("a.b").unwrap().is_mirror());
-    }
-
-    #[test]
-    fn a_link_remembers_a_deleted_topic_only_if_it_was_promoted_and_the_upgrade_is_final() {
-        let remembered = |state, metadata_version| {
-            let (mut data, id) = (linked(), Uuid::from_bytes([9; 16]));
-            data.metadata_version = metadata_version;
-            step(&mut data, add("a", 9)).unwrap();
-            let seen = mirror(State::Mirroring);
-            let one = One { id: vec![9; 16], partitions: 1, seen, mirror: mirror(state) };
-            step(&mut data, Step::SetMirrors(SetMirrors { topics: vec![one] })).unwrap();
-            note_deletion(&mut data, id);
-            kept(&Data::decode(&data.encode()).unwrap().links["old"]).len()
-        };
-        assert_eq!(remembered(State::Promoted, version::LINK_OWNERS), 1);
-        assert_eq!(remembered(State::Failed, version::LINK_OWNERS), 0);
-        assert_eq!(remembered(State::Promoted, version::LINKS), 0);
-    }
-
-    #[test]
-    fn the_deletion_of_a_mirror_marks_the_positions_that_depend_on_its_records() {
-        for has_diverged in [false, true] {
-            let (mut data, id) = (linked(), Uuid::from_bytes([9; 16]));
-            data.metadata_version = version::LINK_OWNERS;
-            let is_refill =
-                |data: &Data| data.topic("a").unwrap().mirror.as_ref().unwrap().is_refill;
-            step(&mut data, add("a", 9)).unwrap();
-            assert!(!is_refill(&data));
-            let seen = mirror(State::Mirroring);
-            let mirror = mirror(State::Failed).map(|it| Mirror { has_diverged, ..it });
-            let one = One { id: vec![9; 16], partitions: 1, seen, mirror };
-            step(&mut data, Step::SetMirrors(SetMirrors { topics: vec![one] })).unwrap();
-            note_deletion(&mut data, id);
-            data.remove(id, Term(0));
-            assert_eq!(data.links["old"].has_removed_records, has_diverged);
-            step(&mut data, add("a", 9)).unwrap();
-            assert!(is_refill(&data) && data.links["old"].deleted_mirrors.is_empty());
-        }
-    }
-
-    #[test]
-    fn a_topic_that_is_set_aside_keeps_its_replicas_and_a_mirror_takes_its_place() {
-        let mut data = linked();
-        let Step::AddMirror(new) = add("a.b", 9) else { unreachable!() };
-        machine::create_topic(
-            &mut data,
-            new.topic.clone().unwrap(),
-            mirror(State::Failed).map(Arc::new),
-        )
-        .unwrap();
-        let group = data.topic("a.b").unwrap().partitions[0].group;
-        let change = |new| {
-            let (name, id) = ("a.b.diverged-1".to_owned(), vec![5; 16]);
-            Step::SetAside(SetAside { mirror: Some(new), name, id, tail: Some(Tail::default()) })
-        };
-        assert_eq!(step(&mut data, change(new.clone())), Err(outcome::Error::Stale));
-        data.metadata_version = version::LINK_OWNERS;
-        let before = data.encode();
-        let incomplete = AddMirror { mirror: None, ..new.clone() };
-        assert_eq!(step(&mut data, change(incomplete)), Err(outcome::Error::Stale));
-        assert_eq!(data.encode(), before, "a refused step changes nothing");
-        step(&mut data, change(new)).unwrap();
-        for data in [&data, &Data::decode(&data.encode()).unwrap()] {
-            let (tail, mirror) = (data.partition(group).unwrap().0, data.topic("a.b").unwrap());
-            assert_eq!((&*tail.name, tail.first_id()), ("a.b.diverged-1", &[9; 16][..]));
-            assert!(!tail.is_mirror() && mirror.is_mirror());
-            assert!(data.links["old"].has_removed_records);
-            assert_ne!(mirror.partitions[0].group, group);
-        }
-    }
-
-    #[test]
-    fn a_link_deletes_only_the_acls_that_it_created() {
-        let mut data = linked();
-        acls::create(&mut data, &proto::Acls { guard: None, acls: vec![reading("own")] }).unwrap();
-        let both = Some(proto::Acls { guard: None, acls: vec![reading("copied"), reading("own")] });
-        step(&mut data, Step::CopyAcls(CopyAcls { create: both.clone(), delete: None })).unwrap();
-        assert_eq!(data.acls.len(), 2);
-        step(&mut data, Step::CopyAcls(CopyAcls { create: None, delete: both })).unwrap();
-        assert_eq!(acls::encode(&data.acls), [reading("own")]);
-    }
-}
+mod tests;

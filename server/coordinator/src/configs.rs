@@ -191,6 +191,9 @@ async fn change_group(
     let group = named_group(wish.name)?;
     let seen = broker.controller.image().set_for_group(group);
     let configs = wish.changed(Scope::Group, &seen)?;
+    if configs != seen {
+        jangbu_broker::topics::mirror::check_group_configs(broker, group)?;
+    }
     check_group(&configs, broker.controller.image().own_configs())
         .map_err(|text| Refusal::new(ResponseError::InvalidConfig, text))?;
     if validate_only {

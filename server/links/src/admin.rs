@@ -7,19 +7,21 @@ mod cuts;
 mod promote;
 mod reverse;
 mod review;
+mod switch;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jangbu_base::protocol::link_findings::{Severity, check_waivers, sentence};
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Request, Response, State};
+use jangbu_base::protocol::proto::links::{Finding, Request, Response, State, Status};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::{self, Refusal};
 use jangbu_controller::Error;
-use jangbu_controller::links::{Item, Mirror, Step};
+use jangbu_controller::links::{Item, Link, Mirror, Step};
 use jangbu_wire::protobuf;
 use kafka_protocol::ResponseError;
 use prost::Message;
@@ -40,8 +42,9 @@ const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Why it is malformed.
 pub fn decode_request(body: &Bytes) -> Result<Request, String> {
-    let paths: [&[u32]; 10] =
-        [&[3, 3], &[3, 4], &[3, 5], &[3, 6], &[4], &[5], &[5, 8], &[5, 8, 8, 4], &[9, 1], &[9, 3]];
+    let nested: [&[u32]; 5] = [&[5, 8], &[5, 8, 8, 4], &[9, 1], &[9, 3], &[9, 4]];
+    let of_spec: [&[u32]; 5] = [&[3, 3], &[3, 4], &[3, 5], &[3, 6], &[3, 14]];
+    let paths = [[&[4][..], &[5], &[11], &[12], &[13]], of_spec, nested].concat();
     match protobuf::count(body, &paths) {
         Some(count) if count <= ELEMENTS_MAX => {
             Request::decode(body.clone()).map_err(|it| it.to_string())
@@ -53,6 +56,17 @@ pub fn decode_request(body: &Bytes) -> Result<Request, String> {
 /// A refusal that repeating the request does not change.
 fn refuse(reason: impl Into<String>) -> Refusal {
     Refusal::new(ResponseError::PolicyViolation, reason)
+}
+
+/// The response that refuses a request, if any of `findings` is an obstacle.
+fn obstructed(findings: &[Finding]) -> Option<Response> {
+    let mut obstacles = findings.to_vec();
+    obstacles.retain(|it| it.severity() == Severity::Obstacle);
+    let others = obstacles.len().checked_sub(1)?;
+    let more = if others > 0 { format!(", and {others} more") } else { String::new() };
+    let error_message = Some(sentence(obstacles.first()?) + &more);
+    let error_code = ResponseError::PolicyViolation.code().into();
+    Some(Response { error_code, error_message, obstacles, ..Response::default() })
 }
 
 /// The request may be repeated.
@@ -68,15 +82,26 @@ fn of_controller(error: Error) -> Refusal {
 }
 
 impl Links {
+    /// A refusal for obstacles, or of a link that was reversed, is a response with an error code.
+    ///
     /// # Errors
     /// An authorization error, RESOURCE_NOT_FOUND, POLICY_VIOLATION with the reason, or REQUEST_TIMED_OUT.
     #[boxed]
     pub async fn manage(&self, access: &Access, request: Request) -> Result<Response, Refusal> {
         let unknown = |_| Refusal::new(ResponseError::InvalidRequest, "unknown action");
         let action = Action::try_from(request.action).map_err(unknown)?;
-        let operation =
-            if action == Action::Describe { Operation::Describe } else { Operation::Alter };
-        access.check(operation, Resource::Cluster).map_err(Refusal::denied)?;
+        let (operation, resource) = match action {
+            Action::DescribeGroup => (Operation::Describe, Resource::Group(&request.name)),
+            Action::Describe => (Operation::Describe, Resource::Cluster),
+            _ => (Operation::Alter, Resource::Cluster),
+        };
+        access.check(operation, resource).map_err(Refusal::denied)?;
+        if action == Action::DescribeGroup {
+            let link =
+                self.node.broker.controller.image().group_link(&request.name).map(str::to_owned);
+            return Ok(Response { group_link: link.unwrap_or_default(), ..Response::default() });
+        }
+        check_waivers(&request.waivers).map_err(refuse)?;
         topics::catch_up(&self.node.broker).await;
         let stopping = || Err(not_yet("the broker is stopping"));
         let running = self.run(access, action, &request);
@@ -89,64 +114,74 @@ impl Links {
         action: Action,
         request: &Request,
     ) -> Result<Response, Refusal> {
-        let (name, mut warnings, mut handover) = (&request.name, Vec::new(), None);
-        let audit = |action| access.changed(action, name, &request.topics.join(","));
-        match action {
-            Action::Describe if name.is_empty() => {
+        let name = &request.name;
+        let audit = |action| {
+            let waived = request.waivers.iter().map(|it| format!("waive={it}"));
+            let details = Vec::from_iter(request.topics.iter().cloned().chain(waived));
+            access.changed(action, name, &details.join(","));
+        };
+        let runner = match (action, self.find(name)) {
+            (Action::Describe, _) if name.is_empty() => {
                 let (links, groups_claims) =
                     (self.statuses().await, self.node.broker.security.rules.claims());
                 return Ok(Response { links, groups_claims, ..Response::default() });
             }
-            Action::Describe => {}
-            Action::Create | Action::Replace => {
-                warnings = Box::pin(self.create(access, request)).await?;
-                if request.validates_only {
-                    return Ok(Response { warnings, ..Response::default() });
-                }
+            (Action::Create | Action::Replace, _) => {
+                return Box::pin(self.create(access, request)).await;
+            }
+            (Action::Describe, Err(missing)) => return self.describe_reversed(name, missing),
+            (_, found) => found?,
+        };
+        let mut response = Response::default();
+        match action {
+            Action::Pause | Action::Resume if runner.is_ended() => {
+                return Err(refuse(
+                    "it is promoted, and follows its source no more; reverse or delete it",
+                ));
             }
             Action::Pause => {
-                self.find(name)?.change(Step::Pause(true)).await.map_err(of_controller)?;
+                runner.change(Step::Pause(true)).await.map_err(of_controller)?;
                 audit("pause_link");
             }
             Action::Resume => {
-                resume(&*self.find(name)?, &request.topics).await?;
+                resume(&runner, &request.topics).await?;
                 audit("resume_link");
             }
             Action::Delete => {
-                delete(&*self.find(name)?).await?;
+                Box::pin(delete(&runner, request.is_reversed)).await?;
                 audit("delete_link");
-                return Ok(Response::default());
+                return Ok(response);
             }
-            Action::Promote => {
-                let runner = self.find(name)?;
-                warnings = Box::pin(runner.promote(request, || audit("promote_link"))).await?;
-                if reverse::is_reversal(request) {
-                    warnings.extend(Box::pin(runner.compare_cuts_everywhere()).await);
-                }
-                handover = request.topics.is_empty().then(|| runner.handover());
+            Action::Promote | Action::CheckPromote => {
+                response = Box::pin(runner.promote(request, || audit("promote_link"))).await?;
             }
-            Action::CheckPromote | Action::CheckFailOver => {
-                let (runner, is_promotion) = (self.find(name)?, action == Action::CheckPromote);
-                return Box::pin(runner.dry_run(&request.topics, is_promotion)).await;
+            Action::FailOver | Action::CheckFailOver => {
+                response = Box::pin(runner.fail_over(request, || audit("fail_over_link"))).await?;
             }
-            Action::FailOver => {
-                let runner = self.find(name)?;
-                warnings =
-                    Box::pin(runner.fail_over(&request.topics, || audit("fail_over_link"))).await?;
-            }
+            _ => {}
         }
-        let links = vec![self.find(name)?.status(&request.topics).await];
-        Ok(Response { links, warnings, handover, ..Response::default() })
+        if response.links.is_empty() {
+            response.links.push(runner.status(&request.topics).await);
+        }
+        Ok(response)
+    }
+
+    fn describe_reversed(&self, name: &str, missing: Refusal) -> Result<Response, Refusal> {
+        let link = self.node.broker.controller.image().links.get(name).cloned();
+        let Some(link) = link.filter(|it| it.is_reversed) else { return Err(missing) };
+        let Link { spec, source_cluster_id, .. } = link;
+        let former = Status { spec, source_cluster_id, ..Status::default() };
+        Ok(Response {
+            error_code: missing.code.code().into(),
+            error_message: Some(format!("{}, because it was reversed", missing.message)),
+            reversed: Some(former),
+            ..Response::default()
+        })
     }
 
     fn find(&self, name: &str) -> Result<Arc<Runner>, Refusal> {
-        let missing = || {
-            Refusal::new(
-                ResponseError::ResourceNotFound,
-                format!("link {name:.100} does not exist"),
-            )
-        };
-        self.runner(name).ok_or_else(missing)
+        let missing = format!("link {name:.100} does not exist");
+        self.runner(name).ok_or_else(|| Refusal::new(ResponseError::ResourceNotFound, missing))
     }
 }
 
@@ -174,8 +209,17 @@ async fn resume(runner: &Runner, names: &[String]) -> Result<(), Refusal> {
     Ok(())
 }
 
-async fn delete(runner: &Runner) -> Result<(), Refusal> {
-    match runner.change(Step::Delete(true)).await {
+async fn delete(runner: &Runner, is_reversed: bool) -> Result<(), Refusal> {
+    // Its groups become writable with it, and must not have the positions from before a failover.
+    if runner.topics(&[]).iter().all(|it| !it.is_mirror())
+        && runner.is_ended()
+        && let Some(pending) = runner.hand_over().await
+    {
+        return Err(not_yet(pending.detail));
+    }
+    let step =
+        if is_reversed && runner.is_upgraded() { Step::Reversed(true) } else { Step::Delete(true) };
+    match runner.change(step).await {
         Err(Error::InUse) => {
             let count = runner.topics(&[]).iter().filter(|topic| topic.is_mirror()).count();
             Err(refuse(format!(

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use jangbu_base::protocol::link_status::Lag;
-use jangbu_base::protocol::proto::links::{State, Status};
+use jangbu_base::protocol::proto::links::{Part, State, Status};
 use jangbu_broker::now_ms;
 use jangbu_controller::Topic;
 use jangbu_controller::links::{LinkCheckpoint, Mirror, Step};
@@ -23,7 +23,7 @@ const SETTLED: Duration = Duration::from_secs(15);
 
 impl Runner {
     pub(crate) async fn keep_checkpoint(&self) {
-        let (mut pause, mut all_led) = (INTERVAL, Instant::now());
+        let (mut pause, mut all_led, mut upgraded) = (INTERVAL, Instant::now(), None);
         loop {
             sleep(pause).await;
             let begun = Instant::now();
@@ -34,6 +34,8 @@ impl Runner {
                 if following.flat_map(|topic| &topic.partitions).all(|it| it.end.is_some()) {
                     all_led = Instant::now();
                 }
+                let upgraded = self.is_upgraded().then(|| *upgraded.get_or_insert(begun));
+                self.note_owners(&status, upgraded).await;
                 let stored = self
                     .store_checkpoint(Lag::of_link(&status).ms.max(millis(all_led.elapsed())))
                     .await;
@@ -53,12 +55,27 @@ impl Runner {
             current_ms: now_ms().saturating_sub_unsigned(lag_ms),
             is_behind: lag_ms >= BEHIND_MS,
             parts: self.findings_to_store(),
+            brokers: match self.leaders.last.lock().clone().filter(|_| self.is_upgraded()) {
+                Some(layout) => layout.addresses.clone(),
+                None => old.brokers.clone(),
+            },
         };
         let is_same = LinkCheckpoint { current_ms: old.current_ms, ..new.clone() } == old;
         if is_same && new.current_ms.abs_diff(old.current_ms) < TRAIL_MS {
             return Ok(());
         }
         self.change(Step::Checkpoint(new)).await
+    }
+
+    /// A link of the previous release has owners once every group has had a round since the upgrade became final.
+    async fn note_owners(&self, status: &Status, upgraded: Option<Instant>) {
+        let Some(since_ms) = upgraded.map(|at| millis(at.elapsed())) else { return };
+        let mut ages =
+            status.checks.iter().filter(|it| it.part() == Part::Groups).map(|it| it.age_ms);
+        if self.is(|link| !link.has_owners) && ages.all(|age| age.is_some_and(|ms| ms < since_ms)) {
+            // The next checkpoint repeats it.
+            let _ = self.change(Step::HasOwners(true)).await;
+        }
     }
 
     async fn note_caught_up(&self, status: &Status) -> Result<(), jangbu_controller::Error> {

@@ -7,7 +7,6 @@
 //! Not here: sharing a connection (`fetcher.rs`), what a batch means (`batches.rs`), writing it (`copier/append.rs`).
 
 mod append;
-mod prefix;
 mod schemas;
 
 use std::sync::Arc;
@@ -111,12 +110,8 @@ impl Copier {
                 Stop::Diverged(reason) => (reason, Some(true)),
                 Stop::Unsupported(reason) => (reason, Some(false)),
             };
-            jangbu_log::debug!(
-                topic = self.place.0,
-                partition = self.place.1,
-                reason,
-                "mirroring was interrupted"
-            );
+            let (topic, partition) = &self.place;
+            jangbu_log::debug!(topic, partition, reason, "mirroring was interrupted");
             self.progress.lock().disconnect(reason.clone());
             if let Some(has_diverged) = has_diverged {
                 self.runner.fail(&self.topic, &reason, has_diverged).await;
@@ -129,15 +124,10 @@ impl Copier {
     async fn copy(&self, deposed: &CancellationToken) -> Result<std::convert::Infallible, Stop> {
         let (name, index) = &self.place;
         let layout = self.runner.layout(Instant::now()).await?;
-        let missing =
-            || format!("the source does not have topic {name} with this id, or its ACLs hide it");
-        let id = layout.source_of(&self.topic).ok_or_else(missing)?.id;
+        let id = layout.source_of(&self.topic).ok_or_else(|| layout::missing(name))?.id;
         let leader = layout.leader(name, *index)?;
         self.progress.lock().attempt = Some((leader.epoch, deposed.clone()));
         let mut cursor = self.resume(leader).await?;
-        if self.copy_prefix(&layout, &mut cursor).await? {
-            cursor = self.resume(leader).await?;
-        }
         let checks_schemas = self.runner.checks_schemas().await;
         let target =
             Target { name: topic_name(name), id, index: *index, leader_epoch: leader.epoch };
@@ -162,7 +152,7 @@ impl Copier {
             self.progress.lock().source_start = Some(fetched.log_start);
             let batches = self.split(&mut fetched, cursor.position)?;
             if checks_schemas {
-                self.runner.await_schemas(self.topic.id, &batches).await?;
+                self.runner.await_schemas(&batches).await?;
             }
             let appending = self.append(&mut cursor, batches, fetched.high_watermark);
             let appending = timeout(3 * COMMIT_TIMEOUT, appending);
@@ -267,11 +257,16 @@ impl Copier {
         )
     }
 
-    /// Records a difference from the source that does not stop mirroring.
-    async fn warn(&self, warning: String) -> Result<(), Stop> {
+    /// Records a loss that does not stop mirroring: the first of all, and the first that `is_expiry`.
+    async fn warn(&self, warning: String, is_expiry: bool) -> Result<(), Stop> {
+        let is_expiry = is_expiry && self.runner.is_upgraded();
         let is_new = self.runner.change_mirror(&self.topic, |mirror| {
-            let is_new = mirror.warning.is_empty() && mirror.state() == State::Mirroring;
-            is_new.then(|| mirror.warning.clone_from(&warning))
+            let is_new = mirror.warning.is_empty() || (is_expiry && !mirror.has_expired_records);
+            (is_new && mirror.state() == State::Mirroring).then(|| {
+                let separator = if mirror.warning.is_empty() { "" } else { "; " };
+                mirror.warning = format!("{}{separator}{warning}", mirror.warning);
+                mirror.has_expired_records |= is_expiry;
+            })
         });
         if is_new.await? {
             jangbu_log::warn!(link = self.runner.link.name, "{warning}");

@@ -84,5 +84,8 @@ async fn settle(links: &Links, id: PartitionId) -> Result<(), Error> {
     let runner = links.runners.lock().get(&mirror.link).map(|(runner, _)| runner.clone());
     let source_end =
         runner.and_then(|runner| runner.led.lock().get(&id)?.progress.lock().source_end);
-    partition.end_mirror(mirror.generation, source_end, now_ms()).await
+    // The offsets of a source that was rolled back say nothing about what is missing.
+    partition
+        .end_mirror(mirror.generation, source_end.filter(|_| !mirror.has_diverged), now_ms())
+        .await
 }

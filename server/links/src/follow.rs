@@ -10,8 +10,8 @@ mod configs;
 mod ends;
 pub(crate) mod enforcement;
 mod gaps;
-mod groups;
-mod schemas;
+pub(crate) mod groups;
+pub(crate) mod schemas;
 mod selection;
 pub(crate) mod topics;
 mod transitions;
@@ -21,17 +21,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use jangbu_base::protocol::link_status::{finding, part_name};
+use jangbu_base::protocol::link_findings::{Cause, Kind, Severity, finding};
+use jangbu_base::protocol::link_status::part_name;
 pub(crate) use jangbu_base::protocol::proto::links::Part;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
 use jangbu_base::protocol::proto::links::{Check, Finding, Status};
 use jangbu_base::protocol::proto::metadata::link_checkpoint::Findings;
 use jangbu_base::security::acl::Acl;
+use jangbu_controller::links::is_locked;
 use jangbu_panics::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::groups::ends_with_final_copy;
-pub(crate) use self::selection::unmatched;
 use crate::runner::{Runner, ago, millis};
 use crate::source::{Result, Source};
 
@@ -49,10 +48,9 @@ const OVERDUE: Duration = Duration::from_secs(60);
 /// Findings of one part that are listed, and stored in a checkpoint.
 const FINDINGS_MAX: usize = 1000;
 const STORED_MAX: usize = 50;
-/// Obstacles of one part that count as problems.
-const PROBLEMS_MAX: usize = 5;
 
-const OF_CONTROLLER: [Part; 4] = [Part::Topics, Part::Configs, Part::Acls, Part::Schemas];
+pub(crate) const OF_CONTROLLER: [Part; 4] =
+    [Part::Topics, Part::Configs, Part::Acls, Part::Schemas];
 
 #[derive(Debug, Default)]
 struct Outcome {
@@ -61,28 +59,19 @@ struct Outcome {
     /// Of the last round that succeeded, with its start.
     found: Option<(Instant, Vec<Finding>)>,
     running_since: Option<Instant>,
-    /// The start of this node's first round.
-    due_since: Option<Instant>,
 }
 
 #[derive(Default)]
 pub(crate) struct Following {
     outcomes: Mutex<BTreeMap<Part, Outcome>>,
-    /// Held while positions are copied, so that older ones do not replace newer ones.
-    groups: tokio::sync::Mutex<groups::Memory>,
-    /// When the positions were read that this node's groups have.
-    positions_at: Mutex<Option<groups::ReadAt>>,
-    /// Apart from `groups`, which a round holds while it waits for a source that is lost.
-    fallbacks: Mutex<groups::Fallbacks>,
-    /// Why the last attempt to settle the positions in promoted topics has failed.
-    unsettled: Mutex<Option<String>>,
+    groups: groups::Groups,
     /// The source's ACLs in the last round. Held while they are copied, so that older ones do not replace newer ones.
     acls: tokio::sync::Mutex<BTreeSet<Acl>>,
     /// The last round of schemas, with its start.
     schemas: tokio::sync::Mutex<Option<(Instant, Vec<Finding>)>>,
     /// Since when the source has lacked each topic.
     missing: Mutex<BTreeMap<uuid::Uuid, Instant>>,
-    probes: Mutex<selection::Probes>,
+    probe: Mutex<selection::Probe>,
 }
 
 /// The pause after work that began then.
@@ -94,40 +83,59 @@ fn paced(begun: Instant, factor: u32) -> Duration {
     (begun.elapsed() * factor).clamp(INTERVAL, INTERVAL_MAX)
 }
 
-/// The entry for a part that was last checked at this time.
-fn stale(part: Part, checked: Instant) -> Option<Finding> {
-    let (kind, what) = match part {
-        Part::Topics => (Kind::Topic, "topics"),
-        Part::Acls => (Kind::Acl, "ACLs"),
-        Part::Groups => (Kind::Group, "groups"),
+/// The entry for a part whose changes a failover would lose, unless it was checked recently.
+pub(crate) fn stale(part: Part, checked: Option<Instant>) -> Option<Finding> {
+    let kind = match part {
+        Part::Topics => Kind::Topic,
+        Part::Acls => Kind::Acl,
+        Part::Groups => Kind::Group,
         Part::Configs | Part::Schemas | Part::Ends => return None,
     };
+    let name = part_name(part);
     let detail = format!(
-        "the source's {what} were last checked over {STALE:?} ago; their later changes are not copied"
+        "the source's {name} have not been checked in the last {STALE:?}; their later changes are not copied"
     );
-    (checked.elapsed() >= STALE).then(|| finding(kind, Severity::Notice, "", &detail))
+    let remedy = "if that lasts, check the source and the network";
+    let found = finding(Cause::StaleCheck, &name, &detail, remedy);
+    checked.is_none_or(|at| at.elapsed() >= STALE).then(|| Finding { kind: kind.into(), ..found })
+}
+
+/// The entry for a part that cannot be read.
+pub(crate) fn unchecked(part: Part, reason: &str) -> Finding {
+    let remedy = match part {
+        Part::Acls | Part::Schemas | Part::Groups => {
+            format!("resolve that, or define the link with --skip {}", part_name(part))
+        }
+        Part::Topics | Part::Configs | Part::Ends => {
+            "check the source, and the rights of the link's user".to_owned()
+        }
+    };
+    finding(Cause::Unchecked, &part_name(part), reason, &remedy)
+}
+
+pub(crate) fn late(part: Part, limit: Duration) -> String {
+    format!("the source's {} were not checked within {limit:?}", part_name(part))
+}
+
+pub(crate) fn unreachable(reason: &str) -> Finding {
+    let remedy = "restore the connection; without the source, use `jangbu link failover`";
+    finding(Cause::UnreachableSource, "", reason, remedy)
 }
 
 impl Runner {
     pub(crate) async fn follow(&self) {
         let parts = OF_CONTROLLER.into_iter().chain([Part::Groups, Part::Ends]);
         let rounds = join_all(parts.map(|part| self.repeat(part)));
-        tokio::join!(rounds, self.complete_transitions(), self.watch_positions());
+        tokio::join!(rounds, self.complete_transitions(), self.watch_groups());
     }
 
     async fn repeat(&self, part: Part) {
         loop {
             let (begun, mut pause) = (Instant::now(), INTERVAL);
-            let is_own = !OF_CONTROLLER.contains(&part)
-                || self.broker().controller.leads()
-                || self.awaits(part);
-            if !is_own {
+            if !self.is_responsible(part) {
                 self.following.outcomes.lock().remove(&part);
             } else if self.is_due(part) {
-                self.outcome(part, |outcome| {
-                    outcome.running_since = Some(begun);
-                    outcome.due_since.get_or_insert(begun);
-                });
+                self.outcome(part, |outcome| outcome.running_since = Some(begun));
                 let factor = match part {
                     _ if self.is_ended() => 0,
                     // Their rounds mostly wait, and their pace bounds what a failover repeats.
@@ -135,7 +143,7 @@ impl Runner {
                     Part::Topics | Part::Acls => URGENT_COST_FACTOR,
                     Part::Configs | Part::Schemas => COST_FACTOR,
                 };
-                if self.follow_part(part).await.is_ok() && !self.awaits(part) {
+                if self.follow_part(part).await.is_ok() {
                     pause = paced(begun, factor);
                 }
                 self.outcome(part, |outcome| outcome.running_since = None);
@@ -146,9 +154,8 @@ impl Runner {
         }
     }
 
-    /// Whether records that this node has copied wait for a round of this part.
-    fn awaits(&self, part: Part) -> bool {
-        part == Part::Schemas && self.schemas.awaits_round()
+    pub(crate) fn is_responsible(&self, part: Part) -> bool {
+        !OF_CONTROLLER.contains(&part) || self.broker().controller.leads()
     }
 
     fn outcome<T>(&self, part: Part, change: impl FnOnce(&mut Outcome) -> T) -> T {
@@ -157,9 +164,9 @@ impl Runner {
 
     fn is_due(&self, part: Part) -> bool {
         match part {
-            Part::Ends | Part::Groups => true,
+            Part::Ends => true,
             Part::Topics => !self.is_paused() || self.is_ended(),
-            Part::Configs | Part::Acls | Part::Schemas => !self.is_paused() && !self.is_ended(),
+            _ => !self.is_paused() && !self.is_ended(),
         }
     }
 
@@ -188,11 +195,8 @@ impl Runner {
             .iter()
             .any(|(of, it)| it.problem.is_some() && (*of == part || it.problem == problem));
         if let Some(reason) = problem.as_ref().filter(|_| !is_known) {
-            jangbu_log::warn!(
-                link = self.link.name,
-                reason,
-                "the link cannot follow its source; retrying"
-            );
+            let link = &self.link.name;
+            jangbu_log::warn!(link, reason, "the link cannot follow its source; retrying");
         }
         let noted = outcomes.entry(part).or_default();
         noted.problem = problem;
@@ -205,13 +209,8 @@ impl Runner {
     fn findings_of(&self, part: Part) -> Vec<Finding> {
         let found = self.following.outcomes.lock().get(&part).and_then(|it| it.found.clone());
         found.map(|(_, findings)| findings).unwrap_or_else(|| {
-            let stored = self.broker().controller.leads().then(|| self.checkpoint().parts);
-            stored
-                .into_iter()
-                .flatten()
-                .filter(|it| it.part() == part)
-                .flat_map(|it| it.findings)
-                .collect()
+            let stored = self.checkpoint().parts.into_iter().find(|it| it.part() == part);
+            stored.filter(|_| self.broker().controller.leads()).unwrap_or_default().findings
         })
     }
 
@@ -223,66 +222,44 @@ impl Runner {
         OF_CONTROLLER.into_iter().map(of).filter(|it| !it.findings.is_empty()).collect()
     }
 
-    /// The problems, findings and checks of this node's parts.
+    /// The findings and checks of this node's parts.
     pub(crate) fn report_parts(&self) -> Status {
-        let (mut status, mut problems) = (Status::default(), BTreeSet::new());
+        let (mut status, is_ended) = (Status::default(), self.is_ended());
+        let follows = !is_ended && !self.is_paused();
+        let outage = self.leaders.outage().filter(|_| follows);
         let is_failover =
-            || self.topics(&[]).iter().flat_map(|it| &it.mirror).any(|it| it.is_failover);
+            self.topics(&[]).iter().flat_map(|it| &it.mirror).any(|it| it.is_failover);
         for part in OF_CONTROLLER.into_iter().chain([Part::Groups]) {
-            let mut findings = self.findings_of(part);
-            if part == Part::Schemas {
-                findings.extend(self.schema_finding());
+            // What a failover has left behind stays listed.
+            if !is_ended
+                || part == Part::Topics
+                || (is_failover && matches!(part, Part::Acls | Part::Schemas))
+            {
+                status.findings.extend(self.findings_of(part));
             }
-            if self.is_ended() {
-                // What a failover has left behind stays listed. A round that began earlier may still wait for a lost source.
-                if part == Part::Topics
-                    || (matches!(part, Part::Acls | Part::Schemas) && is_failover())
-                {
-                    status.findings.extend(findings);
-                }
-                continue;
-            }
-            let (problem, checked, due_since) = self.outcome(part, |it| {
-                let is_overdue = it.running_since.is_some_and(|since| since.elapsed() >= OVERDUE);
-                let overdue = || {
-                    format!(
-                        "the link has not completed a check of {} for a minute",
-                        part_name(part)
-                    )
-                };
-                (
-                    it.problem.clone().or_else(|| is_overdue.then(overdue)),
-                    it.found.as_ref().map(|(at, _)| *at),
-                    it.due_since,
-                )
+            let (problem, checked, running) = self.outcome(part, |it| {
+                (it.problem.clone(), it.found.as_ref().map(|(at, _)| *at), it.running_since)
             });
-            status
-                .findings
-                .extend(problem.iter().map(|it| finding(Kind::Source, Severity::Warning, "", it)));
-            let obstacles = findings.iter().filter(|it| it.severity() == Severity::Obstacle);
-            problems
-                .extend(obstacles.take(PROBLEMS_MAX).map(|it| it.detail.clone()).chain(problem));
-            status.findings.extend(findings);
-            if !self.skips(part) {
+            let is_overdue = running.is_some_and(|since| since.elapsed() >= OVERDUE);
+            let problem = problem.or_else(|| is_overdue.then(|| late(part, OVERDUE)));
+            let problem = problem.filter(|_| follows && outage.is_none());
+            status.findings.extend(problem.map(|reason| unchecked(part, &reason)));
+            if !is_ended && !self.skips(part) {
                 status.checks.push(self.check_of(part, checked));
-                let since = checked.or(due_since).filter(|_| !self.is_paused());
-                status.findings.extend(since.and_then(|at| stale(part, at)));
+                status
+                    .findings
+                    .extend(stale(part, checked).filter(|_| follows && self.is_responsible(part)));
             }
         }
-        status.findings.extend(self.following.unsettled.lock().iter().map(|reason| {
-            let detail = format!("some group offsets have not been adjusted to the promoted topics yet, so do not start their consumers: {reason}");
-            finding(Kind::Group, Severity::Warning, "", &detail)
-        }));
-        let is_unexplained = status.findings.iter().all(|it| it.kind() != Kind::Source);
-        let follows = !self.is_ended() && !self.is_paused();
-        if let Some(silence) = self.leaders.silence().filter(|_| is_unexplained && follows) {
-            status.findings.push(finding(Kind::Source, Severity::Warning, "", &silence));
-            problems.insert(silence);
-        }
+        status.findings.extend(outage.as_deref().map(unreachable));
         status.findings.extend(self.findings_of(Part::Ends));
         status.findings.extend(self.unreadable_tiers());
+        status.findings.extend(self.missing_schemas().chain(self.incomplete_findings()));
         status.findings.extend(self.unread_groups().into_iter().chain(self.missing_keys()));
-        Status { problems: problems.into_iter().collect(), ..status }
+        if is_ended && self.is(|link| link.groups.values().any(|it| is_locked(it.state()))) {
+            status.findings.push(pending_handover("their coordinators have not handed them over"));
+        }
+        status
     }
 
     /// `round` is the start of the part's last complete round.
@@ -290,7 +267,7 @@ impl Runner {
         let (mut at, mut shards) = (round, 0);
         if part == Part::Groups {
             let led = self.node.coordinators.groups.led_shards();
-            let read = self.following.positions_at.lock();
+            let read = self.following.groups.positions_at.lock();
             at = read.as_ref().map(|it| it.time);
             shards = read.as_ref().map_or(0, |it| it.shards.intersection(&led).count());
         }
@@ -298,7 +275,7 @@ impl Runner {
         Check { part: part.into(), age_ms: at.map(|at| millis(at.elapsed())), shards }
     }
 
-    fn skips(&self, part: Part) -> bool {
+    pub(crate) fn skips(&self, part: Part) -> bool {
         match part {
             Part::Acls => self.link.spec.skips_acls,
             Part::Schemas => self.link.spec.skips_schemas,
@@ -314,19 +291,22 @@ impl Runner {
     }
 }
 
+pub(crate) fn pending_handover(reason: &str) -> Finding {
+    let detail = format!("some groups are still read-only: {reason}");
+    let remedy = "their clients wait, and the link keeps trying; see `jangbu cluster health`";
+    finding(Cause::PendingHandover, "", &detail, remedy)
+}
+
 /// At most `count_max` findings, obstacles first, and one that counts the others.
 fn bounded(findings: &[Finding], count_max: usize) -> Vec<Finding> {
     let mut findings = findings.to_vec();
     findings
         .sort_by_key(|it| (it.severity() != Severity::Obstacle, it.severity() == Severity::Notice));
     if let Some(first) = findings.get(count_max).cloned() {
-        let detail = format!(
-            "{} more are not listed, among them: {}",
-            findings.len() - count_max,
-            first.detail
-        );
+        let more = findings.len() - count_max;
+        let detail = format!("{more} more are not listed, among them: {}", first.detail);
         findings.truncate(count_max);
-        findings.push(finding(first.kind(), first.severity(), "", &detail));
+        findings.push(Finding { name: "*".to_owned(), detail, topics: Vec::new(), ..first });
     }
     findings
 }

@@ -1,12 +1,13 @@
 //! The source's topics and their leaders at one moment, and the offsets of their partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use jangbu_wire::gaps::{Gaps, LIST_OFFSETS_TAG};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{ListOffsetsRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
@@ -18,11 +19,14 @@ use jangbu_controller::Topic;
 
 /// A broker that takes longer does not delay the offsets of the others.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(8);
+const ADDRESSES_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     pub(crate) cluster_id: String,
     pub(crate) brokers: Vec<i32>,
+    /// Of the first brokers, separated by commas.
+    pub(crate) addresses: String,
     /// Without those that the source marks as internal.
     pub(crate) topics: BTreeMap<String, SourceTopic>,
 }
@@ -75,7 +79,13 @@ impl From<MetadataResponse> for Layout {
             let name = topic.name.filter(|_| is_complete && !leaders.is_empty())?;
             Some((name.to_string(), SourceTopic { id: topic.topic_id, leaders }))
         });
+        let address = |it: &MetadataResponseBroker| match it.host.contains(':') {
+            true => format!("[{:.255}]:{}", &*it.host, it.port),
+            false => format!("{:.255}:{}", &*it.host, it.port),
+        };
+        let addresses: BTreeSet<_> = response.brokers.iter().map(address).collect();
         Self {
+            addresses: Vec::from_iter(addresses.into_iter().take(ADDRESSES_MAX)).join(","),
             cluster_id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
             brokers: response.brokers.iter().map(|broker| broker.node_id.0).collect(),
             topics: topics.collect(),
@@ -192,6 +202,10 @@ pub(crate) fn informed(response: MetadataResponse) -> Result<MetadataResponse> {
     is_informed
         .then_some(response)
         .ok_or_else(|| "the source's broker is still starting".to_owned())
+}
+
+pub(crate) fn missing(topic: &str) -> String {
+    format!("the source does not have topic {topic} with this id, or its ACLs hide it")
 }
 
 /// The first `count` partitions of a topic.

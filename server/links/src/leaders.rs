@@ -3,12 +3,13 @@
 //! A Kafka broker that has lost its controller keeps its old metadata, and responds as the leader that it was.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use jangbu_panics::sync::Mutex;
 use kafka_protocol::messages::MetadataResponse;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::layout::{Layout, informed};
@@ -19,7 +20,9 @@ use crate::source::Result;
 const SPACING: Duration = Duration::from_millis(100);
 const OPINION_TIMEOUT: Duration = Duration::from_secs(8);
 /// A source that owes its metadata for this long is listed. The request itself fails much later.
-const SILENCE: Duration = Duration::from_secs(7);
+pub(crate) const SILENCE: Duration = Duration::from_secs(7);
+/// After this, another broker is asked too.
+const HEDGE: Duration = Duration::from_secs(2);
 /// Brokers that must respond, and that are asked at the same time.
 const OPINIONS: usize = 2;
 const ASKED_MAX: usize = OPINIONS + 1;
@@ -30,7 +33,12 @@ pub(crate) struct Leaders {
     layout: tokio::sync::Mutex<Option<(Instant, Result<Arc<Layout>>)>>,
     /// When the last request for it began, and what says that it has ended.
     request: Mutex<Option<(Instant, CancellationToken)>>,
-    /// A broker that had newer metadata than the one that the connection chose.
+    /// The last layout of the link's source, and why the last request has failed.
+    pub(crate) last: Mutex<Option<Arc<Layout>>>,
+    failure: Mutex<Option<String>>,
+    /// After each failure, the next connection uses the other list: the definition's brokers, or the learned ones.
+    tries_learned: AtomicBool,
+    /// A broker that had newer metadata than the one that the connection chose, or had it sooner.
     preferred: Mutex<Option<i32>>,
     confirmation: tokio::sync::Mutex<Confirmation>,
 }
@@ -44,12 +52,20 @@ struct Confirmation {
 }
 
 impl Leaders {
-    /// The problem with a source that accepts requests but does not respond.
-    pub(crate) fn silence(&self) -> Option<String> {
+    /// Why the source cannot be used, if it cannot.
+    pub(crate) fn outage(&self) -> Option<String> {
         let (at, ended) = self.request.lock().clone()?;
         let is_silent = !ended.is_cancelled() && at.elapsed() >= SILENCE;
-        is_silent.then(|| format!("the source has not responded for more than {SILENCE:?}"))
+        self.failure.lock().clone().or_else(|| is_silent.then(silence))
     }
+
+    pub(crate) fn tries_learned(&self) -> bool {
+        self.tries_learned.load(Ordering::Relaxed)
+    }
+}
+
+pub(crate) fn silence() -> String {
+    format!("the source has not responded for more than {SILENCE:?}")
 }
 
 impl Runner {
@@ -78,8 +94,21 @@ impl Runner {
         let (at, ended) = (Instant::now(), CancellationToken::new());
         *self.leaders.request.lock() = Some((at, ended.clone()));
         let _ends = ended.drop_guard();
-        let layout = self.metadata(None).await.map(|response| Arc::new(response.into()));
-        if layout.is_err() {
+        let mut layout = self.metadata(None).await.map(|response| Arc::new(Layout::from(response)));
+        let checked = layout.clone().and_then(|it| self.check_cluster(&it).map(|()| it));
+        if self.leaders.tries_learned() {
+            // Another cluster may have got that address, which says nothing about the source.
+            layout.clone_from(&checked);
+        }
+        *self.leaders.failure.lock() = checked.as_ref().err().cloned();
+        if let Ok(checked) = checked {
+            *self.leaders.last.lock() = Some(checked);
+        } else if layout.is_err() {
+            let learned = self.checkpoint().brokers;
+            let is_next = !learned.is_empty()
+                && learned != self.link.spec.source
+                && !self.leaders.tries_learned();
+            self.leaders.tries_learned.store(is_next, Ordering::Relaxed);
             self.disconnect().await;
         }
         known.insert((at, layout)).1.clone()
@@ -88,15 +117,37 @@ impl Runner {
     /// Of all topics, or of one.
     pub(crate) async fn metadata(&self, topic: Option<&str>) -> Result<MetadataResponse> {
         let source = self.source().await?;
-        let preferred = *self.leaders.preferred.lock();
-        if preferred.is_some() {
-            let response = timeout(OPINION_TIMEOUT, source.metadata(preferred, topic)).await;
-            match response.ok().and_then(|it| it.and_then(informed).ok()) {
-                Some(response) => return Ok(response),
-                None => *self.leaders.preferred.lock() = None,
+        let (preferred, last) = (*self.leaders.preferred.lock(), self.leaders.last.lock().clone());
+        let ask = |broker| {
+            let source = &source;
+            async move { source.metadata(broker, topic).await.and_then(informed) }
+        };
+        let first = async {
+            if preferred.is_some() {
+                match timeout(OPINION_TIMEOUT, ask(preferred)).await {
+                    Ok(Ok(response)) => return Ok(response),
+                    _ => *self.leaders.preferred.lock() = None,
+                }
             }
+            ask(None).await
+        };
+        let others = async {
+            sleep(HEDGE).await;
+            for broker in
+                last.map(|it| it.brokers.clone()).filter(|it| it.len() > 1).unwrap_or_default()
+            {
+                if let Ok(Ok(response)) = timeout(HEDGE, ask(Some(broker))).await {
+                    *self.leaders.preferred.lock() = Some(broker);
+                    return Some(response);
+                }
+            }
+            None
+        };
+        tokio::select! {
+            biased;
+            response = first => response,
+            Some(response) = others => Ok(response),
         }
-        source.metadata(None, topic).await.and_then(informed)
     }
 
     /// A layout as of `since`, after two brokers were asked at `confirmed_since` or later whether they know newer leaders.

@@ -105,6 +105,7 @@ impl Links {
     fn runners(&self) -> Vec<Arc<Runner>> {
         let mut runners = self.runners.lock();
         let defined: BTreeMap<_, _> = (self.node.broker.controller.image().links.iter())
+            .filter(|(_, link)| !link.is_reversed)
             .map(|(name, link)| (name.clone(), runner::Definition::of(name, link)))
             .collect();
         runners.retain(|name, (runner, _)| defined.get(name) == Some(&runner.link));

@@ -1,19 +1,18 @@
 //! Requests about links between nodes. A node serves its own without the network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
-use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Part, PeerRequest, PeerResponse, Spec};
+use jangbu_base::protocol::proto::links::{Finding, PeerRequest, PeerResponse, Spec};
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 use jangbu_replication::peer;
 use prost::Message;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::Links;
 use crate::follow::enforcement;
@@ -30,47 +29,36 @@ impl Links {
     pub async fn serve(self: Arc<Self>, request: Bytes) -> Result<Bytes> {
         let kind = decode::<PeerRequest>(request)?.kind.ok_or("unknown link request")?;
         let runner = |name| self.runner(name).ok_or("the node does not know the link yet");
+        if !matches!(kind, Kind::Report(_) | Kind::Check(_)) {
+            self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
+        }
+        let with = |findings| PeerResponse { findings, ..PeerResponse::default() };
         let response = match &kind {
             Kind::Report(asked) => runner(&asked.name)?.report(&asked.topics),
-            Kind::Check(spec) => {
-                check(&self.node.broker, spec).await.map(|_| PeerResponse::default())?
-            }
-            Kind::SettleGroups(asked) => {
-                self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
-                let is_failover = asked.action() == Action::FailOver;
-                runner(&asked.name)?.settle_positions(&asked.topics, is_failover).await?
-            }
-            Kind::FollowGroups(asked) => {
-                self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
-                let runner = runner(&asked.name)?;
-                let (groups, _) =
-                    tokio::join!(runner.follow_part(Part::Groups), runner.follow_part(Part::Ends));
-                groups.map(|_| PeerResponse::default())?
-            }
-            Kind::CompareCuts(asked) => {
-                self.node.broker.controller.linearize().await.map_err(|error| error.to_string())?;
-                runner(&asked.name)?.compare_cuts().await?
-            }
-            Kind::CopyGroups(asked) => {
-                runner(&asked.name)?
-                    .copy_final_positions(&asked.topics, asked.handover.is_some())
-                    .await?
-            }
+            Kind::Check(spec) => with(check(&self.node.broker, spec).await?.findings),
+            Kind::CheckGroups(asked) => self.draft(asked).shared_groups().await?,
+            Kind::SettleGroups(asked) => runner(&asked.name)?.settle_groups(asked).await?,
+            Kind::FollowGroups(asked) => runner(&asked.name)?.review_here().await,
+            Kind::CompareCuts(asked) => runner(&asked.name)?.compare_cuts().await?,
+            Kind::CopyGroups(asked) => runner(&asked.name)?.copy_final_positions(asked).await?,
         };
         Ok(response.encode_to_vec().into())
     }
 }
 
-/// Sends a request to the other live nodes. An error names its node.
-pub(crate) async fn call_others(
+/// Runs `own` on this node, and sends the same request to the others.
+pub(crate) async fn call_all(
     broker: &Broker,
     kind: Kind,
     limit: Duration,
+    own: impl Future<Output = Result<PeerResponse>>,
 ) -> Vec<Result<PeerResponse>> {
-    call_each(broker, kind, limit).await.into_values().collect()
+    let (own, others) = tokio::join!(timeout(limit, Box::pin(own)), call_each(broker, kind, limit));
+    let own = own.unwrap_or_else(|_| Err(format!("node {}: the request timed out", broker.id())));
+    others.into_values().chain([own]).collect()
 }
 
-/// As [`call_others`], by node.
+/// Sends a request to the other live nodes. An error names its node.
 pub(crate) async fn call_each(
     broker: &Broker,
     kind: Kind,
@@ -91,27 +79,47 @@ pub(crate) async fn call_each(
     join_all(others.map(call)).await.into_iter().collect()
 }
 
-/// Connects to every broker of a source and to its registry, and compares its access rules.
-pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<(Arc<dyn Source>, Layout)> {
+/// A source that this node can use.
+pub(crate) struct Checked {
+    pub(crate) source: Arc<dyn Source>,
+    pub(crate) layout: Layout,
+    /// How this node's access rules are weaker than the source's.
+    pub(crate) findings: Vec<Finding>,
+}
+
+/// Connects to each broker of a source that leads a partition, and to its registry. One that has just died gets time to be replaced.
+pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<Checked> {
+    let mut failure = format!("{} did not respond within {CHECK_TIMEOUT:?}", spec.source);
     let checking = async {
-        let source = source::connect(broker, spec).await?;
-        let layout = Layout::from(informed(source.metadata(None, None).await?)?);
-        let opened = join_all(layout.brokers.iter().map(|id| source.open(*id))).await;
-        for (id, opened) in layout.brokers.iter().zip(opened) {
-            opened.map_err(|reason| {
-                format!("cannot reach broker {id} at its advertised address: {reason}")
-            })?;
-        }
-        enforcement::check(broker, spec, &*source).await?;
+        let source = source::connect(broker, spec, None).await?;
+        let layout = loop {
+            let layout = Layout::from(informed(source.metadata(None, None).await?)?);
+            let leaders = layout.topics.values().flat_map(|it| &it.leaders).map(|it| it.broker);
+            let leaders: BTreeSet<_> = leaders.filter(|id| layout.brokers.contains(id)).collect();
+            let opened =
+                join_all(leaders.iter().map(|id| timeout(CHECK_TIMEOUT / 3, source.open(*id))))
+                    .await;
+            let reasons = opened
+                .into_iter()
+                .map(|it| it.map_or(Some("it does not respond".to_owned()), Result::err));
+            let Some((id, reason)) =
+                leaders.iter().zip(reasons).find_map(|(id, it)| Some((id, it?)))
+            else {
+                break layout;
+            };
+            failure = format!("cannot reach broker {id} at its advertised address: {reason}");
+            sleep(CHECK_TIMEOUT / 24).await;
+        };
+        let findings = enforcement::check(broker, spec, &*source).await?;
         if !spec.skips_schemas {
             check_registry(&*source).await.map_err(|reason| {
                 format!("{reason}; name the registry with --registry, or use --skip schemas")
             })?;
         }
-        Ok((source, layout))
+        Ok(Checked { source, layout, findings })
     };
-    let silent = || format!("{} did not respond within {CHECK_TIMEOUT:?}", spec.source);
-    timeout(CHECK_TIMEOUT, checking).await.unwrap_or_else(|_| Err(silent()))
+    let checked = timeout(CHECK_TIMEOUT, checking).await;
+    checked.unwrap_or(Err(failure))
 }
 
 async fn check_registry(source: &dyn Source) -> Result<()> {

@@ -5,7 +5,7 @@
 mod round;
 mod side;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
@@ -16,7 +16,6 @@ use jangbu_schemas::frame::Tag;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use self::side::Side;
 use crate::source::Result;
 
 /// The result of one round of [`follow`].
@@ -24,12 +23,24 @@ use crate::source::Result;
 pub struct Copied {
     /// The source has any schema.
     pub has_schemas: bool,
-    /// Each subject that is not wholly copied, in order, with a reason and a remedy. The text is stable between rounds.
-    /// `(global)` stands for the registry's own settings and its last id.
-    pub skipped: Vec<(String, String)>,
+    /// Each subject that is not wholly copied. `(global)` stands for the registry's own settings and its last id.
+    pub skipped: BTreeMap<String, Skipped>,
+    /// The ids that the target has from the source, with the same meaning.
+    pub ids: BTreeSet<i32>,
+    /// Of both registries.
+    pub highest_id: i32,
     /// The target's subjects that the source does not own and that are not copies of the source's: only on the target, or in
     /// conflict. Holding subjects are left out.
     pub own: Vec<String>,
+}
+
+/// Why a subject is not wholly copied. The text is stable between rounds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Skipped {
+    pub reason: String,
+    pub remedy: &'static str,
+    /// One of its ids means another schema in the target.
+    pub is_clash: bool,
 }
 
 /// Makes `target`, which must be a link's own registry, follow `source`. No id stops resolving or changes its meaning.
@@ -44,11 +55,7 @@ pub fn follow<'a>(
     target: &'a Registry,
     source_owns: &'a dyn Fn(&str) -> bool,
 ) -> LocalBoxFuture<'a, anyhow::Result<Copied>> {
-    Box::pin(async move {
-        // The target first, so that a subject which another node has just copied does not look like its own.
-        let target = Side::list(target, "target").await?;
-        round::run(Side::list(source, "source").await?, target, source_owns).await
-    })
+    Box::pin(round::run(source, target, source_owns, false))
 }
 
 /// A client for this node's registry, with an empty cache.
@@ -58,18 +65,19 @@ pub(crate) fn own(node: &Arc<dyn InProcess>) -> Result<Registry> {
     Registry::with_security(config, security).map_err(|error| error.to_string())
 }
 
-/// Runs [`follow`] without changing the subjects in `kept`.
+/// Runs [`follow`] without changing the subjects in `kept`, or with `is_dry` any.
 pub(crate) async fn copy(
     source: Registry,
     target: Registry,
     kept: Option<BTreeSet<String>>,
+    is_dry: bool,
 ) -> Result<Copied> {
     let ((mut sender, copied), runtime) = (oneshot::channel(), Handle::current());
     // The future parses schemas and is not `Send`, so it gets a thread, until the caller stops waiting.
     spawn_blocking(move || {
         runtime.block_on(async {
             tokio::select! {
-                copied = follow_unless_kept(&source, &target, kept) => drop(sender.send(copied)),
+                copied = follow_unless_kept(&source, &target, kept, is_dry) => drop(sender.send(copied)),
                 () = sender.closed() => {}
             }
         });
@@ -82,15 +90,17 @@ async fn follow_unless_kept(
     source: &Registry,
     target: &Registry,
     kept: Option<BTreeSet<String>>,
+    is_dry: bool,
 ) -> anyhow::Result<Copied> {
     let source_owns = |subject: &str| kept.as_ref().is_some_and(|kept| !kept.contains(subject));
-    let copied = follow(source, target, &source_owns).await?;
-    let skipped: BTreeSet<_> = copied.skipped.iter().map(|(subject, _)| &**subject).collect();
-    let own: BTreeSet<_> = copied.own.iter().map(String::as_str).collect();
-    if kept.is_some() || skipped.is_subset(&own) {
+    let copied = Box::pin(round::run(source, target, &source_owns, is_dry)).await?;
+    let lags = |subject: &str| {
+        copied.skipped.contains_key(subject) && copied.own.iter().all(|it| it != subject)
+    };
+    if kept.is_some() || !copied.skipped.keys().any(|it| lags(it)) {
         return Ok(copied);
     }
-    follow(source, target, &|subject| skipped.contains(subject) && !own.contains(subject)).await
+    Box::pin(round::run(source, target, &lags, is_dry)).await
 }
 
 /// Whether `registry` has a schema, even one that the caller may not read.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use jangbu_base::platform;
-use jangbu_base::protocol::link_status;
-use jangbu_base::protocol::proto::links::{Spec, State};
+use jangbu_base::protocol::proto::links::{Request, Spec, State};
+use jangbu_base::protocol::{link_status, version};
 use jangbu_broker::Broker;
 pub(crate) use jangbu_controller::links::replacement;
 use jangbu_controller::links::{self, Item, Link, Mirror, SetMirrors, Step};
@@ -14,7 +14,7 @@ use jangbu_controller::{Error, Topic};
 use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use jangbu_replication::partition::Partition;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::Node;
@@ -73,12 +73,15 @@ pub(crate) struct Runner {
     credentials_modified: Mutex<Option<SystemTime>>,
     fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
     stop: CancellationToken,
+    /// Its definition is not stored. It only compares the clusters.
+    is_draft: bool,
 }
 
 impl Runner {
-    pub(crate) fn start(node: Node, link: Definition) -> (Arc<Self>, DropGuard) {
+    pub(crate) fn draft(node: Node, link: Definition) -> Self {
         let budget = Budget::new(node.broker.admission.clone(), link.spec.rate_bytes);
-        let runner = Arc::new(Self {
+        Self {
+            is_draft: true,
             stop: node.broker.draining.child_token(),
             node,
             link,
@@ -90,7 +93,11 @@ impl Runner {
             leaders: Leaders::default(),
             schemas: SchemaGate::default(),
             fetchers: Mutex::default(),
-        });
+        }
+    }
+
+    pub(crate) fn start(node: Node, link: Definition) -> (Arc<Self>, DropGuard) {
+        let runner = Arc::new(Self { is_draft: false, ..Self::draft(node, link) });
         let running = Arc::clone(&runner);
         runner.spawn(runner.stop.clone(), async move {
             tokio::join!(running.keep_copiers(), running.follow(), running.keep_checkpoint());
@@ -114,12 +121,51 @@ impl Runner {
         image.links.get(&self.link.name).filter(|link| link.id == self.link.id).map(read)
     }
 
+    /// Whether the link exists, and `holds`.
+    pub(crate) fn is(&self, holds: impl FnOnce(&Link) -> bool) -> bool {
+        self.read(holds) == Some(true)
+    }
+
+    /// A request about this link, for another node.
+    pub(crate) fn request(&self) -> Request {
+        Request { name: self.link.name.clone(), ..Request::default() }
+    }
+
+    /// Waits until `find` finds no topic. Returns one that is left after `limit`.
+    pub(crate) async fn await_none(
+        &self,
+        limit: Duration,
+        find: impl Fn() -> Option<Arc<Topic>>,
+    ) -> Option<Arc<Topic>> {
+        let mut changes = self.broker().controller.changes();
+        let _ =
+            timeout(limit, async { while find().is_some() && changes.changed().await.is_ok() {} })
+                .await;
+        find()
+    }
+
     pub(crate) fn is_paused(&self) -> bool {
         self.read(|link| link.is_paused).unwrap_or(true)
     }
 
     pub(crate) fn is_ended(&self) -> bool {
-        self.read(|link| link.is_ended).unwrap_or(true)
+        self.read(|link| link.is_ended).unwrap_or(!self.is_draft)
+    }
+
+    pub(crate) fn is_draft(&self) -> bool {
+        self.is_draft
+    }
+
+    /// Whether every broker understands claims and waivers.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.broker().controller.image().metadata_version >= version::LINK_CLAIMS
+    }
+
+    /// Those of the definition, of a failover, and `more`.
+    pub(crate) fn waivers(&self, more: &[String]) -> Vec<String> {
+        let given = |item| if let Item::Waiver(waiver) = item { Some(waiver) } else { None };
+        let given = self.kept().into_iter().filter_map(given);
+        self.link.spec.waivers.iter().chain(more).cloned().chain(given).collect()
     }
 
     /// What the link does not make equal to its source.
@@ -133,7 +179,7 @@ impl Runner {
         let removed = remove.chunks(KEPT_TOGETHER_MAX).map(|some| links::keep(&[], some));
         let changes: Vec<_> = added.chain(removed).collect();
         for change in changes {
-            self.change(Step::Keep(change)).await.map_err(|error| error.to_string())?;
+            self.record(Step::Keep(change)).await?;
         }
         Ok(())
     }
@@ -153,7 +199,10 @@ impl Runner {
         }
         let modified = source::credentials_modified(self.broker(), &self.link.spec).await;
         *self.credentials_modified.lock() = modified;
-        Ok(Arc::clone(source.insert(source::connect(self.broker(), &self.link.spec).await?)))
+        let learned = Some(self.checkpoint().brokers)
+            .filter(|it| !it.is_empty() && self.leaders.tries_learned());
+        let connected = source::connect(self.broker(), &self.link.spec, learned).await?;
+        Ok(Arc::clone(source.insert(connected)))
     }
 
     /// The next attempt reads the credentials again, and starts from the bootstrap brokers.
@@ -205,15 +254,16 @@ impl Runner {
         let mut led = self.led.lock();
         let mut before = std::mem::take(&mut *led);
         for topic in topics {
-            let generation = topic.mirror.as_ref().map_or(0, |mirror| mirror.generation);
+            let generation = generation_of(&topic);
             let copies = !is_paused && state_of(&topic) == State::Mirroring;
             for (index, partition) in self.led_partitions(&topic) {
                 let old = before
                     .remove(&partition.id())
                     .filter(|old| Arc::ptr_eq(&old.partition, &partition));
                 // What a failover has not copied is known only from an end that is read after it.
-                if let Some(old) =
-                    old.as_ref().filter(|old| is_failed_over(&topic) && !is_failed_over(&old.topic))
+                if let Some(old) = &old
+                    && is_failed_over(&topic)
+                    && !is_failed_over(&old.topic)
                 {
                     old.progress.lock().forget_confirmation();
                 }
@@ -264,18 +314,24 @@ impl Runner {
         self.broker().controller.change_link(&self.link.name, self.link.id, step).await
     }
 
+    /// The same, with the error as text.
+    pub(crate) async fn record(&self, step: Step) -> Result<()> {
+        self.change(step).await.map_err(|error| error.to_string())
+    }
+
+    /// For a step that the previous release lacks. It is left out until the upgrade is final.
+    pub(crate) async fn change_if_final(&self, step: Step) -> Result<()> {
+        if self.is_upgraded() { self.record(step).await } else { Ok(()) }
+    }
+
     /// Changes a mirror unless `change` returns `None`, or the topic has become another one. Returns whether it did.
     pub(crate) async fn change_mirror(
         &self,
         topic: &Topic,
         change: impl Fn(&mut Mirror) -> Option<()>,
     ) -> Result<bool> {
-        let identity = |topic: &Topic| {
-            (
-                topic.partitions.first().map(|it| it.group),
-                topic.mirror.as_ref().map(|it| it.generation),
-            )
-        };
+        let identity =
+            |topic: &Topic| (topic.partitions.first().map(|it| it.group), generation_of(topic));
         for _ in 0..CHANGE_ATTEMPTS {
             let current =
                 self.broker().topic_by_id(topic.id).filter(|it| identity(it) == identity(topic));
@@ -302,18 +358,18 @@ impl Runner {
             })
         };
         if self.change_mirror(topic, fail).await == Ok(true) {
-            jangbu_log::error!(
-                link = self.link.name,
-                topic = topic.name,
-                reason,
-                "the mirror has failed; its records are kept"
-            );
+            let (link, topic) = (&self.link.name, &topic.name);
+            jangbu_log::error!(link, topic, reason, "the mirror has failed; its records are kept");
         }
     }
 }
 
 pub(crate) fn state_of(topic: &Topic) -> State {
     topic.mirror.as_ref().map_or(State::Promoted, |mirror| mirror.state())
+}
+
+fn generation_of(topic: &Topic) -> u32 {
+    topic.mirror.as_ref().map_or(0, |mirror| mirror.generation)
 }
 
 /// Whether a topic's failover has been decided.

@@ -69,11 +69,13 @@ pub trait Source: Send + Sync {
     /// if that is unknown, such as for a transactional id that the link's user may not describe.
     async fn marked(&self, places: &[Place]) -> Result<BTreeSet<Place>>;
 
+    /// How many records a share group has parked. Only jangbu parks any.
+    async fn parked(&self, _group: &Group) -> Result<u64> {
+        Ok(0)
+    }
+
     /// The partitions that a group's members are reading.
     async fn assignment(&self, group: &Group) -> Result<Vec<Place>>;
-
-    /// Whether the link's user may not describe a group of this name.
-    async fn hides_group(&self, group: &str) -> Result<bool>;
 
     /// What is set for groups, by group.
     async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>>;
@@ -139,12 +141,17 @@ pub fn simulate(model: Arc<dyn Source>) {
     MODEL.get_or_init(|| model);
 }
 
-pub(crate) async fn connect(broker: &Broker, spec: &Spec) -> Result<Arc<dyn Source>> {
+/// `learned` replaces the definition's brokers with those that the source has advertised.
+pub(crate) async fn connect(
+    broker: &Broker,
+    spec: &Spec,
+    learned: Option<String>,
+) -> Result<Arc<dyn Source>> {
     #[cfg(feature = "simulation")]
     if let Some(model) = MODEL.get() {
         return Ok(Arc::clone(model));
     }
-    Ok(Arc::new(client::Cluster::new(spec, credentials(broker, spec)).await?))
+    Ok(Arc::new(client::Cluster::new(spec, credentials(broker, spec), learned).await?))
 }
 
 fn credentials(broker: &Broker, spec: &Spec) -> Option<PathBuf> {

@@ -6,14 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use jangbu_base::config::links::selects_topic;
-use jangbu_base::protocol::link_status::{
-    NOTICE_LAG_MS, complete_findings, failure_detail, kinds, stranded_detail, stranded_records,
-};
-use jangbu_base::protocol::proto::links::finding::{Kind as FindingKind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, Kind as FindingKind, Severity, concerns};
+use jangbu_base::protocol::link_status::{complete_findings, kinds, stranded_records};
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::{
-    Check, Finding, Part, PartitionStatus, PeerResponse, Request, State, Status, Summary,
-    TopicStatus,
+    Check, Part, PartitionStatus, PeerResponse, Request, State, Status, Summary, TopicStatus,
 };
 use jangbu_boxed::boxed;
 use jangbu_broker::survey::LinkSummaries;
@@ -23,6 +20,7 @@ use jangbu_replication::partition::Partition;
 use jangbu_wire::protobuf::links_lag as lag_records;
 use tokio::time::Instant;
 
+use crate::follow::stale;
 use crate::runner::{Runner, millis};
 use crate::{Links, peer};
 
@@ -37,7 +35,7 @@ impl Runner {
         topics
     }
 
-    /// What this node knows: its problems, and the partitions that it leads.
+    /// What this node knows: its findings, and the partitions that it leads.
     pub(crate) fn report(&self, names: &[String]) -> PeerResponse {
         let topics = self.named(names).into_iter().map(|topic| {
             let led =
@@ -69,7 +67,9 @@ impl Runner {
         };
         if let Some(led) = self.led.lock().get(&partition.id()) {
             let progress = led.progress.lock();
-            status.source_end = progress.source_end;
+            // The offsets of a source that was rolled back say nothing about what is missing.
+            status.source_end =
+                progress.source_end.filter(|_| topic.mirror.iter().all(|it| !it.has_diverged));
             status.source_gaps = progress.source_gaps.bounds();
             // Its last records may be committed before its log start is.
             status.is_verified = progress.is_verified() && status.end == Some(progress.end());
@@ -89,8 +89,7 @@ impl Runner {
 
     /// The status according to all nodes that respond.
     pub(crate) async fn status(&self, names: &[String]) -> Status {
-        let asked =
-            Request { name: self.link.name.clone(), topics: names.to_vec(), ..Request::default() };
+        let asked = Request { topics: names.to_vec(), ..self.request() };
         let others = peer::call_each(self.broker(), Kind::Report(asked), REPORT_TIMEOUT).await;
         let voters = self.broker().controller.voters();
         let responds =
@@ -98,10 +97,8 @@ impl Runner {
         let has_quorum = 2 * voters.iter().filter(responds).count() > voters.len();
         let reports =
             others.into_values().flatten().chain([self.report(names)]).flat_map(|it| it.links);
-        let (mut problems, mut reported) = (BTreeSet::new(), BTreeMap::new());
-        let (mut findings, mut checks) = (Vec::new(), Vec::new());
+        let (mut findings, mut checks, mut reported) = (Vec::new(), Vec::new(), BTreeMap::new());
         for report in reports {
-            problems.extend(report.problems);
             findings.extend(report.findings);
             report.checks.into_iter().for_each(|check| merge(&mut checks, check));
             for topic in report.topics {
@@ -130,18 +127,19 @@ impl Runner {
         for check in checks.iter_mut().filter(|it| it.part() == Part::Groups) {
             check.age_ms = check.age_ms.filter(|_| check.shards as usize >= shards);
         }
+        // Without a controller, no node answers for these.
+        let unchecked = checks
+            .iter()
+            .filter(|it| it.age_ms.is_none() && it.part() != Part::Groups && !self.is_paused());
+        findings.extend(unchecked.filter_map(|it| stale(it.part(), None)));
         findings.retain(|it| concerns(it, names));
-        let problems = problems.into_iter().collect();
-        self.complete(Status {
-            problems,
-            topics: topics.collect(),
-            findings,
-            checks,
-            ..Status::default()
-        })
+        self.complete(
+            Status { topics: topics.collect(), findings, checks, ..Status::default() },
+            names,
+        )
     }
 
-    fn complete(&self, reported: Status) -> Status {
+    fn complete(&self, reported: Status, names: &[String]) -> Status {
         let mut status = Status {
             name: self.link.name.clone(),
             spec: Some(self.link.spec.clone()),
@@ -150,54 +148,47 @@ impl Runner {
             is_ended: self.is_ended(),
             ..reported
         };
-        complete_findings(&mut status, |topic| selects_topic(&self.link.spec, topic));
+        let selects = |topic: &str| !names.is_empty() || selects_topic(&self.link.spec, topic);
+        complete_findings(&mut status, selects, &self.waivers(&[]));
         status
     }
 
     fn summary(&self) -> Summary {
-        let mut status = self.complete(self.report(&[]).links.pop().unwrap_or_default());
+        let status = self.complete(self.report(&[]).links.pop().unwrap_or_default(), &[]);
         let warnings = || status.findings.iter().filter(|it| it.severity() != Severity::Notice);
         let count = |kind| {
             u32::try_from(warnings().filter(|it| it.kind() == kind).count()).unwrap_or(u32::MAX)
         };
+        // No node reports the lag of a partition without a leader.
+        let mut unled = self.topics(&[State::Mirroring]);
+        unled.retain(|topic| {
+            topic.partitions.iter().any(|it| self.broker().leader_of(it.group).is_none())
+        });
+        let has_controller = self.broker().controller.leader().is_some();
+        let lags = unled.iter().map(|it| self.stored_lag(it, has_controller));
         let mut summary = Summary {
             name: self.link.name.clone(),
             is_paused: status.is_paused,
             is_ended: status.is_ended,
-            problem: status.problems.first().cloned().unwrap_or_default(),
+            lag_ms: lags.max().map_or(0, millis),
+            is_unconfirmed: !unled.is_empty(),
             fetched_bytes: self.budget.fetched_bytes.load(Ordering::Relaxed),
             warning_counts: kinds().map(count).collect(),
             ..Summary::default()
         };
-        for topic in &status.topics {
-            add(&mut summary, topic);
-            if selects_topic(&self.link.spec, &topic.name) {
-                summary.stranded_records += stranded_records(topic);
-            }
-        }
-        // The others have fields of their own.
-        let is_other = |it: &&Finding| {
-            !matches!(it.kind(), FindingKind::Lag | FindingKind::Writes | FindingKind::Source)
+        status.topics.iter().for_each(|topic| add(&mut summary, topic));
+        let is_stranded = |topic: &&TopicStatus| {
+            warnings().any(|it| it.cause() == Cause::StrandedRecords && it.name == topic.name)
         };
-        if let Some(first) =
-            warnings().find(is_other).filter(|_| summary.failed == 0 && summary.problem.is_empty())
-        {
-            keep_first(&mut summary.warning, &first.detail);
-        }
-        let stranded = status.topics.iter().filter_map(stranded_detail);
-        let told: BTreeSet<_> =
-            stranded.chain(status.topics.iter().find_map(failure_detail)).collect();
-        status.findings.retain(|it| it.kind() != FindingKind::Lag && !told.contains(&it.detail));
-        status.findings.truncate(SUMMARY_FINDINGS_MAX);
-        Summary { findings: status.findings, ..summary }
+        summary.stranded_records =
+            status.topics.iter().filter(is_stranded).map(stranded_records).sum();
+        // Each node has only its share of the others, which have fields of their own.
+        let listed = status
+            .findings
+            .into_iter()
+            .filter(|it| it.kind() != FindingKind::Lag && it.cause() != Cause::StrandedRecords);
+        Summary { findings: listed.take(SUMMARY_FINDINGS_MAX).collect(), ..summary }
     }
-}
-
-/// Whether a finding matters to the topics with these names; all do without any.
-pub(crate) fn concerns(finding: &Finding, names: &[String]) -> bool {
-    use FindingKind::{Config, Records, Topic, Writes};
-    let is_of_topic = matches!(finding.kind(), Topic | Records | Writes | Config);
-    names.is_empty() || !is_of_topic || finding.name.is_empty() || names.contains(&finding.name)
 }
 
 /// Each node has its own groups. Any node's round of another part counts.
@@ -213,29 +204,14 @@ fn merge(checks: &mut Vec<Check>, new: Check) {
     };
 }
 
-fn keep_first(first: &mut String, text: &str) {
-    if first.is_empty() {
-        text.clone_into(first);
-    }
-}
-
 fn add(summary: &mut Summary, topic: &TopicStatus) {
-    if topic.state() == State::Promoted {
-        return;
-    }
-    summary.mirrors += 1;
-    keep_first(&mut summary.warning, &topic.warning);
-    if topic.state() == State::Failed {
-        summary.failed += 1;
-        return keep_first(&mut summary.failure, &format!("{}: {}", topic.name, topic.reason));
-    }
-    for partition in &topic.partitions {
+    summary.mirrors += u32::from(topic.state() != State::Promoted);
+    summary.failed += u32::from(topic.state() == State::Failed);
+    let follows = !matches!(topic.state(), State::Promoted | State::Failed);
+    for partition in topic.partitions.iter().filter(|_| follows) {
         summary.lag_records += lag_records(partition).unwrap_or(0);
         summary.lag_ms = summary.lag_ms.max(partition.lag_ms);
         summary.is_unconfirmed |= partition.is_unconfirmed;
-        if partition.lag_ms >= NOTICE_LAG_MS {
-            keep_first(&mut summary.problem, &partition.error);
-        }
     }
 }
 

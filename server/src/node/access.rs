@@ -40,8 +40,8 @@ pub(super) fn check(config: &Config, controller: &Controller) -> Result<(), Erro
         return Err(Error::Start(REFUSAL.to_owned()));
     }
     // Such a link begins enforcement once the upgrade is final, which would lock out this node's clients.
-    let mut links = image.links.iter().filter(|_| image.access.is_none());
-    match links.find(|(_, link)| !link.is_ended && !link.acls.is_empty()) {
+    let mut links = image.running_links().filter(|_| image.access.is_none());
+    match links.find(|(_, link)| !link.acls.is_empty()) {
         Some((name, _)) => Err(Error::Start(format!(
             "link {name} copies topics that ACLs protect, but this node lacks --authorize; start it \
              with that flag, or with --disable-acls to give every client full access"

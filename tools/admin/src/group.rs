@@ -14,7 +14,9 @@ use anyhow::{Context, ensure};
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::Brokers;
 use jangbu_cli::group::{DeleteArgs, GroupCommand, Partitions};
-use jangbu_client::{Client, ErrorCode, Gaps, GroupDescription, GroupMember, TopicPartition};
+use jangbu_client::{
+    Client, ErrorCode, Gaps, GroupDescription, GroupMember, TopicPartition, links,
+};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{self, BadUsage, NotFound, ensure_share};
 use jangbu_terminal::output;
@@ -161,6 +163,7 @@ async fn delete_one(
     partitions: &[TopicPartition],
     json: bool,
 ) -> anyhow::Result<()> {
+    links::check_group(client, group).await?;
     let text = if args.topics.is_empty() {
         explain_refusal(client, group, client.delete_group(group).await).await?;
         format!("deleted {group}")

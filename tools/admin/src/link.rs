@@ -8,14 +8,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use futures_util::future::LocalBoxFuture;
 use jangbu_base::config::links::check;
+use jangbu_base::protocol::link_findings::{check_waivers, sentence};
 use jangbu_cli::link::{CreateArgs, CutArgs, LinkCommand, Named, Part};
 use jangbu_client::{Client, Error, ErrorCode, links};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{BadInput, Late, NotFound};
 use jangbu_terminal::incomplete;
 use jangbu_terminal::output::{self, counted, say};
+use jangbu_wire::protobuf::links::finding::{Cause, Severity};
 use jangbu_wire::protobuf::links::request::Action;
-use jangbu_wire::protobuf::links::{Request, Response, Spec, Status};
+use jangbu_wire::protobuf::links::{Finding, Request, Response, Spec, Status};
 use serde_json::json;
 
 /// How long a command without `--timeout` repeats its request.
@@ -39,8 +41,19 @@ async fn execute(command: &LinkCommand, json: bool) -> anyhow::Result<()> {
         LinkCommand::Resume { link, topic } => {
             switch(link, topic, Action::Resume, "resumed", json).await
         }
-        LinkCommand::Promote(args) => cut(args, Action::Promote, json).await,
-        LinkCommand::Failover(args) => cut(args, Action::FailOver, json).await,
+        LinkCommand::Promote { cut: args, group, keep_group } => {
+            if let Some(both) = group.iter().find(|it| keep_group.contains(it)) {
+                bail!(BadInput(format!("both --group and --keep-group name {both}")));
+            }
+            let action = if args.dry_run { Action::CheckPromote } else { Action::Promote };
+            let (groups, kept_groups) = (group.clone(), keep_group.clone());
+            cut(args, Request { groups, kept_groups, ..request(action, &args.link.name) }, json)
+                .await
+        }
+        LinkCommand::Failover(args) => {
+            let action = if args.dry_run { Action::CheckFailOver } else { Action::FailOver };
+            cut(args, request(action, &args.link.name), json).await
+        }
         LinkCommand::Reverse(args) => reverse::run(args, json).await,
         LinkCommand::Delete { link: Named { name, brokers }, force } => {
             let client = connect(brokers).await?;
@@ -62,7 +75,7 @@ pub fn request(action: Action, name: &str) -> Request {
     Request { action: action.into(), name: name.to_owned(), ..Request::default() }
 }
 
-/// Repeats a request while it may still succeed, and prints why, and its warnings.
+/// Repeats a request while it may still succeed, and prints why, its warnings and its findings.
 ///
 /// # Errors
 /// The broker's refusal, or its last reason once `patience` has passed.
@@ -75,14 +88,6 @@ pub async fn send(
     send_to(client, "", request, patience, json).await
 }
 
-/// Whether a broker's warning says that a part of the request was not done. Brokers send no kind with it. A failover needs
-/// no check of the source, and a new link continues that check by itself.
-fn is_unfinished(request: &Request, message: &str) -> bool {
-    message.starts_with("some group offsets have not been adjusted")
-        || (request.action == i32::from(Action::CheckPromote)
-            && message.starts_with("the source was not checked completely"))
-}
-
 /// `side` precedes each warning, in which "here" is that cluster.
 async fn send_to(
     client: &Client,
@@ -91,19 +96,59 @@ async fn send_to(
     patience: Duration,
     json: bool,
 ) -> anyhow::Result<Response> {
+    let mut response = repeat(client, request, patience, json).await?;
+    if response.reversed.is_some() {
+        bail!(NotFound(output::visible(response.error_message())));
+    }
+    let severity = Severity::Obstacle.into();
+    let untyped = response.refusals.drain(..);
+    response.obstacles.extend(untyped.map(|detail| Finding {
+        detail,
+        severity,
+        ..Finding::default()
+    }));
+    let action = request.action();
+    let is_dry_run = matches!(action, Action::CheckPromote | Action::CheckFailOver);
+    let is_cut = matches!(action, Action::Promote | Action::FailOver);
+    let findings = response.findings.iter().filter(|_| !is_dry_run && !request.validates_only);
+    let findings =
+        findings.map(|it| (sentence(it), is_cut && it.cause() == Cause::PendingHandover));
+    for (text, is_unfinished) in
+        response.warnings.iter().map(|it| (it.clone(), false)).chain(findings)
+    {
+        let text = output::visible(&format!("{side}{text}"));
+        if is_unfinished { incomplete::report(&text, json) } else { output::warning(&text, json) }
+    }
+    // A reader that has closed the pipe must not hide a refusal.
+    let shown = match json {
+        true if is_dry_run || !response.obstacles.is_empty() => {
+            output::json_line(&show::outcome(&request.name, &response))
+        }
+        false if is_dry_run => show::dry_run(&response),
+        _ => Ok(()),
+    };
+    let refused = match action {
+        Action::CheckPromote => "the promotion would be refused",
+        Action::Promote => "the promotion is refused",
+        _ => "the definition is refused",
+    };
+    let line = |it| format!("\n  {}", output::visible(&sentence(it)));
+    let obstacles = String::from_iter(response.obstacles.iter().map(line));
+    ensure!(obstacles.is_empty(), "link {}: {refused}:{obstacles}", output::visible(&request.name));
+    Ok(shown.map(|()| response)?)
+}
+
+/// Returns what [`links::manage`] does, so the response may have obstacles.
+async fn repeat(
+    client: &Client,
+    request: &Request,
+    patience: Duration,
+    json: bool,
+) -> anyhow::Result<Response> {
     let (started, mut shown) = (Instant::now(), String::new());
     loop {
         let error = match links::manage(client, request).await {
-            Ok(response) => {
-                for message in &response.warnings {
-                    let text = output::visible(&format!("{side}{message}"));
-                    match is_unfinished(request, message) {
-                        true => incomplete::report(&text, json),
-                        false => output::warning(&text, json),
-                    }
-                }
-                return Ok(response);
-            }
+            Ok(response) => return Ok(response),
             Err(error) => error,
         };
         let reason = output::visible(&match &error {
@@ -127,8 +172,8 @@ async fn send_to(
     }
 }
 
-fn only(response: Response) -> anyhow::Result<Status> {
-    response.links.into_iter().next().context("the broker returned no link")
+fn only(response: &Response) -> anyhow::Result<&Status> {
+    response.links.first().context("the broker returned no link")
 }
 
 async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
@@ -147,6 +192,7 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
         rate_bytes: args.rate.unwrap_or(0) as u64,
         replication_factor: args.replication_factor.unwrap_or(0).into(),
         retention_min_ms: args.min_retention.unwrap_or(0),
+        waivers: args.waive.clone(),
     };
     // Before it is sent, because a wrong address may hold a password.
     check(name, &spec).map_err(BadInput)?;
@@ -155,22 +201,16 @@ async fn create(args: &CreateArgs, json: bool) -> anyhow::Result<()> {
         // The mirrors may have the last copy of what the source has deleted.
         let old = match send(&client, &request(Action::Describe, name), PATIENCE, json).await {
             Err(error) if error.is::<NotFound>() => None,
-            described => only(described?)?.spec,
+            described => described?.links.pop().and_then(|link| link.spec),
         };
         spec.retention_min_ms = old.map_or(0, |old| old.retention_min_ms);
     }
     let action = if args.replace { Action::Replace } else { Action::Create };
     let asked = Request { spec: Some(spec), ..request(action, name) };
-    let link = only(send(&client, &asked, PATIENCE, json).await?)?;
-    let topics = counted(link.topics.len(), "topic");
-    say(
-        json,
-        &format!(
-            "link {name} mirrors {topics} of {}; see `jangbu link status {name}`",
-            args.source
-        ),
-        show::json(&link),
-    )
+    let created = send(&client, &asked, PATIENCE, json).await?;
+    let (topics, source) = (counted(only(&created)?.topics.len(), "topic"), &args.source);
+    let text = format!("link {name} mirrors {topics} of {source}; see `jangbu link status {name}`");
+    say(json, &text, show::outcome(name, &created))
 }
 
 async fn switch(
@@ -181,28 +221,19 @@ async fn switch(
     json: bool,
 ) -> anyhow::Result<()> {
     let asked = Request { topics: topics.to_vec(), ..request(action, name) };
-    let link = only(send(&connect(brokers).await?, &asked, PATIENCE, json).await?)?;
-    say(json, &format!("{done} link {name}"), show::json(&link))
+    let response = send(&connect(brokers).await?, &asked, PATIENCE, json).await?;
+    say(json, &format!("{done} link {name}"), show::json(only(&response)?))
 }
 
-async fn cut(args: &CutArgs, action: Action, json: bool) -> anyhow::Result<()> {
-    let asked = Request { topics: args.topic.clone(), ..request(action, &args.link.name) };
-    let (client, patience) =
-        (connect(&args.link.brokers).await?, Duration::from_millis(args.timeout));
-    if !args.dry_run {
-        let link = only(send(&client, &asked, patience, json).await?)?;
-        return Ok(show::cuts(&link, action == Action::FailOver, json)?);
+async fn cut(args: &CutArgs, mut asked: Request, json: bool) -> anyhow::Result<()> {
+    check_waivers(&args.waive).map_err(BadInput)?;
+    (asked.topics, asked.waivers) = (args.topic.clone(), args.waive.clone());
+    let client = connect(&args.link.brokers).await?;
+    let response = send(&client, &asked, Duration::from_millis(args.timeout), json).await?;
+    match json {
+        _ if args.dry_run => {}
+        true => output::json_line(&show::outcome(&asked.name, &response))?,
+        false => show::cuts(only(&response)?, asked.action() == Action::FailOver)?,
     }
-    let action =
-        if action == Action::Promote { Action::CheckPromote } else { Action::CheckFailOver };
-    let mut response =
-        send(&client, &Request { action: action.into(), ..asked }, patience, json).await?;
-    let refusals = std::mem::take(&mut response.refusals);
-    show::dry_run(&only(response)?, &refusals, json)?;
-    ensure!(
-        refusals.is_empty(),
-        "the promotion would be refused: {}",
-        output::visible(&refusals[0])
-    );
     Ok(())
 }

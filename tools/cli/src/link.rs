@@ -21,12 +21,14 @@ Examples:
 pub enum LinkCommand {
     /// Mirror the topics, configs, group positions, ACLs and schemas of any Kafka-protocol cluster.
     ///
-    /// Mirrors are read-only until they are promoted. In a filter, * stands for any text.
+    /// What it copies is read-only until it is promoted. It refuses for every obstacle that is not waived.
+    /// In a filter or a waiver, * stands for any text.
     #[command(after_help = "\
 Examples:
   jangbu link create old --source kafka.example:9092
   jangbu link create old --source kafka.example:9093 --credentials kafka.properties --registry https://registry.example
-  jangbu link create shop --source kafka.example:9092 --topic 'shop.*' --skip acls,schemas --rate 50MiB")]
+  jangbu link create shop --source kafka.example:9092 --topic 'shop.*' --skip acls,schemas --rate 50MiB
+  jangbu link create old --source kafka.example:9092 --waive hidden-topic:payments --waive 'unmatched-filter:*'")]
     Create(Box<CreateArgs>),
     /// Show the state and lag of all links, or of one link's topics, and what is not protected.
     #[command(visible_aliases = ["list", "ls", "describe"], after_help = "\
@@ -57,23 +59,35 @@ Examples:
         #[command(flatten)]
         link: Named,
     },
-    /// Make mirrors writable without losing anything, or refuse with the reason. Stop the source's producers first.
+    /// Make mirrors writable without losing anything, or refuse with every obstacle. Stop the source's producers first.
     ///
     /// It can be repeated after an interruption.
     #[command(after_help = "\
 Examples:
   jangbu link promote old --dry-run
   jangbu link promote old
-  jangbu link promote old --topic orders,payments")]
-    Promote(CutArgs),
+  jangbu link promote old --topic orders,payments
+  jangbu link promote old --topic orders --group billing --keep-group audit
+  jangbu link promote old --waive parked-records:workers")]
+    Promote {
+        #[command(flatten)]
+        cut: CutArgs,
+        /// Also hand over this group, although it still reads a mirror; may be repeated
+        #[arg(long, value_name = "NAME", requires = "topic")]
+        group: Vec<String>,
+        /// Leave this group with the source; may be repeated
+        #[arg(long, value_name = "NAME", requires = "topic")]
+        keep_group: Vec<String>,
+    },
     /// Make mirrors writable as they are, without the source. What was not copied yet is lost, and open transactions are aborted.
     #[command(after_help = "\
 Examples:
   jangbu link failover primary --dry-run
   jangbu link failover primary
+  jangbu link failover primary --waive shared-group:billing
   jangbu link failover primary --topic orders --json")]
     Failover(CutArgs),
-    /// Make the link's jangbu source a mirror of this cluster, which copies only the difference.
+    /// Make the link's jangbu source a mirror of this cluster. A topic continues from its cuts, or is copied whole if it has diverged.
     ///
     /// It promotes the link unless that is done, creates a link of the same name on the former source, and deletes this one.
     #[command(after_help = "\
@@ -138,6 +152,9 @@ pub struct CreateArgs {
     /// Keep records until they are this old, whatever the source deletes, for example 24h [default: follow the source]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration_ms)]
     pub min_retention: Option<u64>,
+    /// Accept this obstacle, as the refusal names it; may be repeated. Waivers are part of the definition
+    #[arg(long, value_name = "NAME")]
+    pub waive: Vec<String>,
     /// Replace the definition of an existing link. Its mirrors continue, and its minimum retention stays unless you give one, or 0
     #[arg(long)]
     pub replace: bool,
@@ -164,7 +181,11 @@ pub struct CutArgs {
     /// Only these topics; the link goes on for the others [default: the whole link]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub topic: Vec<String>,
-    /// Change nothing: check the link, and list what is not protected. Producers may go on. `promote` exits with 1 if it would refuse
+    /// Accept this obstacle, as the refusal or the dry run names it; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub waive: Vec<String>,
+    /// Change nothing: make the same checks, and list what is not protected. `promote` exits with 1 if it would refuse, as it does
+    /// while the source's producers still write
     #[arg(long)]
     pub dry_run: bool,
     /// How long to wait for mirrors that lag, or that have no leader
@@ -188,13 +209,16 @@ pub struct ReverseArgs {
     /// Name of the new link's client.properties file, in the --link-credentials-dir of the former source's nodes
     #[arg(long, value_name = "NAME")]
     pub credentials: Option<String>,
-    /// Move the records that the former source has beyond a cut to its topic TOPIC.diverged-N, and copy from the cut
+    /// Rename each diverged topic of the former source to TOPIC.diverged-N, and copy the topic whole
     #[arg(long)]
     pub set_aside: bool,
-    /// Delete the former source's topics that have records beyond their cut, and copy them again. Those records are lost.
+    /// Delete each diverged topic of the former source, and copy it whole. The records that only it has are lost.
     /// With --set-aside, only tiered topics
     #[arg(long)]
     pub discard_diverged: bool,
+    /// Accept this obstacle, in the promotion and in the new link; may be repeated. The old link's waivers are not kept
+    #[arg(long, value_name = "NAME")]
+    pub waive: Vec<String>,
     /// How long to wait for mirrors that lag, or that have no leader
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = positive_duration_ms)]
     pub timeout: u64,

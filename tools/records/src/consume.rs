@@ -16,7 +16,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::{ConsumeArgs, Start};
-use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Options, Position, Received, Topic};
+use jangbu_client::{
+    Client, Consumer, ConsumerConfig, Error, Options, Position, Received, Topic, links,
+};
 use jangbu_connection::connect;
 use jangbu_formats::parallel;
 use jangbu_formats::write::decoded::Decoded;
@@ -110,12 +112,34 @@ pub fn run(args: &ConsumeArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<
     Box::pin(execute(args, json))
 }
 
+/// Waits while a link mirrors `group`. False if the command is asked to stop first.
+async fn await_handover(client: &Client, group: &str, json: bool) -> bool {
+    let Some(link) = links::group_link(client, group).await else { return true };
+    let text =
+        format!("group {group} is mirrored by link {link}; waiting for a promotion or failover");
+    output::labelled("note", &output::visible(&text), json);
+    let waiting = async {
+        while links::group_link(client, group).await.is_some() {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    tokio::select! {
+        () = waiting => true,
+        () = stop::asked() => false,
+    }
+}
+
 async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     args.to.as_deref().map_or(Ok(()), export::check_built)?;
     let client = connect(&args.brokers).await?;
     let mut decoder =
         Decoder::new(args.decode.then_some(&args.registry), &args.brokers, json).await?;
     if let Some(group) = &args.group {
+        if !args.follow {
+            links::check_group(&client, group).await?;
+        } else if !await_handover(&client, group, json).await {
+            return Ok(());
+        }
         let printer = Printer::new(args, json);
         if args.share {
             return share::run(&client, args, group, printer, decoder, json).await;

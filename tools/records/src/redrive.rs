@@ -24,7 +24,7 @@ use anyhow::Context;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::{
-    Client, ConfigResource, Gaps, Isolation, Position, Received, ShareOffset, TopicPartition,
+    Client, ConfigResource, Gaps, Isolation, Position, Received, ShareOffset, TopicPartition, links,
 };
 use jangbu_connection::connect;
 use jangbu_terminal::explain::NotFound;
@@ -69,6 +69,7 @@ async fn redrive(
     stopped: Arc<AtomicBool>,
     is_command: bool,
 ) -> anyhow::Result<(Summary, Option<String>)> {
+    links::check_group(client, &args.group).await?;
     let target = match target(client, args).await? {
         Some(name) => Some(client.topic(&name).await?),
         None => None,
@@ -87,6 +88,7 @@ async fn redrive(
     }
     let Some(target) = target else { return Ok((summary, None)) };
     let id = progress_group(&args.group);
+    links::check_group(client, &id).await?;
     // Before the progress is read, because it ends the transaction of an interrupted run.
     let writer = Writer::new(client, &id, args).await?;
     let spans = pending(client, &target, &id).await?;

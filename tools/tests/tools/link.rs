@@ -1,156 +1,27 @@
 //! `jangbu link` between two nodes. `server/tests/clients/links` has Kafka as the source, and the simulation has the faults.
 
-mod failover;
 mod gaps;
+mod groups;
+mod obstacles;
 mod ownership;
+mod positions;
+mod retention;
+mod reversal;
+mod schemas;
+mod side;
 mod status;
 
 use std::collections::BTreeMap;
-use std::process::Output;
-use std::time::Duration;
 
-use jangbu_client::{Client, Config, Record, TopicPartition, TransactionConfig};
-use serde_json::Value;
+use jangbu_client::{Record, TopicPartition};
 use tempfile::TempDir;
 
-use crate::harness::{Cli, Cluster, WAIT_MAX, free_addresses, jangbu, retry, until};
-
-struct Side(Cluster);
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-fn block_on<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Runtime::new().unwrap().block_on(work)
-}
-
-/// Its transactions outlast a test.
-fn lasting(id: &str) -> TransactionConfig {
-    TransactionConfig::new(id).with_timeout(Duration::from_secs(600))
-}
-
-fn all_text(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
-}
-
-impl Side {
-    fn start(flags: &[&str]) -> Self {
-        Self(Cluster::start(1, flags))
-    }
-
-    fn ok(&self, line: &str) -> String {
-        self.0.ok(&words(line))
-    }
-
-    #[track_caller]
-    fn refuses(&self, line: &str, code: i32, reason: &str) {
-        let output = self.0.run(&words(line));
-        assert!(
-            output.status.code() == Some(code) && all_text(&output).contains(reason),
-            "{line}: {output:?}"
-        );
-    }
-
-    fn feed(&self, line: &str, input: &str) -> Output {
-        self.0.feed(&words(line), input)
-    }
-
-    #[track_caller]
-    fn put(&self, line: &str, input: &str) -> String {
-        let output = self.feed(line, input);
-        assert!(output.status.success(), "{line}: {output:?}");
-        all_text(&output)
-    }
-
-    fn read(&self, topic: &str) -> String {
-        let line = format!("consume {topic} --from-beginning --isolation read-committed");
-        String::from_utf8(self.0.run(&words(&line)).stdout).unwrap()
-    }
-
-    fn shows(&self, topic: &str, records: &str) {
-        until(&format!("{topic} has {records:?}"), || (self.read(topic) == records).then_some(()));
-    }
-
-    fn link_to(&self, source: &Self) {
-        self.ok(&format!("link create old --source {}", source.0.brokers()));
-    }
-
-    fn status(&self) -> Value {
-        serde_json::from_str(&self.ok("link status old --json")).unwrap()
-    }
-
-    /// Waits until the link lists something of this kind whose detail has `text`.
-    #[track_caller]
-    fn lists(&self, kind: &str, text: &str) {
-        retry(WAIT_MAX, || {
-            let list = self.status()["not_protected"].clone();
-            let is_it =
-                |it: &Value| it["kind"] == kind && it["detail"].as_str().unwrap().contains(text);
-            list.as_array().unwrap().iter().any(is_it).then_some(()).ok_or(list.to_string())
-        });
-    }
-
-    #[track_caller]
-    fn protects_everything(&self) {
-        retry(WAIT_MAX, || {
-            let status = self.status();
-            let is_clean =
-                status["not_protected"] == Value::Array(Vec::new()) && status["lag_records"] == 0;
-            is_clean.then_some(()).ok_or(status.to_string())
-        });
-    }
-
-    /// In partition 0.
-    fn position(&self, group: &str, topic: &str) -> Option<i64> {
-        let committed = block_on(async { self.client().await.committed(group).await.unwrap() });
-        committed.get(&TopicPartition::new(topic, 0)).map(|it| it.offset)
-    }
-
-    #[track_caller]
-    fn reaches(&self, group: &str, topic: &str, offset: i64) {
-        until(&format!("{group} is at {offset}"), || {
-            (self.position(group, topic) == Some(offset)).then_some(())
-        });
-    }
-
-    #[track_caller]
-    fn share_reaches(&self, group: &str, offset: i64) {
-        until(&format!("{group} starts at {offset}"), || {
-            let offsets = block_on(async { self.client().await.share_offsets(group).await.ok() })?;
-            offsets.values().any(|it| it.start == offset).then_some(())
-        });
-    }
-
-    fn commit(&self, group: &str, topic: &str, offset: i64) {
-        let offsets = BTreeMap::from([(TopicPartition::new(topic, 0), offset)]);
-        block_on(async { self.client().await.commit_offsets(group, &offsets).await.unwrap() });
-    }
-
-    fn mirror(&self, topic: &str) -> Value {
-        self.status()["topics"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .find(|it| it["topic"] == topic)
-            .cloned()
-            .unwrap_or_default()
-    }
-
-    async fn client(&self) -> Client {
-        Client::connect(Config::for_brokers(&self.0.brokers())).await.unwrap()
-    }
-
-    fn compare(&self, target: &Self) -> Output {
-        let arguments = ["compare", &self.0.brokers(), &target.0.brokers()];
-        jangbu().args(arguments).output().unwrap()
-    }
-}
+use self::side::{AUTHORIZE, Side, all_text, block_on, lasting};
+use crate::harness::{Cli, Cluster, free_addresses, until};
 
 #[test]
 fn a_promoted_link_leaves_a_cluster_that_agrees_with_its_source() {
-    let flags = ["--authorize", "--super-users", "User:ANONYMOUS"];
-    let (old, new) = (Side::start(&flags), Side::start(&flags));
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
     old.ok("topic create jobs --config retention.ms=-1");
     old.put("produce jobs", "a\nb\nc\nd\n");
     old.ok("consume jobs --group readers --from-beginning --count 1");
@@ -192,9 +63,9 @@ fn a_promoted_link_leaves_a_cluster_that_agrees_with_its_source() {
     assert_eq!(new.ok("consume jobs --group readers --count 5"), "b\nc\nd\ne\nf\n");
     assert_eq!(new.ok("consume jobs --share --group workers --follow --count 4"), "c\nd\ne\nf\n");
     old.put("produce jobs", "stranded\n");
-    until("the late record shows", || {
-        new.mirror("jobs")["problem"].as_str().map(|it| assert!(it.contains("received 1"), "{it}"))
-    });
+    new.lists("stranded-records:jobs");
+    assert!(new.mirror("jobs")["problem"].as_str().unwrap().contains("received 1"));
+    new.refuses("link resume old", 1, "link old");
     new.ok("link delete old");
     new.refuses("link status old", 5, "does not exist");
 }
@@ -212,13 +83,13 @@ async fn a_failover_aborts_transactions_and_a_reversal_copies_the_difference() {
     producer.send_batch("open", Some(0), &[Record::new(None::<&str>, "pending")]).await.unwrap();
     producer.flush().await.unwrap();
     new.link_to(&old);
-    new.refuses("link promote old", 1, "open transaction");
+    new.meets("link promote old", "open-transaction:open");
     until("the mirror has the transaction", || {
         (new.mirror("open")["partitions"][0]["end_offset"] == 2).then_some(())
     });
     new.shows("clean", "a\n");
     old.0.kill(0);
-    new.refuses("link promote old", 1, "link failover");
+    new.meets("link promote old", "unreachable-source");
 
     let cuts = new.ok("link failover old");
     assert!(cuts.contains("in open-0, from offset 1"), "{cuts}");
@@ -242,10 +113,10 @@ async fn a_failover_aborts_transactions_and_a_reversal_copies_the_difference() {
         "{reversed}"
     );
     assert_eq!(new.ok("link status --json"), "");
-    assert!(old.ok("link status --json").contains(r#""problems":[]"#));
     for topic in ["clean", "open"] {
         old.shows(topic, "a\nb\n");
     }
+    old.protects_everything();
     assert!(all_text(&old.feed("produce clean", "x\n")).contains("read-only mirror"));
 
     old.ok("link reverse old");
@@ -269,10 +140,8 @@ fn a_recreated_topic_fails_its_mirror_alone() {
     until("the mirror fails", || (new.mirror("recreated")["state"] == "failed").then_some(()));
     assert_eq!(new.read("recreated"), "a\n");
     new.shows("kept", "a\nb\nc\n");
-    assert!(
-        all_text(&new.0.run(&["cluster", "health"])).contains("recreated: the topic was deleted")
-    );
-    new.refuses("link promote old", 1, "has failed");
+    assert!(all_text(&new.0.run(&["cluster", "health"])).contains("recreated has failed"));
+    new.meets("link promote old", "failed-mirror:recreated");
     new.ok("topic delete recreated");
     new.shows("recreated", "b\nc\n");
 }
@@ -288,6 +157,21 @@ fn a_recreated_topic_is_copied_again_if_it_is_the_only_one() {
     until("the mirror fails", || (new.mirror("only")["state"] == "failed").then_some(()));
     new.ok("topic delete only");
     new.shows("only", "b\nc\n");
+}
+
+#[test]
+fn a_link_reconnects_through_the_brokers_that_it_has_learned() {
+    let (mut old, mut new) = (Side(Cluster::start(3, &[])), Side::start(&[]));
+    old.ok("topic create orders --replication-factor 3");
+    old.put("produce orders", "a\n");
+    new.ok(&format!("link create old --skip schemas --source {}", old.0.address(0)));
+    new.shows("orders", "a\n");
+    new.check();
+    new.0.kill(0);
+    old.0.terminate(0);
+    old.put("produce orders", "b\n");
+    new.0.restart(0);
+    new.shows("orders", "a\nb\n");
 }
 
 #[test]

@@ -183,10 +183,15 @@ fn an_id_that_means_another_schema_holds_up_only_its_subject_and_the_referrers()
     let whole = main.register("whole", "x", &[("part", 1)]);
     let other = main.register("other", "x", &[]);
     let before = standby.meaning(taken);
-    standby.link_to(&main);
+    let waivers = "--waive schema-id:part --waive uncopied-subject:whole";
+    standby.ok(&format!("link create main --source {} {waivers}", main.cluster.brokers()));
     until("the status names both", || {
-        let status = standby.status();
-        (status.contains("decode wrongly") && status.contains("whole")).then_some(())
+        let status: Value = standby.ok("link status main --json").parse().unwrap();
+        let lists = |(cause, name): &(&str, &str)| {
+            let mut list = status["not_protected"].as_array().unwrap().iter();
+            list.any(|it| it["cause"] == *cause && it["name"] == *name)
+        };
+        [("schema-id", "part"), ("uncopied-subject", "whole")].iter().all(lists).then_some(())
     });
     assert_eq!(standby.latest("other"), Some(other));
     assert_eq!((standby.meaning(taken), standby.meaning(whole)), (before, None));
@@ -289,7 +294,7 @@ fn each_faulty_subject_holds_up_only_itself_and_own_subjects_stay() {
     let source = Registry::with_security(config, in_process::security(Arc::new(Faulty))).unwrap();
 
     let copied = standby.follow(&source);
-    let skipped: Vec<_> = copied.skipped.iter().map(|(name, _)| name.as_str()).collect();
+    let skipped: Vec<_> = copied.skipped.keys().map(String::as_str).collect();
     let expected =
         [":.dev:other", "broken", "denied", "needs_broken", "needs_own", "own", "vanished"];
     assert_eq!(skipped, expected, "{copied:?}");

@@ -9,6 +9,7 @@
 
 mod harness;
 mod member;
+mod requests;
 mod rows;
 
 mod access_control;

@@ -33,12 +33,6 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
             sum.lag_ms = sum.lag_ms.max(one.lag_ms);
             sum.is_unconfirmed |= one.is_unconfirmed;
             sum.findings.extend(one.findings);
-            if one.warning_counts.is_empty() {
-                sum.warning_counts.clear();
-            }
-            if sum.problem.is_empty() {
-                sum.problem = one.problem;
-            }
         }
     }
     let mut findings: Vec<_> = links.values().take(LINKS_MAX).flat_map(findings).collect();
@@ -47,42 +41,40 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
 }
 
 fn findings(link: &Summary) -> Vec<HealthFinding> {
-    let Summary { failed, failure, problem, warning, lag_records, stranded_records, .. } = link;
+    let Summary { failure, lag_records, stranded_records, .. } = link;
     let (name, mut found) = (format!("{:.64}", link.name), Vec::new());
     let see = format!("see `jangbu link status {name}`");
     let mut add = |status, reason: String, remedy: &str| {
-        found.push(HealthFinding::new(status, format!("link {name} {reason:.600}"), remedy, &[]));
+        let (reason, remedy) = (format!("link {name}{reason:.600}"), format!("{remedy:.600}"));
+        found.push(HealthFinding::new(status, reason, &remedy, &[]));
     };
     let records = if link.is_unconfirmed {
         "an unknown number of".to_owned()
     } else {
         lag_records.to_string()
     };
-    let lag = format!("lags by {records} records and {} s", link.lag_ms / 1000);
-    if *failed > 0 {
-        add(Warning, format!("has failed for {failed} of its topics; {failure}"), &see);
+    let lag = format!(" lags by {records} records and {} s", link.lag_ms / 1000);
+    if !failure.is_empty() {
+        add(Warning, format!(" has failed for {} of its topics; {failure}", link.failed), &see);
     }
-    if !problem.is_empty() {
-        add(Warning, format!("cannot follow its source: {problem}"), &see);
-    }
-    // Only a node that has no list.
-    if !warning.is_empty() && link.warning_counts.is_empty() {
-        add(Warning, format!("is incomplete: {warning}"), &see);
-    }
-    let others: BTreeSet<_> = (link.findings.iter().filter(|it| it.detail != *problem))
-        .map(|it| (it.severity() == Severity::Notice, &it.detail))
-        .collect();
-    for (is_notice, detail) in others.into_iter().take(LISTED_MAX) {
-        add(if is_notice { Notice } else { Warning }, format!("is incomplete: {detail}"), &see);
+    let mut listed = Vec::from_iter(&link.findings);
+    listed.sort_by_key(|it| (it.severity() == Severity::Notice, it.cause, &it.name, &it.detail));
+    let mut seen = BTreeSet::new();
+    listed.retain(|it| seen.insert((it.cause, &it.name, &it.detail)));
+    for it in listed.into_iter().take(LISTED_MAX) {
+        let status = if it.severity() == Severity::Notice { Notice } else { Warning };
+        let waived = if it.is_waived { " (waived)" } else { "" };
+        let remedy = if it.remedy.is_empty() { &see } else { &it.remedy };
+        add(status, format!(": {}{waived}", it.detail), remedy);
     }
     // Each node has only its share of these records and of the lag.
     if *stranded_records > 0 {
         let reason =
-            format!("is promoted, but its source has received {stranded_records} more records");
+            format!(" is promoted, but its source has received {stranded_records} more records");
         add(Warning, reason, "move the source's remaining producers, and copy these records");
     }
     if link.is_paused && !link.is_ended {
-        add(Notice, format!("is paused, and {lag}"), &format!("`jangbu link resume {name}`"));
+        add(Notice, format!(" is paused, and{lag}"), &format!("`jangbu link resume {name}`"));
     } else if link.lag_ms >= NOTICE_LAG_MS {
         add(if link.lag_ms >= WARNING_LAG_MS { Warning } else { Notice }, lag, &see);
     }

@@ -37,6 +37,9 @@ pub struct Spec {
     /// Mirrors keep records at least until they are this old, whatever the source deletes.
     #[prost(uint64, tag = "13")]
     pub retention_min_ms: u64,
+    /// The obstacles that the operator accepts, as `CAUSE:NAME` with `*` for any text. Since metadata version 14.
+    #[prost(string, repeated, tag = "14")]
+    pub waivers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Where a partition stopped being a mirror.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -90,6 +93,17 @@ pub struct Request {
     /// For a reversal: the cluster that the definition's source must be.
     #[prost(string, tag = "10")]
     pub source_cluster_id: ::prost::alloc::string::String,
+    /// For a promotion, a failover and their dry runs: waivers beside those of the definition.
+    #[prost(string, repeated, tag = "11")]
+    pub waivers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a promotion of some topics: the groups to hand over although they read a mirror, and those to keep mirrored.
+    #[prost(string, repeated, tag = "12")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "13")]
+    pub kept_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For DELETE: the link has been reversed, which this cluster remembers.
+    #[prost(bool, tag = "14")]
+    pub is_reversed: bool,
 }
 /// Nested message and enum types in `Request`.
 pub mod request {
@@ -108,6 +122,8 @@ pub mod request {
         /// Dry runs. They are actions of their own, so that a node that does not know them refuses them.
         CheckPromote = 8,
         CheckFailOver = 9,
+        /// Which link mirrors the group in `name`. Needs Describe on that group only.
+        DescribeGroup = 10,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -126,6 +142,7 @@ pub mod request {
                 Self::FailOver => "FAIL_OVER",
                 Self::CheckPromote => "CHECK_PROMOTE",
                 Self::CheckFailOver => "CHECK_FAIL_OVER",
+                Self::DescribeGroup => "DESCRIBE_GROUP",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -141,6 +158,7 @@ pub mod request {
                 "FAIL_OVER" => Some(Self::FailOver),
                 "CHECK_PROMOTE" => Some(Self::CheckPromote),
                 "CHECK_FAIL_OVER" => Some(Self::CheckFailOver),
+                "DESCRIBE_GROUP" => Some(Self::DescribeGroup),
                 _ => None,
             }
         }
@@ -157,20 +175,32 @@ pub struct Handover {
     pub has_schemas: bool,
     #[prost(string, repeated, tag = "3")]
     pub own_subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The groups that it has mirrored and handed over.
+    #[prost(string, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Something that a failover would not preserve, or that the link could not check.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Finding {
     #[prost(enumeration = "finding::Kind", tag = "1")]
     pub kind: i32,
-    /// Of the topic, group, ACL, subject or filter; empty for the whole link.
+    /// Of the topic, group, principal, subject or filter; empty for the whole link.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// A sentence that names it, with the remedy.
+    /// A sentence that names it.
     #[prost(string, tag = "3")]
     pub detail: ::prost::alloc::string::String,
     #[prost(enumeration = "finding::Severity", tag = "4")]
     pub severity: i32,
+    #[prost(enumeration = "finding::Cause", tag = "5")]
+    pub cause: i32,
+    #[prost(string, tag = "6")]
+    pub remedy: ::prost::alloc::string::String,
+    #[prost(bool, tag = "7")]
+    pub is_waived: bool,
+    /// The topics whose promotion it concerns; without any, all.
+    #[prost(string, repeated, tag = "8")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `Finding`.
 pub mod finding {
@@ -230,10 +260,11 @@ pub mod finding {
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Severity {
+        /// A lag, which a promotion waits for.
         Warning = 0,
-        /// It may be intended.
+        /// It may be intended, or is waived.
         Notice = 1,
-        /// A warning for which a promotion is refused.
+        /// A warning for which a creation and a promotion are refused.
         Obstacle = 2,
     }
     impl Severity {
@@ -254,6 +285,165 @@ pub mod finding {
                 "WARNING" => Some(Self::Warning),
                 "NOTICE" => Some(Self::Notice),
                 "OBSTACLE" => Some(Self::Obstacle),
+                _ => None,
+            }
+        }
+    }
+    /// Its name in lower case, with hyphens, is stable: operators waive obstacles by it.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Cause {
+        Other = 0,
+        UnreachableSource = 1,
+        Unchecked = 2,
+        StaleCheck = 3,
+        UnwatchedSource = 4,
+        Lagging = 5,
+        Paused = 6,
+        HeldPositions = 7,
+        UnmirroredTopic = 8,
+        FailedMirror = 9,
+        StalledMirror = 10,
+        IncompleteMirror = 11,
+        DeletedTopic = 12,
+        LocalTopic = 13,
+        ChainedMirror = 14,
+        LostRecords = 15,
+        MissingRecords = 16,
+        CompactedMirror = 17,
+        UnreadableTier = 18,
+        UncopiedRecords = 19,
+        StrandedRecords = 20,
+        StrandedTopic = 21,
+        ActiveProducer = 22,
+        OpenTransaction = 23,
+        SharedGroup = 24,
+        UncopiedGroup = 25,
+        ParkedRecords = 26,
+        MirroredGroup = 27,
+        RewoundGroup = 28,
+        PendingHandover = 29,
+        UncopiedConfig = 30,
+        DifferentConfig = 31,
+        WeakerEnforcement = 32,
+        GroupsClaim = 33,
+        TokenKeys = 34,
+        LocalGrant = 35,
+        MissingAcl = 36,
+        RevokedGrant = 37,
+        OpenCluster = 38,
+        DifferentAcl = 39,
+        SchemaId = 40,
+        UncopiedSubject = 41,
+        MissingSchema = 42,
+        UnmatchedFilter = 43,
+        HiddenTopic = 44,
+        UncheckedRights = 45,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Other => "OTHER",
+                Self::UnreachableSource => "UNREACHABLE_SOURCE",
+                Self::Unchecked => "UNCHECKED",
+                Self::StaleCheck => "STALE_CHECK",
+                Self::UnwatchedSource => "UNWATCHED_SOURCE",
+                Self::Lagging => "LAGGING",
+                Self::Paused => "PAUSED",
+                Self::HeldPositions => "HELD_POSITIONS",
+                Self::UnmirroredTopic => "UNMIRRORED_TOPIC",
+                Self::FailedMirror => "FAILED_MIRROR",
+                Self::StalledMirror => "STALLED_MIRROR",
+                Self::IncompleteMirror => "INCOMPLETE_MIRROR",
+                Self::DeletedTopic => "DELETED_TOPIC",
+                Self::LocalTopic => "LOCAL_TOPIC",
+                Self::ChainedMirror => "CHAINED_MIRROR",
+                Self::LostRecords => "LOST_RECORDS",
+                Self::MissingRecords => "MISSING_RECORDS",
+                Self::CompactedMirror => "COMPACTED_MIRROR",
+                Self::UnreadableTier => "UNREADABLE_TIER",
+                Self::UncopiedRecords => "UNCOPIED_RECORDS",
+                Self::StrandedRecords => "STRANDED_RECORDS",
+                Self::StrandedTopic => "STRANDED_TOPIC",
+                Self::ActiveProducer => "ACTIVE_PRODUCER",
+                Self::OpenTransaction => "OPEN_TRANSACTION",
+                Self::SharedGroup => "SHARED_GROUP",
+                Self::UncopiedGroup => "UNCOPIED_GROUP",
+                Self::ParkedRecords => "PARKED_RECORDS",
+                Self::MirroredGroup => "MIRRORED_GROUP",
+                Self::RewoundGroup => "REWOUND_GROUP",
+                Self::PendingHandover => "PENDING_HANDOVER",
+                Self::UncopiedConfig => "UNCOPIED_CONFIG",
+                Self::DifferentConfig => "DIFFERENT_CONFIG",
+                Self::WeakerEnforcement => "WEAKER_ENFORCEMENT",
+                Self::GroupsClaim => "GROUPS_CLAIM",
+                Self::TokenKeys => "TOKEN_KEYS",
+                Self::LocalGrant => "LOCAL_GRANT",
+                Self::MissingAcl => "MISSING_ACL",
+                Self::RevokedGrant => "REVOKED_GRANT",
+                Self::OpenCluster => "OPEN_CLUSTER",
+                Self::DifferentAcl => "DIFFERENT_ACL",
+                Self::SchemaId => "SCHEMA_ID",
+                Self::UncopiedSubject => "UNCOPIED_SUBJECT",
+                Self::MissingSchema => "MISSING_SCHEMA",
+                Self::UnmatchedFilter => "UNMATCHED_FILTER",
+                Self::HiddenTopic => "HIDDEN_TOPIC",
+                Self::UncheckedRights => "UNCHECKED_RIGHTS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OTHER" => Some(Self::Other),
+                "UNREACHABLE_SOURCE" => Some(Self::UnreachableSource),
+                "UNCHECKED" => Some(Self::Unchecked),
+                "STALE_CHECK" => Some(Self::StaleCheck),
+                "UNWATCHED_SOURCE" => Some(Self::UnwatchedSource),
+                "LAGGING" => Some(Self::Lagging),
+                "PAUSED" => Some(Self::Paused),
+                "HELD_POSITIONS" => Some(Self::HeldPositions),
+                "UNMIRRORED_TOPIC" => Some(Self::UnmirroredTopic),
+                "FAILED_MIRROR" => Some(Self::FailedMirror),
+                "STALLED_MIRROR" => Some(Self::StalledMirror),
+                "INCOMPLETE_MIRROR" => Some(Self::IncompleteMirror),
+                "DELETED_TOPIC" => Some(Self::DeletedTopic),
+                "LOCAL_TOPIC" => Some(Self::LocalTopic),
+                "CHAINED_MIRROR" => Some(Self::ChainedMirror),
+                "LOST_RECORDS" => Some(Self::LostRecords),
+                "MISSING_RECORDS" => Some(Self::MissingRecords),
+                "COMPACTED_MIRROR" => Some(Self::CompactedMirror),
+                "UNREADABLE_TIER" => Some(Self::UnreadableTier),
+                "UNCOPIED_RECORDS" => Some(Self::UncopiedRecords),
+                "STRANDED_RECORDS" => Some(Self::StrandedRecords),
+                "STRANDED_TOPIC" => Some(Self::StrandedTopic),
+                "ACTIVE_PRODUCER" => Some(Self::ActiveProducer),
+                "OPEN_TRANSACTION" => Some(Self::OpenTransaction),
+                "SHARED_GROUP" => Some(Self::SharedGroup),
+                "UNCOPIED_GROUP" => Some(Self::UncopiedGroup),
+                "PARKED_RECORDS" => Some(Self::ParkedRecords),
+                "MIRRORED_GROUP" => Some(Self::MirroredGroup),
+                "REWOUND_GROUP" => Some(Self::RewoundGroup),
+                "PENDING_HANDOVER" => Some(Self::PendingHandover),
+                "UNCOPIED_CONFIG" => Some(Self::UncopiedConfig),
+                "DIFFERENT_CONFIG" => Some(Self::DifferentConfig),
+                "WEAKER_ENFORCEMENT" => Some(Self::WeakerEnforcement),
+                "GROUPS_CLAIM" => Some(Self::GroupsClaim),
+                "TOKEN_KEYS" => Some(Self::TokenKeys),
+                "LOCAL_GRANT" => Some(Self::LocalGrant),
+                "MISSING_ACL" => Some(Self::MissingAcl),
+                "REVOKED_GRANT" => Some(Self::RevokedGrant),
+                "OPEN_CLUSTER" => Some(Self::OpenCluster),
+                "DIFFERENT_ACL" => Some(Self::DifferentAcl),
+                "SCHEMA_ID" => Some(Self::SchemaId),
+                "UNCOPIED_SUBJECT" => Some(Self::UncopiedSubject),
+                "MISSING_SCHEMA" => Some(Self::MissingSchema),
+                "UNMATCHED_FILTER" => Some(Self::UnmatchedFilter),
+                "HIDDEN_TOPIC" => Some(Self::HiddenTopic),
+                "UNCHECKED_RIGHTS" => Some(Self::UncheckedRights),
                 _ => None,
             }
         }
@@ -280,9 +470,10 @@ pub struct Response {
     pub error_message: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "3")]
     pub links: ::prost::alloc::vec::Vec<Status>,
+    /// Advice, to be printed as it is.
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For CHECK_PROMOTE: why the promotion would be refused.
+    /// Only from release 0.5.0: why CHECK_PROMOTE would be refused.
     #[prost(string, repeated, tag = "5")]
     pub refusals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// For PROMOTE of a whole link.
@@ -291,6 +482,18 @@ pub struct Response {
     /// For DESCRIBE without a name: those of the responding cluster.
     #[prost(message, optional, tag = "7")]
     pub groups_claims: ::core::option::Option<GroupsClaims>,
+    /// With POLICY_VIOLATION: why a creation, a promotion or its dry run is refused.
+    #[prost(message, repeated, tag = "8")]
+    pub obstacles: ::prost::alloc::vec::Vec<Finding>,
+    /// Otherwise, what the change leaves unprotected or gives up; for a dry run, what it would.
+    #[prost(message, repeated, tag = "9")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// For DESCRIBE_GROUP; empty if the group is writable.
+    #[prost(string, tag = "10")]
+    pub group_link: ::prost::alloc::string::String,
+    /// With RESOURCE_NOT_FOUND: the former source and its cluster id, if the link was reversed.
+    #[prost(message, optional, tag = "11")]
+    pub reversed: ::core::option::Option<Status>,
 }
 /// The claims whose values are the groups of a login.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -313,12 +516,9 @@ pub struct Status {
     /// The whole link was promoted or failed over.
     #[prost(bool, tag = "5")]
     pub is_ended: bool,
-    /// What currently cannot be copied, and why.
-    #[prost(string, repeated, tag = "6")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "7")]
     pub topics: ::prost::alloc::vec::Vec<TopicStatus>,
-    /// Everything that is not protected, problems included. Between nodes, without what follows from the other fields.
+    /// Everything that is not protected. Between nodes, without what follows from the other fields.
     #[prost(message, repeated, tag = "8")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
     #[prost(message, repeated, tag = "9")]
@@ -396,24 +596,21 @@ pub struct Summary {
     pub lag_records: u64,
     #[prost(uint64, tag = "5")]
     pub lag_ms: u64,
-    /// Topics that are not promoted, those of them that have failed, and why the first did.
+    /// Topics that are not promoted, and those of them that have failed.
     #[prost(uint32, tag = "6")]
     pub mirrors: u32,
     #[prost(uint32, tag = "7")]
     pub failed: u32,
+    /// Only from release 0.5.0, which leaves the first failed mirror out of `findings`.
     #[prost(string, tag = "8")]
     pub failure: ::prost::alloc::string::String,
-    #[prost(string, tag = "9")]
-    pub problem: ::prost::alloc::string::String,
-    #[prost(string, tag = "10")]
-    pub warning: ::prost::alloc::string::String,
     /// Records that the source has received since their topic was promoted or failed over.
     #[prost(uint64, tag = "11")]
     pub stranded_records: u64,
     /// Since the node started or the definition changed.
     #[prost(uint64, tag = "12")]
     pub fetched_bytes: u64,
-    /// The most severe of what this node knows not to be protected, except the lag, `failure` and the stranded records.
+    /// The most severe of what this node knows not to be protected, except the lag and the stranded records.
     #[prost(message, repeated, tag = "13")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
     /// How many warnings there are of each kind, in the order of the kinds.
@@ -426,7 +623,7 @@ pub struct Summary {
 /// Between nodes. The response is a PeerResponse.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {
-    #[prost(oneof = "peer_request::Kind", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "peer_request::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub kind: ::core::option::Option<peer_request::Kind>,
 }
 /// Nested message and enum types in `PeerRequest`.
@@ -442,15 +639,18 @@ pub mod peer_request {
         /// Copies the final positions of the groups that the node coordinates.
         #[prost(message, tag = "3")]
         CopyGroups(super::Request),
-        /// Moves the positions of those groups into the mirrors' ranges, and hands over those in promoted topics.
+        /// Prepares those groups for a failover, and hands over those that are due.
         #[prost(message, tag = "4")]
         SettleGroups(super::Request),
-        /// Runs a round for those groups, and for the partitions that the node leads.
+        /// Runs a round of each part that the node is responsible for.
         #[prost(message, tag = "5")]
         FollowGroups(super::Request),
         /// Compares the last batch below the cut of each partition that the node leads with the source's.
         #[prost(message, tag = "6")]
         CompareCuts(super::Request),
+        /// Compares those groups with the source's, for the definition in `spec`. Since metadata version 14.
+        #[prost(message, tag = "7")]
+        CheckGroups(super::Request),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -465,6 +665,8 @@ pub struct PeerResponse {
     /// The lowest position of any group, by the id of the partition's Raft group.
     #[prost(btree_map = "uint32, int64", tag = "4")]
     pub unread: ::prost::alloc::collections::BTreeMap<u32, i64>,
+    #[prost(message, repeated, tag = "5")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
 }
 /// Of a mirror topic. Only a promoted one is writable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -1,5 +1,7 @@
 //! The rules for the definition of a cluster link, which the server and `jangbu apply` share.
 
+use crate::protocol::link_findings::check_waivers;
+pub use crate::protocol::pattern::matches;
 use crate::protocol::proto::links::Spec;
 
 const NAME_BYTES_MAX: usize = 64;
@@ -18,20 +20,6 @@ const INTERNAL: [&str; 7] = [
     "__share_group_state",
     "__transaction_state",
 ];
-
-/// Whether `name` is `pattern`, in which `*` stands for any text.
-pub fn matches(pattern: &str, name: &str) -> bool {
-    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = name.strip_prefix(prefix).and_then(|name| name.strip_suffix(suffix));
-    let skip = |name: &'_ str, part: &str| name.find(part).map(|at| at + part.len());
-    between.is_some_and(|between| {
-        middle
-            .split('*')
-            .try_fold(0, |from, part| Some(from + skip(&between[from..], part)?))
-            .is_some()
-    })
-}
 
 fn selects(include: &[String], exclude: &[String], name: &str) -> bool {
     let is_in = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, name));
@@ -101,7 +89,10 @@ pub fn check(name: &str, spec: &Spec) -> Result<(), String> {
             "a topic filter is a name in which * stands for any text, not a regular expression",
         ),
     ];
-    rules.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, rule)| Err(rule.to_owned()))
+    match rules.into_iter().find(|(holds, _)| !holds) {
+        Some((_, rule)) => Err(rule.to_owned()),
+        None => check_waivers(&spec.waivers),
+    }
 }
 
 #[cfg(test)]

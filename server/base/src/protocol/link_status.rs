@@ -1,8 +1,9 @@
-//! The states and lags of cluster links, and the list of what they do not protect, which every view of a link shows.
+//! The states and lags of cluster links, and the findings that follow from them, which every view of a link shows.
 
 use jangbu_wire::protobuf::{links_lag, links_records};
 
-use super::proto::links::finding::{Kind, Severity};
+use super::link_findings::{finding, ranked, with_severity};
+use super::proto::links::finding::{Cause, Kind, Severity};
 use super::proto::links::{Cut, Finding, Part, PartitionStatus, State, Status, TopicStatus};
 
 /// From this lag on, a mirror is not protected, and its error is listed. A leader change causes less.
@@ -96,95 +97,99 @@ fn stranded_text(topic: &TopicStatus) -> Option<String> {
     Some(format!("the source has received {count} records since the {event}"))
 }
 
-/// An entry of the list of what is not protected.
-pub fn finding(kind: Kind, severity: Severity, name: &str, detail: &str) -> Finding {
-    let (name, detail) = (format!("{name:.500}"), format!("{detail:.1000}"));
-    Finding { kind: kind.into(), name, detail, severity: severity.into() }
-}
-
 /// Completes `link.findings` with what follows from the rest of the status, and puts the most severe first. `selects` says
 /// whether the link's filters still select a topic.
-pub fn complete_findings(link: &mut Status, selects: impl Fn(&str) -> bool) {
+pub fn complete_findings(link: &mut Status, selects: impl Fn(&str) -> bool, waivers: &[String]) {
     let mut all = std::mem::take(&mut link.findings);
-    all.extend(
-        link.topics.iter().flat_map(|topic| topic_findings(link, topic, selects(&topic.name))),
-    );
+    let is_outage = all.iter().any(|it| it.cause() == Cause::UnreachableSource);
+    all.extend(link.topics.iter().flat_map(|topic| topic_findings(topic, selects(&topic.name))));
+    // An outage is listed once.
+    all.retain(|it| !is_outage || it.cause() != Cause::StalledMirror);
     all.extend(lag_finding(link));
-    let rank = |it: &Finding| (it.severity() == Severity::Notice, it.kind);
-    all.sort_by(|a, b| (rank(a), &a.name, &a.detail).cmp(&(rank(b), &b.name, &b.detail)));
-    all.dedup_by(|a, b| a.detail == b.detail);
-    link.findings = all;
+    link.findings = ranked(all, waivers);
 }
 
 fn lag_finding(link: &Status) -> Option<Finding> {
     let Lag { records, ms } = Lag::of_link(link);
     let records = records.map_or("an unknown number of".to_owned(), |count| count.to_string());
     let lag = format!("lags by {records} records and {} s", ms / 1000);
-    let (severity, detail) = match ms {
-        _ if link.is_paused && !link.is_ended => (
-            Severity::Notice,
-            format!(
-                "is paused, and {lag}; changes on either cluster since the pause are not checked"
-            ),
-        ),
-        WARNING_LAG_MS.. => (Severity::Warning, lag),
-        NOTICE_LAG_MS.. => (Severity::Notice, lag),
-        _ => return None,
-    };
-    Some(finding(Kind::Lag, severity, "", &format!("the link {detail}")))
-}
-
-/// The entry for the records that [`stranded_records`] counts.
-pub fn stranded_detail(topic: &TopicStatus) -> Option<String> {
-    let (name, text) = (&topic.name, stranded_text(topic)?);
-    Some(format!("topic {name} is written on both sides: {text}; move its producers here"))
-}
-
-/// The entry for a mirror that has failed.
-pub fn failure_detail(topic: &TopicStatus) -> Option<String> {
-    let detail = || format!("the mirror {} has failed: {}", topic.name, topic.reason);
-    (topic.state() == State::Failed).then(detail)
-}
-
-fn topic_findings(link: &Status, topic: &TopicStatus, is_selected: bool) -> Vec<Finding> {
-    let (name, mut found) = (&topic.name, Vec::new());
-    let mut add =
-        |kind, severity, detail: String| found.push(finding(kind, severity, name, &detail));
-    if topic.state() == State::Promoted {
-        if let Some(detail) = stranded_detail(topic).filter(|_| is_selected) {
-            add(Kind::Writes, Severity::Warning, detail);
-        }
-        let missed = |it: &PartitionStatus| {
-            let cut: &Cut = it.cut.as_ref()?;
-            Some(links_records(it, cut.offset..cut.source_end?))
-        };
-        let count = topic.partitions.iter().filter_map(missed).fold(0, u64::saturating_add);
-        if count > 0 && topic.is_failover && is_selected {
-            let detail =
-                format!("the source had {count} more records of topic {name} at the failover");
-            add(Kind::Records, Severity::Notice, detail);
-        }
-        return found;
+    if link.is_paused && !link.is_ended {
+        let detail = format!(
+            "the link is paused, and {lag}; changes on either cluster since the pause are not checked"
+        );
+        let remedy = format!("run `jangbu link resume {}`", link.name);
+        return Some(finding(Cause::Paused, "", &detail, &remedy));
     }
+    let remedy = "check the source, the network and the link's --rate";
+    let found = finding(Cause::Lagging, "", &format!("the link {lag}"), remedy);
+    match ms {
+        WARNING_LAG_MS.. => Some(with_severity(found, Severity::Warning)),
+        NOTICE_LAG_MS.. => Some(found),
+        _ => None,
+    }
+}
+
+fn topic_findings(topic: &TopicStatus, is_selected: bool) -> Vec<Finding> {
+    let (name, is_promoted) = (&topic.name, topic.state() == State::Promoted);
+    let mut found = Vec::new();
     if !topic.warning.is_empty() {
-        add(Kind::Records, Severity::Warning, topic.warning.clone());
+        let remedy = match is_promoted {
+            true => "recover the records from a backup of the source, if you need them",
+            false => "waive it, or delete the mirror to copy what the source has now",
+        };
+        let lost = finding(Cause::LostRecords, name, &topic.warning, remedy);
+        found.push(if is_promoted { with_severity(lost, Severity::Notice) } else { lost });
     }
     let is_stalled = |it: &&PartitionStatus| it.lag_ms >= NOTICE_LAG_MS && !it.error.is_empty();
-    if let Some(detail) = failure_detail(topic) {
-        let severity = if is_selected { Severity::Obstacle } else { Severity::Warning };
-        add(Kind::Topic, severity, detail);
-    } else if let Some(PartitionStatus { index, error, .. }) = topic.partitions.iter().find(is_stalled)
-        // An outage is listed once.
-        && !link.problems.contains(error)
+    if is_promoted {
+        found.extend(promoted_findings(topic));
+    } else if topic.state() == State::Failed {
+        let detail = format!("the mirror {name} has failed: {}", topic.reason);
+        let remedy = "delete it to copy it again, or fail it over with --topic";
+        found.push(finding(Cause::FailedMirror, name, &detail, remedy));
+    } else if let Some(PartitionStatus { index, error, .. }) =
+        topic.partitions.iter().find(is_stalled)
     {
-        add(Kind::Topic, Severity::Warning, format!("{name}-{index} is not being copied: {error}"));
+        let detail = format!("{name}-{index} is not being copied: {error}");
+        let remedy = "remove that cause, or exclude the topic";
+        found.push(finding(Cause::StalledMirror, name, &detail, remedy));
+    }
+    if !is_selected {
+        found.retain(|_| !is_promoted);
+        found.iter_mut().for_each(|it| it.set_severity(Severity::Notice));
     }
     found
 }
 
-/// `notice` or `warning`.
-pub fn severity_name(finding: &Finding) -> &'static str {
-    if finding.severity() == Severity::Notice { "notice" } else { "warning" }
+fn promoted_findings(topic: &TopicStatus) -> impl Iterator<Item = Finding> {
+    let name = &topic.name;
+    let stranded = stranded_text(topic).map(|text| {
+        let detail = format!("topic {name} is written on both sides: {text}");
+        finding(Cause::StrandedRecords, name, &detail, "move its producers here")
+    });
+    let missed = |it: &PartitionStatus| {
+        let cut: &Cut = it.cut.as_ref()?;
+        Some(links_records(it, cut.offset..cut.source_end?))
+    };
+    let count = topic.partitions.iter().filter_map(missed).fold(0, u64::saturating_add);
+    let uncopied = (count > 0 && topic.is_failover).then(|| {
+        let detail = format!("the source had {count} more records of topic {name} at the failover");
+        let remedy = "once it is back, `jangbu link reverse --set-aside` recovers them";
+        finding(Cause::UncopiedRecords, name, &detail, remedy)
+    });
+    stranded.into_iter().chain(uncopied)
+}
+
+/// What currently cannot be copied, and why.
+pub fn problems(link: &Status) -> Vec<String> {
+    let is_problem = |it: &&Finding| {
+        it.severity() != Severity::Notice
+            && matches!(
+                it.kind(),
+                Kind::Source | Kind::Topic | Kind::Group | Kind::Subject | Kind::Config
+            )
+    };
+    link.findings.iter().filter(is_problem).map(|it| it.detail.clone()).collect()
 }
 
 /// As in JSON and in metrics.
@@ -209,7 +214,7 @@ mod tests {
     fn link(topic: TopicStatus, partition: PartitionStatus) -> Status {
         let topic = TopicStatus { name: "a".to_owned(), partitions: vec![partition], ..topic };
         let mut link = Status { topics: vec![topic], ..Status::default() };
-        complete_findings(&mut link, |_| true);
+        complete_findings(&mut link, |_| true, &[]);
         link
     }
 

@@ -39,6 +39,8 @@ pub const LINK_OWNERS: u32 = 13;
 pub const SESSION_GROUPS: u32 = 13;
 /// The first version in which a broker that has missed the restore of a topic is one of its voters.
 pub const RESTORED_VOTERS: u32 = 13;
+/// The first version whose links own groups, and store waivers.
+pub const LINK_CLAIMS: u32 = 14;
 
 /// The version in a stored snapshot, where version 1 has set none.
 pub fn decode(field: u32) -> u32 {

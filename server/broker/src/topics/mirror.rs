@@ -1,13 +1,19 @@
-//! What clients may not do with a mirror topic, on either port, and what retention may not do after its promotion.
+//! What clients may not do with what a link has copied, on either port, and what retention may not do after a promotion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use jangbu_base::protocol::link_findings::is_waived;
+use jangbu_base::protocol::proto::links::finding::Cause;
+use jangbu_base::protocol::version;
+use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
+use jangbu_controller::links::{Link, owned_acls};
 use jangbu_controller::{Data, Topic};
 use jangbu_engine::Offset;
 use jangbu_replication::partition::{self, Partition};
 use kafka_protocol::ResponseError;
 
 use super::Refusal;
+use crate::Broker;
 
 /// The configs that decide what a log holds and accepts. A mirror has the values that are in effect on its source.
 pub const FOLLOWED: [&str; 26] = [
@@ -50,19 +56,107 @@ pub fn check_writable(topic: &Topic) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseError::PolicyViolation, text))
 }
 
+fn owned_by(link: &str, what: std::fmt::Arguments<'_>, remedy: &str) -> Refusal {
+    let text = format!("{what} is read-only, because link {link} copies it; {remedy}");
+    Refusal::new(ResponseError::PolicyViolation, text)
+}
+
+/// Refuses changes of a mirrored group.
+///
+/// # Errors
+/// POLICY_VIOLATION.
+pub fn check_group(broker: &Broker, group: &str) -> Result<(), Refusal> {
+    let remedy = "use it on the source, or choose another name, until a promotion or a failover";
+    let image = broker.controller.image();
+    let refuse = |link| Err(owned_by(link, format_args!("group {group:.255}"), remedy));
+    image.group_link(group).map_or(Ok(()), refuse)
+}
+
+/// Refuses changes of a group's copied configs.
+///
+/// # Errors
+/// POLICY_VIOLATION.
+pub fn check_group_configs(broker: &Broker, group: &str) -> Result<(), Refusal> {
+    let (image, remedy) = (broker.controller.image(), "change it on the source");
+    let refuse = |link| Err(owned_by(link, format_args!("each config of group {group}"), remedy));
+    image.group_config_link(group).map_or(Ok(()), refuse)
+}
+
+/// The links that keep this cluster's ACLs equal to their source's. They can let go of one only once the upgrade is final.
+fn acl_links(image: &Data) -> impl Iterator<Item = (&str, &Link)> {
+    image.running_links().filter(|(_, link)| {
+        image.metadata_version >= version::LINK_CLAIMS
+            && !link.acls.is_empty()
+            && link.spec.as_ref().is_some_and(|spec| !spec.skips_acls)
+    })
+}
+
+/// Refuses to remove a copied ACL.
+pub(crate) fn check_removal(broker: &Broker, acls: &[&Acl]) -> Result<(), Refusal> {
+    acl_links(&broker.controller.image()).try_for_each(|(name, link)| {
+        let (owned, remedy) = (owned_acls(link), "remove it on the source, or add a denial here");
+        let refuse = |acl| Err(owned_by(name, format_args!("the ACL {acl}"), remedy));
+        acls.iter().find(|acl| owned.contains(acl)).map_or(Ok(()), refuse)
+    })
+}
+
+/// Refuses a grant that would open a mirror to more clients than its source does.
+pub(crate) fn check_grants(broker: &Broker, acls: &[&Acl]) -> Result<(), Refusal> {
+    let image = broker.controller.image();
+    for (name, link) in acl_links(&image) {
+        let exempt = administrators(broker, &image, acls);
+        let waivers = link.spec.as_ref().map_or(&[][..], |spec| &spec.waivers);
+        let mut grants = acls.iter().filter(|acl| {
+            (acl.resource_type, acl.permission) == (ResourceType::Topic, Permission::Allow)
+                && !image.acls.contains(acl)
+                && !exempt.contains(&acl.principal)
+                && !is_waived(waivers, Cause::LocalGrant, &acl.principal)
+        });
+        let covered =
+            |acl: &&Acl| image.mirrors_of(name).find(|it| it.is_mirror() && acl.covers(&it.name));
+        if let Some(topic) = grants.find_map(covered) {
+            let what = format_args!("the access to topic {}", topic.name);
+            return Err(owned_by(name, what, "add the grant on the source"));
+        }
+    }
+    Ok(())
+}
+
+/// The principals that can grant themselves anything, once the ACLs `added` exist.
+pub fn administrators(broker: &Broker, image: &Data, added: &[&Acl]) -> BTreeSet<String> {
+    let all = image.acls.iter().chain(added.iter().copied());
+    let named = all.filter(|acl| administers(acl)).map(|acl| acl.principal.clone());
+    let users = broker.security.administrators(&image.users, &image.acls);
+    let users = users.into_iter().filter(|name| !name.starts_with("Group:"));
+    users.map(|name| format!("User:{name}")).chain(named).collect()
+}
+
+/// Whether an ACL lets its principal change ACLs.
+pub fn administers(acl: &Acl) -> bool {
+    (acl.resource_type, acl.permission) == (ResourceType::Cluster, Permission::Allow)
+        && acl.operation.covers(Permission::Allow, Operation::Alter)
+}
+
+/// Whether every mirror has its source's value of this config. A source that is not jangbu has none for the others.
+pub fn is_standard(config: &str) -> bool {
+    FOLLOWED.contains(&config)
+        && !config.starts_with("jangbu.")
+        && !config.starts_with("confluent.")
+}
+
 /// Whether only the topic's source may change this config.
 pub fn is_locked(topic: &Topic, config: &str) -> bool {
-    // A source that is not jangbu has no value for these.
-    let is_standard = !config.starts_with("jangbu.") && !config.starts_with("confluent.");
-    topic.is_mirror() && is_standard && FOLLOWED.contains(&config)
+    let mut copied = topic.mirror.iter().flat_map(|it| &it.copied_configs);
+    topic.is_mirror() && (is_standard(config) || copied.any(|it| it == config))
 }
 
 pub(super) fn check_configs(
     topic: &Topic,
     configs: &BTreeMap<String, String>,
 ) -> Result<(), Refusal> {
-    let is_changed = |name: &&str| configs.get(*name) != topic.configs.get(*name);
-    match FOLLOWED.into_iter().filter(|name| is_locked(topic, name)).find(is_changed) {
+    let is_changed = |name: &&String| configs.get(*name) != topic.configs.get(*name);
+    let names = configs.keys().chain(topic.configs.keys());
+    match names.filter(is_changed).find(|name| is_locked(topic, name)) {
         Some(name) => {
             let text =
                 format!("{name} of the mirror {} follows its source; change it there", topic.name);

@@ -67,10 +67,10 @@ export class Node {
   }
 }
 
-type Produce = (topic: string, lines: string) => void;
+type Cli = (args: string[], input?: string) => void;
 
 /** Runs `use` with the address of a cluster of one node, to link from. */
-export async function withSource(use: (brokers: string, produce: Produce) => Promise<void>) {
+export async function withSource(use: (brokers: string, cli: Cli) => Promise<void>) {
   const directory = mkdtempSync(join(tmpdir(), 'jangbu-source-'));
   const source = new Node(1, join(directory, 'node'), ({ kafka }) => [
     '--listen',
@@ -80,8 +80,8 @@ export async function withSource(use: (brokers: string, produce: Produce) => Pro
   ]);
   try {
     await source.start();
-    await use(source.kafka, (topic, input) => {
-      execFileSync(binary(), ['produce', topic, '--brokers', source.kafka], {
+    await use(source.kafka, (args, input) => {
+      execFileSync(binary(), [...args, '--brokers', source.kafka], {
         input,
         stdio: 'pipe',
       });

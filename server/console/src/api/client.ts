@@ -1,6 +1,7 @@
 // Requests to the node that served the page. Every failure becomes an ApiError.
 import { setReachable, notifyUnauthenticated } from './connection';
 import { pathPrefix } from './prefix';
+import type { LinkFinding } from './types';
 
 export class ApiError extends Error {
   /** `status` is 0 if no response arrived. For the registry, `code` is Confluent's error code. */
@@ -10,6 +11,8 @@ export class ApiError extends Error {
     message: string,
     /** Describes the records that a refused change would lose. */
     readonly losses: string[] = [],
+    /** Why the creation or the promotion of a link is refused. */
+    readonly obstacles: LinkFinding[] = [],
   ) {
     super(message);
   }
@@ -47,11 +50,12 @@ export function parseError(status: number, text: string): ApiError {
   } catch {
     body = null;
   }
-  const { error, error_code, message, losses } = (body ?? {}) as Record<string, unknown>;
+  const { error, error_code, message, losses, obstacles } = (body ?? {}) as Record<string, unknown>;
   if (typeof error === 'object' && error && 'code' in error && 'message' in error) {
     const lost = Array.isArray(losses) ? (losses as { description: string }[]) : [];
     const descriptions = lost.map((loss) => loss.description);
-    return new ApiError(status, String(error.code), String(error.message), descriptions);
+    const found = Array.isArray(obstacles) ? (obstacles as LinkFinding[]) : [];
+    return new ApiError(status, String(error.code), String(error.message), descriptions, found);
   }
   if (typeof error_code === 'number' && typeof message === 'string') {
     return new ApiError(status, String(error_code), message);

@@ -1251,6 +1251,8 @@ export interface components {
             error: components["schemas"]["ErrorDetail"];
             /** @description With the code `confirmation_required`: the records that the change would lose. */
             losses?: components["schemas"]["RecordLoss"][];
+            /** @description Why the creation or the promotion of a link is refused. */
+            obstacles?: components["schemas"]["LinkFinding"][];
         };
         /** @description What went wrong. */
         ErrorDetail: {
@@ -1278,6 +1280,8 @@ export interface components {
              * @description The sum over `offsets`; null if there is none, or if a leader did not respond.
              */
             lag: number | null;
+            /** @description The cluster link that mirrors it, which makes it read-only. */
+            link: string | null;
             members: components["schemas"]["Member"][];
             /**
              * @description All partitions of the topics that it consumes or has committed offsets for, by topic and number. In a share group, only
@@ -1428,25 +1432,66 @@ export interface components {
         /** @description What to do with a link. */
         LinkChange: {
             action: components["schemas"]["LinkAction"];
-            /** @description Instead of promoting or failing over, checks the link, and returns what is not protected as warnings. */
+            /** @description Changes nothing, and returns the findings or the refusal of the promotion or failover. */
             dry_run?: boolean;
+            /** @description For a promotion of `topics`: groups to hand over although they read a mirror. */
+            groups?: string[];
+            /** @description For a promotion of `topics`: groups to leave with the source. */
+            keep_groups?: string[];
             /** @description The topics to promote or fail over. By default, the whole link. */
             topics?: string[];
+            /** @description The obstacles to accept, beside those of the link's definition. */
+            waive?: string[];
         };
         /** @description The result of a change. */
         LinkChanged: {
-            /** @description What was not copied, or may differ from the source. */
+            /** @description Only after a promotion or a failover. */
+            cuts: components["schemas"]["LinkCut"][];
+            /** @description What the change leaves unprotected or gives up. The cause `pending-handover` means that it is incomplete; repeat it. */
+            findings: components["schemas"]["LinkFinding"][];
+            /** @description Advice, and each finding as a sentence. */
             warnings: string[];
+        };
+        /** @description Where a partition stopped being a mirror. */
+        LinkCut: {
+            /**
+             * Format: int32
+             * @description The open transactions that a failover has aborted.
+             */
+            aborted_count: number;
+            /**
+             * Format: int64
+             * @description The records that only the source has; null if unknown.
+             */
+            not_copied: number | null;
+            /** Format: int64 */
+            offset: number;
+            /** Format: int32 */
+            partition: number;
+            /**
+             * Format: int64
+             * @description The last that is known.
+             */
+            source_end_offset: number | null;
+            topic: string;
         };
         /** @description Something that a link does not protect. */
         LinkFinding: {
+            /** @description A stable name, such as `hidden-topic`. */
+            cause: string;
             detail: string;
             /** @description `source`, `lag`, `topic`, `records`, `writes`, `group`, `acl`, `subject`, `filter`, `rights` or `config`. */
             kind: string;
-            /** @description Of the topic, group, ACL, subject or filter; empty for the whole link. */
+            /** @description Of the topic, group, principal, subject or filter; empty for the whole link. */
             name: string;
-            /** @description `warning`, or `notice` for what may be intended. */
+            /** @description Whether a creation and a promotion are refused for it. */
+            obstacle: boolean;
+            remedy: string;
+            /** @description `warning`, or `notice` for what may be intended or is waived. */
             severity: string;
+            waived: boolean;
+            /** @description What `waive` takes to accept it; null if that is done or impossible. */
+            waiver: string | null;
         };
         /** @description Either `user` and `password`, or `token`. */
         Login: {
@@ -1497,6 +1542,8 @@ export interface components {
             source: string;
             /** @description Names, in which `*` stands for any text. By default, all topics. */
             topics?: string[];
+            /** @description The obstacles to accept, each as its `waiver`, in which `*` stands for any text. */
+            waive?: string[];
         };
         /** @description The offset to commit for one partition. */
         NewOffset: {
@@ -2495,6 +2542,7 @@ export type LagSample = components['schemas']['LagSample'];
 export type LinkAction = components['schemas']['LinkAction'];
 export type LinkChange = components['schemas']['LinkChange'];
 export type LinkChanged = components['schemas']['LinkChanged'];
+export type LinkCut = components['schemas']['LinkCut'];
 export type LinkFinding = components['schemas']['LinkFinding'];
 export type Login = components['schemas']['Login'];
 export type Member = components['schemas']['Member'];

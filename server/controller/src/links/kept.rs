@@ -1,82 +1,68 @@
-//! The record of ownership: what this cluster keeps although a link selects it. The source owns all the rest.
+//! What a link remembers about single topics, subjects, ACLs and groups.
 
 use std::collections::BTreeSet;
 
 use jangbu_base::protocol::proto::metadata::change_link::Keep;
-use jangbu_base::protocol::proto::metadata::{Kept, Link, kept};
+use jangbu_base::protocol::proto::metadata::kept::Item as Stored;
+use jangbu_base::protocol::proto::metadata::{Kept, Link};
 use jangbu_base::security::acl::Acl;
+use prost::Message;
 use uuid::Uuid;
 
 use crate::acls;
 
-/// Something that a link does not make equal to its source.
+/// An exception to the rule that a link makes what it selects equal to its source.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     /// It was deleted here after its promotion. The id is nil for a source without topic ids.
     DeletedTopic(String, Uuid),
     /// This registry had it before the link.
     Subject(String),
-    /// Both clusters were given it.
-    SharedAcl(Acl),
-    /// The source has it, but it was revoked here.
-    RevokedAcl(Acl),
-    /// A group that is further in the mirror with this id than the source's group of that name.
-    GroupAhead(String, Uuid),
-    /// A group whose positions in the mirror with this id were deleted here, and are not copied again yet.
-    DeletedGroup { group: String, topic: Uuid, is_share: bool },
+    /// It is not copied again: it was handed over, or revoked here before a reversal.
+    ReleasedAcl(Acl),
     /// The id or GUID of a schema that stored records name, and that could not be copied; `*` for any.
     MissingSchema(String),
+    /// A mirror that has lost records which the groups' positions may depend on.
+    IncompleteTopic(String, Uuid),
+    /// A group whose configs are copies.
+    ConfiguredGroup(String),
+    /// It was given with a failover.
+    Waiver(String),
+    /// An encoded record that only stored commands of version 13 use.
+    Obsolete(Vec<u8>),
 }
 
 impl Item {
     pub fn to_proto(&self) -> Kept {
-        let (item, topic_id) = match self {
-            Self::DeletedTopic(name, id) => {
-                (kept::Item::DeletedTopic(name.clone()), id.as_bytes().to_vec())
-            }
-            Self::GroupAhead(name, id) => {
-                (kept::Item::GroupAhead(name.clone()), id.as_bytes().to_vec())
-            }
-            Self::DeletedGroup { group, topic, is_share } => {
-                let item = if *is_share {
-                    kept::Item::DeletedShareGroup
-                } else {
-                    kept::Item::DeletedGroup
-                };
-                (item(group.clone()), topic.as_bytes().to_vec())
-            }
-            Self::MissingSchema(name) => (kept::Item::MissingSchema(name.clone()), Vec::new()),
-            Self::Subject(name) => (kept::Item::Subject(name.clone()), Vec::new()),
-            Self::SharedAcl(acl) => (kept::Item::SharedAcl(acls::to_proto(acl)), Vec::new()),
-            Self::RevokedAcl(acl) => (kept::Item::RevokedAcl(acls::to_proto(acl)), Vec::new()),
+        let (item, id) = match self.clone() {
+            Self::DeletedTopic(name, id) => (Stored::DeletedTopic(name), Some(id)),
+            Self::IncompleteTopic(name, id) => (Stored::IncompleteTopic(name), Some(id)),
+            Self::Subject(name) => (Stored::Subject(name), None),
+            Self::ReleasedAcl(acl) => (Stored::ReleasedAcl(acls::to_proto(&acl)), None),
+            Self::MissingSchema(name) => (Stored::MissingSchema(name), None),
+            Self::ConfiguredGroup(name) => (Stored::ConfiguredGroup(name), None),
+            Self::Waiver(name) => (Stored::Waiver(name), None),
+            Self::Obsolete(encoded) => return Kept::decode(&encoded[..]).unwrap_or_default(),
         };
-        Kept { item: Some(item), topic_id }
+        Kept { item: Some(item), topic_id: id.map(Vec::from).unwrap_or_default() }
     }
 
     fn from_proto(stored: &Kept) -> Option<Self> {
-        Some(match stored.item.as_ref()? {
-            kept::Item::DeletedTopic(name) => {
-                Self::DeletedTopic(name.clone(), Uuid::from_slice(&stored.topic_id).ok()?)
-            }
-            kept::Item::GroupAhead(name) => {
-                Self::GroupAhead(name.clone(), Uuid::from_slice(&stored.topic_id).ok()?)
-            }
-            item @ (kept::Item::DeletedGroup(group) | kept::Item::DeletedShareGroup(group)) => {
-                Self::DeletedGroup {
-                    group: group.clone(),
-                    topic: Uuid::from_slice(&stored.topic_id).ok()?,
-                    is_share: matches!(item, kept::Item::DeletedShareGroup(_)),
-                }
-            }
-            kept::Item::MissingSchema(name) => Self::MissingSchema(name.clone()),
-            kept::Item::Subject(name) => Self::Subject(name.clone()),
-            kept::Item::SharedAcl(acl) => Self::SharedAcl(acls::from_proto(acl)?),
-            kept::Item::RevokedAcl(acl) => Self::RevokedAcl(acls::from_proto(acl)?),
+        let id = || Uuid::from_slice(&stored.topic_id).ok();
+        Some(match stored.item.clone()? {
+            Stored::DeletedTopic(name) => Self::DeletedTopic(name, id()?),
+            Stored::IncompleteTopic(name) => Self::IncompleteTopic(name, id()?),
+            Stored::Subject(name) => Self::Subject(name),
+            Stored::ReleasedAcl(acl) => Self::ReleasedAcl(acls::from_proto(&acl)?),
+            Stored::MissingSchema(name) => Self::MissingSchema(name),
+            Stored::ConfiguredGroup(name) => Self::ConfiguredGroup(name),
+            Stored::Waiver(name) => Self::Waiver(name),
+            _ => Self::Obsolete(stored.encode_to_vec()),
         })
     }
 }
 
-/// What this cluster keeps against a link.
+/// What a link remembers.
 pub fn kept(link: &Link) -> BTreeSet<Item> {
     link.kept.iter().filter_map(Item::from_proto).collect()
 }
@@ -93,6 +79,7 @@ pub(super) fn change(link: &mut Link, change: Keep) {
         items.remove(&item);
     }
     items.extend(change.add.iter().filter_map(Item::from_proto));
+    items.retain(|item| !link.has_owners || !matches!(item, Item::Obsolete(_)));
     link.kept = items.iter().map(Item::to_proto).collect();
     link.has_kept_subjects |= change.has_kept_subjects;
 }

@@ -36,11 +36,22 @@ impl Coordinator {
     #[boxed]
     pub async fn delete(&self, access: &Access, group: &str) -> Result<(), ResponseError> {
         access.check(Operation::Delete, Resource::Group(group))?;
+        self.check_writable(group)?;
+        self.discard(group).await?;
+        access.changed("delete_group", group, "");
+        Ok(())
+    }
+
+    /// As [`Self::delete`], for the link that owns the group.
+    ///
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`, and those of the shard.
+    #[boxed]
+    pub async fn discard(&self, group: &str) -> Result<(), ResponseError> {
         let shard = self.shard(group)?;
         let waits = shard.ask(|ask| ask.machine.delete(group, ask.table, ask.token, ask.fx))?;
         stored(self.broker(), waits).await?;
         self.trends.forget(group);
-        access.changed("delete_group", group, "");
         Ok(())
     }
 
@@ -85,6 +96,7 @@ impl Coordinator {
         let caller = Caller { member_id: String::new(), instance: None, generation: -1 };
         let commit = Commit { caller, tells_epoch: true, offsets };
         let shard = self.named_shard(group)?;
+        self.check_writable(group)?;
         let waits = shard.ask(|ask| ask.machine.commit(group, commit, ask.token, ask.now, ask.fx));
         let waits = waits.map_err(|code| match code {
             // Only members may commit while there are any.

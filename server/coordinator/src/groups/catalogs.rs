@@ -64,7 +64,8 @@ impl Catalogs {
             let mut catalog = read(image, &mut newest);
             catalog.is_restricted = self.is_restricted || image.binds_holder();
             let pending = image.restores.pending.iter();
-            catalog.restoring = pending.map(|(name, it)| (name.clone(), id_of(it))).collect();
+            let pending = pending.map(|(name, it)| (name.clone(), id_of(it)));
+            catalog.restoring = pending.chain(image.incomplete_topics()).collect();
             catalog.write_limit = WriteLimit::of(image, OFFSETS_TOPIC);
             let version = image.group_settings_version;
             if newest.settings_version.replace(version) != Some(version) {

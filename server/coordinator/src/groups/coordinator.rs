@@ -2,13 +2,15 @@
 //!
 //! Not here: running the shards (`runtime.rs`), what handlers do with one (`shard.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
 use jangbu_engine::clock;
+use jangbu_panics::sync::Mutex;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::driver::Shared;
@@ -32,6 +34,8 @@ pub struct Coordinator {
     pub kept: Kept,
     pub trends: Trends,
     pub(super) creations: Arc<Creations>,
+    /// When the log last named each mirrored group that a client has tried to use.
+    pub(super) refusals: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl Coordinator {
@@ -40,7 +44,7 @@ impl Coordinator {
         let shared = Arc::new(Shared::new(Arc::clone(&broker)));
         let shards = Shards::new(broker, Arc::clone(&shared));
         let (kept, trends) = (Kept::new(kept_bytes_max), Trends::default());
-        Self { shards, shared, kept, trends, creations: Arc::default() }
+        Self { shards, shared, kept, trends, creations: Arc::default(), refusals: Mutex::default() }
     }
 
     pub(super) fn broker(&self) -> &Arc<Broker> {

@@ -1,30 +1,35 @@
-//! Reads and writes the group positions in mirrors for a cluster link.
+//! Keeps clients from changing a mirrored group, and reads and writes its positions for its link.
 //!
 //! Invariants:
-//! - A write applies only if the position is still what the link saw. No copy or deletion changes a group with members.
+//! - A write applies only if the position is still what the link saw.
 //! - A copied offset has no leader epoch and does not expire. Its expiry time is what marks it as a copy.
 //!
-//! Not here: which position a group should have (`server/links/src/follow/groups/plan.rs`).
+//! Not here: which groups are mirrored, and which positions they get (`server/links/src/follow/groups/plan.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jangbu_base::protocol::proto::share::State;
 use jangbu_boxed::boxed;
-use jangbu_broker::now_ms;
+use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::Topic;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
+use super::inspect::consumed;
 use super::replies::stored;
 use super::shard::Ask;
 use super::share::Resetter;
 use super::table::Stored;
-use super::{Caller, Commit, Committed, Coordinator, Table};
+use super::{Committed, Coordinator, Machine};
 
 const NEVER: Option<i64> = Some(i64::MAX);
 /// Offsets in one write. Each has up to 4 KiB of metadata.
 const TOGETHER_MAX: usize = 128;
+/// The log names a refused group once in this time, and at most so many groups.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOGGED_MAX: usize = 100;
 
 /// A topic's name and a partition's index.
 pub type Place = (String, i32);
@@ -39,46 +44,27 @@ pub enum Origin {
     Link,
     /// The group, before the topic became a mirror.
     Earlier,
-    /// The group, on the mirror. The time is 0 for a share group.
-    Own {
-        committed_ms: i64,
-    },
-}
-
-impl Origin {
-    /// An open transaction has an offset for the position.
-    pub const PENDING: Self = Self::Own { committed_ms: i64::MAX };
+    /// The group, since then. An open transaction counts.
+    Own,
 }
 
 /// A position in this cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
     pub offset: i64,
-    /// The first offset that was never delivered. A share group may have finished records between `offset` and this one.
-    pub end: i64,
     pub metadata: String,
     pub origin: Origin,
-    /// The same regardless of open transactions. `None` if only such a one has an offset.
-    pub committed_by: Option<Origin>,
 }
 
-impl Held {
-    pub fn new(offsets: Range<i64>, metadata: String, origin: Origin) -> Self {
-        let (offset, end) = (offsets.start, offsets.end);
-        Self { offset, end, metadata, origin, committed_by: Some(origin) }
-    }
-
-    /// The position if the open transactions abort.
-    #[must_use]
-    pub fn without_pending(&self) -> Option<Self> {
-        Some(Self { origin: self.committed_by?, ..self.clone() })
-    }
-}
-
-/// A group's positions in some mirrors.
+/// A group of this cluster, with its positions in some mirrors.
 #[derive(Debug, Clone, Default)]
 pub struct Holdings {
     pub is_share: bool,
+    pub has_members: bool,
+    /// It has committed in a topic that is no mirror, or its members read one.
+    pub uses_writable: bool,
+    /// It has positions in other topics.
+    pub has_others: bool,
     pub positions: BTreeMap<Place, Held>,
 }
 
@@ -88,25 +74,9 @@ pub enum Write {
     Copy(i64, String),
     /// It becomes an ordinary commit, which expires.
     HandOver(i64, String),
-    /// An offset keeps its origin and its expiry, and a missing one becomes a copy. Members do not prevent it, because they may be dead.
-    Move(i64, String),
+    /// It keeps its origin and its expiry.
+    Move(i64),
     Delete,
-}
-
-impl Write {
-    /// The same position, in a form that members do not prevent. Clients take the offset -1 for none.
-    #[must_use]
-    pub fn despite_members(self) -> Self {
-        match self {
-            Self::Copy(offset, metadata) => Self::Move(offset, metadata),
-            Self::Delete => Self::Move(-1, String::new()),
-            other => other,
-        }
-    }
-}
-
-fn ignore_members(writes: &[(Place, Write)]) -> bool {
-    writes.iter().all(|(_, it)| matches!(it, Write::Move(..) | Write::HandOver(..)))
 }
 
 pub(super) fn is_copy(offset: &Committed) -> bool {
@@ -116,36 +86,68 @@ pub(super) fn is_copy(offset: &Committed) -> bool {
 fn held_offset(known: &Stored, topic: &Topic, index: i32) -> Option<Held> {
     let committed = known.offsets.get(&topic.name, index).filter(|it| it.is_of(topic.id));
     let since_ms = topic.mirror.as_ref().map_or(0, |mirror| mirror.since_ms);
-    let committed_by = committed.map(|offset| match offset.committed_ms {
-        _ if is_copy(offset) => Origin::Link,
-        committed_ms if committed_ms < since_ms => Origin::Earlier,
-        committed_ms => Origin::Own { committed_ms },
-    });
-    let is_pending = known.pending.contains(&topic.name, index);
-    let origin = if is_pending { Origin::PENDING } else { committed_by? };
+    let origin = match committed {
+        _ if known.pending.get(&topic.name, index).iter().any(|it| !it.is_superseded) => {
+            Origin::Own
+        }
+        Some(offset) if is_copy(offset) => Origin::Link,
+        Some(offset) if offset.committed_ms < since_ms => Origin::Earlier,
+        Some(_) => Origin::Own,
+        None => return None,
+    };
     let (offset, metadata) = committed.map_or((-1, ""), |it| (it.offset, &it.metadata));
-    Some(Held { offset, end: offset, metadata: metadata.to_owned(), origin, committed_by })
+    Some(Held { offset, metadata: metadata.to_owned(), origin })
 }
 
 fn held_state(state: &State, topic: &Topic) -> Held {
     let origin = match u64::try_from(state.leader_epoch) {
         _ if state.owner == 0 => Origin::Link,
         // A leader of the mirror has delivered to it.
-        Ok(epoch) if epoch >= topic.term_floor().0 => Origin::Own { committed_ms: 0 },
+        Ok(epoch) if epoch >= topic.term_floor().0 => Origin::Own,
         _ => Origin::Earlier,
     };
     let offset = state.unfinished.first().map_or(state.next, |range| range.first);
-    Held::new(offset..state.next, String::new(), origin)
+    Held { offset, metadata: String::new(), origin }
 }
 
-fn holdings(known: &Stored, mirrors: &Mirrors, ids: &BTreeMap<uuid::Uuid, &Topic>) -> Holdings {
+fn holdings(broker: &Broker, ask: &Ask<'_>, group: &str, mirrors: &Mirrors) -> Holdings {
+    let share = ask.machine.share(group).ok().map(|it| it.describe(ask.machine.catalog()));
+    let mut read = consumed(ask, group);
+    let workers = share.iter().flat_map(|it| &it.members);
+    read.extend(workers.clone().flat_map(|it| &it.topics).map(String::as_str));
+    let has_members = workers.count() + ask.machine.member_ids(group).len() > 0;
+    let is_writable = |name: &&str| broker.topic(name).is_some_and(|it| !it.is_mirror());
+    let uses_writable = has_members && read.iter().any(is_writable);
+    let mut found =
+        Holdings { is_share: share.is_some(), has_members, uses_writable, ..Holdings::default() };
+    let Some(known) = ask.table.get(group) else { return found };
     let offsets = known.partitions().filter_map(|(name, index)| {
-        Some(((name.to_owned(), index), held_offset(known, mirrors.get(name)?, index)?))
+        let topic = broker.topic(name)?;
+        Some((held_offset(known, &topic, index)?, topic, index))
     });
     let states = known.share_states().filter_map(|(id, index, state)| {
-        ids.get(&id).map(|topic| ((topic.name.clone(), index), held_state(state, topic)))
+        broker.topic_by_id(id).map(|topic| (held_state(state, &topic), topic, index))
     });
-    Holdings { is_share: known.share.is_some(), positions: offsets.chain(states).collect() }
+    for (held, topic, index) in offsets.chain(states) {
+        // A share group's reset looks like a copy.
+        let is_copy = held.origin == Origin::Link && topic.mirror.is_some();
+        found.uses_writable |= !topic.is_mirror() && !is_copy;
+        match mirrors.get(&topic.name).is_some_and(|it| it.id == topic.id) {
+            true => drop(found.positions.insert((topic.name.clone(), index), held)),
+            false => found.has_others = true,
+        }
+    }
+    found
+}
+
+impl Machine {
+    /// Of a group that is no share group.
+    fn member_ids(&self, id: &str) -> Vec<String> {
+        let classic = self.groups.get(id).into_iter().flat_map(|it| it.members.keys());
+        let consumers = self.consumers.get(id).into_iter().flat_map(|it| it.members.keys());
+        let streams = self.streams.get(id).into_iter().flat_map(|it| it.members.keys());
+        classic.chain(consumers).chain(streams).cloned().collect()
+    }
 }
 
 /// A commit in flight is not in the table yet.
@@ -153,6 +155,7 @@ fn check_idle(ask: &Ask<'_>, group: &str) -> Result<(), ResponseError> {
     let classic = ask.machine.groups.get(group).map(|known| known.committing);
     let consumer = || Some(ask.machine.consumers.get(group)?.committing);
     match classic.or_else(consumer).or_else(|| Some(ask.machine.streams.get(group)?.committing)) {
+        _ if ask.machine.shares.contains_key(group) => Err(ResponseError::GroupIdNotFound),
         Some(1..) => Err(ResponseError::CoordinatorLoadInProgress),
         _ => Ok(()),
     }
@@ -175,13 +178,12 @@ fn committed(
     known: Option<&Stored>,
     (topic, index, write): (&Topic, i32, &Write),
 ) -> Option<(String, i32, Committed)> {
-    let (offset, metadata, (committed_ms, expires_ms)) = match write {
-        Write::Copy(offset, metadata) => (*offset, metadata.clone(), (now_ms(), NEVER)),
-        Write::HandOver(offset, metadata) => (*offset, metadata.clone(), (now_ms(), None)),
-        Write::Move(offset, metadata) => {
-            let old = known.and_then(|known| known.offsets.get(&topic.name, index));
-            let times = old.map_or((now_ms(), NEVER), |old| (old.committed_ms, old.expires_ms));
-            (*offset, metadata.clone(), times)
+    let (offset, metadata, committed_ms, expires_ms) = match write {
+        Write::Copy(offset, metadata) => (*offset, metadata.clone(), now_ms(), NEVER),
+        Write::HandOver(offset, metadata) => (*offset, metadata.clone(), now_ms(), None),
+        Write::Move(offset) => {
+            let old = known?.offsets.get(&topic.name, index)?;
+            (*offset, String::new(), old.committed_ms, old.expires_ms)
         }
         Write::Delete => return None,
     };
@@ -192,27 +194,66 @@ fn committed(
 }
 
 impl Coordinator {
+    /// Call before a client joins, commits, resets or deletes. A request that passes just before a link claims the group does no
+    /// harm: the link removes its members, and trusts only its own copies.
+    ///
+    /// # Errors
+    /// `COORDINATOR_LOAD_IN_PROGRESS` for a mirrored group, which clients retry.
+    pub fn check_writable(&self, group: &str) -> Result<(), ResponseError> {
+        let link = self.broker().controller.image().group_link(group).map(str::to_owned);
+        let Some(link) = link else { return Ok(()) };
+        let mut logged = self.refusals.lock();
+        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
+        if logged.len() < LOGGED_MAX && !logged.contains_key(group) {
+            logged.insert(group.to_owned(), Instant::now());
+            jangbu_log::warn!(
+                group,
+                link,
+                "refusing a client: the group is read-only until its link is promoted or failed over"
+            );
+        }
+        Err(ResponseError::CoordinatorLoadInProgress)
+    }
+
     /// Whether this node coordinates the group.
     pub fn coordinates(&self, group: &str) -> bool {
         self.named_shard(group).is_ok_and(|shard| shard.act(|_| ()).is_ok())
     }
 
-    /// The positions in these topics, for each group of this node that has any.
-    pub fn holdings(&self, mirrors: &Mirrors) -> BTreeMap<String, Holdings> {
-        let ids = mirrors.values().map(|topic| (topic.id, &**topic)).collect();
-        let find = |table: &Table| {
-            let all = table.iter().map(|(group, known)| (group, holdings(known, mirrors, &ids)));
-            let found = all.filter(|(_, held)| !held.positions.is_empty());
-            found.map(|(group, held)| (group.to_owned(), held)).collect::<Vec<_>>()
-        };
-        let shards = self.shards();
-        shards.iter().flat_map(|it| it.act(|ask| find(ask.table)).unwrap_or_default()).collect()
+    /// The groups of this node of which anything is stored.
+    pub fn stored_groups(&self) -> Vec<String> {
+        let ids = |ask: Ask<'_>| Vec::from_iter(ask.table.iter().map(|(id, _)| id.to_owned()));
+        self.shards().iter().flat_map(|shard| shard.act(ids).unwrap_or_default()).collect()
     }
 
-    /// Changes the positions of a group that had those of `seen`. False if its members prevent that, or it is of the other kind.
+    /// # Errors
+    /// Those of the shard.
+    pub fn holdings(&self, group: &str, mirrors: &Mirrors) -> Result<Holdings, ResponseError> {
+        self.named_shard(group)?.act(|ask| holdings(self.broker(), &ask, group, mirrors))
+    }
+
+    /// Removes a group's members, so that none can commit what it has read.
     ///
     /// # Errors
     /// Those of the shard.
+    pub fn evict(&self, group: &str) -> Result<(), ResponseError> {
+        self.named_shard(group)?.act(|Ask { machine, table, now, limits, fx, .. }| {
+            let ids = machine.member_ids(group);
+            if let Some(streams) = machine.streams.get_mut(group) {
+                streams.remove_members(&ids, now);
+                machine.tick_streams(group, table, now, fx);
+            } else if !ids.is_empty() {
+                let members: Vec<_> = ids.into_iter().map(|id| (id, None)).collect();
+                let _gone = machine.leave(group, &members, table, now, limits, fx);
+            }
+            machine.evict_share(group, now, fx);
+        })
+    }
+
+    /// Changes the positions of a group that had those of `seen`.
+    ///
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND` if it is of the other kind, `NON_EMPTY_GROUP` for a share group with members, and those of the shard.
     #[boxed]
     pub async fn write_positions(
         &self,
@@ -220,22 +261,14 @@ impl Coordinator {
         mirrors: &Mirrors,
         seen: &Holdings,
         writes: &[(Place, Write)],
-    ) -> Result<bool, ResponseError> {
+    ) -> Result<(), ResponseError> {
         for some in writes.chunks(TOGETHER_MAX) {
-            let written = match seen.is_share {
-                true => self.write_share_offsets(group, mirrors, some).await,
-                false => self.write_offsets(group, mirrors, seen, some).await,
-            };
-            match written {
-                Err(
-                    ResponseError::UnknownMemberId
-                    | ResponseError::NonEmptyGroup
-                    | ResponseError::GroupIdNotFound,
-                ) => return Ok(false),
-                written => written?,
+            match seen.is_share {
+                true => self.write_share_offsets(group, mirrors, some).await?,
+                false => self.write_offsets(group, mirrors, seen, some).await?,
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     async fn write_offsets(
@@ -250,18 +283,11 @@ impl Coordinator {
             let known = ask.table.get(group);
             let current = unchanged((known, mirrors), seen, writes);
             let offsets: Vec<_> = current.filter_map(|write| committed(known, write)).collect();
-            if offsets.is_empty() {
-                ask.fx.stored(ask.token, Ok(()));
-                return Ok(());
+            if !offsets.is_empty() {
+                check_idle(&ask, group)?;
             }
-            check_idle(&ask, group)?;
-            if ignore_members(writes) && ask.machine.share(group).is_err() {
-                ask.machine.write_offsets(group, offsets, None, ask.token, ask.fx);
-                return Ok(());
-            }
-            let caller = Caller { member_id: String::new(), instance: None, generation: -1 };
-            let commit = Commit { caller, tells_epoch: true, offsets };
-            ask.machine.commit(group, commit, ask.token, ask.now, ask.fx)
+            ask.machine.write_offsets(group, offsets, None, ask.token, ask.fx);
+            Ok(())
         });
         stored(self.broker(), asked?).await?;
         if writes.iter().all(|(_, write)| *write != Write::Delete) {
@@ -271,9 +297,7 @@ impl Coordinator {
             check_idle(&ask, group)?;
             let mut gone = BTreeMap::<_, BTreeSet<_>>::new();
             for (topic, index, write) in unchanged((ask.table.get(group), mirrors), seen, writes) {
-                if *write == Write::Delete
-                    && ask.machine.may_delete_offsets(group, &topic.name).is_ok()
-                {
+                if *write == Write::Delete {
                     gone.entry(topic.name.clone()).or_default().insert(index);
                 }
             }
@@ -289,13 +313,16 @@ impl Coordinator {
         mirrors: &Mirrors,
         writes: &[(Place, Write)],
     ) -> Result<(), ResponseError> {
-        let offsets = writes.iter().filter_map(|((name, index), write)| match write {
-            Write::Copy(offset, _) | Write::HandOver(offset, _) | Write::Move(offset, _) => {
-                Some((mirrors.get(name)?.id, *index, *offset))
-            }
-            Write::Delete => None,
+        let offsets = writes.iter().filter_map(|((name, index), write)| {
+            let offset = match write {
+                Write::Copy(offset, _) | Write::HandOver(offset, _) | Write::Move(offset) => {
+                    *offset
+                }
+                Write::Delete => -1,
+            };
+            Some((mirrors.get(name)?.id, *index, offset))
         });
-        let by = if ignore_members(writes) { Resetter::LinkDespiteMembers } else { Resetter::Link };
-        self.set_share_offsets(group, offsets.collect(), by).await.map_err(|(code, _)| code)
+        let set = self.set_share_offsets(group, offsets.collect(), Resetter::Link).await;
+        set.map_err(|(code, _)| code)
     }
 }

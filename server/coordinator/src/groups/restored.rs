@@ -205,6 +205,9 @@ impl Coordinator {
         };
         let writes: Vec<_> = positions.iter().map(write).collect();
         let topics = Mirrors::from([(topic.name.clone(), Arc::clone(topic))]);
-        self.write_positions(group, &topics, &Holdings::default(), &writes).await.map(drop)
+        match self.write_positions(group, &topics, &Holdings::default(), &writes).await {
+            Err(ResponseError::GroupIdNotFound) => Ok(()),
+            written => written,
+        }
     }
 }

@@ -62,11 +62,32 @@ impl Registry {
         if !request.is_write() {
             return self.call(request).await;
         }
+        if let Request::Change(change) = &request {
+            self.check_owner(access, change)?;
+        }
         match self.write_audited(access, request).await {
             Err(error) if error.is(Code::Referenced) && !access.is_unrestricted() => {
                 Err(Code::Referenced.error("One or more references exist to the schema"))
             }
             result => result,
+        }
+    }
+
+    /// Only a link changes what it has copied. Modes are not copied, and only a soft-deleted version can be deleted permanently.
+    fn check_owner(&self, access: &Access, change: &Change) -> Result<(), Error> {
+        let (Change::DeleteSubject { subject, is_permanent: false }
+        | Change::DeleteVersion { subject, is_permanent: false, .. }
+        | Change::SetConfig { subject, .. }
+        | Change::DeleteConfig { subject }) = change
+        else {
+            return Ok(());
+        };
+        let image = self.broker.controller.image();
+        match image.subject_link(subject).filter(|_| !access.caller().principal.is_node()) {
+            Some(link) => Err(Code::NotPermitted.error(format!(
+                "The registry follows the source of link {link}; make the change there, or promote the link"
+            ))),
+            None => Ok(()),
         }
     }
 

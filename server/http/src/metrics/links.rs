@@ -1,4 +1,4 @@
-//! Cluster links. Lags cover the partitions that this node leads.
+//! Cluster links. Lags cover the partitions that this node leads; in seconds, also those without a leader.
 
 use std::fmt::Display;
 
@@ -7,6 +7,7 @@ use super::families::{Family, counter, gauge};
 use super::page::{Page, seconds};
 use jangbu_base::protocol::link_status::{kind_name, kinds};
 use jangbu_base::protocol::proto::links::Summary;
+use jangbu_base::protocol::proto::links::finding::Kind;
 
 pub(super) static FAMILIES: &[Family] = &[
     gauge(
@@ -17,7 +18,7 @@ pub(super) static FAMILIES: &[Family] = &[
     .labels(&["link"]),
     gauge(
         "jangbu_link_lag_seconds",
-        "The longest time since one of those partitions had everything that the source had.",
+        "The longest time since one of those partitions, or one without a leader, had everything that the source had.",
         |from, page| each(from, page, |link| seconds(link.lag_ms.saturating_mul(1_000_000))),
     )
     .labels(&["link"]),
@@ -35,8 +36,8 @@ pub(super) static FAMILIES: &[Family] = &[
     .labels(&["link"]),
     gauge(
         "jangbu_link_incomplete",
-        "1 if this node cannot copy something, or a mirror differs from its source, otherwise 0.",
-        |from, page| each(from, page, |link| u8::from(!link.problem.is_empty() || !link.warning.is_empty())),
+        "1 if this node has a warning about the link, other than its lag and writes to its source, otherwise 0.",
+        |from, page| each(from, page, |link| u8::from(is_incomplete(link))),
     )
     .labels(&["link"]),
     gauge(
@@ -62,6 +63,11 @@ pub(super) static FAMILIES: &[Family] = &[
     })
     .labels(&["link"]),
 ];
+
+fn is_incomplete(link: &Summary) -> bool {
+    let mut counts = kinds().zip(&link.warning_counts);
+    counts.any(|(kind, count)| *count > 0 && !matches!(kind, Kind::Lag | Kind::Writes))
+}
 
 fn each<T: Display>(from: &Sources<'_>, page: &mut Page, value: impl Fn(&Summary) -> T) {
     for link in &from.links {

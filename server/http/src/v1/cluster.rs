@@ -6,7 +6,7 @@ mod backup;
 mod balance;
 pub mod brokers;
 mod health;
-mod links;
+pub(super) mod links;
 pub(super) mod liveness;
 mod quotas;
 pub(crate) mod reassignments;

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::cluster::links::LinkFinding;
 use jangbu_broker::error_codes::denial_message;
 use jangbu_broker::topics::Refusal;
 
@@ -22,6 +23,9 @@ pub struct ErrorBody {
     /// With the code `confirmation_required`: the records that the change would lose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<RecordLoss>,
+    /// Why the creation or the promotion of a link is refused.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) obstacles: Vec<LinkFinding>,
 }
 
 /// Records of one topic that a change would delete or strand.
@@ -148,6 +152,7 @@ impl Kind {
             is_in_doubt: false,
             retry_after_s: 1,
             losses: Vec::new(),
+            obstacles: Vec::new(),
         }
     }
 }
@@ -162,6 +167,8 @@ pub struct ApiError {
     retry_after_s: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     losses: Vec<RecordLoss>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    obstacles: Vec<LinkFinding>,
 }
 
 impl ApiError {
@@ -191,6 +198,11 @@ impl ApiError {
         let message =
             format!("set accept_loss to make a change that loses records; {}", each.join("; "));
         Self { losses, ..Kind::Unconfirmed.error(message) }
+    }
+
+    /// Adds the reasons for a link's refusal.
+    pub(crate) fn with_obstacles(self, obstacles: Vec<LinkFinding>) -> Self {
+        Self { obstacles, ..self }
     }
 
     /// 413.
@@ -278,7 +290,7 @@ impl ApiError {
     pub fn body(&self) -> ErrorBody {
         let code = self.kind.status_and_code().1.to_owned();
         let error = ErrorDetail { code, message: self.message.clone() };
-        ErrorBody { error, losses: self.losses.clone() }
+        ErrorBody { error, losses: self.losses.clone(), obstacles: self.obstacles.clone() }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::relay::Operation;
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::{self, Resource};
 use jangbu_broker::access::Access;
-use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_broker::topics::{OFFSETS_TOPIC, mirror};
 use jangbu_coordinator::groups::{GroupType, Overview};
 
 const UNKNOWN_LAG: &str = "some lag is unknown because a partition's leader did not respond";
@@ -78,6 +78,7 @@ impl GroupProtocol {
 )]
 async fn delete_group(context: Context, Path(group): Path<String>) -> Result<StatusCode, ApiError> {
     authorize(&context.access, acl::Operation::Delete, &group)?;
+    mirror::check_group(&context.broker, &group)?;
     require_coordinators(&context, &group).await?;
     coordinators::call(&context, DeleteGroup { group }).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -64,6 +64,9 @@ async fn heartbeat(
     }
     check(call, &request, &call.groups().limits().consumer)?;
     let shard = shard(call, request.group_id.as_str())?;
+    if request.member_epoch == 0 {
+        call.groups().check_writable(&request.group_id)?;
+    }
     let mut beat = read(call, request);
     if let Some(heard) = shard.act(|ask| ask.machine.hear(&beat, ask.now, ask.limits))? {
         return Ok(heard);

@@ -44,6 +44,7 @@ async fn join(
     request: JoinGroupRequest,
 ) -> Result<Joined, ResponseError> {
     let shard = shard(call, request.group_id.as_str())?;
+    call.groups().check_writable(&request.group_id)?;
     let ask = read(call, request, &call.groups().limits(), &call.groups().kept)?;
     let waits = shard.ask(|shard| {
         let (token, table, now, limits) = (shard.token, shard.table, shard.now, shard.limits);

@@ -196,6 +196,7 @@ fn commit(
     offsets: Offsets,
 ) -> Result<oneshot::Receiver<Reply>, ResponseError> {
     let group = request.group_id.as_str();
+    call.groups().check_writable(group)?;
     let instance = request.group_instance_id.as_ref();
     let caller = caller(&request.member_id, instance, request.generation_id_or_member_epoch);
     let commit = Commit { caller, tells_epoch: call.version >= VERSION_MEMBER_EPOCH, offsets };

@@ -53,6 +53,7 @@ async fn delete(
     };
     let counts: Vec<Result<usize, ResponseError>> =
         request.topics.iter().map(|t| count(t.name.as_str())).collect();
+    call.groups().check_writable(group)?;
     let mut verdicts: Verdicts = Vec::new();
     let mut chosen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     let waits = shard.ask(|ask| {

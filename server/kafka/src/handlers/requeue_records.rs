@@ -70,7 +70,9 @@ async fn requeue(
         ));
     }
     // The link would replace the state that holds the records.
-    mirror::check_writable(&found).map_err(|refusal| (refusal.code, refusal.message))?;
+    let checked =
+        mirror::check_writable(&found).and_then(|()| mirror::check_group(broker, group_id));
+    checked.map_err(|refusal| (refusal.code, refusal.message))?;
     if *mode == REQUEUE_APPEND {
         return Ok(Unparked::default());
     }

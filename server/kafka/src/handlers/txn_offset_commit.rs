@@ -168,6 +168,7 @@ async fn commit(
 ) -> Result<(), ResponseError> {
     let group = request.group_id.as_str();
     let shard = shard(call, group)?;
+    call.groups().check_writable(group)?;
     let (producer_id, producer_epoch) = (request.producer_id.0, request.producer_epoch);
     if producer_id < 0 {
         return Err(ResponseError::InvalidProducerIdMapping);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use jangbu_base::protocol::proto::links::peer_request::Kind;
-use jangbu_base::protocol::proto::links::{PeerResponse, Request, State};
+use jangbu_base::protocol::proto::links::{PeerResponse, State};
 use jangbu_controller::Topic;
 use jangbu_controller::links::Mirror;
 use jangbu_engine::Offset;
@@ -31,17 +31,12 @@ const RETRY: Duration = Duration::from_millis(500);
 impl Runner {
     /// Marks the topics that differ as diverged. Returns warnings.
     pub(super) async fn compare_cuts_everywhere(self: &Arc<Self>) -> Vec<String> {
-        let asked = Request { name: self.link.name.clone(), ..Request::default() };
-        let others = peer::call_others(self.broker(), Kind::CompareCuts(asked), 2 * TIMEOUT);
-        let (own, others) = tokio::join!(self.compare_cuts(), others);
+        let kind = Kind::CompareCuts(self.request());
+        let all = peer::call_all(self.broker(), kind, 2 * TIMEOUT, self.compare_cuts()).await;
         let learned = self.broker().controller.linearize().await.map_err(|it| it.to_string());
-        let failures = others.into_iter().chain([own]).filter_map(Result::err).chain(learned.err());
-        let warning = |reason| {
-            format!(
-                "cannot compare the former source's records below the cuts; its mirrors fail if they differ: {reason}"
-            )
-        };
-        failures.map(warning).collect()
+        let failures = all.into_iter().filter_map(Result::err).chain(learned.err());
+        let text = "cannot compare the former source's records below the cuts; its mirrors fail if they differ";
+        failures.map(|reason| format!("{text}: {reason}")).collect()
     }
 
     /// The same for the partitions that this node leads.
@@ -54,12 +49,7 @@ impl Runner {
                 Some((Arc::clone(&topic), index, partition, Offset(cut.offset)))
             }));
         }
-        let compare = |(topic, index, partition, cut): (
-            Arc<Topic>,
-            i32,
-            Arc<Partition>,
-            Offset,
-        )| async move {
+        let compare = |(topic, index, partition, cut): (Arc<Topic>, _, Arc<Partition>, _)| async move {
             let mut reason = format!("{}-{index} was not fetched in time", topic.name);
             loop {
                 match timeout_at(deadline, self.compare_cut(&topic, index, &partition, cut)).await {
@@ -90,12 +80,8 @@ impl Runner {
         let layout = self.layout(Instant::now()).await?;
         let Some(source) = layout.source_of(topic) else { return Ok(()) };
         let leader = layout.leader(&topic.name, index)?;
-        let target = Target {
-            name: topic_name(&topic.name),
-            id: source.id,
-            index,
-            leader_epoch: leader.epoch,
-        };
+        let (name, id) = (topic_name(&topic.name), source.id);
+        let target = Target { name, id, index, leader_epoch: leader.epoch };
         let mut slot = Slot::new(self.fetcher(leader.broker).await?, target);
         let (header, bytes) = loop {
             let fetched = slot.fetch(position.0).await?;

@@ -1,273 +1,239 @@
-//! Promotion and failover: the checks, and the decision. Partition leaders and the controller carry it out.
+//! The promotion and its checks. A dry run makes the same ones.
 //!
 //! Invariant: a promotion is decided only if, from before the mirrors were found complete until after the last group was copied, the
 //! source's partitions had the same ends and no open transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_base::config::links::{selects_group, selects_topic};
-use jangbu_base::protocol::link_status;
+use jangbu_base::config::links::selects_topic;
+use jangbu_base::protocol::link_findings::{
+    Cause, Kind as FindingKind, Severity, concerns, finding, ranked, with_severity,
+};
+use jangbu_base::protocol::link_status::is_decided;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Finding, PeerResponse, Request, State, finding};
-use jangbu_base::security::principal::{Caller, Principal};
-use jangbu_broker::now_ms;
+use jangbu_base::protocol::proto::links::{
+    Finding, PeerResponse, Request, Response, State, Status,
+};
 use jangbu_broker::topics::Refusal;
 use jangbu_controller::Topic;
-use jangbu_controller::links::{Hold, Mirror, Step};
-use jangbu_coordinator::schemas;
+use jangbu_controller::links::{Claim, Step, claim_groups, is_locked};
 use jangbu_wire::protobuf::links_records;
-use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::reverse::is_reversal;
-use super::{not_yet, of_controller, refuse, review};
-use crate::follow::{Part, ends_with_final_copy};
+use super::switch::{POLL, QUIET, WAIT};
+use super::{NAMED_MAX, not_yet, obstructed, of_controller, refuse, review};
+use crate::follow::groups::claim_of;
+use crate::follow::{Part, unreachable};
 use crate::layout::{self, Bound, Place};
-use crate::peer;
-use crate::runner::{Runner, replacement, state_of};
+use crate::runner::{Runner, is_failed_over, state_of};
+use crate::{leaders, peer};
 
-/// How long the source must have stood still.
-const QUIET: Duration = Duration::from_secs(2);
-/// How long one request waits for the mirrors to catch up, and for the cuts.
-const WAIT: Duration = Duration::from_secs(8);
-const POLL: Duration = Duration::from_millis(100);
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(120);
-const LAST_LOOK: Duration = Duration::from_millis(500);
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Ends = BTreeMap<Place, i64>;
-/// By the id of a partition's Raft group.
-type Unread = BTreeMap<u32, i64>;
 
-/// The first of `findings` for which a promotion of `names` is refused.
-fn check(findings: &[Finding], names: &[String]) -> Result<(), String> {
-    let mut obstacles = findings.iter().filter(|it| review::refuses(it, names));
-    match (obstacles.next(), obstacles.count()) {
-        (None, _) => Ok(()),
-        (Some(first), 0) => Err(first.detail.clone()),
-        (Some(first), more) => Err(format!("{} (--dry-run lists {more} more)", first.detail)),
-    }
-}
-
-/// As [`check`], for the findings that the leaders report instead of a round.
-fn check_records(findings: &[Finding], names: &[String]) -> Result<(), Refusal> {
-    let of_records = findings.iter().filter(|it| it.kind() == finding::Kind::Records);
-    check(&Vec::from_iter(of_records.cloned()), names).map_err(refuse)
+/// What the checks of a promotion have found.
+#[derive(Default)]
+struct Verdict {
+    status: Status,
+    /// The mirrors that lack nothing, unless there is an obstacle or a lag.
+    mirrors: Vec<Arc<Topic>>,
+    /// What the promotion has yet to wait for.
+    lag: Option<String>,
+    warnings: Vec<String>,
 }
 
 impl Runner {
-    /// Promotes the topics of the request, or without any the whole link. Returns warnings.
+    /// Promotes the topics of the request, or without any the whole link.
     pub(super) async fn promote(
-        &self,
+        self: &Arc<Self>,
         request: &Request,
         decided: impl Fn(),
-    ) -> Result<Vec<String>, Refusal> {
-        let names = &request.topics;
-        let is_open = |topic: &Arc<Topic>| !link_status::is_decided(state_of(topic));
-        let ends_link = names.is_empty() && !self.is_ended();
-        let is_decided = self.check_names(names).is_ok() && !self.named(names).iter().any(is_open);
-        let mut warnings = Vec::new();
-        if !is_reversal(request) {
-            warnings = self.failover_warnings(names);
+    ) -> Result<Response, Refusal> {
+        let (names, is_dry) = (&request.topics, request.action() == Action::CheckPromote);
+        let open =
+            || Vec::from_iter(self.named(names).into_iter().filter(|it| !is_decided(state_of(it))));
+        let has_work = self.check_names(names).is_err()
+            || !open().is_empty()
+            || (!self.is_ended() && (names.is_empty() || !request.groups.is_empty()));
+        let Verdict { mut status, mirrors, lag, mut warnings } = match has_work {
+            true => self.check_promotion(request, is_dry).await?,
+            false => Verdict { status: self.status(names).await, ..Verdict::default() },
+        };
+        status.findings = ranked(status.findings, &request.waivers);
+        let mut findings = status.findings.clone();
+        // Once the topics are writable, only a reversal can lose anything: it may delete the former source's copy.
+        findings
+            .retain(|it| has_work || (is_reversal(request) && it.cause() == Cause::UnreadableTier));
+        if let Some(refusal) = obstructed(&findings) {
+            return Ok(Response { links: vec![status], ..refusal });
         }
-        if ends_link || !is_decided {
-            let (checked, found) = self.prepare(request).await?;
-            warnings.extend(found);
-            // They may still be written on the source, which the operator has accepted by excluding them.
-            let excluded = self
-                .named(names)
-                .into_iter()
-                .filter(|it| is_open(it) && !self.is_checked(it, names));
-            let excluded: Vec<_> = excluded.collect();
-            warnings.extend(excluded.iter().map(|it| {
-                format!("topic {} is excluded, and was made writable as it is", it.name)
-            }));
-            let (unread, _) = self.settle_everywhere(names, Action::Promote).await;
-            self.decide(checked, &unread, false).await?;
-            self.decide(excluded, &unread, true).await?;
-            if ends_link {
+        self.check_groups(request)?;
+        // They may still be written on the source, which the operator has accepted by excluding or waiving them.
+        let (mut unchecked, checked) =
+            (open(), BTreeSet::from_iter(mirrors.iter().map(|it| it.id)));
+        unchecked.retain(|it| !checked.contains(&it.id));
+        if unchecked.iter().any(|it| self.is_checked(it, names)) {
+            return Err(not_yet("a mirror has changed during the checks"));
+        }
+        warnings.extend(self.promotion_warnings(request, &unchecked));
+        if is_dry {
+            warnings.extend(lag.map(|it| format!("the promotion would wait: {it}")));
+            let (findings, links) = (status.findings.clone(), vec![status]);
+            return Ok(Response { findings, links, warnings, ..Response::default() });
+        }
+        lag.map_or(Ok(()), |reason| Err(not_yet(reason)))?;
+        if has_work {
+            // No new schema may get the id of one that the records name and the link could not copy.
+            if names.is_empty() && findings.iter().any(|it| it.kind() == FindingKind::Subject) {
+                self.skip_schema_ids().await?;
+            }
+            self.set_claims(&request.kept_groups, Claim::Kept).await?;
+            let (PeerResponse { unread, .. }, _) = self.settle_everywhere(request).await;
+            self.decide(mirrors, &unread, false).await?;
+            self.decide(unchecked, &unread, true).await?;
+            if names.is_empty() {
                 self.change(Step::End(true)).await.map_err(of_controller)?;
             }
             decided();
-        } else if request.handover.is_some() {
-            // The reversal may delete the former source's copy.
-            check_records(&self.status(names).await.findings, names)?;
         }
         self.wait_until_promoted(names).await?;
-        self.settle_everywhere(names, Action::Promote).await;
-        Ok(warnings)
+        self.set_claims(&request.groups, Claim::Taken).await?;
+        findings.extend(self.hand_over().await);
+        if !names.is_empty() {
+            // The next round hands over the ACLs, and lists the groups that stay mirrored.
+            let later = self.review(names, review::BRIEF).await.findings.into_iter();
+            findings.retain(|it| it.cause() != Cause::MirroredGroup);
+            findings.extend(later.filter(|it| it.cause() == Cause::MirroredGroup));
+        }
+        if is_reversal(request) {
+            warnings.extend(Box::pin(self.compare_cuts_everywhere()).await);
+        }
+        let over = [Cause::HeldPositions, Cause::Lagging, Cause::IncompleteMirror];
+        findings.retain(|it| !over.contains(&it.cause()));
+        let handover = names.is_empty().then(|| self.handover());
+        Ok(Response { warnings, findings, handover, ..Response::default() })
     }
 
-    pub(super) async fn fail_over(
-        &self,
-        names: &[String],
-        decided: impl Fn(),
-    ) -> Result<Vec<String>, Refusal> {
-        self.check_names(names)?;
-        let mut warnings = review::warnings(self.status(names).await.findings);
-        warnings.extend(self.retention_warnings(names));
-        let ends_link = names.is_empty() && !self.is_ended();
-        if ends_link && !self.link.spec.skips_schemas {
-            self.skip_schema_ids().await?;
-        }
-        if ends_link {
-            // First, so that no topic is added behind the list.
-            self.change(Step::End(true)).await.map_err(of_controller)?;
-        }
-        let (unread, moved) = self.settle_everywhere(names, Action::FailOver).await;
-        warnings.extend(moved);
-        self.decide(self.named(names), &unread, true).await?;
-        decided();
-        self.wait_until_promoted(names).await?;
-        // So that the response does not vouch for the last end of a source that is lost.
-        let ends = timeout(LAST_LOOK, self.follow_part(Part::Ends));
-        let _ = tokio::join!(self.settle_everywhere(names, Action::Promote), ends);
-        Ok(warnings)
-    }
-
-    /// A link without schemas only tries: its source may have assigned its first ids since the last round.
-    async fn skip_schema_ids(&self) -> Result<(), Refusal> {
-        let skip = schemas::Request::Change(schemas::Change::SkipIds);
-        let node = Caller { principal: Principal::node(), host: Ipv4Addr::LOCALHOST.into() };
-        let access = self.broker().access(&node);
-        let skipping = self.node.coordinators.schemas.call_as(&access, skip);
-        if self.read(|link| link.has_schemas) != Some(true) {
-            let _ = timeout(QUIET, skipping).await;
-            return Ok(());
-        }
-        skipping
-            .await
-            .map(drop)
-            .map_err(|error| not_yet(format!("cannot skip schema ids: {}", error.message)))
-    }
-
-    /// Returns the lowest position in each partition, and warnings. Each node repeats what fails here.
-    async fn settle_everywhere(&self, names: &[String], action: Action) -> (Unread, Vec<String>) {
-        let asked = Request {
-            action: action.into(),
-            name: self.link.name.clone(),
-            topics: names.to_vec(),
-            ..Request::default()
-        };
-        let others = peer::call_others(self.broker(), Kind::SettleGroups(asked), SETTLE_TIMEOUT);
-        let own = timeout(SETTLE_TIMEOUT, self.settle_positions(names, action == Action::FailOver));
-        let (own, others) = tokio::join!(own, others);
-        let own = own.unwrap_or_else(|_| Err("the request timed out".to_owned()));
-        let (mut unread, mut warnings) = (Unread::new(), Vec::new());
-        for response in others.into_iter().chain([own]) {
-            let response = response.unwrap_or_else(|reason| PeerResponse {
-                warnings: vec![format!(
-                    "some group offsets have not been adjusted yet; start consumers once `jangbu link status` no longer reports that: {reason}"
-                )],
-                ..PeerResponse::default()
-            });
-            warnings.extend(response.warnings);
-            for (id, offset) in response.unread {
-                let lowest = unread.entry(id).or_insert(offset);
-                *lowest = offset.min(*lowest);
-            }
-        }
-        (unread, warnings)
+    fn promotion_warnings(&self, request: &Request, unchecked: &[Arc<Topic>]) -> Vec<String> {
+        let mut earlier = self.named(&request.topics);
+        earlier.retain(|it| is_failed_over(it) && !is_reversal(request));
+        let earlier =
+            earlier.iter().map(|it| (it, "was failed over earlier, and may lack records"));
+        let unchecked =
+            unchecked.iter().map(|it| (it, "is excluded or failed, and stays as it is"));
+        let named = earlier.take(NAMED_MAX).chain(unchecked);
+        let texts = named.map(|(topic, text)| format!("topic {} {text}", topic.name));
+        texts.chain(self.retention_warnings(&request.topics)).collect()
     }
 
     /// Whether a promotion of `names` must find that this mirror lacks nothing.
-    pub(super) fn is_checked(&self, topic: &Topic, names: &[String]) -> bool {
-        !names.is_empty() || selects_topic(&self.link.spec, &topic.name)
+    fn is_checked(&self, topic: &Topic, names: &[String]) -> bool {
+        state_of(topic) != State::Failed
+            && (!names.is_empty() || selects_topic(&self.link.spec, &topic.name))
     }
 
-    pub(super) fn check_names(&self, names: &[String]) -> Result<(), Refusal> {
-        let is_foreign =
-            |name: &&String| !self.broker().topic(name).is_some_and(|it| self.owns(&it));
-        names.iter().find(is_foreign).map_or(Ok(()), |name| {
-            let text = format!("topic {name:.249} is not a mirror of this link");
-            Err(Refusal::new(ResponseError::ResourceNotFound, text))
-        })
+    fn check_groups(&self, request: &Request) -> Result<(), Refusal> {
+        let Request { groups, kept_groups, topics, .. } = request;
+        let unkept =
+            kept_groups.iter().find(|it| !is_locked(self.claim(it)) || groups.contains(it));
+        match groups.iter().find(|it| self.claim(it) == Claim::None).or(unkept) {
+            Some(_) if !self.is_upgraded() => {
+                Err(refuse("groups can be named only once the upgrade is final"))
+            }
+            Some(group) => Err(refuse(format!("group {group:.255} is not mirrored by this link"))),
+            None if topics.is_empty() && groups.len() + kept_groups.len() > 0 => {
+                Err(refuse("a promotion of the whole link hands over every group"))
+            }
+            None => Ok(()),
+        }
     }
 
-    /// Copies everything once more. Returns the mirrors that lack nothing, and warnings.
-    async fn prepare(&self, request: &Request) -> Result<(Vec<Arc<Topic>>, Vec<String>), Refusal> {
+    async fn set_claims(&self, groups: &[String], state: Claim) -> Result<(), Refusal> {
+        let changes = groups.iter().map(|id| claim_groups::One {
+            group: id.clone(),
+            seen: self.claim(id).into(),
+            claim: Some(claim_of(state)),
+        });
+        self.change_claims(changes.collect()).await.map_err(not_yet)
+    }
+
+    /// Copies everything once more.
+    async fn check_promotion(&self, request: &Request, is_dry: bool) -> Result<Verdict, Refusal> {
         let names = &request.topics;
-        if self.is_paused() {
-            return Err(refuse("the link is paused; resume it first"));
+        let blocker = if self.is_paused() && !self.is_ended() {
+            let paused = finding(Cause::Paused, "", "the link is paused", "resume it first");
+            Some(with_severity(paused, Severity::Obstacle))
+        } else {
+            let reached = timeout(leaders::SILENCE + QUIET, self.layout(Instant::now())).await;
+            reached.unwrap_or(Err(leaders::silence())).err().as_deref().map(unreachable)
+        };
+        if let Some(blocker) = blocker {
+            let mut status = self.status(names).await;
+            status.findings.retain(|it| it.cause() != blocker.cause());
+            status.findings.push(blocker);
+            return Ok(Verdict { status, ..Verdict::default() });
         }
-        self.forget_probes();
-        let mirrors = self.current_mirrors(names).await?;
-        let (ends, quiet_at) = (self.source_ends(&mirrors).await?, Instant::now() + QUIET);
-        let mirrored: Vec<_> = mirrors.iter().map(|topic| topic.name.clone()).collect();
-        let caught_up = self.wait_until_caught_up(&mirrored, &ends).await;
+        let (mirrors, ends, mut found) = self.source_ends(names).await?;
+        let (mirrored, quiet_at) =
+            (Vec::from_iter(mirrors.iter().map(|it| it.name.clone())), Instant::now() + QUIET);
+        let limit = if is_dry || !found.is_empty() { QUIET } else { WAIT };
+        let mut lag = self.wait_until_caught_up(&mirrored, &ends, limit).await.err();
         sleep_until(quiet_at).await;
-        self.check_unchanged(names, &ends).await?;
-        caught_up?;
-        if self.read(|link| link.is_reversal) == Some(true) {
-            // The last round may be from before the mirrors knew their source's start.
-            let _ = tokio::join!(self.follow_part(Part::Ends), self.review_on_others());
-        }
-        let mut warnings = Vec::new();
-        for (part, remedy) in [
-            (Part::Configs, ""),
-            (Part::Acls, "; resolve that, or define the link with --skip acls"),
-            (Part::Schemas, "; resolve that, or define the link with --skip schemas"),
-        ] {
-            let checked = self.follow_part(part).await.and_then(|findings| check(&findings, names));
-            checked.map_err(|reason| refuse(reason + remedy))?;
-        }
-        if !mirrors.is_empty() {
-            let copied = self.copy_groups_everywhere(&mirrored, is_reversal(request)).await;
-            warnings.extend(copied.map_err(not_yet)?);
-        }
-        warnings.extend(self.access_warnings(&mirrored).await);
-        let mirrors = self.check_unchanged(names, &ends).await?;
-        let mut findings = self.status(names).await.findings;
-        check_records(&findings, &mirrored)?;
-        // No new schema may get the id of one that the records name and the link could not copy.
-        if names.is_empty() && findings.iter().any(|it| it.kind() == finding::Kind::Subject) {
-            self.skip_schema_ids().await?;
-        }
-        findings.retain(|it| !ends_with_final_copy(it) && !review::refuses(it, names));
-        warnings
-            .extend(review::warnings(findings).into_iter().chain(self.retention_warnings(names)));
-        Ok((mirrors, warnings))
-    }
-
-    /// The mirrors among `names`, with all of the source's topics and partitions.
-    async fn current_mirrors(&self, names: &[String]) -> Result<Vec<Arc<Topic>>, Refusal> {
-        let unreachable =
-            |reason| refuse(format!("{reason}; without the source, use `jangbu link failover`"));
-        check(&self.follow_part(Part::Topics).await.map_err(unreachable)?, names)
-            .map_err(refuse)?;
-        self.check_names(names)?;
-        let mut mirrors = self.named(names);
-        mirrors.retain(|topic| self.is_checked(topic, names));
-        for topic in &mirrors {
-            let (name, reason) = (&topic.name, topic.mirror.as_ref().map_or("", |it| &it.reason));
-            match state_of(topic) {
-                State::Adopting => {
-                    return Err(not_yet(format!("topic {name} is not mirroring yet")));
-                }
-                State::Failed => {
-                    return Err(refuse(format!(
-                        "the mirror {name} has failed: {reason}; delete it, or fail it over with --topic"
-                    )));
-                }
-                State::Mirroring | State::Promoting | State::Promoted => {}
+        let mut verdict =
+            Verdict { status: self.review(names, review::THOROUGH).await, ..Verdict::default() };
+        let findings = ranked(verdict.status.findings.clone(), &request.waivers);
+        if lag.is_none() && found.is_empty() && obstructed(&findings).is_none() {
+            match self.copy_groups_everywhere(request).await {
+                Ok(copied) => (verdict.warnings, found) = (copied.warnings, copied.findings),
+                Err(reason) => lag = Some(reason),
             }
         }
-        mirrors.retain(|topic| state_of(topic) == State::Mirroring);
-        Ok(mirrors)
+        verdict.warnings.extend(self.access_warnings(&mirrored).await);
+        let (last, later, open) = self.source_ends(names).await?;
+        let moved =
+            later.iter().filter(|(place, end)| ends.get(*place).is_some_and(|it| it != *end));
+        for name in BTreeSet::from_iter(moved.map(|((name, _), _)| name)) {
+            let detail = format!("topic {name} is still being written on the source");
+            found.push(finding(Cause::ActiveProducer, name, &detail, "stop its producers first"));
+        }
+        // A mirror that is copied again has other Raft groups.
+        let groups = |all: &[Arc<Topic>]| {
+            Vec::from_iter(all.iter().flat_map(|it| &it.partitions).map(|it| it.group))
+        };
+        if groups(&last) != groups(&mirrors) || !later.keys().eq(ends.keys()) {
+            lag = Some("the topics have changed during the checks".to_owned());
+        }
+        // A mirror may have failed, or lost records, since the review.
+        let mut current = self.status(names).await.findings;
+        current.retain(|it| matches!(it.kind(), FindingKind::Topic | FindingKind::Records));
+        let all = &mut verdict.status.findings;
+        all.extend(found.into_iter().chain(open).filter(|it| concerns(it, names)).chain(current));
+        *all = ranked(std::mem::take(all), &self.waivers(&[]));
+        Ok(Verdict { mirrors: last, lag, ..verdict })
     }
 
-    async fn source_ends(&self, mirrors: &[Arc<Topic>]) -> Result<Ends, Refusal> {
+    /// The mirrors among `names` that must lack nothing, with all of the source's topics and partitions; their ends on the source;
+    /// and the open transactions there.
+    async fn source_ends(
+        &self,
+        names: &[String],
+    ) -> Result<(Vec<Arc<Topic>>, Ends, Vec<Finding>), Refusal> {
+        self.follow_part(Part::Topics).await.map_err(refuse)?;
+        self.check_names(names)?;
         let layout =
             self.confirmed_layout(Instant::now(), Instant::now()).await.map_err(not_yet)?;
-        let (source, mut places) = (self.source().await.map_err(not_yet)?, Vec::new());
-        for topic in mirrors {
-            let missing = || not_yet(format!("the source does not have topic {}", topic.name));
-            let leaders = &layout.source_of(topic).ok_or_else(missing)?.leaders;
-            places.extend(layout::places(&topic.name, leaders.len()));
+        let (source, mut mirrors, mut places) =
+            (self.source().await.map_err(not_yet)?, self.named(names), Vec::new());
+        mirrors.retain(|topic| self.is_checked(topic, names) && !is_decided(state_of(topic)));
+        for topic in &mirrors {
+            let missing = || not_yet(format!("topic {} is not mirroring", topic.name));
+            let found = layout.source_of(topic).filter(|_| state_of(topic) == State::Mirroring);
+            places.extend(layout::places(&topic.name, found.ok_or_else(missing)?.leaders.len()));
         }
         let read = async |bound| {
             let offsets = layout.offsets(&*source, &places, bound).await.into_iter();
@@ -277,31 +243,22 @@ impl Runner {
         };
         // In this order, records that arrive in between do not look like a transaction.
         let (ends, stable) = (read(Bound::End).await?, read(Bound::Stable).await?);
-        match stable.iter().find(|(place, stable)| ends.get(*place) > Some(stable)) {
-            Some(((name, index), first)) => Err(refuse(format!(
-                "{name}-{index} has an open transaction on the source, from offset {first}; stop its producer, and wait until it ends"
-            ))),
-            None => Ok(ends),
-        }
+        let open = stable.iter().filter(|(place, stable)| ends.get(*place) > Some(stable));
+        let open = Vec::from_iter(open.map(|((name, index), _)| {
+            let detail = format!("{name}-{index} has an open transaction on the source");
+            let remedy = "stop its producer, and wait until it ends";
+            finding(Cause::OpenTransaction, name, &detail, remedy)
+        }));
+        Ok((mirrors, ends, open))
     }
 
-    async fn check_unchanged(
+    async fn wait_until_caught_up(
         &self,
         names: &[String],
-        before: &Ends,
-    ) -> Result<Vec<Arc<Topic>>, Refusal> {
-        let mirrors = self.current_mirrors(names).await?;
-        let ends = self.source_ends(&mirrors).await?;
-        match ends.iter().find(|(place, end)| before.get(*place) != Some(end)) {
-            Some(((name, index), _)) => Err(refuse(format!(
-                "{name}-{index} is still being written on the source; stop its producers first"
-            ))),
-            None => Ok(mirrors),
-        }
-    }
-
-    async fn wait_until_caught_up(&self, names: &[String], ends: &Ends) -> Result<(), Refusal> {
-        let deadline = Instant::now() + WAIT;
+        ends: &Ends,
+        limit: Duration,
+    ) -> Result<(), String> {
+        let deadline = Instant::now() + limit;
         loop {
             let (mut lag, mut first) = (0, None);
             for topic in self.status(names).await.topics {
@@ -320,111 +277,38 @@ impl Runner {
             let Some(((name, index), error)) = first else { return Ok(()) };
             if Instant::now() >= deadline {
                 let cause = if error.is_empty() { String::new() } else { format!(": {error}") };
-                return Err(not_yet(format!(
+                return Err(format!(
                     "the mirrors lag by {lag} records; {name}-{index} is not complete{cause}"
-                )));
+                ));
             }
             sleep(POLL).await;
         }
     }
 
-    /// Returns warnings.
-    async fn copy_groups_everywhere(
-        &self,
-        topics: &[String],
-        is_reversal: bool,
-    ) -> Result<Vec<String>, String> {
-        let listed = self.listed_groups().await?.into_iter().map(|it| it.id);
-        let mut left: BTreeSet<_> =
-            listed.filter(|id| selects_group(&self.link.spec, id)).collect();
-        let (deadline, mut warnings) = (Instant::now() + WAIT, BTreeSet::new());
+    /// Returns once each of the source's groups has been copied by its coordinator.
+    async fn copy_groups_everywhere(&self, request: &Request) -> Result<PeerResponse, String> {
+        let is_needed = !self.is_ended() && !self.topics(&[]).is_empty();
+        let listed = if is_needed { self.listed_groups().await? } else { Vec::new() };
+        let mut left: BTreeSet<_> = listed.into_iter().map(|it| it.id).collect();
+        let (deadline, mut sum) = (Instant::now() + WAIT, PeerResponse::default());
         while let Some(group) = left.first().cloned() {
-            let asked = Request {
-                name: self.link.name.clone(),
-                topics: topics.to_vec(),
-                handover: is_reversal.then(Default::default),
-                ..Request::default()
-            };
-            let others = peer::call_others(self.broker(), Kind::CopyGroups(asked), GROUPS_TIMEOUT);
-            let (own, others) =
-                tokio::join!(self.copy_final_positions(topics, is_reversal), others);
+            let (kind, own) =
+                (Kind::CopyGroups(request.clone()), self.copy_final_positions(request));
             let mut failure = format!("group {group} has no coordinator in this cluster");
-            for response in others.into_iter().chain([own]) {
-                match response {
-                    Ok(response) => {
-                        response.groups.iter().for_each(|group| _ = left.remove(group));
-                        warnings.extend(response.warnings);
-                    }
-                    Err(reason) => failure = reason,
+            for response in peer::call_all(self.broker(), kind, GROUPS_TIMEOUT, own).await {
+                let Ok(response) = response.map_err(|reason| failure = reason) else { continue };
+                if response.groups.iter().filter(|group| left.remove(*group)).count() > 0 {
+                    sum.warnings.extend(response.warnings);
+                    sum.findings.extend(response.findings);
                 }
             }
             if !left.is_empty() {
-                if Instant::now() >= deadline {
+                if Instant::now() >= deadline || request.action() == Action::CheckPromote {
                     return Err(failure);
                 }
                 sleep(2 * POLL).await;
             }
         }
-        Ok(warnings.into_iter().collect())
-    }
-
-    /// Records the decision, unless one of `topics` has changed since it was read.
-    async fn decide(
-        &self,
-        topics: Vec<Arc<Topic>>,
-        unread: &Unread,
-        is_failover: bool,
-    ) -> Result<(), Refusal> {
-        let undecided = topics.iter().filter(|it| !link_status::is_decided(state_of(it)));
-        let since_ms = now_ms();
-        let changes = undecided.filter_map(|topic| {
-            let mirror = Mirror::clone(topic.mirror.as_ref()?);
-            // Until its adoption is complete, nothing is known of a topic's records.
-            let has_diverged = mirror.has_diverged || mirror.state() == State::Adopting;
-            let state = State::Promoting.into();
-            let hold = Some(Hold {
-                since_ms,
-                unread: topic
-                    .partitions
-                    .iter()
-                    .map(|it| unread.get(&it.group.0).copied().unwrap_or(-1))
-                    .collect(),
-                retention_min_ms: self.link.spec.retention_min_ms,
-            });
-            Some(replacement(
-                topic,
-                Mirror { state, is_failover, has_diverged, cuts: Vec::new(), hold, ..mirror },
-            ))
-        });
-        self.set_mirrors(changes.collect()).await.map_err(of_controller)
-    }
-
-    async fn wait_until_promoted(&self, names: &[String]) -> Result<(), Refusal> {
-        let waiting = || self.named(names).into_iter().find(|topic| topic.is_mirror());
-        let mut changes = self.broker().controller.changes();
-        let promoted = async { while waiting().is_some() && changes.changed().await.is_ok() {} };
-        let _ = timeout(WAIT, promoted).await;
-        if let Some(topic) = waiting() {
-            return Err(not_yet(format!(
-                "topic {} is not writable yet: each of its partitions needs a leader",
-                topic.name
-            )));
-        }
-        // A leader rejects writes until it has applied the change too. Only then does its report count.
-        let is_known = async || {
-            self.status(names)
-                .await
-                .topics
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .all(|it| it.end.is_some())
-        };
-        let _ = timeout(QUIET, async {
-            while !is_known().await {
-                sleep(POLL).await
-            }
-        })
-        .await;
-        Ok(())
+        Ok(sum)
     }
 }

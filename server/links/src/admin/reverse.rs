@@ -6,22 +6,23 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_base::config::links::{is_internal, selects_topic};
-use jangbu_base::protocol::proto::links::{Cut, Handover, Request, Spec, State, TopicStatus};
+use jangbu_base::config::links::{is_internal, selects_group, selects_topic};
+use jangbu_base::protocol::proto::links::{Cut, Handover, Request, State, TopicStatus};
+use jangbu_base::protocol::version;
 use jangbu_base::resources::quotas::Client;
 use jangbu_broker::access::Access;
 use jangbu_broker::copies::{self, TopicCopy};
 use jangbu_broker::topics::quota::MutationQuota;
-use jangbu_broker::topics::{Refusal, deletion};
+use jangbu_broker::topics::{Refusal, check_name, deletion};
 use jangbu_broker::{Broker, now_ms};
 use jangbu_controller::Topic;
-use jangbu_controller::links::{self, Item, Link, Mirror, One, SetAside, Step, Tail};
+use jangbu_controller::links::{self, Claim, Item, Link, Mirror, One, SetAside, Step, Tail};
 use jangbu_engine::PartitionId;
-use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{NAMED_MAX, not_yet, of_controller, refuse};
 use crate::follow::acls::{self, take_over};
+use crate::follow::groups::claim_of;
 use crate::follow::topics::term_for;
 use crate::layout::Layout;
 use crate::runner::{Runner, replacement};
@@ -65,6 +66,7 @@ impl Reversal {
         if ends.len() < ids.len() {
             return Err(not_yet("a partition of the former source has no leader"));
         }
+        let is_upgraded = broker.controller.image().metadata_version >= version::LINK_CLAIMS;
         for (topic, asked) in found {
             let Some(source) = layout.topics.get(&topic.name).filter(|it| it.id == topic.id) else {
                 continue;
@@ -93,6 +95,7 @@ impl Reversal {
                 cuts: cuts.iter().map(|cut| Cut { offset: cut.offset, ..Cut::default() }).collect(),
                 first_id: old.first_id.clone(),
                 cut_ms: asked.cut_ms,
+                first_offsets: Vec::from_iter(is_upgraded.then_some(0)),
                 ..Mirror::default()
             };
             reversal.adopted.push(replacement(&topic, mirror));
@@ -105,12 +108,8 @@ impl Reversal {
     }
 
     fn check(&self, request: &Request) -> Result<(), Refusal> {
-        if let Some(tiered) = self
-            .diverged
-            .iter()
-            .find(|it| is_tiered(&it.topic))
-            .filter(|_| request.sets_aside && !request.discards_diverged)
-        {
+        let tiered = self.diverged.iter().find(|it| is_tiered(&it.topic));
+        if let Some(tiered) = tiered.filter(|_| request.sets_aside && !request.discards_diverged) {
             return Err(refuse(format!(
                 "{}, and a tiered topic cannot be set aside. Save its records, then add --discard-diverged to copy it again",
                 tiered.difference
@@ -137,46 +136,42 @@ impl Reversal {
         layout: &Layout,
     ) -> Result<Vec<String>, Refusal> {
         let (broker, mut warnings) = (runner.broker(), Vec::new());
-        let local = |one: &One| broker.topic_by_id(Uuid::from_slice(&one.id).ok()?);
-        let topics: Vec<_> = self.adopted.iter().filter_map(local).collect();
-        if !topics.is_empty() {
-            warnings.extend(runner.pinned_defaults(&topics).await);
-        }
         let is_clean = |one: &&One| one.mirror.as_ref().is_some_and(|it| !it.has_diverged);
         let clean: Vec<_> = self.adopted.iter().filter(is_clean).map(|it| it.id.clone()).collect();
         runner.set_mirrors(self.adopted).await.map_err(of_controller)?;
-        await_fences(runner).await?;
+        // A marker is sent to a topic's name, so a transaction that is still open in a diverged topic could commit without its records.
+        if let Some(topic) =
+            runner.await_none(FENCE_WAIT, || runner.topics(&[State::Adopting]).pop()).await
+        {
+            let reason = "has an open transaction, or a partition without a leader";
+            return Err(not_yet(format!("topic {} {reason}", topic.name)));
+        }
         let failed = runner.topics(&[State::Failed]);
         if let Some(topic) = failed.iter().find(|it| clean.iter().any(|id| id == it.id.as_bytes()))
         {
             // The repetition finds that it has diverged.
-            return Err(not_yet(format!(
-                "topic {} was written to during the reversal",
-                topic.name
-            )));
+            let name = &topic.name;
+            return Err(not_yet(format!("topic {name} was written to during the reversal")));
         }
         for Diverged { topic, difference, tail } in self.diverged {
-            let mut removed = Arc::clone(&topic);
-            // The groups keep their positions in a topic whose name never disappears.
-            if !is_tiered(&topic) && (request.sets_aside || broker.config.delete_topic_enable) {
-                let tail = if request.sets_aside { tail } else { Tail::default() };
+            if request.sets_aside && !is_tiered(&topic) {
                 let name = free_name(broker, &topic, layout)?;
-                if request.sets_aside {
-                    warnings.extend(protect(broker, access, &topic.name, &name).await?);
+                let copy = TopicCopy { original: &topic.name, name: &name, former_acls: None };
+                for acl in copies::protect(broker, access, copy).await?.iter().rev().take(NAMED_MAX)
+                {
+                    let old = &topic.name;
+                    warnings.push(format!(
+                        "added the ACL {acl}, because the ACLs of {old} do not protect that name"
+                    ));
                 }
                 set_aside(runner, &topic, &name, tail, layout).await?;
                 access.changed("set_aside_topic", &topic.name, &name);
-                if request.sets_aside {
-                    warnings.push(format!("moved the records that only the former source has to its topic {name}: {difference}"));
-                    continue;
-                }
-                removed = broker
-                    .topic(&name)
-                    .ok_or_else(|| not_yet(format!("topic {name} is not known yet")))?;
+                warnings.push(format!("moved the records that only the former source has to its topic {name}: {difference}"));
+                continue;
             }
             let mut quota =
                 MutationQuota::new(broker, Client { user: "", id: "jangbu-link" }, false);
-            deletion::delete(broker, access, &removed, &mut quota).await?;
+            deletion::delete(broker, access, &topic, &mut quota).await?;
             warnings
                 .push(format!("deleted topic {}, which is copied again: {difference}", topic.name));
         }
@@ -196,27 +191,22 @@ impl Reversal {
 pub(super) fn prepare(broker: &Broker, request: &Request, link: &mut Link) {
     let (spec, handover) =
         (link.spec.clone().unwrap_or_default(), request.handover.clone().unwrap_or_default());
-    let (owned, revoked) = acls_taken_over(broker, request, &spec, &handover);
+    let topics = request.adoptions.iter().map(|topic| topic.name.clone()).collect();
+    let local = broker.controller.image().acls.iter().cloned().collect();
+    let (owned, revoked) = match spec.skips_acls {
+        true => Default::default(),
+        false => take_over(&spec, &topics, &local, &links::decode_acls(&handover.acls)),
+    };
+    let revoked = revoked.into_iter().map(Item::ReleasedAcl);
     link.acls = links::stored_acls(&Vec::from_iter(&owned));
     let subjects = handover.own_subjects.into_iter().map(Item::Subject);
     link.kept = subjects.chain(revoked).map(|item| item.to_proto()).collect();
     link.has_kept_subjects = handover.has_schemas;
     link.is_reversal = true;
-}
-
-/// Waits until every adoption has ended. A marker is sent to a topic's name, so a transaction that is still open in a diverged
-/// topic could commit without its records.
-async fn await_fences(runner: &Runner) -> Result<(), Refusal> {
-    let waiting = || runner.topics(&[State::Adopting]).into_iter().next();
-    let mut changes = runner.broker().controller.changes();
-    let fenced = async { while waiting().is_some() && changes.changed().await.is_ok() {} };
-    let _ = timeout(FENCE_WAIT, fenced).await;
-    waiting().map_or(Ok(()), |topic| {
-        let name = &topic.name;
-        Err(not_yet(format!(
-            "topic {name} has an open transaction, or a partition without a leader"
-        )))
-    })
+    let groups =
+        handover.groups.into_iter().filter(|id| link.has_owners && selects_group(&spec, id));
+    link.groups =
+        groups.take(links::GROUPS_MAX).map(|id| (id, claim_of(Claim::Mirrored))).collect();
 }
 
 fn is_tiered(topic: &Topic) -> bool {
@@ -233,53 +223,21 @@ impl Runner {
         Handover {
             acls: links::encode_acls(&Vec::from_iter(&self.copied_acls())),
             has_schemas: kept.is_some(),
+            groups: self.claims().into_keys().collect(),
             own_subjects: kept.into_iter().flatten().collect(),
         }
     }
-}
-
-/// The ACLs that the new link owns, and the grants that were revoked here after the other cluster had stopped following.
-fn acls_taken_over(
-    broker: &Broker,
-    request: &Request,
-    spec: &Spec,
-    handover: &Handover,
-) -> (Vec<jangbu_base::security::acl::Acl>, Vec<Item>) {
-    if spec.skips_acls {
-        return Default::default();
-    }
-    let topics = request.adoptions.iter().map(|topic| topic.name.clone()).collect();
-    let local = broker.controller.image().acls.iter().cloned().collect();
-    let (owned, revoked) = take_over(spec, &topics, &local, &links::decode_acls(&handover.acls));
-    (owned, revoked.into_iter().map(Item::RevokedAcl).collect())
 }
 
 /// A name that neither cluster has. Records that the other one has set aside are copied under theirs.
 fn free_name(broker: &Broker, topic: &Topic, source: &Layout) -> Result<String, Refusal> {
     let mut names = (1..1000).map(|number| format!("{}{number}", acls::tail::prefix(&topic.name)));
     names
-        .find(|name| {
-            !source.topics.contains_key(name)
-                && jangbu_broker::topics::check_name(broker, name).is_ok()
-        })
+        .find(|name| !source.topics.contains_key(name) && check_name(broker, name).is_ok())
         .ok_or_else(|| refuse(format!("delete the earlier tails of {}", topic.name)))
 }
 
-/// Keeps the name `new` from giving access to the records of `old`. Returns warnings.
-async fn protect(
-    broker: &Broker,
-    access: &Access,
-    old: &str,
-    new: &str,
-) -> Result<Vec<String>, Refusal> {
-    let copy = TopicCopy { original: old, name: new, former_acls: None };
-    let denials = copies::protect(broker, access, copy).await?;
-    let describe =
-        |acl| format!("added the ACL {acl}, because the ACLs of {old} do not protect that name");
-    Ok(denials.iter().rev().take(NAMED_MAX).map(describe).collect())
-}
-
-/// The mirror gets the same replicas, so that each leader finds the records below the cut on its own disk.
+/// The mirror gets the same replicas, whose disks have the space once the tail is trimmed.
 async fn set_aside(
     runner: &Runner,
     topic: &Topic,
@@ -294,15 +252,10 @@ async fn set_aside(
         .map_err(refuse)?;
     let id = Uuid::new_v4().as_bytes().to_vec();
     if let Some(mirror) = &mut mirror.mirror {
-        (mirror.prefix_topic_id, mirror.is_refill) = (id.clone(), true);
+        (mirror.set_aside_id, mirror.is_refill) = (id.clone(), true);
     }
-    let step = Step::SetAside(SetAside {
-        mirror: Some(mirror),
-        name: name.to_owned(),
-        id,
-        tail: Some(tail),
-    });
-    runner.change(step).await.map_err(of_controller)
+    let aside = SetAside { mirror: Some(mirror), name: name.to_owned(), id, tail: Some(tail) };
+    runner.change(Step::SetAside(aside)).await.map_err(of_controller)
 }
 
 /// A partition that does not reach its cut, or has none, is kept whole. So are the transactions that the failover aborted.
@@ -324,15 +277,11 @@ fn difference(
     cuts: &[Cut],
     ends: &HashMap<PartitionId, i64>,
 ) -> Option<String> {
-    let name = &topic.name;
+    let (name, count) = (&topic.name, topic.partitions.len());
     if asked.has_diverged {
         return Some(format!("{name} was truncated or rolled back after it was mirrored"));
-    } else if cuts.len() != topic.partitions.len() {
-        return Some(format!(
-            "{name} has {} partitions, not {}",
-            topic.partitions.len(),
-            cuts.len()
-        ));
+    } else if cuts.len() != count {
+        return Some(format!("{name} has {count} partitions, not {}", cuts.len()));
     }
     topic.partitions.iter().zip(cuts).enumerate().find_map(|(index, (placed, cut))| {
         let end = ends.get(&placed.group).copied().unwrap_or(-1);

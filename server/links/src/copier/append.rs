@@ -86,13 +86,22 @@ impl Copier {
         cursor: &mut Cursor,
         end: Offset,
     ) -> Result<(), Stop> {
-        let ((name, index), start) = (&self.place, cursor.tail.next());
-        // A new mirror begins wherever its source does.
-        let has_caught_up = topic.mirror.as_ref().is_some_and(|mirror| mirror.has_caught_up);
-        let is_gap = self.progress.lock().source_gaps.skip(start.0) >= cursor.position.0;
-        if !is_gap && (start > Offset(0) || has_caught_up || self.progress.lock().has_caught_up) {
+        let ((name, index), mirror) = (&self.place, topic.mirror.clone().unwrap_or_default());
+        let first = match usize::try_from(*index).ok().and_then(|at| mirror.first_offsets.get(at)) {
+            Some(first) => *first,
+            None if mirror.first_offsets.is_empty() => -1,
+            None => 0,
+        };
+        let start = cursor.tail.next().0.max(first);
+        // Without a first offset, a new mirror begins wherever its source does.
+        let is_owed =
+            first >= 0 || start > 0 || mirror.has_caught_up || self.progress.lock().has_caught_up;
+        if is_owed && self.progress.lock().source_gaps.skip(start) < cursor.position.0 {
             let last = cursor.position.0 - 1;
-            self.warn(format!("the source deleted offsets {start} to {last} of {name}-{index} before they were copied")).await?;
+            let warning = format!(
+                "the source deleted offsets {start} to {last} of {name}-{index} before they were copied"
+            );
+            self.warn(warning, true).await?;
         }
         enter_epoch(&mut cursor.tail, &self.topic, cursor.leader.epoch, cursor.position).await?;
         // Their markers may be among the deleted offsets, and their records are.
@@ -173,11 +182,8 @@ impl Copier {
         {
             return Ok(());
         }
-        self.warn(format!(
-            "{} lagged by more than delete.retention.ms, and may keep keys that the source has deleted; before a promotion, delete the mirror to copy it again",
-            topic.name
-        ))
-        .await
+        let name = &topic.name;
+        self.warn(format!("{name} lagged by more than delete.retention.ms, and may keep keys that the source has deleted"), false).await
     }
 
     fn refuse(&self, unusable: Unusable, offset: Offset) -> Stop {

@@ -9,16 +9,17 @@ pub(crate) mod tail;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::Finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::config::links::selects_topic;
+use jangbu_base::protocol::link_findings::{Cause, Finding, finding};
 use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
+use jangbu_broker::topics::mirror::administrators;
 use jangbu_controller::Topic;
-use jangbu_controller::links::{Item, copy_acls, owned_acls};
+use jangbu_controller::links::{Item, copy_acls, is_locked, own_acls, owned_acls};
 
 use self::plan::Sides;
-pub(crate) use self::plan::take_over;
-use crate::runner::Runner;
+pub(crate) use self::plan::{Plan, take_over};
+use super::INTERVAL;
+use crate::runner::{Runner, ago};
 use crate::source::Result;
 
 /// ACLs in one command.
@@ -26,14 +27,20 @@ const TOGETHER_MAX: usize = 1000;
 
 impl Runner {
     pub(super) async fn follow_acls(&self) -> Result<Vec<Finding>> {
-        if self.is_ended() {
-            return Ok(Vec::new());
-        }
+        if self.is_ended() { Ok(Vec::new()) } else { Ok(self.copy_acls().await?.findings) }
+    }
+
+    pub(super) async fn copy_acls(&self) -> Result<Plan> {
+        self.follow_acls_with(self.is(|link| link.has_schemas)).await
+    }
+
+    /// Returns the plan that it has carried out, or for a draft would. `has_schemas` says that the link copies subjects.
+    pub(crate) async fn follow_acls_with(&self, has_schemas: bool) -> Result<Plan> {
         let mut seen = self.following.acls.lock().await;
         let (source, is_skipped) = (self.checked_source().await?, self.link.spec.skips_acls);
         let found = match if is_skipped { Ok(None) } else { source.acls().await } {
             Ok(Some(found)) => found,
-            Ok(None) if !is_skipped => return Ok(Vec::new()),
+            Ok(None) if !is_skipped => return Ok(Plan::default()),
             // The rules apply even if the ACLs are skipped or hidden from the link.
             uncopied => {
                 let differences = match source.enforces_acls().await {
@@ -41,52 +48,88 @@ impl Runner {
                     other => other.map(|_| Vec::new()),
                 };
                 uncopied.map_err(|reason| format!("cannot read the source's ACLs: {reason}"))?;
-                return differences;
+                return Ok(Plan { findings: differences?, ..Plan::default() });
             }
         };
         let has_group_acls = found.iter().any(|acl| acl.principal.starts_with("Group:"));
         let differences = self.follow_enforcement(has_group_acls).await?;
-        let Some(owned) = self.read(owned_acls) else { return Ok(differences) };
-        let topics = self.topics(&[]);
-        let names = |is_mirror| {
-            topics
-                .iter()
-                .filter(|it| it.is_mirror() == is_mirror)
-                .map(|it| it.name.clone())
-                .collect()
-        };
-        let local = self.broker().controller.image().acls.iter().cloned().collect();
-        let (kept, mut promoted): (_, BTreeSet<_>) = (self.kept(), names(false));
-        promoted.extend(kept.iter().filter_map(|item| match item {
-            Item::DeletedTopic(name, _) => Some(name.clone()),
-            _ => None,
-        }));
-        let sides = Sides {
-            spec: &self.link.spec,
-            source: self.tail_denials(&found, &topics).into_iter().chain(found).collect(),
-            local,
-            owned,
-            kept,
-            mirrors: names(true),
-            promoted,
-            is_reversal: self.read(|link| link.is_reversal) == Some(true),
-            allows_if_no_acl: self.broker().security.config.allow_everyone_if_no_acl,
-        };
-        let plan = sides.plan();
-        self.keep(&plan.keep, &plan.release).await?;
-        let (created, deleted) = (Vec::from_iter(&plan.create), Vec::from_iter(&plan.delete));
-        let steps = created.chunks(TOGETHER_MAX).map(|some| copy_acls(some, &[]));
-        let steps: Vec<_> =
-            steps.chain(deleted.chunks(TOGETHER_MAX).map(|some| copy_acls(&[], some))).collect();
+        let sides = self.sides(found, self.layout(ago(INTERVAL)).await?.topics.keys(), has_schemas);
+        let mut plan = sides.plan();
+        plan.findings.extend(differences);
+        if self.is_draft() {
+            return Ok(plan);
+        }
+        let items = |acls: &[Acl]| Vec::from_iter(acls.iter().cloned().map(Item::ReleasedAcl));
+        if self.is_upgraded() {
+            self.keep(&items(&plan.remember), &[]).await?;
+        } else {
+            // No waiver can be stored yet, and no ACL can change its owner.
+            (plan.adopt, plan.release, plan.exposed) = Default::default();
+        }
+        let [create, adopt, release, delete] =
+            [&plan.create, &plan.adopt, &plan.release, &plan.delete].map(Vec::from_iter);
+        let mut steps =
+            Vec::from_iter(create.chunks(TOGETHER_MAX).map(|some| copy_acls(some, &[])));
+        steps.extend(adopt.chunks(TOGETHER_MAX).map(|some| own_acls(some, &[])));
+        steps.extend(release.chunks(TOGETHER_MAX).map(|some| own_acls(&[], some)));
+        steps.extend(delete.chunks(TOGETHER_MAX).map(|some| copy_acls(&[], some)));
         for step in steps {
             self.change(step).await.map_err(|error| format!("cannot copy ACLs: {error}"))?;
         }
+        self.keep(&[], &items(&plan.forget)).await?;
         // After the copy, because probes use the copied ACLs.
         if *seen != sides.source {
             *seen = sides.source;
             self.forget_probes();
         }
-        Ok(plan.findings.into_iter().chain(differences).collect())
+        Ok(plan)
+    }
+
+    /// Those of the source's topics `listed` that are about to be mirrored count as mirrors.
+    fn sides<'a>(
+        &self,
+        source: Vec<Acl>,
+        listed: impl Iterator<Item = &'a String>,
+        has_schemas: bool,
+    ) -> Sides<'_> {
+        let (topics, kept, waivers) = (self.topics(&[]), self.kept(), self.waivers(&[]));
+        let source = self.tail_denials(&source, &topics).into_iter().chain(source).collect();
+        let names = |is_mirror| {
+            topics.iter().filter(move |it| it.is_mirror() == is_mirror).map(|it| it.name.clone())
+        };
+        let (mut promoted, mut released) = (BTreeSet::from_iter(names(false)), BTreeSet::new());
+        for item in kept {
+            match item {
+                Item::DeletedTopic(name, _) => drop(promoted.insert(name)),
+                Item::ReleasedAcl(acl) => drop(released.insert(acl)),
+                _ => {}
+            }
+        }
+        let image = self.broker().controller.image();
+        let link = image.links.get(&self.link.name).filter(|it| it.id == self.link.id);
+        let is_new = |name: &&String| {
+            selects_topic(&self.link.spec, name)
+                && image.topic(name).is_none()
+                && !promoted.contains(*name)
+        };
+        let others = image.running_links().filter(|(name, _)| *name != self.link.name);
+        let groups = link.iter().flat_map(|it| &it.groups).filter(|(_, it)| is_locked(it.state()));
+        Sides {
+            spec: &self.link.spec,
+            source,
+            local: image.acls.iter().cloned().collect(),
+            owned: link.map(owned_acls).unwrap_or_default(),
+            of_others: others.flat_map(|(_, link)| owned_acls(link)).collect(),
+            released,
+            mirrors: names(true).chain(listed.filter(is_new).cloned()).collect(),
+            promoted,
+            mirrored_groups: groups.map(|(name, _)| name.clone()).collect(),
+            administrators: administrators(self.broker(), &image, &[]),
+            waivers,
+            has_schemas,
+            is_reversal: link.is_some_and(|it| it.is_reversal),
+            allows_if_no_acl: self.broker().security.config.allow_everyone_if_no_acl,
+        }
     }
 
     /// The denials that keep the ACLs of the `source` from exposing the records that were set aside from `topics`.
@@ -107,7 +150,7 @@ impl Runner {
     /// The source's ACLs as the link last saw them.
     pub(crate) fn copied_acls(&self) -> BTreeSet<Acl> {
         let shared = self.kept().into_iter().filter_map(|item| match item {
-            Item::SharedAcl(acl) | Item::RevokedAcl(acl) => Some(acl),
+            Item::ReleasedAcl(acl) => Some(acl),
             _ => None,
         });
         self.read(owned_acls).unwrap_or_default().into_iter().chain(shared).collect()
@@ -120,25 +163,18 @@ impl Runner {
         let detail = format!(
             "broker {node} refuses bearer tokens, because it cannot read --oauth-jwks: {error:.400}"
         );
-        Some(finding(Kind::Acl, Severity::Warning, "", &detail))
+        Some(finding(Cause::TokenKeys, "", &detail, "make the key set reachable"))
     }
 
     /// What may keep the source's clients from working here.
     pub(crate) async fn access_warnings(&self, topics: &[String]) -> Vec<String> {
         let users = async { self.source().await?.users().await }.await.unwrap_or_default();
-        let has_copies = self.read(|link| !link.acls.is_empty()) == Some(true);
         let (image, mut warnings) = (self.broker().controller.image(), Vec::new());
         let missing: Vec<_> =
             users.into_iter().filter(|user| image.users.get(user).is_none()).collect();
         if !missing.is_empty() {
             let names = missing.join(", ");
             warnings.push(format!("passwords cannot be copied; create these users with `jangbu user create`: {names:.1000}"));
-        }
-        if has_copies && self.broker().security.config.authorize {
-            warnings.push(
-                "super users and principal mapping rules are node settings, and are not copied"
-                    .to_owned(),
-            );
         }
         let denies_writes = |acl: &&Acl| {
             (acl.resource_type, acl.permission, acl.operation)

@@ -1,16 +1,15 @@
 //! Gives mirrors the configs that are in effect on the source, and groups theirs. Placement and tiering stay local.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use jangbu_base::config::kafka::{self as configs, Ask, Scope};
 use jangbu_base::config::links::{selects_group, selects_topic};
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, finding};
 use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_broker::configs::check_tiering;
-use jangbu_broker::topics::mirror::FOLLOWED;
+use jangbu_broker::topics::mirror::{FOLLOWED, is_standard};
 use jangbu_controller::Topic;
+use jangbu_controller::links::{Claim, Item, Mirror, is_locked};
 use tokio::time::Instant;
 
 use crate::runner::Runner;
@@ -57,7 +56,8 @@ fn in_effect(source: &[Config]) -> Vec<Config> {
 
 /// The entries for those of `topics` that the source copies from a third cluster.
 fn chained(topics: &[String], mirrors: Result<BTreeSet<String>>) -> Vec<Finding> {
-    let notice = |name: &str, detail: String| finding(Kind::Topic, Severity::Notice, name, &detail);
+    let remedy = "run `jangbu link status` there for what it lacks";
+    let notice = |name: &str, detail: String| finding(Cause::ChainedMirror, name, &detail, remedy);
     let mirrors = match mirrors {
         Ok(mirrors) => mirrors,
         Err(reason) => {
@@ -65,11 +65,13 @@ fn chained(topics: &[String], mirrors: Result<BTreeSet<String>>) -> Vec<Finding>
             return vec![notice("", detail)];
         }
     };
-    let advice = "run `jangbu link status` there for what it lacks, and for drills";
-    let entry = |name: &String| {
-        notice(name, format!("topic {name} is a mirror on the source too; {advice}"))
-    };
+    let entry = |name: &String| notice(name, format!("topic {name} is a mirror on the source too"));
     topics.iter().filter(|name| mirrors.contains(*name)).map(entry).collect()
+}
+
+fn different(name: &str, detail: &str) -> Finding {
+    let remedy = "check that its applications do not depend on that";
+    finding(Cause::DifferentConfig, name, detail, remedy)
 }
 
 impl Runner {
@@ -83,45 +85,67 @@ impl Runner {
         let (found, read_at) = (source.topic_configs(&names).await?, Instant::now());
         for (topic, found) in topics.iter().zip(found) {
             let name = &topic.name;
-            let merged = found.map(|found| self.merge_configs(name, &topic.configs, &found));
-            let is_same = merged.as_ref().is_ok_and(|(merged, _)| *merged == topic.configs);
-            // The configs may be those of a new topic with this name.
-            if !is_same && self.layout(read_at).await?.source_of(topic).is_none() {
-                continue;
-            }
-            let changed = async {
-                let (merged, refused) = merged?;
-                findings.extend(
-                    refused.iter().map(|it| finding(Kind::Config, Severity::Notice, name, it)),
-                );
-                if is_same {
-                    return Ok(());
+            match async { self.copy_configs(topic, &found?, read_at).await }.await {
+                Ok(refused) => findings.extend(refused.iter().map(|it| different(name, it))),
+                Err(reason) if selects_topic(&self.link.spec, name) => {
+                    let detail = format!("cannot copy the configs of {name}: {reason}");
+                    let remedy = "remove that cause";
+                    findings.push(finding(Cause::UncopiedConfig, name, &detail, remedy));
                 }
-                check_tiering(self.broker(), name, &topic.configs, &merged)
-                    .map_err(|it| it.message)?;
-                let set = self.broker().controller.set_topic_configs(
-                    topic.id,
-                    topic.configs.clone(),
-                    merged,
-                );
-                set.await.map_err(|error| error.to_string())
-            };
-            let changed: Result<()> = changed.await;
-            if let Some(reason) = changed.err().filter(|_| selects_topic(&self.link.spec, name)) {
-                let detail = format!("cannot copy the configs of {name}: {reason}");
-                findings.push(finding(Kind::Config, Severity::Obstacle, name, &detail));
+                Err(_) => {}
             }
         }
         if !self.link.spec.skips_groups {
-            for (group, found) in source.group_configs().await? {
-                let refused = self.copy_group_configs(group.clone(), found).await?;
-                findings.extend(
-                    refused.iter().map(|it| finding(Kind::Group, Severity::Notice, &group, it)),
-                );
-            }
+            findings.extend(self.follow_group_configs(source.group_configs().await?).await?);
         }
         findings.extend(chained(&names, source.mirrors().await));
         Ok(findings)
+    }
+
+    /// Returns the values that cannot be taken.
+    async fn copy_configs(
+        &self,
+        topic: &Topic,
+        source: &[Config],
+        read_at: Instant,
+    ) -> Result<Vec<String>> {
+        let (mirror, mut own) = (topic.mirror.clone().unwrap_or_default(), topic.configs.clone());
+        own.retain(|name, _| !mirror.copied_configs.contains(name));
+        let (mut merged, refused) = self.merge_configs(&topic.name, &own, source);
+        if mirror.cut_ms > 0 {
+            // The other cluster has this one's defaults as overrides.
+            let defaults = self.topic_defaults();
+            merged.retain(|name, value| {
+                topic.configs.contains_key(name) || defaults.get(name) != Some(value)
+            });
+        }
+        let is_copied = |it: &&Config| {
+            it.is_own
+                && !is_local(&it.name)
+                && !is_standard(&it.name)
+                && merged.contains_key(&it.name)
+        };
+        let copied = Vec::from_iter(BTreeSet::from_iter(
+            source.iter().filter(is_copied).map(|it| it.name.clone()),
+        ));
+        if merged != topic.configs {
+            // The configs may be those of a new topic with this name.
+            if self.layout(read_at).await?.source_of(topic).is_none() {
+                return Ok(Vec::new());
+            }
+            check_tiering(self.broker(), &topic.name, &topic.configs, &merged)
+                .map_err(|it| it.message)?;
+            let set =
+                self.broker().controller.set_topic_configs(topic.id, topic.configs.clone(), merged);
+            set.await.map_err(|error| error.to_string())?;
+        }
+        if copied != mirror.copied_configs && self.is_upgraded() {
+            let record = |it: &mut Mirror| {
+                (it.state() == State::Mirroring).then(|| it.copied_configs.clone_from(&copied))
+            };
+            self.change_mirror(topic, record).await?;
+        }
+        Ok(refused)
     }
 
     /// The configs of a topic of this cluster that has no overrides.
@@ -129,34 +153,6 @@ impl Runner {
         let image = self.broker().controller.image();
         let rows = configs::describe_topic(&Values::new(), image.own_configs(), &ALL);
         rows.into_iter().filter_map(|row| Some((row.name.to_owned(), row.value?))).collect()
-    }
-
-    /// For a former source, the warning about topics that will stop following a default of this cluster, because the other
-    /// cluster's overrides carry it back.
-    pub(crate) async fn pinned_defaults(&self, topics: &[Arc<Topic>]) -> Option<String> {
-        let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let found = match async { self.source().await?.topic_configs(&names).await }.await {
-            Ok(found) => found,
-            Err(reason) => {
-                return Some(format!(
-                    "cannot check whether the former source's topics get its defaults as overrides: {reason}"
-                ));
-            }
-        };
-        let defaults = self.topic_defaults();
-        let is_default = |it: &Config| defaults.get(&it.name) == Some(&it.value);
-        let mut pinned = topics.iter().zip(found).filter_map(|(topic, found)| {
-            let is_pinned = |it: &Config| {
-                it.is_own && FOLLOWED.contains(&&*it.name) && !topic.configs.contains_key(&it.name)
-            };
-            Some((&topic.name, found.ok()?.into_iter().filter(is_pinned).find(is_default)?))
-        });
-        let (topic, Config { name, value, .. }) = pinned.next()?;
-        Some(format!(
-            "{} of the former source's topics get its defaults as overrides, such as {name}={value} of {topic}, so later \
-             changes of the defaults do not apply to them. Give both clusters the same defaults, and delete those overrides on the new source",
-            1 + pinned.count()
-        ))
     }
 
     /// A new mirror is tiered as its source is, if this cluster can do that. From then on tiering is local.
@@ -208,11 +204,49 @@ impl Runner {
         (configs::normal(Scope::Topic, merged), warnings)
     }
 
+    /// A group's configs follow the source from their first copy until its handover.
+    async fn follow_group_configs(
+        &self,
+        mut source: BTreeMap<String, Values>,
+    ) -> Result<Vec<Finding>> {
+        let name = |item| if let Item::ConfiguredGroup(name) = item { Some(name) } else { None };
+        let copied: BTreeSet<_> = self.kept().into_iter().filter_map(name).collect();
+        let (is_reversal, has_owners) =
+            self.read(|link| (link.is_reversal, link.has_owners)).unwrap_or_default();
+        let taken_over =
+            self.claims().into_iter().filter(|(_, it)| is_reversal && is_locked(it.state()));
+        for group in copied.iter().cloned().chain(taken_over.map(|(group, _)| group)) {
+            source.entry(group).or_default();
+        }
+        let mut findings = Vec::new();
+        for (group, wanted) in source {
+            let (claim, was_copied) = (self.claim(&group), copied.contains(&group));
+            let is_own = !selects_group(&self.link.spec, &group)
+                || !(claim == Claim::None || is_locked(claim));
+            let (is_copy, item) =
+                (!is_own && !wanted.is_empty(), [Item::ConfiguredGroup(group.clone())]);
+            let seen = self.broker().controller.image().set_for_group(&group);
+            let is_first = is_copy && has_owners && !was_copied && claim == Claim::None;
+            if is_first && !seen.is_empty() && seen != wanted {
+                let detail = format!("group {group} has other configs here than on the source");
+                findings.push(different(&group, &detail));
+                continue;
+            } else if is_copy && !was_copied && self.is_upgraded() {
+                self.keep(&item, &[]).await?;
+            }
+            if !is_own {
+                let refused = self.copy_group_configs(group.clone(), wanted).await?;
+                findings.extend(refused.iter().map(|it| different(&group, it)));
+            }
+            if was_copied && !is_copy {
+                self.keep(&[], &item).await?;
+            }
+        }
+        Ok(findings)
+    }
+
     async fn copy_group_configs(&self, group: String, mut wanted: Values) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
-        if !selects_group(&self.link.spec, &group) {
-            return Ok(warnings);
-        }
         let seen = {
             let image = self.broker().controller.image();
             let known = configs::describe_group(&Values::new(), image.own_configs(), &ALL);

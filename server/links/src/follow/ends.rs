@@ -2,21 +2,19 @@
 //!
 //! A fetch session cannot confirm that a mirror is current: a throttled or deposed leader sends empty responses too.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, finding};
 use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_broker::survey;
 use jangbu_engine::Offset;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::{FINDINGS_MAX, INTERVAL, Part};
+use super::{FINDINGS_MAX, Part};
 use crate::copier::follow_start;
-use crate::layout::{Bound, Layout, Place};
+use crate::layout::{self, Bound, Layout, Place};
 use crate::runner::{Led, Runner, ago, state_of};
 use crate::source::Result;
 
@@ -66,10 +64,10 @@ impl Runner {
             Some(_) => "the object store has damaged or missing objects".to_owned(),
         };
         let describe = |name: &String| {
-            let detail = format!(
-                "the tiered records of {name} may be unreadable here, because {cause}; see `jangbu cluster health`"
-            );
-            finding(Kind::Records, Severity::Obstacle, name, &detail)
+            let detail =
+                format!("the tiered records of {name} may be unreadable here, because {cause}");
+            let remedy = "repair the object store, and run `jangbu backup verify`";
+            finding(Cause::UnreadableTier, name, &detail, remedy)
         };
         topics.iter().map(|topic| &topic.name).take(FINDINGS_MAX).map(describe).collect()
     }
@@ -89,12 +87,7 @@ impl Runner {
         let places: Vec<_> = known.iter().map(|one| place(one)).collect();
         let mut ends = layout.offsets_with_gaps(&*source, &places, Bound::End).await;
         for one in led {
-            let missing = || {
-                Err(format!(
-                    "the source does not have topic {} with this id, or its ACLs hide it",
-                    one.topic.name
-                ))
-            };
+            let missing = || Err(layout::missing(&one.topic.name));
             match ends.remove(&place(one)).unwrap_or_else(missing) {
                 Ok((end, gaps)) => {
                     let mut progress = one.progress.lock();
@@ -118,11 +111,8 @@ impl Runner {
         let starts = layout.offsets(&*self.source().await?, &places, Bound::Start).await;
         let trims = led.iter().filter_map(|one| {
             let start = Offset(*starts.get(&place(one))?.as_ref().ok()?);
-            Some(follow_start(
-                self,
-                &one.partition,
-                start.min(one.partition.bounds().high_watermark),
-            ))
+            let end = one.partition.bounds().high_watermark;
+            Some(follow_start(self, &one.partition, start.min(end)))
         });
         join_all(trims).await;
         Ok(())
@@ -130,45 +120,26 @@ impl Runner {
 
     /// Deletes what a topic that was set aside has in common with its mirror, once the mirror has it. What the mirror
     /// did not get, because the source had deleted it, stays for the minimum retention.
-    async fn trim_tails(&self) -> Result<()> {
-        let mut due = Vec::new();
+    async fn trim_tails(&self) {
         for topic in self.topics(&[]) {
-            let id =
-                topic.mirror.as_ref().and_then(|it| Uuid::from_slice(&it.prefix_topic_id).ok());
+            let id = topic.mirror.as_ref().and_then(|it| Uuid::from_slice(&it.set_aside_id).ok());
             let Some(aside) = id.and_then(|id| self.broker().topic_by_id(id)) else { continue };
-            let Some(tail) = aside.mirror.as_ref().and_then(|it| it.tail.as_ref()) else {
-                continue;
-            };
-            due.extend(self.led_partitions(&aside).filter_map(|(index, partition)| {
-                let at = usize::try_from(index).ok()?;
+            let tail = aside.mirror.as_ref().and_then(|it| it.tail.clone()).unwrap_or_default();
+            let ids = topic.partitions.iter().map(|it| it.group).collect();
+            let (tail, logs) = (&tail, &self.broker().reported_ranges(&ids).await);
+            let trims = self.led_partitions(&aside).filter_map(|(index, partition)| {
+                let (at, own) = (usize::try_from(index).ok()?, partition.bounds().log_start);
                 let (cut, start) = (*tail.cuts.get(at)?, Offset(*tail.starts.get(at)?));
-                let mirror = topic.partition(index)?.group;
-                let place = (topic.name.clone(), index);
-                (partition.bounds().log_start < start)
-                    .then_some((partition, start, mirror, cut, place))
-            }));
+                let log = logs.get(&topic.partition(index)?.group).filter(|it| it.end >= cut)?;
+                (own < start).then_some(async move {
+                    match log.start <= own.0 {
+                        true => partition.delete_before(Some(start)).await.map(drop),
+                        false => follow_start(self, &partition, start).await,
+                    }
+                })
+            });
+            join_all(Vec::from_iter(trims)).await;
         }
-        let ids: BTreeSet<_> = due.iter().map(|(_, _, mirror, ..)| *mirror).collect();
-        let ends = self.broker().reported_high_watermarks(&ids).await;
-        due.retain(|(_, _, mirror, cut, _)| ends.get(mirror).is_some_and(|end| end >= cut));
-        let mut starts = BTreeMap::new();
-        if self.link.spec.retention_min_ms > 0 && !due.is_empty() {
-            let places: Vec<_> = due.iter().map(|(.., place)| place.clone()).collect();
-            let (layout, source) = (self.layout(ago(INTERVAL)).await?, self.source().await?);
-            starts = layout.offsets(&*source, &places, Bound::Start).await;
-        }
-        let trims = due.iter().map(|(partition, start, .., place)| {
-            let own = partition.bounds().log_start.0;
-            let is_copied = matches!(starts.get(place), Some(Ok(first)) if *first <= own);
-            async move {
-                match is_copied {
-                    true => partition.delete_before(Some(*start)).await.map(drop),
-                    false => follow_start(self, partition, *start).await,
-                }
-            }
-        });
-        join_all(trims).await;
-        Ok(())
     }
 }
 

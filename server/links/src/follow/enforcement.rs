@@ -5,8 +5,7 @@
 //!
 //! Not here: copying the ACLs (`acls.rs`).
 
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, Severity, finding, with_severity};
 use jangbu_base::protocol::proto::links::{Finding, GroupsClaims, Spec};
 use jangbu_broker::Broker;
 use jangbu_controller::access::Change;
@@ -14,23 +13,25 @@ use jangbu_controller::access::Change;
 use crate::runner::Runner;
 use crate::source::{Result, Source};
 
-const UNENFORCED: &str = "the source enforces ACLs, but this cluster does not; start its nodes with \
-    --authorize, or one with --disable-acls to give every client full access to the copies";
+fn weaker(detail: &str, remedy: &str) -> Finding {
+    finding(Cause::WeakerEnforcement, "", detail, remedy)
+}
 
 fn is_disabled(broker: &Broker) -> bool {
     broker.security.config.disable_acls || broker.controller.image().has_acls_disabled()
 }
 
 /// Why this node must not begin to copy from `source`.
-pub(crate) async fn check(broker: &Broker, spec: &Spec, source: &dyn Source) -> Result<()> {
+pub(crate) async fn check(
+    broker: &Broker,
+    spec: &Spec,
+    source: &dyn Source,
+) -> Result<Vec<Finding>> {
     if is_disabled(broker) || !source.enforces_acls().await? {
-        return Ok(());
-    }
-    if !broker.security.config.authorize {
-        return Err(UNENFORCED.to_owned());
+        return Ok(Vec::new());
     }
     let claims = if spec.skips_acls { None } else { source.groups_claims().await? };
-    differences(broker, spec, source, claims.as_ref()).await.into_iter().next().map_or(Ok(()), Err)
+    Ok(differences(broker, spec, source, claims.as_ref()).await)
 }
 
 /// The settings of this node that admit clients whom the source, which reads `claims`, would deny.
@@ -39,30 +40,34 @@ async fn differences(
     spec: &Spec,
     source: &dyn Source,
     claims: Option<&GroupsClaims>,
-) -> Vec<String> {
+) -> Vec<Finding> {
     let (security, mut found) = (&broker.security, Vec::new());
+    if !security.config.authorize {
+        found.push(weaker(
+            "the source enforces ACLs, but this cluster does not",
+            "start its nodes with --authorize, or one with --disable-acls to give every client full access to the copies",
+        ));
+    }
     if security.config.allow_everyone_if_no_acl && source.allows_if_no_acl().await != Ok(true) {
-        found.push(
-            "resources without an ACL are open to everyone here, but the source does not report that it opens them; \
-             start this cluster's nodes without --allow-everyone-if-no-acl"
-                .to_owned(),
-        );
+        found.push(weaker(
+            "resources without an ACL are open to everyone here, but the source does not report that it opens them",
+            "start this cluster's nodes without --allow-everyone-if-no-acl",
+        ));
     }
     if security.trusts_anyone() && !spec.credentials.is_empty() {
-        found.push(
-            "the link logs in to its source, but here a client without a login is a super user; \
-             remove User:ANONYMOUS from --super-users"
-                .to_owned(),
-        );
+        found.push(weaker(
+            "the link logs in to its source, but here a client without a login is a super user",
+            "remove User:ANONYMOUS from --super-users",
+        ));
     }
     let own = security.rules.claims();
     if let Some(GroupsClaims { token, sign_on }) =
         claims.filter(|theirs| own.is_some_and(|own| own != **theirs))
     {
-        found.push(format!(
-            "the source reads groups from another claim; start this cluster's nodes with \
-             --oauth-groups-claim {token:?} --oidc-groups-claim {sign_on:?}"
-        ));
+        let remedy = format!(
+            "start this cluster's nodes with --oauth-groups-claim {token:?} --oidc-groups-claim {sign_on:?}"
+        );
+        found.push(weaker("the source reads groups from another claim", &remedy));
     }
     found
 }
@@ -71,15 +76,13 @@ impl Runner {
     /// Adopts the rules of a source that enforces ACLs. Returns what still differs.
     pub(super) async fn follow_enforcement(&self, has_group_acls: bool) -> Result<Vec<Finding>> {
         let (broker, source) = (self.broker(), self.source().await?);
-        if is_disabled(broker) {
+        if is_disabled(broker) || self.is_draft() {
             return Ok(Vec::new());
         }
         let claims = if has_group_acls { source.groups_claims().await? } else { None };
         let changing = broker.controller.change_access_rules(Change::Inherit, claims.clone());
         changing.await.map_err(|error| format!("cannot copy the access rules: {error}"))?;
-        let mut found = differences(broker, &self.link.spec, &*source, claims.as_ref()).await;
-        found.extend((!broker.security.config.authorize).then(|| UNENFORCED.to_owned()));
-        Ok(found.iter().map(|detail| finding(Kind::Acl, Severity::Obstacle, "", detail)).collect())
+        Ok(differences(broker, &self.link.spec, &*source, claims.as_ref()).await)
     }
 
     /// The entry for a node that cannot tell who is in the groups of the ACLs.
@@ -88,13 +91,14 @@ impl Runner {
         let has_groups = !self.link.spec.skips_acls
             && security.authorizer.is_enabled()
             && self.broker().controller.image().acls.names_a_group();
-        let severity = if security.accepts_claims() { Severity::Warning } else { Severity::Notice };
+        let severity =
+            if security.accepts_claims() { Severity::Obstacle } else { Severity::Notice };
         let detail = format!(
-            "broker {node} reads no groups, so tokens meet every group's Deny and no group's Allow; \
-             set --oauth-groups-claim or --oidc-groups-claim as on the source"
+            "broker {node} reads no groups, so tokens meet every group's Deny and no group's Allow"
         );
+        let remedy = "set --oauth-groups-claim or --oidc-groups-claim as on the source";
         let is_misnamed = security.absent_groups_claim().is_some_and(|it| it.meant.is_some());
         (has_groups && (is_misnamed || security.rules.claims().is_none()))
-            .then(|| finding(Kind::Acl, severity, "", &detail))
+            .then(|| with_severity(finding(Cause::GroupsClaim, "", &detail, remedy), severity))
     }
 }

@@ -6,8 +6,7 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt, stream};
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, Severity, finding, with_severity};
 use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_broker::now_ms;
 
@@ -37,22 +36,42 @@ impl Runner {
     async fn gap_of(&self, layout: &Layout, partitions: &[&Led]) -> Option<Finding> {
         let gaps: Vec<_> = partitions.iter().filter_map(|it| missing_start(it)).collect();
         let Some(first) = gaps.first() else {
-            return partitions.iter().find_map(|it| compacted_here(it));
+            return partitions.iter().find_map(|it| self.compacted_here(it));
         };
-        let describe = |(led, offsets): &Gap<'_>, severity, ending: &str| {
-            let (name, index, first, last) =
-                (&led.topic.name, led.index, offsets.start, offsets.end - 1);
-            let detail =
-                format!("{name}-{index} lacks the source's offsets {first} to {last}{ending}");
-            finding(Kind::Records, severity, name, &detail)
-        };
-        Some(match Box::pin(self.first_retained(layout, &gaps)).await {
-            None => describe(first, Severity::Notice, ", which are past its retention"),
-            Some(gap) => {
-                let ending = format!("; {REMEDY}, or `jangbu topic trim` them on the source");
-                describe(gap, Severity::Obstacle, &ending)
+        let retained = Box::pin(self.first_retained(layout, &gaps)).await;
+        let (Led { topic, index, .. }, offsets) = retained.unwrap_or(first);
+        let (name, first, last) = (&topic.name, offsets.start, offsets.end - 1);
+        let detail = format!("{name}-{index} lacks the source's offsets {first} to {last}");
+        let remedy = format!("{REMEDY}, or `jangbu topic trim` them on the source");
+        Some(match retained {
+            Some(_) => finding(Cause::MissingRecords, name, &detail, &remedy),
+            None => {
+                let detail = detail + ", which are past its retention";
+                with_severity(
+                    finding(Cause::MissingRecords, name, &detail, REMEDY),
+                    Severity::Notice,
+                )
             }
         })
+    }
+
+    /// A former source has compacted by its own configs, and without the other cluster's minimum retention.
+    fn compacted_here(&self, Led { topic, index, partition, .. }: &Led) -> Option<Finding> {
+        let (name, end) = (&topic.name, partition.compacted().end);
+        let cut_ms = topic
+            .mirror
+            .as_ref()
+            .map(|it| it.cut_ms)
+            .filter(|ms| *ms > 0 && end > partition.bounds().log_start)?;
+        let detail = format!(
+            "{name}-{index} was compacted here below offset {end}, so it may lack records that the source has"
+        );
+        let found = finding(Cause::CompactedMirror, name, &detail, REMEDY);
+        match topic.settings.compact {
+            true => (now_ms().abs_diff(cut_ms) < self.link.spec.retention_min_ms)
+                .then(|| with_severity(found, Severity::Notice)),
+            false => Some(found),
+        }
     }
 
     /// The first of a topic's `gaps` that may have records within its retention. The source has the others only because of a
@@ -63,24 +82,14 @@ impl Runner {
         gaps: &'a [Gap<'a>],
     ) -> Option<&'a Gap<'a>> {
         let topic = &gaps.first()?.0.topic;
-        // Kafka Streams deletes the records that it has processed.
-        if topic.name.ends_with("-repartition") {
-            return None;
-        }
-        let mut open = Vec::new();
-        for gap in gaps {
-            if !is_at_size_limit(gap.0).await {
-                open.push(gap);
-            }
-        }
         let expires = topic.settings.deletes_old_records && topic.settings.retention_ms >= 0;
         let Some(source) = self.source().await.ok().filter(|_| expires) else {
-            return open.first().copied();
+            return gaps.first();
         };
-        let places: Vec<_> = open.iter().map(|(led, _)| place(led)).collect();
+        let places: Vec<_> = gaps.iter().map(|(led, _)| place(led)).collect();
         let retained = Bound::Since(now_ms().saturating_sub(topic.settings.retention_ms));
         let firsts = layout.offsets(&*source, &places, retained).await;
-        open.into_iter().find(|(led, offsets)| {
+        gaps.iter().find(|(led, offsets)| {
             !matches!(firsts.get(&place(led)), Some(Ok(first)) if !(0..offsets.end).contains(first))
         })
     }
@@ -91,23 +100,4 @@ fn missing_start(led: &Led) -> Option<Gap<'_>> {
     let progress = led.progress.lock();
     let start = progress.source_start.filter(|start| (0..own).contains(start))?;
     (progress.source_gaps.count(start..own) > 0).then_some((led, start..own))
-}
-
-/// Whether `retention.bytes` explains a gap. Half of it counts, because brokers measure sizes differently.
-async fn is_at_size_limit(Led { topic, partition, .. }: &Led) -> bool {
-    let limit = u64::try_from(topic.settings.retention_bytes).ok();
-    let Some(limit) = limit.filter(|_| topic.settings.deletes_old_records) else { return false };
-    let local = partition.sizes().await.map_or(0, |(plain, _)| plain.live_bytes);
-    local + partition.remote_bytes() >= limit / 2
-}
-
-/// Each cluster compacts by itself, so the two converge only while the topic stays compacted.
-fn compacted_here(Led { topic, index, partition, .. }: &Led) -> Option<Finding> {
-    let (name, end) = (&topic.name, partition.compacted().end);
-    (!topic.settings.compact && end > partition.bounds().log_start).then(|| {
-        let detail = format!(
-            "{name}-{index} was compacted here below offset {end}, so it may lack records that the source has; {REMEDY}"
-        );
-        finding(Kind::Records, Severity::Notice, name, &detail)
-    })
 }

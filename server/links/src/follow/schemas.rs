@@ -2,16 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::Finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, Finding, finding};
 use jangbu_base::protocol::proto::metadata::change_link::Keep;
 use jangbu_controller::links::{Item, Step};
 use tokio::time::Instant;
 
-use crate::registry::{self, Copied};
+use crate::registry::{self, Copied, Skipped};
 use crate::runner::Runner;
-use crate::source::{Result, Source};
+use crate::source::Result;
+
+pub(crate) fn findings(copied: &Copied) -> Vec<Finding> {
+    let describe = |(subject, Skipped { reason, remedy, is_clash }): (&String, &Skipped)| {
+        let cause = if *is_clash { Cause::SchemaId } else { Cause::UncopiedSubject };
+        let detail = format!("cannot copy schemas of subject {subject}: {reason}");
+        finding(cause, subject, &detail, remedy)
+    };
+    copied.skipped.iter().map(describe).collect()
+}
 
 impl Runner {
     /// A round that began at `since` or later, which callers share.
@@ -23,51 +30,41 @@ impl Runner {
         if let Some((_, findings)) = last.as_ref().filter(|(at, _)| *at > since) {
             return Ok(findings.clone());
         }
-        let (begun, had_unchecked) = (Instant::now(), self.has_unchecked_records());
-        let kept = self.kept_subjects().filter(|_| !self.shares_registry());
-        let was_closed = self.read(|link| link.has_schemas) == Some(true);
-        let source = self.checked_source().await?;
-        let copied = self.copy_schemas(&*source, kept).await;
+        let (begun, was_closed) = (Instant::now(), self.is(|link| link.has_schemas));
+        let copied = self.copy_schemas().await;
         if copied.is_err() {
             // Connections to the brokers outlive a change of the password.
             self.reload_credentials().await;
         }
-        let copied = copied.map_err(|reason| format!("cannot copy schemas: {reason}"))?;
+        let copied = copied?;
         if was_closed {
             self.record_subjects(&copied).await?;
         } else if copied.has_schemas {
-            self.change(Step::HasSchemas(true)).await.map_err(|error| error.to_string())?;
+            self.record(Step::HasSchemas(true)).await?;
         }
-        self.schemas.note_round(begun);
-        self.recheck_schemas(had_unchecked).await?;
-        let skipped = copied.skipped.iter().map(|(subject, reason)| {
-            let detail = format!("cannot copy schemas of subject {subject}: {reason}");
-            finding(Kind::Subject, Severity::Obstacle, subject, &detail)
-        });
-        Ok(last.insert((begun, skipped.collect())).1.clone())
+        self.schemas.note_round(begun, &copied);
+        self.recheck_schemas().await?;
+        Ok(last.insert((begun, findings(&copied))).1.clone())
     }
 
-    async fn copy_schemas(
-        &self,
-        source: &dyn Source,
-        kept: Option<BTreeSet<String>>,
-    ) -> Result<Copied> {
-        let Some(source) = source.find_registry().await? else { return Ok(Copied::default()) };
-        registry::copy(source, registry::own(&self.node.registry)?, kept).await
+    /// For a draft, it only compares the registries.
+    pub(crate) async fn copy_schemas(&self) -> Result<Copied> {
+        let source = self.checked_source().await?;
+        let is_alone =
+            self.broker().controller.image().schema_links().all(|(name, _)| name == self.link.name);
+        let kept = self.kept_subjects().filter(|_| is_alone);
+        let copied = async {
+            let Some(source) = source.find_registry().await? else { return Ok(Copied::default()) };
+            registry::copy(source, registry::own(&self.node.registry)?, kept, self.is_draft()).await
+        };
+        copied.await.map_err(|reason| format!("cannot copy schemas: {reason}"))
     }
 
     /// `None` until they are recorded.
     pub(crate) fn kept_subjects(&self) -> Option<BTreeSet<String>> {
         let name = |item| if let Item::Subject(name) = item { Some(name) } else { None };
-        let is_recorded = self.read(|link| link.has_kept_subjects) == Some(true);
+        let is_recorded = self.is(|link| link.has_kept_subjects);
         is_recorded.then(|| self.kept().into_iter().filter_map(name).collect())
-    }
-
-    /// Whether another link may have copied subjects. Then neither replaces or deletes any.
-    fn shares_registry(&self) -> bool {
-        let image = self.broker().controller.image();
-        let mut others = image.links.iter().filter(|(name, _)| **name != self.link.name);
-        others.any(|(_, link)| link.spec.as_ref().is_some_and(|spec| !spec.skips_schemas))
     }
 
     /// For a round that began after the registry had stopped accepting schemas of its own.
@@ -78,9 +75,9 @@ impl Runner {
         let [add, remove] =
             [own.difference(&kept), kept.difference(&own)].map(|it| Vec::from_iter(it.cloned()));
         self.keep(&add, &remove).await?;
-        if self.read(|link| link.has_kept_subjects) == Some(false) {
+        if self.is(|link| !link.has_kept_subjects) {
             let step = Step::Keep(Keep { has_kept_subjects: true, ..Keep::default() });
-            self.change(step).await.map_err(|error| error.to_string())?;
+            self.record(step).await?;
         }
         Ok(())
     }

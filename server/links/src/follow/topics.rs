@@ -1,12 +1,12 @@
 //! Creates a mirror for each selected topic of the source, adds partitions, fails mirrors whose topic is gone, and lists
 //! the topics that are not mirrored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::config::{PARTITIONS_MAX, links::selects_topic};
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, finding, is_waived};
 use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_base::protocol::proto::metadata::{CreateTopic, Replicas};
 use jangbu_broker::now_ms;
@@ -18,8 +18,9 @@ use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Part, unmatched};
-use crate::layout::{Layout, SourceTopic};
+use super::Part;
+use super::selection::unmatched;
+use crate::layout::{self, Bound, Layout, SourceTopic};
 use crate::runner::Runner;
 use crate::source::{Config, Result};
 
@@ -28,20 +29,13 @@ const MISSING_PATIENCE: Duration = Duration::from_secs(2);
 /// New topics whose configs are requested together.
 const TOGETHER_MAX: usize = 100;
 
-const DELETED: &str = "the topic was deleted on the source";
-
-fn obstacle(name: &str, reason: &str) -> Finding {
-    finding(
-        Kind::Topic,
-        Severity::Obstacle,
-        name,
-        &format!("topic {name} is not mirrored: {reason}"),
-    )
+fn obstacle(name: &str, reason: &str, remedy: &str) -> Finding {
+    let detail = format!("topic {name} is not mirrored: {reason}");
+    finding(Cause::UnmirroredTopic, name, &detail, remedy)
 }
 
-/// Whether a mirror may lack records that the topic in its place had, and so the output of the positions here.
-pub(super) fn is_refilling(mirror: &Mirror) -> bool {
-    mirror.is_refill && !mirror.has_caught_up
+fn failure(name: &str, reason: &str) -> Finding {
+    obstacle(name, reason, "remove that cause, or exclude the topic")
 }
 
 /// The term floor for a mirror of `topic`.
@@ -78,52 +72,82 @@ impl Runner {
             };
             let is_selected = selects_topic(&self.link.spec, &topic.name);
             findings.extend(
-                followed.err().filter(|_| is_selected).map(|reason| obstacle(&topic.name, &reason)),
+                followed.err().filter(|_| is_selected).map(|reason| failure(&topic.name, &reason)),
             );
         }
-        self.resume_returned(&layout).await?;
         self.forget_deleted(&layout).await?;
-        let (new, unmirrored) = self.unmirrored(&layout);
-        findings.extend(unmirrored);
-        findings.extend(self.add_mirrors(&layout, &new).await?);
+        findings.extend(self.cover_topics(&layout).await?);
         findings.extend(self.local_findings(&layout));
+        Ok(findings)
+    }
+
+    /// Adds the missing mirrors, unless the definition is a draft. Returns what stays unmirrored, or may be hidden.
+    pub(crate) async fn cover_topics(&self, layout: &Layout) -> Result<Vec<Finding>> {
+        let (new, mut findings) = self.unmirrored(layout);
+        let failures = self.add_mirrors(layout, &new).await?;
+        if failures.is_empty() && !self.is_draft() && self.is(|link| !link.has_listed_topics) {
+            self.change_if_final(Step::HasListedTopics(self.link.spec.clone())).await?;
+        }
+        findings.extend(failures);
         let names = layout.topics.keys().map(String::as_str).collect();
         findings.extend(unmatched("topic", &self.link.spec.topics, &names));
-        findings.extend(self.hidden_topics(&layout).await?);
+        findings.extend(self.hidden_topics(layout).await?);
         Ok(findings)
     }
 
     /// What was last known about the source's topics, and why nothing newer is.
     fn findings_after_end(&self, reason: &str) -> Vec<Finding> {
         let mut findings = self.findings_of(Part::Topics);
-        findings.retain(|it| matches!(it.kind(), Kind::Topic | Kind::Writes));
-        findings.retain(|it| it.severity() != Severity::Notice);
+        findings.retain(|it| matches!(it.cause(), Cause::UnmirroredTopic | Cause::StrandedTopic));
         let detail = format!("the source cannot be checked for later writes: {reason}");
-        findings.push(finding(Kind::Source, Severity::Notice, "", &detail));
+        let remedy = "reverse the link once it is back, or delete the link";
+        findings.push(finding(Cause::UnwatchedSource, "", &detail, remedy));
         findings
     }
 
-    /// A topic whose id returns was never deleted: a broker's metadata was wrong.
-    async fn resume_returned(&self, layout: &Layout) -> Result<()> {
-        let resume = |mirror: &mut Mirror| {
-            (mirror.state() == State::Failed && mirror.reason == DELETED && mirror.has_source_id)
-                .then(|| {
-                    mirror.set_state(State::Mirroring);
-                    mirror.reason.clear();
-                })
-        };
-        for topic in
-            self.topics(&[State::Failed]).iter().filter(|it| layout.source_of(it).is_some())
-        {
-            self.change_mirror(topic, resume).await?;
+    /// The topics that may lack records which they had, and so the output of the positions here.
+    pub(crate) fn incomplete_mirrors(&self) -> BTreeSet<String> {
+        let is_whole = |it: &Mirror| it.has_caught_up && !it.has_diverged;
+        let recorded = self.kept().into_iter().filter_map(|item| match item {
+            Item::IncompleteTopic(name, _) => Some(name),
+            _ => None,
+        });
+        let mut names: BTreeSet<_> = recorded.collect();
+        for topic in self.topics(&[]) {
+            match topic.mirror.as_deref() {
+                Some(mirror) if is_whole(mirror) => _ = names.remove(&topic.name),
+                Some(mirror) if mirror.is_refill && !mirror.has_caught_up => {
+                    names.insert(topic.name.clone());
+                }
+                _ => {}
+            }
         }
-        Ok(())
+        names.retain(|name| selects_topic(&self.link.spec, name));
+        names
     }
 
-    /// Forgets the deleted topics whose name the source has given to a new one.
+    pub(super) fn incomplete_findings(&self) -> impl Iterator<Item = Finding> {
+        let names = if self.is_ended() { BTreeSet::new() } else { self.incomplete_mirrors() };
+        names.into_iter().map(|name| {
+            let detail = format!("topic {name} has lost records here, so a failover moves the mirrored groups to the start");
+            let found = finding(Cause::IncompleteMirror, &name, &detail, "wait until it is copied again");
+            Finding { topics: Vec::new(), ..found }
+        })
+    }
+
+    /// Forgets the deleted topics whose name the source has given to a new one, and the mirrors that are whole again or never will be.
     async fn forget_deleted(&self, layout: &Layout) -> Result<()> {
-        let is_replaced = |item: &Item| matches!(item, Item::DeletedTopic(name, id) if layout.topics.get(name).is_some_and(|it| it.id != *id));
-        self.keep(&[], &Vec::from_iter(self.kept().into_iter().filter(is_replaced))).await
+        let (kept, incomplete) = (self.kept(), self.incomplete_mirrors());
+        let is_over = |item: &Item| match item {
+            Item::DeletedTopic(name, id) => layout.topics.get(name).is_some_and(|it| it.id != *id),
+            Item::IncompleteTopic(name, _) => {
+                let is_gone =
+                    !layout.topics.contains_key(name) && self.broker().topic(name).is_none();
+                is_gone || !incomplete.contains(name)
+            }
+            _ => false,
+        };
+        self.keep(&[], &Vec::from_iter(kept.into_iter().filter(is_over))).await
     }
 
     /// The selected topics of the source that need a mirror, and those that get none.
@@ -134,8 +158,8 @@ impl Runner {
             layout.topics.iter().filter(|(name, _)| selects_topic(&self.link.spec, name))
         {
             let written = |how: &str| {
-                let detail = format!("topic {name} {how} on the source; move its producers here");
-                finding(Kind::Writes, Severity::Warning, name, &detail)
+                let detail = format!("topic {name} {how} on the source");
+                finding(Cause::StrandedTopic, name, &detail, "move its producers here")
             };
             let found = match self.broker().topic(name) {
                 None if kept.contains(&Item::DeletedTopic(name.clone(), source.id)) => {
@@ -144,68 +168,75 @@ impl Runner {
                     );
                     let remedy = if self.is_ended() { "delete it there too" } else { &remedy };
                     let detail = format!(
-                        "topic {name} was deleted here after its promotion, but the source still has it; {remedy}"
+                        "topic {name} was deleted here after its promotion, but the source still has it"
                     );
-                    finding(Kind::Topic, Severity::Notice, name, &detail)
+                    finding(Cause::DeletedTopic, name, &detail, remedy)
                 }
                 None if self.is_ended() => written("was never copied, and exists only"),
                 None => {
                     new.push(name.clone());
                     continue;
                 }
-                Some(local)
-                    if self.is_ended() && !(self.owns(&local) && source.is_source_of(&local)) =>
-                {
-                    let detail = format!(
-                        "topic {name} of the source is not the one here, and was never copied"
-                    );
-                    finding(Kind::Topic, Severity::Warning, name, &detail)
-                }
-                Some(local) if self.owns(&local) => match local.mirror.as_deref() {
-                    _ if local.is_mirror() => continue,
-                    _ if !source.is_source_of(&local) => obstacle(
-                        name,
-                        "the source has a new topic of that name; exclude it, or save the records of the one here and delete it",
-                    ),
-                    Some(it) if source.leaders.len() > it.cuts.len() => {
-                        written("has new partitions")
+                Some(local) => match self.conflict(&local, source) {
+                    Some((reason, remedy)) => obstacle(name, reason, remedy),
+                    None if local.is_mirror() => continue,
+                    None if local.mirror.iter().all(|it| it.cuts.len() >= source.leaders.len()) => {
+                        continue;
                     }
-                    _ => continue,
+                    None => written("has new partitions"),
                 },
-                Some(local) if local.is_mirror() => {
-                    obstacle(name, "another link mirrors it; exclude it from one")
-                }
-                Some(local) if local.id == source.id => obstacle(
-                    name,
-                    "this cluster has a writable copy of it; use `jangbu link reverse`, or exclude it",
-                ),
-                Some(_) => obstacle(
-                    name,
-                    "this cluster has its own topic of that name; delete or exclude it",
-                ),
             };
             findings.push(found);
         }
         (new, findings)
     }
 
-    /// Mirrors that are copied again, and the topics that a reversal has left on this cluster alone.
+    /// Why the topic `local` is no copy of the `source`'s topic of its name, and what to do.
+    fn conflict(&self, local: &Topic, source: &SourceTopic) -> Option<(&str, &str)> {
+        Some(match (self.owns(local), local.is_mirror()) {
+            (true, _) if source.is_source_of(local) => return None,
+            _ if self.is_ended() => {
+                ("the source's topic is not the one here", "copy its records if you need them")
+            }
+            (true, true) => return None,
+            (true, false) => (
+                "the source has a new topic of that name",
+                "exclude it, or save and delete the one here",
+            ),
+            (false, true) => ("another link mirrors it", "exclude it from one"),
+            _ if local.id == source.id => (
+                "this cluster has a writable copy of it",
+                "use `jangbu link reverse`, or exclude it",
+            ),
+            _ => ("this cluster has its own topic of that name", "delete or exclude it"),
+        })
+    }
+
+    /// The topics that a reversal has left on this cluster alone.
     fn local_findings(&self, layout: &Layout) -> Vec<Finding> {
-        let is_reversal = self.read(|link| link.is_reversal) == Some(true);
-        let image = self.broker().controller.image();
-        let selected = image.topics().filter(|topic| selects_topic(&self.link.spec, &topic.name));
-        let found = selected.filter_map(|topic| {
-            let (name, mirror) = (&topic.name, topic.mirror.as_deref());
-            let detail = match mirror {
-                Some(mirror) if self.owns(topic) => (topic.is_mirror() && is_refilling(mirror))
-                    .then_some("is being copied again; until that is complete, a failover moves the copied groups to the start")?,
-                _ if !is_reversal || topic.is_mirror() || layout.topics.contains_key(name) => return None,
-                Some(Mirror { tail: Some(_), .. }) => "has the records that a reversal set aside; recover them, and delete it",
-                _ => "exists only here: the source has deleted it or never had it; delete it, or a failover or reversal brings it back",
+        if !self.is(|link| link.is_reversal) {
+            return Vec::new();
+        }
+        let is_alone = |it: &&Arc<Topic>| {
+            selects_topic(&self.link.spec, &it.name)
+                && !it.is_mirror()
+                && !self.owns(it)
+                && !layout.topics.contains_key(&it.name)
+        };
+        let describe = |topic: &Arc<Topic>| {
+            let (detail, remedy) = match topic.mirror.as_deref() {
+                Some(Mirror { tail: Some(_), .. }) => {
+                    ("has the records that a reversal set aside", "recover them, and delete it")
+                }
+                _ => (
+                    "exists only here: the source has deleted it or never had it",
+                    "delete it, or a failover or reversal brings it back",
+                ),
             };
-            Some(finding(Kind::Topic, Severity::Notice, name, &format!("topic {name} {detail}")))
-        });
-        found.collect()
+            let name = &topic.name;
+            finding(Cause::LocalTopic, name, &format!("topic {name} {detail}"), remedy)
+        };
+        self.broker().controller.image().topics().filter(is_alone).map(describe).collect()
     }
 
     async fn follow_topic(&self, topic: &Topic, source: &SourceTopic) -> Result<()> {
@@ -235,7 +266,7 @@ impl Runner {
         let reason = match ResponseError::try_from_code(found.error_code) {
             None if found.topic_id == topic.id => return Ok(()),
             None => "the topic was deleted and created again on the source",
-            Some(ResponseError::UnknownTopicOrPartition) => DELETED,
+            Some(ResponseError::UnknownTopicOrPartition) => "the topic was deleted on the source",
             Some(_) => return crate::layout::check(found.error_code, &(topic.name.clone(), 0)),
         };
         let since = *self.following.missing.lock().entry(topic.id).or_insert_with(Instant::now);
@@ -247,17 +278,42 @@ impl Runner {
     }
 
     async fn add_mirrors(&self, layout: &Layout, new: &[String]) -> Result<Vec<Finding>> {
+        if new.is_empty() {
+            return Ok(Vec::new());
+        }
+        // First, so that no mirror is more open than its source, even for a moment.
+        let exposed = match self.is_draft() {
+            true => BTreeSet::new(),
+            false => match self.copy_acls().await {
+                Err(_) if is_waived(&self.waivers(&[]), Cause::Unchecked, "acls") => {
+                    BTreeSet::new()
+                }
+                Err(reason) => return Ok(new.iter().map(|name| failure(name, &reason)).collect()),
+                Ok(plan) => plan.exposed,
+            },
+        };
         let mut obstacles = Vec::new();
         for names in new.chunks(TOGETHER_MAX) {
-            let configs = self.source().await?.topic_configs(names).await?;
+            let source = self.source().await?;
+            let configs = source.topic_configs(names).await?;
+            let places =
+                names.iter().flat_map(|it| layout::places(it, layout.topics[it].leaders.len()));
+            let starts = layout.offsets(&*source, &Vec::from_iter(places), Bound::Start).await;
             for (name, configs) in names.iter().zip(configs) {
-                let added = async { self.add_mirror(name, &layout.topics[name], &configs?).await };
-                if let Err(reason) = added.await
-                    // Another node may have added it.
-                    && !self.broker().topic(name).is_some_and(|local| self.owns(&local))
-                {
-                    obstacles.push(obstacle(name, &reason));
-                }
+                let source = &layout.topics[name];
+                let starts = layout::places(name, source.leaders.len())
+                    .map(|at| starts.get(&at).cloned()?.ok());
+                let added = match configs {
+                    _ if exposed.contains(name) => {
+                        Err("a grant that only this cluster has would expose it".to_owned())
+                    }
+                    Ok(configs) => self.add_mirror(name, source, &configs, starts.collect()).await,
+                    Err(reason) => Err(reason),
+                };
+                // Another node may have added it.
+                let is_added = self.broker().topic(name).is_some_and(|local| self.owns(&local));
+                obstacles
+                    .extend(added.err().filter(|_| !is_added).map(|reason| failure(name, &reason)));
             }
         }
         Ok(obstacles)
@@ -267,7 +323,14 @@ impl Runner {
         topic.mirror.as_ref().is_some_and(|mirror| mirror.link == self.link.name)
     }
 
-    async fn add_mirror(&self, name: &str, source: &SourceTopic, configs: &[Config]) -> Result<()> {
+    /// `starts` are the log starts of the source's partitions.
+    async fn add_mirror(
+        &self,
+        name: &str,
+        source: &SourceTopic,
+        configs: &[Config],
+        starts: Vec<Option<i64>>,
+    ) -> Result<()> {
         let broker = self.broker();
         topics::check_name(broker, name).map_err(|refusal| refusal.message)?;
         let factor = match self.link.spec.replication_factor {
@@ -275,8 +338,21 @@ impl Runner {
             given => given as usize,
         };
         let partitions = self.place(name, factor, &[], source.leaders.len())?;
-        let new = self.new_mirror(name, source, partitions, self.first_configs(name, configs))?;
-        self.change(Step::AddMirror(new)).await.map_err(|error| error.to_string())?;
+        let mut new =
+            self.new_mirror(name, source, partitions, self.first_configs(name, configs))?;
+        if self.is_draft() {
+            return Ok(());
+        }
+        if let Some(mirror) = new.mirror.as_mut().filter(|_| self.is_upgraded()) {
+            let key = if source.id.is_nil() { name.as_bytes() } else { source.id.as_bytes() };
+            let is_young = self.is(|link| {
+                link.has_listed_topics && link.deleted_mirrors.iter().all(|it| it != key)
+            });
+            // A topic that is younger than the link owes it every record.
+            let first = |start: Option<i64>| if is_young { 0 } else { start.unwrap_or(-1) };
+            mirror.first_offsets = starts.into_iter().map(first).collect();
+        }
+        self.record(Step::AddMirror(new)).await?;
         jangbu_log::info!(link = self.link.name, topic = name, "created a mirror");
         Ok(())
     }

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use jangbu_client_core::schema::{Reference, Settings, SubjectVersion};
+use jangbu_client_core::schema::{Reference, Registry, Settings, SubjectVersion};
 use jangbu_external::schemas::catalog::{
     Catalog, Meanings, holding_place, is_holding, refers_to_holding,
 };
@@ -20,20 +20,29 @@ use jangbu_external::schemas::{
 use jangbu_schemas::subject::LAST_ID_SUBJECT;
 use serde_json::{Value, json};
 
-use super::Copied;
 use super::side::Side;
+use super::{Copied, Skipped};
 
 /// Stands for the registry itself in [`Copied::skipped`].
 const GLOBAL: &str = "(global)";
 
-/// The outer error ends the round. The inner one is the reason why one subject is skipped.
-type Outcome = anyhow::Result<Result<(), String>>;
+/// The outer error ends the round. The inner one is why one subject is skipped.
+type Outcome = anyhow::Result<Result<(), Skipped>>;
 
+fn skipped(reason: impl Into<String>, remedy: &'static str) -> Skipped {
+    Skipped { reason: reason.into(), remedy, is_clash: false }
+}
+
+/// With `is_dry`, it writes nothing.
 pub(super) async fn run(
-    mut source: Side<'_>,
-    mut target: Side<'_>,
+    source: &Registry,
+    target: &Registry,
     source_owns: &dyn Fn(&str) -> bool,
+    is_dry: bool,
 ) -> anyhow::Result<Copied> {
+    // The target first, so that a subject which another node has just copied does not look like its own.
+    let mut target = Side::list(target, "target").await?;
+    let mut source = Side::list(source, "source").await?;
     let valid = source.configured.iter().filter(|name| check_name(name).is_ok());
     let names: BTreeSet<_> = valid.chain(&target.configured).cloned().collect();
     target.read(names.into_iter().collect()).await?;
@@ -63,20 +72,20 @@ pub(super) async fn run(
     };
     round.note_unusable();
     let own = round.find_own();
-    // A version cannot be replaced while a live one refers to it.
-    round.retire(|entry| !entry.stored.definition.references.is_empty()).await?;
-    for entry in ordered(source.entries()) {
-        round.copy(entry).await?;
+    let mut copyable = ordered(source.entries());
+    copyable.retain(|entry| !round.note_clash(&entry.stored));
+    if !is_dry {
+        round.write(&copyable).await?;
     }
-    for (name, reason) in round.retire(|_| true).await? {
-        round.skip(&name, reason);
-    }
-    round.configure().await?;
-    if let Err(reason) = round.reserve_ids().await? {
-        round.skip(GLOBAL, format!("{reason}; after a failover, new ids may repeat the source's"));
-    }
-    let skipped = round.skipped.into_iter().collect();
-    Ok(Copied { has_schemas: !source.listed.is_empty(), skipped, own })
+    // A copy stays one when the source hides or deletes its version.
+    let earlier =
+        target.entries().map(|it| &it.stored).filter(|it| !round.kept.contains(&*it.subject));
+    let earlier = earlier.map(|it| it.id).filter(|id| round.wanted.schema(*id).is_none());
+    let copied =
+        copyable.iter().map(|it| it.stored.id).filter(|id| round.has.schema(*id).is_some());
+    let (ids, has_schemas) = (copied.chain(earlier).collect(), !source.listed.is_empty());
+    let highest_id = round.wanted.highest_id().max(round.has.highest_id()).unwrap_or(0);
+    Ok(Copied { has_schemas, skipped: round.skipped, ids, highest_id, own })
 }
 
 struct Round<'a> {
@@ -88,14 +97,31 @@ struct Round<'a> {
     /// The target, with this round's writes.
     has: Catalog,
     meanings: Meanings,
-    skipped: BTreeMap<String, String>,
+    skipped: BTreeMap<String, Skipped>,
     /// The subjects in which this round has soft-deleted a version.
     trimmed: BTreeSet<String>,
 }
 
 impl Round<'_> {
+    async fn write(&mut self, entries: &[&Entry]) -> anyhow::Result<()> {
+        // A version cannot be replaced while a live one refers to it.
+        self.retire(|entry| !entry.stored.definition.references.is_empty()).await?;
+        for entry in entries {
+            self.copy(entry).await?;
+        }
+        for (name, reason) in self.retire(|_| true).await? {
+            self.skip(&name, reason);
+        }
+        self.configure().await?;
+        if let Err(reason) = self.reserve_ids().await? {
+            let reason = format!("{reason}, so after a failover new ids may repeat the source's");
+            self.skip(GLOBAL, skipped(reason, "check both registries"));
+        }
+        Ok(())
+    }
+
     /// The first reason for a subject counts.
-    fn skip(&mut self, subject: &str, reason: String) {
+    fn skip(&mut self, subject: &str, reason: Skipped) {
         self.skipped.entry(subject.to_owned()).or_insert(reason);
     }
 
@@ -104,40 +130,43 @@ impl Round<'_> {
         for name in &source.listed {
             if let Err(reason) = check_name(name) {
                 let remedy = "register its schemas under another subject on the source";
-                self.skip(name, format!("its name is not valid here ({reason}); {remedy}"));
+                self.skip(name, skipped(format!("its name is not valid here ({reason})"), remedy));
             }
         }
         for (name, reason) in &source.unread {
             let remedy = "check that the link's principal may read it";
-            self.skip(name, format!("on the source: {reason}; {remedy}"));
+            self.skip(name, skipped(format!("on the source: {reason}"), remedy));
         }
         for (name, reason) in &target.unread {
             if source.listed.contains(name) || !self.kept.contains(name.as_str()) {
-                self.skip(name, format!("on this cluster: {reason}; check this registry"));
+                let reason = format!("on this cluster: {reason}");
+                self.skip(name, skipped(reason, "check this registry"));
             }
         }
         for name in &source.configured {
             let [wanted, has] = [source, target]
                 .map(|side| side.subjects.get(name).and_then(|it| it.scope.alias()));
-            let reason = match [wanted.is_some(), has.is_some()] {
-                [true, _] if wanted != has && self.kept.contains(name.as_str()) => {
-                    "it is an alias on the source, and a subject of this cluster's own; remove one of them"
-                }
+            let (reason, remedy) = match [wanted.is_some(), has.is_some()] {
+                [true, _] if wanted != has && self.kept.contains(name.as_str()) => (
+                    "it is an alias on the source, and a subject of this cluster's own",
+                    "remove one of them",
+                ),
                 [true, _] if target.listed.contains(name) || !source.listed.contains(name) => {
                     continue;
                 }
-                [true, _] => {
-                    "an alias hides its versions on the source; remove the alias until they are copied"
-                }
+                [true, _] => (
+                    "an alias hides its versions on the source",
+                    "remove the alias until they are copied",
+                ),
                 [_, true] if self.kept.contains(name.as_str()) || target.listed.contains(name) => {
-                    "it is an alias here, but not on the source; remove the alias here"
+                    ("it is an alias here, but not on the source", "remove the alias here")
                 }
                 _ if source.complete(name).is_none() => {
-                    "it was deleted on the source while it was read; the link retries"
+                    ("it was deleted on the source while it was read", "the link retries")
                 }
                 _ => continue,
             };
-            self.skip(name, reason.to_owned());
+            self.skip(name, skipped(reason, remedy));
         }
     }
 
@@ -157,14 +186,14 @@ impl Round<'_> {
             };
             if let Some(number) = self.conflict(has) {
                 own.push(name.to_owned());
-                self.skip(name, format!(
-                    "this cluster has its own subject of this name, and version {number} is not the source's; \
-                     delete the subject here permanently once no record uses its ids"
-                ));
+                let reason = format!(
+                    "this cluster has its own subject of this name, and version {number} is not the source's"
+                );
+                let remedy = "delete the subject here permanently once no record uses its ids";
+                self.skip(name, skipped(reason, remedy));
             } else if self.lags(wanted, has) {
-                let reason = "this cluster's subject lacks changes of the source's, and the link does not own it; \
-                              if that lasts, delete the subject here permanently, and it is copied again";
-                self.skip(name, reason.to_owned());
+                let reason = "this cluster's subject lacks changes of the source's, and the link does not own it";
+                self.skip(name, skipped(reason, "if that lasts, delete the subject here permanently, and it is copied again"));
             }
         }
         own
@@ -208,7 +237,7 @@ impl Round<'_> {
     async fn retire(
         &mut self,
         selects: fn(&Entry) -> bool,
-    ) -> anyhow::Result<Vec<(String, String)>> {
+    ) -> anyhow::Result<Vec<(String, Skipped)>> {
         let (target, mut failures) = (self.target, Vec::new());
         for entry in ordered(target.entries()).into_iter().rev().filter(|it| selects(it)) {
             let stored @ SubjectVersion { subject, version, id, .. } = &entry.stored;
@@ -238,20 +267,13 @@ impl Round<'_> {
             self.trimmed.insert(stored.subject.clone());
         }
         Ok(deleted.map_err(|reason| {
-            format!("{reason}; make it writable here, and delete what refers to it")
+            skipped(reason, "make it writable here, and delete what refers to it")
         }))
     }
 
     /// Puts a version of the source into its subject, or at least makes its id resolve.
     async fn copy(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        let stored @ SubjectVersion { subject, version, id, definition, .. } = &entry.stored;
-        let catalogs = [&self.wanted, &self.has];
-        if let Some(known) = self.has.schema(*id)
-            && !self.meanings.are_same(catalogs, [definition, &known.definition])
-        {
-            self.note_clash(stored);
-            return Ok(());
-        }
+        let stored @ SubjectVersion { subject, version, id, .. } = &entry.stored;
         if self.follows(subject)
             && let Err(reason) = self.place(entry).await?
         {
@@ -269,15 +291,24 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// It replaces any milder reason.
-    fn note_clash(&mut self, SubjectVersion { subject, version, id, .. }: &SubjectVersion) {
-        const EFFECT: &str = "records with this id decode wrongly";
-        if self.skipped.get(subject).is_none_or(|reason| !reason.contains(EFFECT)) {
-            self.skipped.insert(subject.clone(), format!(
-                "version {version} has id {id}, which is another schema here, so mirrored {EFFECT}; \
-                 decode them with the source's registry, or link a cluster that has no schemas of its own"
-            ));
+    /// Whether the id of a source's version means another schema here. That replaces any milder reason.
+    fn note_clash(
+        &mut self,
+        SubjectVersion { subject, version, id, definition, .. }: &SubjectVersion,
+    ) -> bool {
+        let catalogs = [&self.wanted, &self.has];
+        let is_clash = self
+            .has
+            .schema(*id)
+            .is_some_and(|it| !self.meanings.are_same(catalogs, [definition, &it.definition]));
+        if is_clash && self.skipped.get(subject).is_none_or(|it| !it.is_clash) {
+            let reason = format!(
+                "version {version} has id {id}, which is another schema here, so records with it cannot be copied"
+            );
+            let remedy = "delete that schema here permanently, or keep the source's registry and use --skip schemas";
+            self.skipped.insert(subject.clone(), Skipped { reason, remedy, is_clash });
         }
+        is_clash
     }
 
     async fn place(&mut self, Entry { stored, deleted }: &Entry) -> Outcome {
@@ -366,14 +397,14 @@ impl Round<'_> {
             Ok(())
         };
         let checked = self.source.contain(check.await).await?;
-        Ok(checked.map_err(|reason| format!("{reason}; the link retries")))
+        Ok(checked.map_err(|reason| skipped(reason, "the link retries")))
     }
 
     async fn import(&mut self, stored: &SubjectVersion, deleted: bool) -> Outcome {
         let added = add(self.target.registry, stored).await;
         if let Err(reason) = self.target.contain(added).await? {
             let remedy = "resolve that, or delete the version on the source permanently";
-            return Ok(Err(format!("{reason}; {remedy}")));
+            return Ok(Err(skipped(reason, remedy)));
         }
         // The registry stores the versions of a holding subject soft-deleted.
         let is_held = is_holding(&stored.subject);
@@ -405,7 +436,8 @@ impl Round<'_> {
             (Ok(wanted), Ok(_)) => self.set(None, &wanted.config, &Settings::default()).await?,
             (Err(reason), _) | (_, Err(reason)) => {
                 let remedy = "check that the link's principal may read them";
-                self.skip(GLOBAL, format!("cannot read the global settings: {reason}; {remedy}"));
+                let reason = format!("cannot read the global settings: {reason}");
+                self.skip(GLOBAL, skipped(reason, remedy));
             }
         }
         Ok(())
@@ -431,14 +463,14 @@ impl Round<'_> {
         };
         if let Err(reason) = self.target.contain(set.context("cannot copy its settings")).await? {
             let remedy = "remove that cause here, or change the settings on the source";
-            self.skip(subject.unwrap_or(GLOBAL), format!("{reason}; {remedy}"));
+            self.skip(subject.unwrap_or(GLOBAL), skipped(reason, remedy));
         }
         Ok(())
     }
 
     /// Raises the target's last id to the source's, which is above all that can be seen after a failover, a restore or a
     /// permanent deletion. Otherwise the ids that the next failover skips to are those that the source assigns next.
-    async fn reserve_ids(&self) -> Outcome {
+    async fn reserve_ids(&self) -> anyhow::Result<Result<(), String>> {
         let Some(known) = self.wanted.highest_id() else { return Ok(Ok(())) };
         let last = found(self.source.registry.last_id(known).await);
         let last = match self.source.contain(last.context("cannot read the last id")).await? {
@@ -462,9 +494,10 @@ impl Round<'_> {
     }
 }
 
-fn lacks(stored: &SubjectVersion, to: &Reference) -> String {
-    format!(
-        "version {} refers to {:?} version {}, which is not copied; resolve that subject first",
+fn lacks(stored: &SubjectVersion, to: &Reference) -> Skipped {
+    let reason = format!(
+        "version {} refers to {:?} version {}, which is not copied",
         stored.version, to.subject, to.version
-    )
+    );
+    skipped(reason, "resolve that subject first")
 }

@@ -62,11 +62,16 @@ impl Cluster {
     }
 
     /// Reads `credentials`, a Kafka `client.properties`. The first request connects.
-    pub(super) async fn new(spec: &Spec, credentials: Option<PathBuf>) -> Result<Self> {
+    pub(super) async fn new(
+        spec: &Spec,
+        credentials: Option<PathBuf>,
+        learned: Option<String>,
+    ) -> Result<Self> {
         let (source, registry) = (spec.source.clone(), spec.registry.clone());
         let read = spawn_blocking(move || access(&source, &registry, credentials.as_deref()));
         let access = read.await.map_err(|error| error.to_string())?.map_err(chain)?;
-        let config = ClientConfig::for_brokers(&spec.source).with_client_id("jangbu-link");
+        let config = ClientConfig::for_brokers(learned.as_ref().unwrap_or(&spec.source))
+            .with_client_id("jangbu-link");
         let client = links::client(config, access.security.clone());
         Ok(Self { client, access, registry: Mutex::default() })
     }
@@ -157,19 +162,15 @@ impl Source for Cluster {
         Ok(marked.map(|(at, _)| (at.topic.to_string(), at.partition)).collect())
     }
 
+    async fn parked(&self, group: &Group) -> Result<u64> {
+        let offsets = self.client.share_offsets(&group.id).await.map_err(explain)?;
+        Ok(offsets.values().map(|it| it.parked).sum())
+    }
+
     async fn assignment(&self, group: &Group) -> Result<Vec<Place>> {
         let members = self.client.describe_group(&group.id).await.map_err(explain)?.members;
         let assigned = members.into_iter().flat_map(|member| member.assigned);
         Ok(assigned.map(|at| (at.topic.to_string(), at.partition)).collect())
-    }
-
-    async fn hides_group(&self, group: &str) -> Result<bool> {
-        match self.client.committed(group).await {
-            Err(error) if error.security_failure() == Some(SecurityFailure::Authorization) => {
-                Ok(true)
-            }
-            found => found.map(|_| false).map_err(explain),
-        }
     }
 
     async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
@@ -240,14 +241,8 @@ impl Source for Cluster {
     }
 
     async fn users(&self) -> Result<Vec<String>> {
-        Ok(self
-            .client
-            .list_users()
-            .await
-            .map_err(explain)?
-            .into_iter()
-            .map(|user| user.name)
-            .collect())
+        let users = self.client.list_users().await.map_err(explain)?;
+        Ok(users.into_iter().map(|user| user.name).collect())
     }
 
     async fn registry(&self) -> Result<Option<Registry>> {

@@ -4,6 +4,7 @@
 //! - Up to its cut, a mirror holds exactly what the source served: each record at its offset, and none skipped.
 //! - A mirror of a truncated log is either the new log, or has failed as a prefix of the old one.
 //! - A promotion loses nothing, and a copied position is never ahead of the source's.
+//! - No client commits for the mirrored group before its handover, and one can afterwards.
 //! - After a failover, the mirrors have everything that the source had when the group reached its position,
 //!   and the markers of the transactions that were committed by then.
 
@@ -94,7 +95,9 @@ pub(super) async fn start(run: &Rc<Run>) {
         is_ending: Cell::default(),
         commits: RefCell::default(),
     });
-    let spec = Spec { source: "source:9092".to_owned(), ..Spec::default() };
+    // A partition that the model adds later can begin above offset 0, as if its first records had expired.
+    let waivers = vec![format!("lost-records:{TOPIC}")];
+    let spec = Spec { source: "source:9092".to_owned(), waivers, ..Spec::default() };
     let mut client = link.client("link operator");
     while manage(&mut client, Request { spec: Some(spec.clone()), ..request(Action::Create) })
         .await
@@ -107,6 +110,7 @@ pub(super) async fn start(run: &Rc<Run>) {
             Actor::new(run, "liveness/mirror", format!("reader of {partition}"), [partition]);
         run.spawn(Rc::clone(&link).read(actor, partition.clone()));
     }
+    run.spawn(Rc::clone(&link).commit_too_early(partitions[0].clone()));
     run.spawn(Rc::clone(&link).operate(client));
     run.spawn(link.write());
 }
@@ -207,6 +211,24 @@ impl Link {
         Ok(())
     }
 
+    /// Offset 0 passes the audit of a failover, if a commit is delayed until after it.
+    async fn commit_too_early(self: Rc<Self>, partition: Partition) -> Checked {
+        let (offset, mut client) = (Offset::new(GROUP, &partition), self.client("early client"));
+        while !self.is_ending.get() && !self.run.is_healed() {
+            if offset.read(&mut client).await >= 0 && !self.is_ending.get() {
+                let commit = client.call(&offset.coordinator(), &offset.commit_request(0)).await;
+                ensure!(
+                    commit.is_err() || self.is_ending.get(),
+                    "safety/committed-offset",
+                    "a client has committed for the mirrored group"
+                );
+                self.run.count("refused commits of a mirrored group");
+            }
+            self.run.pause(500..3000).await;
+        }
+        Ok(())
+    }
+
     async fn operate(self: Rc<Self>, mut client: Client) -> Checked {
         let (run, first) = (&self.run, Partition::new(TOPIC, 0));
         let refused = write_locally(&mut client, &first).await;
@@ -231,6 +253,8 @@ impl Link {
         .await;
         run.count(if is_failover { "link failovers" } else { "link promotions" });
         run.until(|phase| *phase == Phase::Healed).await;
+        let group = Request { name: GROUP.to_owned(), ..request(Action::DescribeGroup) };
+        while !client.manage_links(&group).await.is_ok_and(|it| it.group_link.is_empty()) {}
         for topic in &status.topics {
             for index in (0..).take(topic.partitions.len()) {
                 self.audit(&mut client, topic, &Partition::new(&topic.name, index)).await?;
@@ -242,6 +266,8 @@ impl Link {
             "safety/mirror",
             "the promotion left out a partition"
         );
+        let offset = Offset::new(GROUP, &first);
+        client.retry(&offset.coordinator(), &offset.commit_request(0)).await;
         while !matches!(
             client.manage_links(&request(Action::Delete)).await,
             Ok(_) | Err(Error::Broker(ResponseError::ResourceNotFound))
@@ -340,7 +366,7 @@ impl Link {
         let (copy, source) =
             (Offset::new(GROUP, partition).read(client).await, log.committed.unwrap_or(-1));
         ensure!(
-            if topic.is_failover { copy <= source } else { copy == source },
+            if topic.is_failover { copy <= source.max(log.start) } else { copy == source },
             "safety/committed-offset",
             "the group is at {copy} in {partition}, but at {source} on the source"
         );

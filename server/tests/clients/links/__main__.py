@@ -1,5 +1,6 @@
 """Usage: python -m links JANGBU. Mirrors a Kafka with every kind of log into three nodes, promotes, and fails over."""
 
+import json
 import random
 import sys
 import time
@@ -125,13 +126,21 @@ def check_mirrors(kafka, jangbu):
     return found
 
 
+def obstacles(jangbu, line):
+    done = jangbu.attempt(f"link {line} --json")
+    assert done.returncode == 1, done
+    return {f"{it['cause']}:{it['name']}" for it in json.loads(done.stdout)["obstacles"]}
+
+
 def migrate(kafka, jangbu):
     producer = transactional(kafka, "shop")
     begin(producer, "ledger")
     jangbu.run(f"link create old --source {kafka.address}")
     _, stable, end, _ = check_mirrors(kafka, jangbu)["ledger"][0]
     assert stable < end
-    assert "open transaction" in jangbu.run("link promote old", code=1)
+    assert obstacles(jangbu, "promote old") == {"open-transaction:ledger"}
+    for group in ("readers", "drained"):
+        assert "link old" in jangbu.run(f"group delete {group}", code=1)
     print("ok the mirrors have the source's ids, bounds and bytes", flush=True)
 
     producer.commit_transaction(SECONDS)
@@ -174,7 +183,9 @@ def migrate(kafka, jangbu):
 
 def lose_source(kafka, jangbu):
     topics = ["dr.truncated", "dr.recreated", "dr.open"]
-    jangbu.run(f"link create old --source {kafka.address} --topic dr.*")
+    create = f"create old --source {kafka.address} --topic dr.*"
+    assert obstacles(jangbu, create) == {"unmatched-filter:dr.*"}
+    jangbu.run(f"link {create} --waive unmatched-filter:dr.*")
     for topic in topics:
         kafka.run(f"topic create {topic} --partitions 2")
         write(kafka, topic, rows(10), partition=0)
@@ -199,6 +210,7 @@ def lose_source(kafka, jangbu):
         wait_until(lambda topic=topic: jangbu.link()["topics"][topic]["state"] == "failed", f"{topic} fails", SECONDS)
         assert reason in jangbu.link()["topics"][topic]["problem"] and logs(jangbu, topic) == kept[topic]
     same_bytes(kafka, jangbu, "dr.open")
+    assert obstacles(jangbu, "promote old --dry-run") >= {f"failed-mirror:{topic}" for topic in kept}
     print("ok a truncated and a recreated topic fail alone, and keep their records", flush=True)
 
     kafka.control("kill")

@@ -18,7 +18,8 @@ def migrate(site: Site) -> None:
     site.follow("Prepare")
     assert "not found on the target" in site.jangbu("compare old new", code=1)
     site.follow("Mirror")
-    wait_until(lambda: read(site.new, "trimmed"), "the link copies", SECONDS, pause=1)
+    # Records that are trimmed before they are copied would be an obstacle.
+    wait_until(lambda: read(site.new, "trimmed") == read(site.old, "trimmed"), "the link copies", SECONDS, pause=1)
     site.jangbu("consume orders --from-beginning --count 1 --group trial-billing --cluster new")
     workload.write(int(time.time() * 1000))
     workload.trim(200)

@@ -1,1 +1,1 @@
-"""An application on two linked clusters, through outages, drills, restores, failovers and reversals."""
+"""An application on two linked clusters, through outages, early clients, restores, failovers and reversals."""

@@ -1,21 +1,24 @@
 """Two sites, the link between them and the application, with the operator's procedures. Each reports to the oracle.
 
+No incident explains an obstacle that lasts, so no procedure waives one: the operator removes its cause, or waits.
+
 Not here: which of them happen, and when (incidents.py, upgrade.py).
 """
 
 import contextlib
 import itertools
+import json
 import time
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer
 from harness import PATIENCE_SECONDS, Failed, wait_until, wait_while
 
 from .application import Application
+from .early import WarmConsumer
 from .oracle import PARTS, Oracle, require_none
 from .records import GROUP, ORDERS, PARTITIONS, TOPICS, Schema, encode, schema_text
-from .site import LINK, Site, answer
+from .site import GRANT, LINK, Site
 
-GRANT = f"--operation read --topic {ORDERS} --allow-principal"
 SCRATCH_SUBJECT = "scratch-value"
 
 
@@ -26,6 +29,8 @@ class Deployment:
         self.active, self.standby = (self.new_site(program, node_count, name) for name in ("east", "west"))
         self.application = Application(stack, home)
         self.oracle = Oracle(self.application.receipts)
+        # The trials are the standby's own groups, with their positions.
+        self.warm, self.trials = WarmConsumer(stack, home), {}
         self.serials, self.rate, self.listed, self.scratch = itertools.count(1), None, None, []
 
     def say(self, text):
@@ -45,15 +50,16 @@ class Deployment:
         self.recreate_subject()
         for _ in range(3):
             self.grant()
-        with Consumer(self.active.config | {"group.id": GROUP}) as consumer:
-            starts = [TopicPartition(ORDERS, index, 0) for index in PARTITIONS]
-            answer(lambda: consumer.commit(offsets=starts, asynchronous=False), "the job gets its first position")
+        self.active.commit(GROUP, ORDERS, 0)
         self.application.start(self.active)
         self.wait_for_job()
         self.define_link(rate, "")
         self.standby.linked_at = time.monotonic()
         self.wait_for_mirrors()
-        wait_until(lambda: min(self.standby.positions()) >= 0, "the standby has a position for the job")
+        # A throttled link may hold the first position back until the failover.
+        wait_until(
+            lambda: self.standby.mirrors(GROUP) or min(self.standby.positions()) >= 0, "the job's group is copied"
+        )
 
     def define_link(self, rate, flags="--replace"):
         self.say(f"{self.standby} copies {self.active} at {f'{rate}/s' if rate else 'full speed'}")
@@ -103,10 +109,12 @@ class Deployment:
         """Reads the link's status, and holds the standby to it."""
         if self.active.is_up:
             self.oracle.note_positions(self.active)
+        self.warm.check()
         status = self.standby.status(command)
-        if (listed := sorted({(it["kind"], it["name"]) for it in status.not_protected})) != self.listed:
+        found = [(f"{it.get('cause') or it['kind']}:{it['name']}", it["detail"]) for it in status.not_protected]
+        if (listed := {name for name, _ in found}) != self.listed:
             self.listed = listed
-            details = [f"{it['kind']} {it['name']}: {it['detail']}" for it in status.not_protected]
+            details = [f"{name} ({detail})" for name, detail in found]
             self.say(f"  not protected: {'; '.join(details) or 'nothing'}")
         self.oracle.believe(status, self.standby)
         return status
@@ -175,9 +183,16 @@ class Deployment:
             self.oracle.check_decoding(self.standby)
         self.say("everything is protected")
 
+    def check_trials(self):
+        moved = [group for group, positions in self.trials.items() if self.standby.positions(group) != positions]
+        require_none(moved, "ownership", f"trials that have lost their positions on {self.standby}")
+
     def move_application(self, is_planned):
         """Makes the standby the active site. Returns the users whose revocation has not reached it."""
         unrevoked = self.oracle.switch(self.standby, next(self.application.numbers), is_planned)
+        self.check_trials()
+        while self.trials:
+            self.standby.run(f"group delete {self.trials.popitem()[0]}")
         # A reversed link keeps the rate.
         self.active, self.standby = self.standby, self.active
         self.oracle.counts["switches"] += 1
@@ -192,7 +207,12 @@ class Deployment:
         """Returns the users whose revocation is lost. The former source is left as it is."""
         self.observe("failover --dry-run")
         self.say(f"fail over to {self.standby}")
-        self.standby.run(f"link failover {LINK}")
+        self.warm.stop()
+        done = self.standby.attempt(f"link failover {LINK} --json")
+        findings = json.loads(done.stdout or "{}").get("findings", [])
+        if done.returncode and all(it["cause"] != "pending-handover" for it in findings):
+            raise Failed(f"convergence: the failover is refused: {done.stderr}")
+        self.say(f"  it gives up: {'; '.join(it['detail'] for it in findings) or 'nothing'}")
         self.application.kill()
         unrevoked = self.move_application(is_planned=False)
         with self.idle():
@@ -206,7 +226,8 @@ class Deployment:
         for order in orders:
             producer.produce(ORDERS, encode(schema, order), on_delivery=lambda error, _: errors.append(error))
         assert producer.flush(PATIENCE_SECONDS) == 0 and not any(errors), errors
-        wait_until(lambda: self.active.status().lists("writes"), "protected: writes on both sides are listed", 60, 0.5)
+        what = "protected: writes on both sides are listed"
+        wait_until(lambda: self.active.status().find("stranded-records", ORDERS), what, 60, 0.5)
         if self.active.attempt(f"link reverse {LINK}").returncode != 1:
             raise Failed("protected: a reversal without a flag accepts a diverged topic")
         return orders
@@ -241,7 +262,7 @@ class Deployment:
         def unlisted():
             status = self.observe()
             self.oracle.check_revocations(self.standby)
-            return [user for user in users if not status.lists("acl", user)]
+            return [user for user in users if not status.find("revoked-grant", f"User:{user}")]
 
         wait_while(unlisted, "rights: the lost revocations are listed")
         for user in sorted(users):
@@ -253,6 +274,7 @@ class Deployment:
         self.wait_for_job()
         self.application.stop()
         self.oracle.note_positions(self.active)
+        self.warm.stop()
         self.reverse(self.standby)
         self.move_application(is_planned=True)
         self.wait_for_mirrors()

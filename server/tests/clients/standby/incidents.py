@@ -6,11 +6,9 @@ A seed fixes the choices, not the timing. Each step has its own generator, so th
 import random
 import shutil
 
-from confluent_kafka import Consumer
-from harness import attempts
-
-from .records import GROUP, ORDERS, TOPICS, decode
-from .site import LINK, answer
+from . import early
+from .records import ORDERS, TOPICS
+from .site import LINK
 
 # The job writes about 40 KiB/s.
 RATES = ("4KiB", "8KiB", "16KiB")
@@ -56,19 +54,17 @@ def outage(deployment, rng):
     deployment.say(f"{site} is back")
 
 
-def drill(deployment, rng):
-    """A consumer of the job's group reads a few orders on the standby, commits and leaves."""
-    settings = {"group.id": GROUP, "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    count, orders = rng.randint(1, 10), set()
-    with Consumer(deployment.standby.config | settings) as consumer:
-        consumer.subscribe([ORDERS])
-        for _ in attempts("convergence: the drill receives orders", 120):
-            if (message := consumer.poll(0.5)) and not message.error():
-                orders.add(decode(message.value())[0])
-            if len(orders) == count:
-                break
-        answer(lambda: consumer.commit(asynchronous=False), "the drill commits")
-    deployment.say(f"a drill on {deployment.standby} has consumed {sorted(orders)}")
+def too_early(deployment, rng):
+    """Clients use the standby. One of the job's group stays connected to it until the next switch."""
+    site, protocol, count = deployment.standby, rng.choice(early.PROTOCOLS), rng.randint(1, 10)
+    deployment.say(f"a {protocol} member of the job's group starts on {site}")
+    deployment.warm.start(site, protocol)
+    early.change_group(site)
+    early.change_rights_and_schemas(site, deployment.oracle.granted)
+    trial = f"trial-{next(deployment.serials)}"
+    deployment.trials[trial] = early.run_trial(site, trial, count)
+    deployment.oracle.counts["early uses"] += 1
+    deployment.say(f"{site} has refused the changes, and {trial} is at {deployment.trials[trial]}")
 
 
 def restore(deployment, rng):
@@ -83,6 +79,7 @@ def restore(deployment, rng):
         shutil.rmtree(node.data)
     deployment.standby = deployment.new_site(lost.program, len(lost.cluster.nodes), lost.name, lost.store)
     deployment.oracle.covered.clear()
+    deployment.warm.follow(deployment.standby)
     deployment.observe()
     deployment.standby.must(f"link resume {LINK}")
     deployment.wait_for_mirrors()
@@ -128,7 +125,7 @@ def rest(deployment, _rng):
 
 
 # Steps are dealt from shuffled copies of this list, so that a run of its length has every incident.
-DECK = (throttle, outage, outage, drill, restore, failover, failover, reversal, rest, rest)
+DECK = (throttle, outage, outage, too_early, restore, failover, failover, reversal, rest, rest)
 NAMES = sorted({incident.__name__ for incident in DECK})
 
 
@@ -148,6 +145,7 @@ def run(deployment, seed, names, steps):
         incident(deployment, rng)
         deployment.watch(rng.choice([0, 0.5, 3]))
         deployment.oracle.check_revocations(deployment.standby)
+        deployment.check_trials()
     deployment.say("the last step")
     rng = random.Random(f"{seed}/last")
     if not deployment.oracle.counts["switches"]:

@@ -4,6 +4,7 @@
     decoding    Every record decodes with the registry of the site that holds it.
     rights      The active site allows exactly the granted users, and no site allows one that was revoked on it.
     protected   The standby has whatever status has called protected, then and after a switch.
+    ownership   The standby refuses to change what is copied, and leaves its own groups alone (early.py).
 
 Times are those of `time.monotonic`, taken after the acknowledgement, so a change is never older than it is dated.
 """

@@ -9,7 +9,7 @@ import urllib.error
 import urllib.request
 from dataclasses import dataclass
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from harness import PATIENCE_SECONDS, attempts
 from harness.node import WITHOUT_PROXY
@@ -19,6 +19,7 @@ from links.site import Jangbu
 from .records import GROUP, ORDERS, PARTITIONS, decode, revision_of
 
 LINK = "main"
+GRANT = f"--operation read --topic {ORDERS} --allow-principal"
 REQUEST_SECONDS = 5
 COPIED_PARTS = ("acls", "schemas", "groups")
 # The lag in seconds is measured on the standby, so it lacks the time that the source's response took.
@@ -44,14 +45,19 @@ def answer(request, what):
 class Status:
     """What `link status` claims."""
 
-    # Each has a kind, a name and a detail.
+    # Each has a cause, a name and a detail. Release 0.5.0 gives no cause.
     not_protected: list[dict]
     # By part, the time before which every change on the source has reached the standby. Empty without such a claim.
     covered: dict[str, float]
     states: dict[str, str]
 
-    def lists(self, kind, text=""):
-        return any(it["kind"] == kind and text in f"{it['name']} {it['detail']}" for it in self.not_protected)
+    def find(self, cause, name):
+        """Only its text tells what a finding of release 0.5.0 is about."""
+
+        def is_it(it):
+            return (it["cause"], it["name"]) == (cause, name) if "cause" in it else name in it["detail"]
+
+        return [it for it in self.not_protected if is_it(it)]
 
 
 class Site(Jangbu):
@@ -130,15 +136,25 @@ class Site(Jangbu):
         acls = map(json.loads, self.must("acl list --json").splitlines())
         return {acl["principal"].removeprefix("User:") for acl in acls if acl["permission"] == "ALLOW"}
 
-    def positions(self):
-        """The job's committed offset in each partition; negative if it has none."""
+    def positions(self, group=GROUP):
+        """The committed offset in each partition of the orders; negative if there is none."""
 
         def request(admin):
-            asked = ConsumerGroupTopicPartitions(GROUP, [TopicPartition(ORDERS, index) for index in PARTITIONS])
-            found = admin.list_consumer_group_offsets([asked], request_timeout=REQUEST_SECONDS)[GROUP].result()
+            asked = ConsumerGroupTopicPartitions(group, [TopicPartition(ORDERS, index) for index in PARTITIONS])
+            found = admin.list_consumer_group_offsets([asked], request_timeout=REQUEST_SECONDS)[group].result()
             return [it.offset for it in sorted(found.topic_partitions, key=lambda it: it.partition)]
 
         return self.ask(request, "the positions")
+
+    def commit(self, group, topic, offset):
+        """In every partition."""
+        with Consumer(self.config | {"group.id": group}) as consumer:
+            offsets = [TopicPartition(topic, index, offset) for index in PARTITIONS]
+            answer(lambda: consumer.commit(offsets=offsets, asynchronous=False), f"{group} commits on {self}")
+
+    def mirrors(self, group):
+        described = self.attempt(f"group describe {group} --json").stdout
+        return bool(described) and json.loads(described).get("link") == LINK
 
     def ends(self, topic):
         def request(admin):
@@ -159,7 +175,7 @@ class Site(Jangbu):
     def status(self, command="status"):
         asked, done = time.monotonic(), self.attempt(f"link {command} {LINK} --json")
         if not done.stdout:
-            return Status([{"kind": "error", "name": command, "detail": done.stderr.strip()}], {}, {})
+            return Status([{"cause": "error", "name": command, "detail": done.stderr.strip()}], {}, {})
         link = json.loads(done.stdout)
         ages = {part: link["checked"].get(part) for part in COPIED_PARTS}
         lag = max(link["lag_seconds"], SILENCE_SECONDS)

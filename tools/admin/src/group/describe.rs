@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_cli::group::DescribeArgs;
-use jangbu_client::{Client, GroupDescription, GroupMember, Isolation, Position, TopicPartition};
+use jangbu_client::{
+    Client, GroupDescription, GroupMember, Isolation, Position, TopicPartition, links,
+};
 use jangbu_connection::connect;
 use jangbu_terminal::{explain, incomplete, output};
 use serde_json::{Value, json};
@@ -79,7 +81,9 @@ async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::
         incomplete::report(&output::visible(&text), json);
     }
     let lag = rows.iter().filter_map(|row| row.lag).map(|lag| lag.max(0)).sum();
-    if json { show_json(group, &rows, lag) } else { show_text(group, &rows, lag) }
+    let link = links::group_link(client, &group.id).await;
+    let show = if json { show_json } else { show_text };
+    show(group, &rows, lag, link.as_deref())
 }
 
 async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Result<Vec<Row<'a>>> {
@@ -113,7 +117,12 @@ fn parked(rows: &[Row<'_>]) -> u64 {
     rows.iter().filter_map(|row| row.parked).fold(0, u64::saturating_add)
 }
 
-fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Result<()> {
+fn show_json(
+    group: &GroupDescription,
+    rows: &[Row<'_>],
+    lag: i64,
+    link: Option<&str>,
+) -> anyhow::Result<()> {
     let members: Vec<Value> = group
         .members
         .iter()
@@ -150,6 +159,7 @@ fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
         "assignor": group.assignor,
         "epoch": group.epoch,
         "coordinator": group.coordinator.0,
+        "link": link,
         "lag": lag,
         "parked": group.is_share().then(|| parked(rows)),
         "members": members,
@@ -158,7 +168,12 @@ fn show_json(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
     Ok(())
 }
 
-fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Result<()> {
+fn show_text(
+    group: &GroupDescription,
+    rows: &[Row<'_>],
+    lag: i64,
+    link: Option<&str>,
+) -> anyhow::Result<()> {
     let lag = output::grouped(u64::try_from(lag).unwrap_or(0));
     let assignor = match &*group.assignor {
         "" => String::new(),
@@ -172,6 +187,11 @@ fn show_text(group: &GroupDescription, rows: &[Row<'_>], lag: i64) -> anyhow::Re
         output::plural(group.members.len(), "member"),
         group.coordinator.0
     ))?;
+    if let Some(link) = link.map(output::visible) {
+        output::line(&format!(
+            "mirrored by link {link}, and read-only until a promotion or failover"
+        ))?;
+    }
     let number = |number: Option<i64>| number.map_or("-".into(), |number| number.to_string());
     let table: Vec<_> = rows
         .iter()

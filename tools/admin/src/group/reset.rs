@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use jangbu_cli::group::ResetArgs;
-use jangbu_client::{Client, Isolation, Position, TopicPartition};
+use jangbu_client::{Client, Isolation, Position, TopicPartition, links};
 use jangbu_connection::connect;
 use jangbu_terminal::output;
 use serde_json::json;
@@ -26,6 +26,7 @@ struct Change {
 
 pub(super) async fn run(args: &ResetArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
+    links::check_group(&client, &args.group).await?;
     let group = client.describe_group(&args.group).await?;
     if args.share {
         ensure_share(&group)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use jangbu_base::config::links::check;
+use jangbu_base::protocol::link_findings::check_waivers;
 use jangbu_cli::link::ReverseArgs;
 use jangbu_client::{Client, Config, Error, Position, TopicPartition, links};
 use jangbu_connection::{clusters, connect};
@@ -12,22 +13,31 @@ use jangbu_terminal::explain::{BadInput, NotFound};
 use jangbu_terminal::output::{self, counted, say};
 use jangbu_wire::protobuf::links::request::Action;
 use jangbu_wire::protobuf::links::{Handover, Request, Spec, State, Status};
+use serde_json::json;
 
-use super::{only, request, send, send_to, show};
+use super::{only, repeat, request, send, send_to, show};
 
 const FORMER: &str = "the former source reports: ";
 
 pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
     let (name, patience) = (&args.link.name, Duration::from_millis(args.timeout));
+    check_waivers(&args.waive).map_err(BadInput)?;
     let own = connect(&args.link.brokers).await?;
-    let described = send(&own, &request(Action::Describe, name), patience, json).await;
-    let link = only(described.map_err(|error| match error.downcast() {
+    let described = repeat(&own, &request(Action::Describe, name), patience, json).await;
+    let described = described.map_err(|error| match error.downcast() {
         Ok(NotFound(reason)) => NotFound(format!(
             "{reason}; if it has been reversed, the former source has it now: run `jangbu link status` there"
         ))
         .into(),
         Err(error) => error,
-    })?)?;
+    })?;
+    if let Some(former) = &described.reversed {
+        let (source, id) = (show::source(former), &former.source_cluster_id);
+        let text = format!("link {name} is already reversed; run `jangbu link status` on {source}");
+        let value = json!({ "link": name, "source": source, "source_cluster_id": id, "already_reversed": true });
+        return say(json, &output::visible(&text), value);
+    }
+    let link = only(&described)?;
     let old = link.spec.clone().unwrap_or_default();
     let former = former_source(args, &old.source, &link.source_cluster_id)
         .await
@@ -42,6 +52,7 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
         credentials: args.credentials.clone().unwrap_or_default(),
         registry: String::new(),
         replication_factor: 0,
+        waivers: args.waive.clone(),
         ..old.clone()
     };
     check(name, &spec).map_err(BadInput)?;
@@ -54,21 +65,21 @@ pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
     };
     // Nothing changes here unless the former source can follow.
     send_to(&former, FORMER, &asked, patience, json).await.context("on the former source")?;
-    check_no_writer(&former, &link).await.context("on the former source")?;
-    let promote = Request { handover: Some(Handover::default()), ..request(Action::Promote, name) };
+    check_no_writer(&former, link).await.context("on the former source")?;
+    let (handover, waivers) = (Some(Handover::default()), args.waive.clone());
+    let promote = Request { handover, waivers, ..request(Action::Promote, name) };
     let mut promoted = send(&own, &promote, patience, json).await?;
     asked.handover = promoted.handover.take();
-    asked.adoptions = only(promoted)?.topics;
+    asked.adoptions = only(&promoted)?.topics.clone();
     (asked.validates_only, asked.discards_diverged) = (false, args.discard_diverged);
     let reversed = send_to(&former, FORMER, &asked, patience, json).await;
-    let reversed = only(reversed.context("this cluster is writable, but the former source does not mirror it until the command is repeated")?)?;
-    send(&own, &request(Action::Delete, name), patience, json).await?;
-    let (source, topics) = (output::visible(&old.source), counted(reversed.topics.len(), "topic"));
-    say(
-        json,
-        &format!("{source} now mirrors {topics} of this cluster, through its link {name}"),
-        show::json(&reversed),
-    )
+    let reversed = reversed.context("this cluster is writable, but the former source does not mirror it until the command is repeated")?;
+    let topics = counted(only(&reversed)?.topics.len(), "topic");
+    repeat(&own, &Request { is_reversed: true, ..request(Action::Delete, name) }, patience, json)
+        .await?;
+    let source = output::visible(&old.source);
+    let text = format!("{source} now mirrors {topics} of this cluster, through its link {name}");
+    say(json, &text, show::outcome(name, &reversed))
 }
 
 async fn former_source(

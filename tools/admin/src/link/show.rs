@@ -3,12 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use jangbu_base::protocol::link_findings::{Described, sentence};
 use jangbu_base::protocol::link_status::{
-    Lag, kind_name, known_lag, link_state, part_name, severity_name, topic_problem, topic_state,
+    Lag, known_lag, link_state, part_name, problems, topic_problem, topic_state,
 };
 use jangbu_terminal::output::{self, counted, grouped};
 use jangbu_wire::protobuf::links::{
-    Check, Cut, Finding, PartitionStatus, State, Status, TopicStatus,
+    Check, Cut, Finding, PartitionStatus, Response, State, Status, TopicStatus,
 };
 use serde_json::{Map, Value, json};
 
@@ -18,7 +19,7 @@ fn seconds(ms: u64) -> f64 {
     Duration::from_millis(ms).as_secs_f64()
 }
 
-fn source(link: &Status) -> &str {
+pub(super) fn source(link: &Status) -> &str {
     link.spec.as_ref().map_or("", |spec| &spec.source)
 }
 
@@ -34,7 +35,6 @@ pub(super) fn json(link: &Status) -> Value {
             "partitions": Vec::from_iter(topic.partitions.iter().map(partition_json)),
         })
     });
-    let finding = |it: &Finding| json!({ "kind": kind_name(it.kind()), "name": it.name, "detail": it.detail, "severity": severity_name(it) });
     let check = |it: &Check| (part_name(it.part()), json!(it.age_ms.map(seconds)));
     let lag = Lag::of_link(link);
     json!({
@@ -44,11 +44,24 @@ pub(super) fn json(link: &Status) -> Value {
         "state": link_state(link),
         "lag_records": lag.records,
         "lag_seconds": seconds(lag.ms),
-        "problems": link.problems,
-        "not_protected": Vec::from_iter(link.findings.iter().map(finding)),
+        "problems": problems(link),
+        "not_protected": described(&link.findings),
         "checked": Map::from_iter(link.checks.iter().map(check)),
         "topics": Vec::from_iter(topics),
     })
+}
+
+/// The link after a change, a dry run or a refusal, with what the broker has found.
+pub(super) fn outcome(name: &str, response: &Response) -> Value {
+    let mut value = response.links.first().map_or_else(|| json!({ "link": name }), json);
+    value["findings"] = described(&response.findings);
+    value["obstacles"] = described(&response.obstacles);
+    value["refusals"] = response.obstacles.iter().map(sentence).collect();
+    value
+}
+
+fn described(findings: &[Finding]) -> Value {
+    json!(Vec::from_iter(findings.iter().map(Described::from)))
 }
 
 fn partition_json(partition: &PartitionStatus) -> Value {
@@ -118,10 +131,7 @@ pub(super) fn status(
             output::line("")?;
             if has_partitions { list_partitions(link) } else { list_topics(link) }?;
         }
-        for problem in &link.problems {
-            output::line(&output::visible(&format!("problem of link {}: {problem}", link.name)))?;
-        }
-        list_findings(link, |it| !link.problems.contains(&it.detail))?;
+        list_findings(link, &[])?;
         if has_topics {
             list_checks(link)?;
         }
@@ -129,9 +139,9 @@ pub(super) fn status(
     Ok(())
 }
 
-fn list_findings(link: &Status, is_listed: impl Fn(&&Finding) -> bool) -> io::Result<()> {
-    link.findings.iter().filter(is_listed).try_for_each(|Finding { detail, .. }| {
-        output::line(&output::visible(&format!("not protected by link {}: {detail}", link.name)))
+fn list_findings(link: &Status, except: &[Finding]) -> io::Result<()> {
+    link.findings.iter().filter(|it| !except.contains(it)).map(sentence).try_for_each(|text| {
+        output::line(&output::visible(&format!("not protected by link {}: {text}", link.name)))
     })
 }
 
@@ -146,17 +156,14 @@ fn list_checks(link: &Status) -> io::Result<()> {
     }
 }
 
-pub(super) fn dry_run(link: &Status, refusals: &[String], as_json: bool) -> io::Result<()> {
-    if as_json {
-        let mut described = json(link);
-        described["refusals"] = json!(refusals);
-        return output::json_line(&described);
-    }
+/// The caller prints the obstacles.
+pub(super) fn dry_run(Response { links, obstacles, .. }: &Response) -> io::Result<()> {
+    let Some(link) = links.first() else { return Ok(()) };
     list_topics(link)?;
-    list_findings(link, |_| true)?;
+    list_findings(link, obstacles)?;
     list_checks(link)?;
-    let found =
-        if link.findings.is_empty() { "everything is protected up to the lag; " } else { "" };
+    let is_protected = link.findings.is_empty() && obstacles.is_empty();
+    let found = if is_protected { "everything is protected up to the lag; " } else { "" };
     output::line(&format!("dry run: {found}nothing was changed"))
 }
 
@@ -198,10 +205,7 @@ fn list_partitions(link: &Status) -> io::Result<()> {
 }
 
 /// A promotion that has lost nothing needs no list.
-pub(super) fn cuts(link: &Status, is_failover: bool, as_json: bool) -> io::Result<()> {
-    if as_json {
-        return output::json_line(&json(link));
-    }
+pub(super) fn cuts(link: &Status, is_failover: bool) -> io::Result<()> {
     let (mut rows, mut aborted) = (Vec::new(), Vec::new());
     let listed = partitions(link).filter(|(topic, _)| is_failover || topic.is_failover);
     for (topic, partition, cut) in

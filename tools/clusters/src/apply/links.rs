@@ -8,18 +8,19 @@ use std::time::Duration;
 use jangbu_admin::link::{request, send};
 use jangbu_base::config::links::{check, selects_topic};
 use jangbu_base::config::{format_duration_ms, parse_bytes, parse_duration_ms};
+use jangbu_base::protocol::link_findings::{check_waivers, sentence, waiver};
 use jangbu_cli::apply::Kind;
 use jangbu_cli::link::Part;
 use jangbu_client::{Client, Error, ErrorCode, SecurityFailure, links};
 use jangbu_wire::protobuf::links::request::Action as Ask;
-use jangbu_wire::protobuf::links::{Request, Spec, State, Status};
+use jangbu_wire::protobuf::links::{Finding, Request, Spec, State, Status};
 use serde_json::{Value, json};
 
 use super::document::{Checked, Node};
 use super::file::ClusterFile;
 use super::review::{Action, Field, Review};
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 14] = [
     "name",
     "source",
     "credentials",
@@ -32,6 +33,7 @@ const KEYS: [&str; 13] = [
     "rate",
     "replication_factor",
     "min_retention",
+    "waive",
     "paused",
 ];
 const PARTS: [Part; 3] = [Part::Groups, Part::Acls, Part::Schemas];
@@ -85,7 +87,11 @@ pub(super) fn read(node: &Node) -> Checked<Link> {
                 parse_duration_ms(it.text()?).map_err(|reason| it.wrong(reason))
             })?
             .unwrap_or(0),
+        waivers: names("waive")?.unwrap_or_default(),
     };
+    if let Some(waive) = node.get("waive") {
+        check_waivers(&spec.waivers).map_err(|reason| waive.wrong(reason))?;
+    }
     let name = node.require("name")?;
     check(name.text()?, &spec).map_err(|reason| name.wrong(reason))?;
     Ok(Link {
@@ -114,6 +120,7 @@ pub(super) fn entry(name: &str, spec: &Spec, is_paused: bool) -> Value {
         "rate": Some(spec.rate_bytes).filter(|it| *it > 0),
         "replication_factor": Some(spec.replication_factor).filter(|it| *it > 0),
         "min_retention": Some(spec.retention_min_ms).filter(|it| *it > 0).map(format_duration_ms),
+        "waive": list(&spec.waivers),
         "paused": is_paused.then_some(true),
     })
 }
@@ -134,6 +141,13 @@ pub(super) fn mirrors<'a>(links: impl IntoIterator<Item = &'a Status>) -> BTreeS
         .filter(|topic| topic.state() != State::Promoted)
         .map(|topic| topic.name.clone())
         .collect()
+}
+
+/// As [`sentence`], but a file has the key `waive` instead of a flag.
+fn describe(finding: &Finding) -> String {
+    let Some(waiver) = waiver(finding) else { return sentence(finding) };
+    let Finding { detail, remedy, .. } = finding;
+    format!("{detail}; {remedy} (to accept it, add {waiver:?} to `waive`)")
 }
 
 #[derive(Default)]
@@ -218,8 +232,16 @@ impl Plan {
         if old != Some(&link.spec) {
             let define = Request { spec: Some(link.spec.clone()), ..request(Ask::Replace, name) };
             match links::manage(client, &Request { validates_only: true, ..define.clone() }).await {
-                Ok(checked) => {
-                    checked.warnings.iter().for_each(|warning| review.warn(link.line, warning))
+                Ok(checked) if checked.obstacles.is_empty() => {
+                    let texts =
+                        checked.warnings.into_iter().chain(checked.findings.iter().map(describe));
+                    texts.for_each(|text| review.warn(link.line, text));
+                }
+                Ok(refused) => {
+                    let refuse =
+                        |it| review.refuse(link.line, format!("link {name}: {}", describe(it)));
+                    refused.obstacles.iter().for_each(refuse);
+                    return Ok(());
                 }
                 Err(error) if error.is_retriable() => return Err(error),
                 Err(error) => {

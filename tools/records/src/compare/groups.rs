@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use jangbu_client::{Client, TopicPartition};
+use jangbu_client::{Client, TopicPartition, links};
 use jangbu_terminal::progress::read_each;
 
 use super::positions::Translation;
@@ -86,6 +86,7 @@ impl Comparison<'_> {
         offsets: &BTreeMap<TopicPartition, i64>,
         commits: &Commits,
     ) -> anyhow::Result<()> {
+        links::check_group(&self.clients[TARGET], group).await?;
         for (side, client) in self.clients.iter().enumerate() {
             let name = SIDES[side];
             ensure!(

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::Side;
+use super::side::Side;
 use crate::harness::{Cli, until};
 use crate::rows::GAP_END_MIN;
 

@@ -1,12 +1,15 @@
-//! What a link copies has one owner, which a promotion, a failover and a reversal hand over.
+//! Copied ACLs, configs and subjects have one owner, which a promotion, a failover and a reversal hand over.
 
-use super::Side;
-use crate::harness::{Cli, until};
+use super::side::{AUTHORIZE, Side, find, names};
+use crate::harness::until;
 
-const AUTHORIZE: [&str; 3] = ["--authorize", "--super-users", "User:ANONYMOUS"];
+fn grant_line(verb: &str, user: &str) -> String {
+    format!("acl {verb} --operation read --topic salaries --allow-principal {user}")
+}
 
+#[track_caller]
 fn grant(side: &Side, verb: &str, user: &str) {
-    side.ok(&format!("acl {verb} --operation read --topic salaries --allow-principal {user}"));
+    side.ok(&grant_line(verb, user));
 }
 
 #[track_caller]
@@ -20,6 +23,121 @@ fn allows(side: &Side, users: &[&str]) {
     until(&format!("{users:?} are allowed"), || (found() == users).then_some(()));
 }
 
+#[track_caller]
+fn assert_is_refused(side: &Side, line: &str, input: &str) {
+    let output = side.feed(line, input);
+    assert!(matches!(output.status.code(), Some(1 | 4)), "{line}: {output:?}");
+}
+
+#[test]
+fn copied_acls_are_read_only_and_the_standby_keeps_its_denials_and_administrators() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    old.ok("topic create salaries");
+    grant(&old, "add", "payroll");
+    new.link_to(&old);
+    allows(&new, &["payroll"]);
+    for line in [
+        &*grant_line("remove", "payroll"),
+        &grant_line("add", "intern"),
+        "acl add --allow-principal intern --operation read --topic sal --pattern prefixed",
+    ] {
+        assert_is_refused(&new, line, "");
+    }
+    for own in [
+        "--deny-principal eve --operation read --topic salaries",
+        "--allow-principal ops --operation all --cluster-resource",
+        "--allow-principal ops --operation all --topic *",
+        "--allow-principal ada --operation read --topic own",
+    ] {
+        new.ok(&format!("acl add {own}"));
+    }
+    let before = new.ok("acl list");
+    assert!(before.contains("payroll") && !before.contains("intern"), "{before}");
+    new.ok("link promote old");
+    assert_eq!(new.ok("acl list"), before);
+    grant(&new, "remove", "payroll");
+    grant(&new, "add", "intern");
+    allows(&new, &["intern"]);
+}
+
+#[test]
+fn a_local_grant_keeps_the_topics_that_it_covers_from_being_mirrored() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    old.put("produce salaries", "a\n");
+    grant(&old, "add", "payroll");
+    ["intern", "payroll"].into_iter().for_each(|user| grant(&new, "add", user));
+    new.ok("acl add --allow-principal eve --operation read --topic later");
+    assert_eq!(names(&new.obstacles(&old.link(""))), ["local-grant:User:intern"]);
+    new.ok(&old.link("--waive local-grant:User:intern"));
+    new.shows("salaries", "a\n");
+    // The equal grant has become a copy.
+    grant(&old, "remove", "payroll");
+    allows(&new, &["intern"]);
+
+    old.put("produce later", "a\n");
+    new.meets("link promote old", "local-grant:User:eve");
+    assert!(!new.ok("topic list").contains("later"));
+    new.ok("acl remove --allow-principal eve --operation read --topic later");
+    new.shows("later", "a\n");
+}
+
+#[test]
+fn copied_configs_are_read_only_and_go_when_the_source_removes_them() {
+    const TIMEOUT: &str = "consumer.session.timeout.ms";
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    let has_timeout = |group| new.ok(&format!("config describe group {group}")).contains("51000");
+    old.ok("topic create orders -c max.message.bytes=5000");
+    old.commit("billing", "orders", 0);
+    old.ok(&format!("config set group billing {TIMEOUT}=51000"));
+    new.link_to(&old);
+    new.reaches("billing", "orders", 0);
+    until("the group's config is copied", || has_timeout("billing").then_some(()));
+    for line in [
+        "config set topic orders max.message.bytes=6000",
+        "config delete topic orders max.message.bytes",
+        &format!("config set group billing {TIMEOUT}=52000"),
+        &format!("config delete group billing {TIMEOUT}"),
+    ] {
+        assert_is_refused(&new, line, "");
+    }
+    assert!(has_timeout("billing"));
+    new.ok("config set topic orders local.retention.bytes=1000000");
+    new.ok(&format!("config set group trial {TIMEOUT}=51000"));
+
+    old.ok(&format!("config delete group billing {TIMEOUT}"));
+    until("its last config is removed", || (!has_timeout("billing")).then_some(()));
+    new.fail_over("");
+    assert!(has_timeout("trial"));
+    let configs = &new.json("topic describe orders")["configs"];
+    assert_eq!(configs["max.message.bytes"], "5000");
+    assert_eq!(configs["local.retention.bytes"], "1000000");
+    new.ok("config set topic orders max.message.bytes=6000");
+    new.ok(&format!("config set group billing {TIMEOUT}=52000"));
+}
+
+#[test]
+fn copied_subjects_are_read_only_and_earlier_ones_are_not() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("schema register orders-value - --type avro", r#""int""#);
+    new.put("schema register local - --type avro", r#""int""#);
+    new.link_to(&old);
+    until("the subject is copied", || new.ok("schema list").contains("orders-value").then_some(()));
+    let changes = |subject: &str| {
+        [
+            (format!("schema config {subject} --compatibility none"), ""),
+            (format!("schema register {subject} - --type avro"), r#""long""#),
+            (format!("schema delete {subject}"), ""),
+        ]
+    };
+    changes("orders-value").iter().for_each(|(line, input)| assert_is_refused(&new, line, input));
+    let [(config, _), (register, schema), (delete, _)] = changes("local");
+    assert_is_refused(&new, &register, schema);
+    new.ok(&config);
+    new.ok(&delete);
+    new.fail_over("");
+    changes("orders-value").iter().for_each(|(line, input)| drop(new.put(line, input)));
+}
+
 #[test]
 fn a_revoked_grant_does_not_return_with_a_reversal() {
     let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
@@ -30,8 +148,11 @@ fn a_revoked_grant_does_not_return_with_a_reversal() {
     new.ok("link failover old");
     grant(&old, "remove", "intern");
     grant(&new, "remove", "contractor");
-    assert!(new.put("link reverse old", "").contains("was revoked here"));
+    new.ok("link reverse old");
+    old.lists("revoked-grant:User:intern");
     allows(&old, &["payroll"]);
+    assert_eq!(names(&old.obstacles("link reverse old")), ["revoked-grant:User:intern"]);
+    grant(&new, "remove", "intern");
     old.ok("link reverse old");
     allows(&new, &["payroll"]);
     grant(&old, "remove", "payroll");
@@ -50,7 +171,8 @@ fn a_promoted_topic_owns_its_acls() {
     grant(&new, "remove", "intern");
     new.ok("link promote old");
     allows(&new, &["payroll"]);
-    assert!(new.put("link reverse old", "").contains("was revoked here"));
+    new.ok("link reverse old");
+    old.lists("revoked-grant:User:payroll");
     allows(&old, &[]);
 }
 
@@ -61,53 +183,13 @@ fn a_denial_arrives_with_the_grant_that_it_limits_or_is_listed() {
     old.ok("acl add --allow-principal Group:staff --operation all --topic *");
     old.ok("acl add --deny-principal contractor --operation all --topic salaries");
     old.ok("acl add --deny-principal * --operation write --topic flights");
-    new.ok(&format!("link create old --topic flights --source {}", old.0.brokers()));
+    new.ok(&old.link("--topic flights --waive groups-claim"));
     allows(&new, &["contractor"]);
-    new.lists("acl", "reads no groups");
+    new.lists("groups-claim");
     new.ok("link failover old");
-    new.lists("acl", "Deny User:* from * Write on Topic:Literal:flights is not copied");
+    new.lists("different-acl:User:*");
     new.ok("link reverse old");
-    old.lists("acl", "Topic:Literal:flights exists only on the former source");
-}
-
-#[test]
-fn a_topic_that_was_deleted_after_its_failover_does_not_return_unannounced() {
-    let (old, new) = (Side::start(&[]), Side::start(&[]));
-    for topic in ["early", "late", "kept"] {
-        old.put(&format!("produce {topic}"), "a\n");
-    }
-    new.link_to(&old);
-    new.ok("link failover old --topic early");
-    new.ok("topic delete early");
-    new.lists("topic", "early was deleted here");
-    assert!(!new.ok("topic list").contains("early"));
-    new.ok("link resume old --topic early");
-    new.shows("early", "a\n");
-
-    new.ok("link failover old");
-    new.ok("topic delete late");
-    assert!(new.put("link reverse old --discard-diverged", "").contains("late exists only here"));
-    assert_eq!(old.read("late"), "a\n");
-    assert!(
-        old.put("link reverse old", "")
-            .contains("copies them; delete any that was deleted there on purpose: late")
-    );
-}
-
-#[test]
-fn an_excluded_mirror_does_not_block_a_promotion() {
-    let (old, new) = (Side::start(&[]), Side::start(&[]));
-    old.put("produce orders", "a\n");
-    old.put("produce canary", "a\n");
-    new.link_to(&old);
-    old.ok("topic delete canary");
-    new.lists("topic", "the mirror canary has failed");
-    new.refuses("link promote old --dry-run", 1, "would be refused");
-    new.ok(&format!(
-        "link create old --replace --exclude-topic canary --source {}",
-        old.0.brokers()
-    ));
-    assert!(new.put("link promote old", "").contains("canary is excluded"));
+    old.lists("different-acl:User:*");
 }
 
 #[test]
@@ -133,7 +215,7 @@ fn records_that_are_set_aside_get_no_new_readers() {
         let acl = format!("Deny User:{user} from * Read on Topic:Literal:{topic}.diverged-1");
         assert!(said.contains(&format!("added the ACL {acl}")), "{said}");
     }
-    assert!(!said.contains("exists only on the former source, so"), "{said}");
+    assert_eq!(find(&old.check(), "different-acl"), None);
 
     new.ok("acl add --operation read --deny-principal bob --topic prefixed");
     new.ok("acl add --operation read --allow-principal kim --topic prefixed. --pattern prefixed");
@@ -146,29 +228,4 @@ fn records_that_are_set_aside_get_no_new_readers() {
         assert!(acls.lines().any(is_denial), "{acls}");
     }
     assert_eq!(acls.matches(".diverged-1").count(), 5, "{acls}");
-}
-
-#[test]
-fn records_are_not_set_aside_under_a_name_that_the_other_cluster_has() {
-    let (old, new) = (Side::start(&[]), Side::start(&[]));
-    old.put("produce orders", "a\n");
-    new.put("produce orders.diverged-1", "earlier\n");
-    new.link_to(&old);
-    new.shows("orders", "a\n");
-    new.ok("link failover old");
-    old.put("produce orders", "late\n");
-    new.ok("link reverse old --set-aside");
-    old.shows("orders.diverged-2", "late\n");
-    old.shows("orders.diverged-1", "earlier\n");
-}
-
-#[test]
-fn a_reversal_refuses_the_address_of_a_third_cluster() {
-    let (old, new, third) = (Side::start(&[]), Side::start(&[]), Side::start(&[]));
-    old.put("produce orders", "a\n");
-    new.link_to(&old);
-    let command = format!("link reverse old --address {}", third.0.brokers());
-    new.refuses(&command, 1, "is not the cluster whose link is reversed");
-    old.put("produce orders", "b\n");
-    new.shows("orders", "a\nb\n");
 }

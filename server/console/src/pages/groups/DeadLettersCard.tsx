@@ -39,11 +39,11 @@ function Destination({ group, letters }: { group: string; letters: DeadLetters }
   );
 }
 
-export function DeadLettersCard({ group }: { group: string }) {
+export function DeadLettersCard({ group, isMirrored }: { group: string; isMirrored: boolean }) {
   const query = useApi<DeadLetters>(path`/groups/${group}/dead-letters`);
   const [redriving, setRedriving] = useState(false);
   const letters = currentData(query);
-  const action = !useSession().read_only && letters && (
+  const action = !useSession().read_only && !isMirrored && letters && (
     <GuardedButton
       needs={letters.topic ? ['read', 'topic', letters.topic] : ['read', 'group', group]}
       small

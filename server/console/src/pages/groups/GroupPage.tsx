@@ -12,6 +12,7 @@ import {
   ConfirmByName,
   GuardedButton,
   Loaded,
+  Name,
   PageHeader,
   Permitted,
   Stat,
@@ -52,6 +53,15 @@ function GroupDetails({ group }: { group: Group }) {
   const total = isShare ? 'Backlog' : 'Total lag';
   return (
     <>
+      {group.link !== null && (
+        <Alert tone="info">
+          <b>This group is read-only.</b> Its offsets come from another cluster until the link{' '}
+          <Link to={links.clusterLinks}>
+            <Name text={group.link} />
+          </Link>{' '}
+          is promoted or failed over.
+        </Alert>
+      )}
       <Warnings warnings={group.warnings} />
       <Stats>
         <Stat label={total} value={formatNumber(group.lag)} hint={describeTrend(trend)} />
@@ -73,7 +83,7 @@ function GroupDetails({ group }: { group: Group }) {
       </Stats>
       {isShare && (
         <Permitted needs={['describe_configs', 'group', group.id]}>
-          <DeadLettersCard group={group.id} />
+          <DeadLettersCard group={group.id} isMirrored={group.link !== null} />
         </Permitted>
       )}
       <Card title={isShare ? 'Backlog trend' : 'Lag trend'}>
@@ -120,7 +130,7 @@ export function GroupPage() {
   const [dialog, setDialog] = useState<'reset' | 'delete' | null>(null);
   const close = () => setDialog(null);
   const group = currentData(query);
-  const actions = !useSession().read_only && group && (
+  const actions = !useSession().read_only && group && !group.link && (
     <>
       <GuardedButton
         needs={['read', 'group', id]}

@@ -2,6 +2,7 @@ import { useState, type ChangeEvent } from 'react';
 import { api } from '../../api/client';
 import type { LinkChanged, NewLink } from '../../api/types';
 import { Checkbox, Field, FormDialog } from '../../components';
+import { useObstacles } from './useObstacles';
 
 interface Props {
   onCreated: (warnings: string[]) => void;
@@ -11,6 +12,7 @@ interface Props {
 export function CreateLink({ onCreated, onClose }: Props) {
   const [texts, setTexts] = useState({ name: '', source: '', credentials: '', topics: '' });
   const [skipSchemas, setSkipSchemas] = useState(false);
+  const { attempt, list } = useObstacles();
   const control = (key: keyof typeof texts) => ({
     value: texts[key],
     autoComplete: 'off',
@@ -31,7 +33,7 @@ export function CreateLink({ onCreated, onClose }: Props) {
       title="Create link"
       submit="Create"
       success="Created the link"
-      action={() => api.post<LinkChanged>('/cluster/links', body)}
+      action={() => attempt((waive) => api.post<LinkChanged>('/cluster/links', { ...body, waive }))}
       onSuccess={({ warnings }) => onCreated(warnings)}
       onClose={onClose}
     >
@@ -48,6 +50,7 @@ export function CreateLink({ onCreated, onClose }: Props) {
         <input {...control('topics')} />
       </Field>
       <Checkbox label="Leave out the schemas" value={skipSchemas} onChange={setSkipSchemas} />
+      {list}
     </FormDialog>
   );
 }

@@ -7,6 +7,7 @@ import type { ClusterLink, LinkAction, LinkChanged } from '../../api/types';
 import { ConfirmByName, GuardedButton, InlineError, Notices } from '../../components';
 import { plural } from '../../lib/format';
 import { NotProtected } from './NotProtected';
+import { useObstacles } from './useObstacles';
 
 const ALTER: Need = ['alter', 'cluster'];
 
@@ -28,12 +29,35 @@ function consequence(ending: Ending, { lag_records: lag }: ClusterLink): ReactNo
   return `The mirrors become writable at once, without what they have not copied. ${known}`;
 }
 
+interface EndProps {
+  link: ClusterLink;
+  ending: Ending;
+  action: (waive: string[]) => Promise<unknown>;
+  onClose: () => void;
+}
+
+function EndDialog({ link, ending, action, onClose }: EndProps) {
+  const { attempt, list } = useObstacles();
+  return (
+    <ConfirmByName
+      title={`${LABELS[ending]} ${link.name}`}
+      name={link.name}
+      submit={LABELS[ending]}
+      action={() => attempt(action)}
+      onClose={onClose}
+    >
+      <p>{consequence(ending, link)}</p>
+      {list.length > 0 ? list : ending !== 'delete' && <NotProtected link={link} />}
+    </ConfirmByName>
+  );
+}
+
 export function LinkActions({ link }: { link: ClusterLink }) {
   const url = path`/cluster/links/${link.name}`;
   const [ending, setEnding] = useState<Ending | null>(null);
   const [warnings, setWarnings] = useState<string[]>([]);
-  const change = async (action: LinkAction) =>
-    setWarnings((await api.patch<LinkChanged>(url, { action })).warnings);
+  const change = async (action: LinkAction, waive: string[] = []) =>
+    setWarnings((await api.patch<LinkChanged>(url, { action, waive })).warnings);
   const isPaused = link.state === 'paused';
   const toggle = useAction(() => change(isPaused ? 'resume' : 'pause'));
   const endings: Ending[] =
@@ -61,16 +85,12 @@ export function LinkActions({ link }: { link: ClusterLink }) {
       <InlineError error={toggle.error} />
       <Notices tone="warning" texts={warnings} />
       {ending && (
-        <ConfirmByName
-          title={`${LABELS[ending]} ${link.name}`}
-          name={link.name}
-          submit={LABELS[ending]}
-          action={() => (ending === 'delete' ? api.delete(url) : change(ending))}
+        <EndDialog
+          link={link}
+          ending={ending}
+          action={(waive) => (ending === 'delete' ? api.delete(url) : change(ending, waive))}
           onClose={() => setEnding(null)}
-        >
-          <p>{consequence(ending, link)}</p>
-          {ending !== 'delete' && <NotProtected link={link} />}
-        </ConfirmByName>
+        />
       )}
     </>
   );

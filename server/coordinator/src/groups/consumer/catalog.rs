@@ -48,7 +48,7 @@ pub struct Catalog {
     pub(crate) write_limit: WriteLimit,
     topics: SharedMap<String, Arc<TopicFacts>>,
     names: SharedMap<Uuid, String>,
-    /// The names and ids of the topics that are being restored. They do not exist yet, but their positions stay.
+    /// The names and ids of the topics that are being restored, or copied again by a link. They do not exist yet, but their positions stay.
     pub(crate) restoring: BTreeMap<String, Uuid>,
     pub(crate) overrides: Arc<BTreeMap<String, Overrides>>,
     /// For the share groups that have configs of their own.

@@ -195,6 +195,14 @@ impl Machine {
         Ok(())
     }
 
+    /// Removes every member.
+    pub(in crate::groups) fn evict_share(&mut self, id: &str, now: Now, fx: &mut Effects) {
+        if let Some(group) = self.shares.get_mut(id).filter(|it| !it.data.members.is_empty()) {
+            group.remove_members(&Vec::from_iter(group.data.members.keys().cloned()), &self.topics);
+            self.tick_share(id, now, fx);
+        }
+    }
+
     /// Expires sessions and repeats failed writes.
     pub(in crate::groups) fn tick_share(&mut self, id: &str, now: Now, fx: &mut Effects) {
         let Some(group) = self.shares.get_mut(id) else { return };

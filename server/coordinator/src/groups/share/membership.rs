@@ -197,7 +197,7 @@ impl Group {
         }
     }
 
-    fn remove_members(&mut self, members: &[impl AsRef<str>], topics: &Catalog) {
+    pub(super) fn remove_members(&mut self, members: &[impl AsRef<str>], topics: &Catalog) {
         for id in members {
             let id: &str = id.as_ref();
             self.sessions.remove(id);

@@ -77,6 +77,9 @@ impl Coordinator {
     /// `GROUP_ID_NOT_FOUND`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`, `GROUP_MAX_SIZE_REACHED`, and those of the shard.
     #[boxed]
     pub async fn share_heartbeat(&self, beat: &ShareBeat) -> Result<Heard, Refusal> {
+        if beat.epoch == 0 {
+            self.check_writable(&beat.group)?;
+        }
         let broker = self.broker();
         if beat.topics.iter().flatten().any(|name| broker.topic(name).is_none()) {
             // If this fails, a topic that was just created counts as newer than the subscription, which skips no record.
@@ -121,6 +124,7 @@ impl Coordinator {
         let (shard, mut loaded) = (self.named_shard(id)?, None);
         let asked = match kind {
             Kind::Load(load) => shard.ask(|ask| {
+                self.check_writable(id)?;
                 let state = ask.machine.load_share_state(id, partition, &load, ask.token, ask.fx);
                 loaded = Some(state.map_err(|refusal| refusal.code)?);
                 Ok(())
@@ -227,6 +231,7 @@ impl Coordinator {
         group: &str,
         offsets: Vec<(Uuid, i32, i64)>,
     ) -> Result<(), (ResponseError, String)> {
+        self.check_writable(group).map_err(|code| (code, String::new()))?;
         self.set_share_offsets(group, offsets, Resetter::Operator).await
     }
 
@@ -252,6 +257,7 @@ impl Coordinator {
         group: &str,
         topics: Vec<Uuid>,
     ) -> Result<(), (ResponseError, String)> {
+        self.check_writable(group).map_err(|code| (code, String::new()))?;
         let topics = BTreeSet::from_iter(topics);
         let asked = self.ask_share(group, |ask| {
             ask.machine.delete_share_offsets(group, &topics, ask.token, ask.fx)

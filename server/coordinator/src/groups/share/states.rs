@@ -36,8 +36,6 @@ pub(in crate::groups) enum Resetter {
     Operator,
     /// It also discards waiting dead letters: the source has finished their records, or they are delivered again.
     Link,
-    /// As `Link`, and members do not prevent it. The reset fences their partitions' leaders, which load the new state.
-    LinkDespiteMembers,
 }
 
 impl Group {
@@ -176,11 +174,9 @@ impl Group {
     ) -> Result<(), Refusal> {
         let chosen: BTreeSet<_> = offsets.iter().map(|&(topic, index, _)| (topic, index)).collect();
         let keeps_letters = by == Resetter::Operator;
-        if by != Resetter::LinkDespiteMembers {
-            self.check_unused(topics, |topic, index| {
-                keeps_letters && chosen.contains(&(topic, index))
-            })?;
-        }
+        self.check_unused(topics, |topic, index| {
+            keeps_letters && chosen.contains(&(topic, index))
+        })?;
         let offsets_max = ATOMIC_BYTES / 2 / (self.id.len() + Piece::Epoch(None).weight());
         if offsets.len() > offsets_max {
             let text = format!("one reset of this group can have at most {offsets_max} partitions");

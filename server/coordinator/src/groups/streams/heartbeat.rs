@@ -123,7 +123,7 @@ impl Group {
         Ok(StreamsHeard { response, missing: Arc::default() })
     }
 
-    pub(super) fn remove_members(&mut self, ids: &[String], now: Now) {
+    pub(in crate::groups) fn remove_members(&mut self, ids: &[String], now: Now) {
         if ids.is_empty() {
             return;
         }

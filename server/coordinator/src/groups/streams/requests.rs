@@ -33,6 +33,7 @@ impl Coordinator {
         validate::check(&mut beat.request, access, || self.record_bytes_max())?;
         let (broker, id) = (self.broker(), beat.request.group_id.as_str());
         if beat.request.member_epoch == 0 {
+            self.check_writable(id)?;
             self.refresh();
         }
         let waits = self.named_shard(id)?.try_ask(|ask| {

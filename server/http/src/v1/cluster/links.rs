@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -13,11 +14,12 @@ use crate::Shared;
 use crate::v1::context::{Context, require, starting};
 use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path};
+use jangbu_base::protocol::link_findings::{Described, sentence};
 use jangbu_base::protocol::link_status::{
-    Lag, kind_name, link_state, part_name, severity_name, topic_problem, topic_state,
+    Lag, known_lag, link_state, part_name, problems, topic_problem, topic_state,
 };
 use jangbu_base::protocol::proto::links::request::Action;
-use jangbu_base::protocol::proto::links::{Finding, Request, Spec, Status};
+use jangbu_base::protocol::proto::links::{Finding, Request, Spec, Status, TopicStatus};
 use jangbu_base::security::acl::{Operation, Resource};
 
 /// The cluster's links.
@@ -49,15 +51,24 @@ struct ClusterLink {
 }
 
 /// Something that a link does not protect.
-#[derive(Debug, Serialize, ToSchema)]
-struct LinkFinding {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct LinkFinding {
     /// `source`, `lag`, `topic`, `records`, `writes`, `group`, `acl`, `subject`, `filter`, `rights` or `config`.
     kind: String,
-    /// Of the topic, group, ACL, subject or filter; empty for the whole link.
+    /// A stable name, such as `hidden-topic`.
+    cause: String,
+    /// Of the topic, group, principal, subject or filter; empty for the whole link.
     name: String,
     detail: String,
-    /// `warning`, or `notice` for what may be intended.
-    severity: &'static str,
+    remedy: String,
+    /// `warning`, or `notice` for what may be intended or is waived.
+    severity: String,
+    /// Whether a creation and a promotion are refused for it.
+    obstacle: bool,
+    /// What `waive` takes to accept it; null if that is done or impossible.
+    #[schema(required)]
+    waiver: Option<String>,
+    waived: bool,
 }
 
 /// A topic of a link.
@@ -105,6 +116,9 @@ pub(super) struct NewLink {
     /// Leaves out the source's schemas.
     #[serde(default)]
     skip_schemas: bool,
+    /// The obstacles to accept, each as its `waiver`, in which `*` stands for any text.
+    #[serde(default)]
+    waive: Vec<String>,
 }
 
 /// What to do with a link.
@@ -115,7 +129,16 @@ pub(super) struct LinkChange {
     /// The topics to promote or fail over. By default, the whole link.
     #[serde(default)]
     topics: Vec<String>,
-    /// Instead of promoting or failing over, checks the link, and returns what is not protected as warnings.
+    /// The obstacles to accept, beside those of the link's definition.
+    #[serde(default)]
+    waive: Vec<String>,
+    /// For a promotion of `topics`: groups to hand over although they read a mirror.
+    #[serde(default)]
+    groups: Vec<String>,
+    /// For a promotion of `topics`: groups to leave with the source.
+    #[serde(default)]
+    keep_groups: Vec<String>,
+    /// Changes nothing, and returns the findings or the refusal of the promotion or failover.
     #[serde(default)]
     dry_run: bool,
 }
@@ -133,8 +156,28 @@ enum LinkAction {
 /// The result of a change.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct LinkChanged {
-    /// What was not copied, or may differ from the source.
+    /// Advice, and each finding as a sentence.
     warnings: Vec<String>,
+    /// What the change leaves unprotected or gives up. The cause `pending-handover` means that it is incomplete; repeat it.
+    findings: Vec<LinkFinding>,
+    /// Only after a promotion or a failover.
+    cuts: Vec<LinkCut>,
+}
+
+/// Where a partition stopped being a mirror.
+#[derive(Debug, Serialize, ToSchema)]
+struct LinkCut {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    /// The last that is known.
+    #[schema(required)]
+    source_end_offset: Option<i64>,
+    /// The records that only the source has; null if unknown.
+    #[schema(required)]
+    not_copied: Option<u64>,
+    /// The open transactions that a failover has aborted.
+    aborted_count: u32,
 }
 
 /// Creates a link.
@@ -148,8 +191,10 @@ pub(super) async fn create_link(
     context: Context,
     Json(new): Json<NewLink>,
 ) -> Result<(StatusCode, Json<LinkChanged>), ApiError> {
-    let NewLink { name, source, credentials, topics, skip_schemas: skips_schemas } = new;
-    let spec = Some(Spec { source, credentials, topics, skips_schemas, ..Spec::default() });
+    let NewLink { name, source, credentials, topics, skip_schemas: skips_schemas, waive: waivers } =
+        new;
+    let spec =
+        Some(Spec { source, credentials, topics, skips_schemas, waivers, ..Spec::default() });
     let request = Request { name, spec, ..Request::default() };
     Ok((StatusCode::CREATED, manage(&shared, &context, Action::Create, request).await?))
 }
@@ -164,14 +209,22 @@ pub(super) async fn change_link(
     State(shared): State<Shared>,
     context: Context,
     Path(name): Path<String>,
-    Json(LinkChange { action, topics, dry_run }): Json<LinkChange>,
+    Json(change): Json<LinkChange>,
 ) -> Result<Json<LinkChanged>, ApiError> {
+    let LinkChange { action, topics, waive: waivers, groups, keep_groups: kept_groups, dry_run } =
+        change;
+    let is_partial = matches!(action, LinkAction::Promote) && !topics.is_empty();
     let action = match action {
+        _ if !is_partial && groups.len() + kept_groups.len() > 0 => {
+            return Err(ApiError::invalid("groups and keep_groups need a promotion of topics"));
+        }
         LinkAction::Pause | LinkAction::Resume if !topics.is_empty() => {
             return Err(ApiError::invalid("only a whole link can be paused or resumed"));
         }
-        LinkAction::Pause | LinkAction::Resume if dry_run => {
-            return Err(ApiError::invalid("only a promotion and a failover have a dry run"));
+        LinkAction::Pause | LinkAction::Resume if dry_run || !waivers.is_empty() => {
+            return Err(ApiError::invalid(
+                "only a promotion and a failover have a dry run and waivers",
+            ));
         }
         LinkAction::Promote if dry_run => Action::CheckPromote,
         LinkAction::Failover if dry_run => Action::CheckFailOver,
@@ -180,7 +233,8 @@ pub(super) async fn change_link(
         LinkAction::Promote => Action::Promote,
         LinkAction::Failover => Action::FailOver,
     };
-    manage(&shared, &context, action, Request { name, topics, ..Request::default() }).await
+    let request = Request { name, topics, waivers, groups, kept_groups, ..Request::default() };
+    manage(&shared, &context, action, request).await
 }
 
 /// Deletes a link that has no mirrors left. Its topics are kept.
@@ -208,16 +262,43 @@ async fn manage(
     let links = shared.status.links().ok_or_else(|| starting(&shared.status))?;
     request.set_action(action);
     let mut response = links.manage(&context.access, request).await?;
-    if matches!(action, Action::CheckPromote | Action::CheckFailOver) {
-        let findings = response.links.into_iter().flat_map(|link| link.findings);
-        response.warnings.extend(findings.map(|it| it.detail));
+    let code = i16::try_from(response.error_code).unwrap_or(-1);
+    if let Some(code) = ResponseError::try_from_code(code) {
+        let error = ApiError::kafka(code, response.error_message());
+        return Err(error.with_obstacles(findings(&response.obstacles)));
     }
-    Ok(Json(LinkChanged { warnings: response.warnings }))
+    response.warnings.extend(response.findings.iter().map(sentence));
+    let topics = response.links.iter().flat_map(|link| &link.topics);
+    let is_cut = matches!(action, Action::Promote | Action::FailOver);
+    let cuts = topics.filter(|_| is_cut).flat_map(cuts).collect();
+    Ok(Json(LinkChanged {
+        warnings: response.warnings,
+        findings: findings(&response.findings),
+        cuts,
+    }))
 }
 
-fn finding(it: &Finding) -> LinkFinding {
-    let (name, detail) = (it.name.clone(), it.detail.clone());
-    LinkFinding { kind: kind_name(it.kind()), name, detail, severity: severity_name(it) }
+fn cuts(topic: &TopicStatus) -> impl Iterator<Item = LinkCut> {
+    topic.partitions.iter().filter_map(|it| {
+        let cut = it.cut.as_ref()?;
+        Some(LinkCut {
+            topic: topic.name.clone(),
+            partition: it.index,
+            offset: cut.offset,
+            source_end_offset: it.source_end.or(cut.source_end),
+            not_copied: known_lag(it).filter(|_| !it.is_unconfirmed),
+            aborted_count: cut.aborted_count,
+        })
+    })
+}
+
+fn findings(all: &[Finding]) -> Vec<LinkFinding> {
+    let convert = |it: Described| {
+        let Described { kind, cause, name, detail, remedy, obstacle, waiver, waived, .. } = it;
+        let severity = it.severity.to_owned();
+        LinkFinding { kind, cause, name, detail, remedy, severity, obstacle, waiver, waived }
+    };
+    all.iter().map(Described::from).map(convert).collect()
 }
 
 fn describe(link: &Status) -> ClusterLink {
@@ -239,8 +320,8 @@ fn describe(link: &Status) -> ClusterLink {
         state: link_state(link),
         lag_records: records,
         lag_ms: ms,
-        problems: link.problems.clone(),
-        not_protected: link.findings.iter().map(finding).collect(),
+        problems: problems(link),
+        not_protected: findings(&link.findings),
         checked_ms: link.checks.iter().map(|it| (part_name(it.part()), it.age_ms)).collect(),
         topics: topics.collect(),
     }

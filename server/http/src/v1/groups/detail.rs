@@ -41,6 +41,9 @@ pub(crate) struct Group {
     assignor: Option<String>,
     /// The id of the coordinating broker.
     coordinator: i32,
+    /// The cluster link that mirrors it, which makes it read-only.
+    #[schema(required)]
+    link: Option<String>,
     /// The sum over `offsets`; null if there is none, or if a leader did not respond.
     #[schema(required)]
     lag: Option<i64>,
@@ -206,6 +209,7 @@ impl Operation for DescribeGroup {
         let lag = total(counted.map(|row| row.lag));
         let samples = trend.totals.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag });
         let group = Group {
+            link: context.broker.controller.image().group_link(&id).map(str::to_owned),
             id,
             state: overview.state.to_owned(),
             protocol,

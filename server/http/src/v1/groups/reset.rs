@@ -19,7 +19,7 @@ use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path};
 use crate::v1::topics::{described, offsets};
 use jangbu_base::security::acl::{self, Resource};
-use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_broker::topics::{OFFSETS_TOPIC, mirror};
 use jangbu_coordinator::groups::find_or_create;
 
 /// Where a group's offsets are to go.
@@ -136,6 +136,7 @@ pub(super) async fn reset_offsets(
     Json(reset): Json<OffsetReset>,
 ) -> Result<Json<OffsetChanges>, ApiError> {
     authorize(&context.access, acl::Operation::Read, &group)?;
+    mirror::check_group(&context.broker, &group)?;
     let changes = plan(&context, &group, &reset).await?;
     let mut offsets = Vec::with_capacity(changes.len());
     for OffsetChange { topic, partition, target, .. } in &changes {

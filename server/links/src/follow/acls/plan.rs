@@ -1,11 +1,11 @@
-//! Which ACLs a link creates and deletes. Pure.
+//! Which ACLs a link creates, deletes, takes over and hands over. Pure.
 //!
 //! Invariants:
 //! - What a denial of the source forbids is forbidden here too, or else the denial is listed. That holds for whatever the link
 //!   copies, and for whatever a copied grant covers.
-//! - A denial arrives before the grants that it limits, and stays while one of them stays that no longer follows the source.
-//! - An ACL that only promoted topics need belongs to this cluster, and the link neither creates nor deletes it.
-//! - A grant that its owner has revoked is deleted, or else listed. The link never creates it again.
+//! - A denial arrives before the grants that it limits, and stays while one of them stays that was handed over.
+//! - An ACL that the applications of promoted topics need belongs to this cluster. The link neither deletes it nor creates it again.
+//! - A grant on a mirror is the source's or an administrator's, or else it is listed.
 //! - The denial with which an operator stops the source's producers is listed, and not copied.
 
 #[cfg(test)]
@@ -15,11 +15,10 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use jangbu_base::config::links::{selects_group, selects_topic};
-use jangbu_base::protocol::link_status::finding;
-use jangbu_base::protocol::proto::links::finding::{Kind, Severity};
+use jangbu_base::protocol::link_findings::{Cause, finding, is_waived};
 use jangbu_base::protocol::proto::links::{Finding, Spec};
 use jangbu_base::security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
-use jangbu_controller::links::Item;
+use jangbu_broker::topics::mirror::administers;
 
 use super::overlap::{Index, is_one_user, is_single, stem};
 
@@ -29,9 +28,17 @@ pub(super) struct Sides<'a> {
     pub(super) local: BTreeSet<Acl>,
     /// Those that the link has created or taken over.
     pub(super) owned: BTreeSet<Acl>,
-    pub(super) kept: BTreeSet<Item>,
+    /// Those that other links own.
+    pub(super) of_others: BTreeSet<Acl>,
+    /// Those of the source that were handed over, or revoked here before a reversal.
+    pub(super) released: BTreeSet<Acl>,
     pub(super) mirrors: BTreeSet<String>,
     pub(super) promoted: BTreeSet<String>,
+    pub(super) mirrored_groups: BTreeSet<String>,
+    pub(super) administrators: BTreeSet<String>,
+    pub(super) waivers: Vec<String>,
+    /// The link copies subjects, which the ACLs of any topic may guard.
+    pub(super) has_schemas: bool,
     pub(super) is_reversal: bool,
     /// Whether this cluster allows everything on a resource without ACLs.
     pub(super) allows_if_no_acl: bool,
@@ -39,12 +46,17 @@ pub(super) struct Sides<'a> {
 
 /// In the order in which it is carried out. No step in between allows more than the source does, before or after.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
-    pub(super) keep: Vec<Item>,
-    pub(super) release: Vec<Item>,
+pub(crate) struct Plan {
+    /// Additions to [`Sides::released`].
+    pub(super) remember: Vec<Acl>,
     pub(super) create: Vec<Acl>,
+    pub(super) adopt: Vec<Acl>,
+    pub(super) release: Vec<Acl>,
     pub(super) delete: Vec<Acl>,
-    pub(super) findings: Vec<Finding>,
+    pub(super) forget: Vec<Acl>,
+    pub(crate) findings: Vec<Finding>,
+    /// The mirrors that a grant of this cluster opens to more clients than the source does.
+    pub(crate) exposed: BTreeSet<String>,
 }
 
 /// The principals with a grant on a promoted topic.
@@ -114,26 +126,58 @@ impl Sides<'_> {
         let on_promoted = |acl: &&Acl| is_grant(acl) && covers_any(acl, &self.promoted);
         let moved =
             Moved::new(self.local.iter().filter(on_promoted).map(|it| &*it.principal).collect());
-        let lasting = self.local.iter().filter(|acl| self.is_lasting_grant(acl, &moved));
+        let is_needed = |acl: &Acl| {
+            let is_mirrored = acl.resource_type == ResourceType::Group
+                && is_single(acl)
+                && self.mirrored_groups.contains(&acl.name);
+            self.is_handed_over(acl) || (moved.need(acl) && !is_mirrored)
+        };
+        let lasting = self.local.iter().filter(|acl| is_grant(acl) && is_needed(acl));
         let wanted = self.wanted(lasting.clone());
         let is_left = |acl: &&Acl| self.is_left_out(acl) && !stops_producers(acl);
         let left_out: Index<'_> = self.source.difference(&self.local).filter(is_left).collect();
-        for &acl in wanted.iter().filter(|acl| !self.is_left_out(acl) && !self.is_handed_over(acl))
+        let is_own = |acl: &&Acl| administers(acl) && !self.owned.contains(*acl);
+        let own_administrators: BTreeSet<_> =
+            self.local.iter().filter(is_own).map(|it| &it.principal).collect();
+        for &acl in
+            wanted.iter().filter(|acl| !self.owned.contains(**acl) || !self.local.contains(**acl))
         {
-            let is_in_use = moved.need(acl) || covers_any(acl, &self.promoted);
-            self.follow(acl, is_in_use, &left_out, &mut plan);
+            let is_own = !is_grant(acl)
+                || acl.resource_type == ResourceType::Cluster
+                || own_administrators.contains(&acl.principal);
+            if !self.local.contains(acl) {
+                self.follow(acl, is_needed(acl), &left_out, &mut plan);
+            } else if !is_needed(acl) && (!is_own || self.of_others.contains(acl)) {
+                plan.adopt.push(acl.clone());
+            }
         }
         // What is for one promoted topic is limited by the narrowed denials.
         let lasting: Index<'_> =
             lasting.filter(|acl| !(is_single(acl) && self.is_handed_over(acl))).collect();
-        for acl in self.owned.iter().filter(|acl| !wanted.contains(acl)) {
-            self.retire(acl, &moved, &lasting, &mut plan);
+        for acl in &self.owned {
+            let is_wanted = wanted.contains(acl);
+            if is_needed(acl) || (!is_wanted && !is_grant(acl) && lasting.opposes(acl)) {
+                plan.remember.extend(self.source.get(acl).cloned());
+                plan.release.push(acl.clone());
+            } else if !is_wanted {
+                let narrowed = |name: &String| Acl {
+                    name: name.clone(),
+                    pattern_type: PatternType::Literal,
+                    ..acl.clone()
+                };
+                plan.create.extend(covered(acl, &self.promoted).map(narrowed));
+                plan.delete.push(acl.clone());
+            }
         }
-        self.kept.iter().for_each(|item| self.review(item, &mut plan));
-        self.list_missing_denials(&mut plan);
+        let is_over = |acl: &&Acl| {
+            !(self.source.contains(*acl) || self.local.contains(*acl))
+                || (self.owned.contains(*acl) && !is_needed(acl))
+        };
+        plan.forget.extend(self.released.iter().filter(is_over).cloned());
+        self.list_missing(&mut plan);
         self.list_open_cluster(&mut plan);
         self.list_former_denials(&mut plan);
-        self.list_own_grants(&mut plan);
+        self.list_local_grants(&mut plan);
         plan.create.sort_by_key(is_grant);
         plan.delete.sort_by_key(|acl| !is_grant(acl));
         plan
@@ -143,22 +187,9 @@ impl Sides<'_> {
         is_selected(self.spec, &self.mirrors, acl)
     }
 
+    /// Whether it covers only promoted topics.
     fn is_handed_over(&self, acl: &Acl) -> bool {
         covers_any(acl, &self.promoted) && !covers_any(acl, &self.mirrors)
-    }
-
-    /// Whether the link has created, taken over or recorded a grant.
-    fn is_copy(&self, acl: &Acl) -> bool {
-        self.owned.contains(acl) || self.kept.contains(&Item::SharedAcl(acl.clone()))
-    }
-
-    /// Whether a grant came from the source, but does not go when the source removes it.
-    fn is_lasting_grant(&self, acl: &Acl, moved: &Moved<'_>) -> bool {
-        is_grant(acl)
-            && self.is_copy(acl)
-            && (moved.need(acl)
-                || self.is_handed_over(acl)
-                || !(self.owned.contains(acl) || self.source.contains(acl)))
     }
 
     /// Whether a denial may be part of a cut-over, so that it would stop here the applications that it stops on the source.
@@ -180,96 +211,71 @@ impl Sides<'_> {
         wanted
     }
 
-    /// `is_in_use` says that promoted topics depend on this ACL of the source too.
-    fn follow<'a>(&self, acl: &'a Acl, is_in_use: bool, left_out: &Index<'a>, plan: &mut Plan) {
-        let revoked = Item::RevokedAcl(acl.clone());
-        if self.local.contains(acl) {
-            if is_grant(acl) && !self.is_copy(acl) {
-                plan.keep.push(Item::SharedAcl(acl.clone()));
-            }
-        } else if self.kept.contains(&revoked) || (is_in_use && is_grant(acl) && self.is_copy(acl))
-        {
-            plan.list(
-                Severity::Warning,
-                acl,
-                "was revoked here, but the source still has it; remove it there, or add it here",
-            );
-            plan.keep.extend(Some(revoked).filter(|it| !self.kept.contains(it)));
+    /// For an ACL of the source that this cluster lacks.
+    fn follow<'a>(&self, acl: &'a Acl, is_needed: bool, left_out: &Index<'a>, plan: &mut Plan) {
+        let is_revoked = is_grant(acl) && self.released.contains(acl);
+        if self.is_left_out(acl) || self.is_handed_over(acl) || (is_revoked && is_needed) {
+            return;
+        }
+        if is_revoked && !is_waived(&self.waivers, Cause::RevokedGrant, &acl.principal) {
+            let detail = "was revoked here, but the source still has it";
+            plan.list(Cause::RevokedGrant, acl, detail, "remove it there");
         } else if let Some(denial) = left_out.opposite(acl) {
-            let detail = format!(
-                "is not copied, because this cluster lacks {denial}, which limits it; add that here, or remove it on the source"
-            );
-            plan.list(Severity::Warning, acl, &detail);
+            let detail =
+                format!("is not copied, because this cluster lacks {denial}, which limits it");
+            plan.list(Cause::MissingAcl, acl, &detail, "add that here, or remove it on the source");
         } else {
             plan.create.push(acl.clone());
         }
     }
 
-    /// For an owned ACL that the source has removed, or that the link no longer selects.
-    fn retire<'a>(&self, acl: &'a Acl, moved: &Moved<'_>, lasting: &Index<'a>, plan: &mut Plan) {
-        let mut stays = |reason: &str| {
-            if !self.source.contains(acl) {
-                let detail = format!(
-                    "was removed on the source, and stays {reason}; remove it here if it is not needed"
-                );
-                plan.list(Severity::Notice, acl, &detail);
-            }
-        };
-        if !self.local.contains(acl) {
-            plan.delete.push(acl.clone());
-        } else if moved.need(acl) || self.is_handed_over(acl) {
-            stays("for a promoted topic");
-        } else if let Some(grant) = lasting.opposite(acl) {
-            stays(&format!("because it limits {grant}"));
-        } else {
-            let narrowed = |name: &String| Acl {
-                name: name.clone(),
-                pattern_type: PatternType::Literal,
-                ..acl.clone()
-            };
-            plan.create.extend(covered(acl, &self.promoted).map(narrowed));
-            plan.delete.push(acl.clone());
-        }
-    }
-
     /// Checks the outcome of `plan`, so that the first invariant does not depend on the rules that made it.
-    fn list_missing_denials(&self, plan: &mut Plan) {
+    fn list_missing(&self, plan: &mut Plan) {
         let (created, deleted) = (plan.create.clone(), BTreeSet::from_iter(plan.delete.clone()));
         let outcome: BTreeSet<_> = self.local.difference(&deleted).chain(&created).collect();
-        let is_copy = |acl: &&Acl| self.is_copy(acl) || !self.local.contains(*acl);
+        let is_copy = |acl: &&Acl| {
+            self.owned.contains(*acl) || self.source.contains(*acl) || !self.local.contains(*acl)
+        };
         let copies: Index<'_> = outcome.iter().copied().filter(is_copy).collect();
         let all: Index<'_> = outcome.iter().copied().collect();
-        for acl in self.source.iter().filter(|acl| !is_grant(acl) && !outcome.contains(acl)) {
-            let guards_subjects = acl.resource_type == ResourceType::Topic
-                && !self.spec.skips_schemas
-                && (self.allows_if_no_acl || all.opposes(acl));
-            let is_relevant = guards_subjects
-                || self.is_selected(acl)
-                || covers_any(acl, &self.mirrors)
-                || covers_any(acl, &self.promoted)
-                || copies.opposes(acl);
-            let detail = match self.is_left_out(acl) {
+        let guarded: BTreeSet<_> =
+            outcome.iter().map(|it| (it.resource_type, &it.name, it.pattern_type)).collect();
+        for acl in self.source.iter().filter(|acl| !outcome.contains(acl)) {
+            let guards_subjects = acl.resource_type == ResourceType::Topic && self.has_schemas;
+            let is_relevant = match is_grant(acl) {
+                // Any ACL closes its resource to everyone else.
                 true => {
-                    "is not copied, because it may stop clients for a cut-over; add it here if it is meant to last"
+                    guards_subjects
+                        && self.allows_if_no_acl
+                        && !self.is_selected(acl)
+                        && !guarded.contains(&(acl.resource_type, &acl.name, acl.pattern_type))
                 }
                 false => {
-                    "is not copied, because the link does not select it, so this cluster may allow what it denies; add it here"
+                    (guards_subjects && (self.allows_if_no_acl || all.opposes(acl)))
+                        || self.is_selected(acl)
+                        || covers_any(acl, &self.mirrors)
+                        || covers_any(acl, &self.promoted)
+                        || copies.opposes(acl)
                 }
             };
-            if is_relevant {
-                plan.list(Severity::Notice, acl, detail);
+            if is_relevant && self.is_left_out(acl) {
+                let detail = "is not copied, because it may stop clients for a cut-over";
+                plan.list(Cause::DifferentAcl, acl, detail, "add it here if it is meant to last");
+            } else if is_relevant && !self.is_handed_over(acl) {
+                let detail = "is not copied, because the link does not select it, so this cluster may allow more";
+                plan.list(Cause::MissingAcl, acl, detail, "add it here");
             }
         }
     }
 
     /// Whoever may alter the cluster can grant themselves any mirror.
     fn list_open_cluster(&self, plan: &mut Plan) {
-        let is_on_cluster = |acl: &&Acl| acl.resource_type == ResourceType::Cluster;
-        let is_open = self.allows_if_no_acl
-            && !self.local.iter().chain(&plan.create).any(|acl| is_on_cluster(&acl));
-        if let Some(acl) = self.source.iter().find(is_on_cluster).filter(|_| is_open) {
-            let detail = "is not copied, and there is no ACL on the Cluster resource here, so any user can change ACLs; add one";
-            plan.list(Severity::Notice, acl, detail);
+        let is_on_cluster = |acl: &Acl| acl.resource_type == ResourceType::Cluster;
+        let is_open =
+            self.allows_if_no_acl && !self.local.iter().chain(&plan.create).any(is_on_cluster);
+        if is_open && self.source.iter().any(is_on_cluster) {
+            let detail = "the source has ACLs on the Cluster resource, but this cluster has none, so any user can change ACLs";
+            plan.findings.push(finding(Cause::OpenCluster, "", detail, "add one"));
         }
     }
 
@@ -284,58 +290,33 @@ impl Sides<'_> {
                 && !self.is_handed_over(acl)
         };
         for acl in self.local.difference(&self.source).filter(is_unshared) {
-            let detail = "exists only on the former source, so it does not apply to clients; add it on the other cluster, or remove it";
-            plan.list(Severity::Notice, acl, detail);
+            let detail = "exists only on the former source, so it does not apply to clients";
+            plan.list(Cause::DifferentAcl, acl, detail, "add it there, or remove it here");
         }
     }
 
     /// An administrator's grants are left out, because that user can add any.
-    fn list_own_grants(&self, plan: &mut Plan) {
-        let administers = |acl: &&Acl| {
-            is_grant(acl)
-                && acl.resource_type == ResourceType::Cluster
-                && acl.operation.covers(Permission::Allow, Operation::Alter)
-        };
-        let administrators: BTreeSet<_> =
-            self.local.iter().filter(administers).map(|acl| &acl.principal).collect();
-        let is_own = |acl: &&Acl| {
+    fn list_local_grants(&self, plan: &mut Plan) {
+        let is_local = |acl: &&Acl| {
             is_grant(acl)
                 && covers_any(acl, &self.mirrors)
-                && !self.is_copy(acl)
-                && !administrators.contains(&acl.principal)
+                && !self.owned.contains(*acl)
+                && !self.administrators.contains(&acl.principal)
         };
-        for acl in self.local.difference(&self.source).filter(is_own) {
-            let detail = "exists only here, and gives access to a mirror; a reversal copies it to the source. Remove it, or add it there";
-            plan.list(Severity::Notice, acl, detail);
-        }
-    }
-
-    fn review(&self, item: &Item, plan: &mut Plan) {
-        match item {
-            Item::SharedAcl(acl) if !self.local.contains(acl) || self.is_handed_over(acl) => {
-                plan.release.push(item.clone())
+        for acl in self.local.difference(&self.source).filter(is_local) {
+            let detail = "exists only here, and gives access to a mirror";
+            plan.list(Cause::LocalGrant, acl, detail, "remove it, or add it on the source");
+            if !is_waived(&self.waivers, Cause::LocalGrant, &acl.principal) {
+                plan.exposed.extend(covered(acl, &self.mirrors).cloned());
             }
-            Item::SharedAcl(acl) if !self.source.contains(acl) => {
-                let detail =
-                    "was revoked on the source, but this cluster was given it too; remove it here";
-                plan.list(Severity::Warning, acl, detail);
-            }
-            Item::RevokedAcl(acl) if self.local.contains(acl) || !self.source.contains(acl) => {
-                plan.release.push(item.clone())
-            }
-            _ => {}
         }
     }
 }
 
 impl Plan {
-    fn list(&mut self, severity: Severity, acl: &Acl, detail: &str) {
-        self.findings.push(finding(
-            Kind::Acl,
-            severity,
-            &acl.to_string(),
-            &format!("the ACL {acl} {detail}"),
-        ));
+    fn list(&mut self, cause: Cause, acl: &Acl, detail: &str, remedy: &str) {
+        let detail = format!("the ACL {acl} {detail}");
+        self.findings.push(finding(cause, &acl.principal, &detail, remedy));
     }
 }
 

@@ -3,7 +3,7 @@
 //! They are read after the positions, so they cover all output of the input below those. A transaction's markers are written after
 //! its offsets show, so an end also covers the end of each transaction that was open, unless the source says that it is not committed.
 //!
-//! Any topic may be a job's output. So each that the link selects counts until it is promoted, even without a working mirror.
+//! Any topic may be a job's output. So each that the link selects counts until it is promoted or waived, even without a working mirror.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_base::config::links::selects_topic;
-use jangbu_base::protocol::proto::links::State;
+use jangbu_base::protocol::link_findings::{Cause, is_waived, ranked};
+use jangbu_base::protocol::proto::links::{Finding, State};
 use jangbu_controller::Topic;
 use jangbu_controller::links::Item;
 use jangbu_engine::PartitionId;
@@ -62,12 +63,15 @@ pub(super) struct Barrier {
     ends: Option<BTreeMap<Place, End>>,
     /// Of the source's topics at that time.
     ids: BTreeMap<String, Uuid>,
+    waivers: Vec<String>,
+    /// Why the source may have a topic that the link does not see.
+    hidden: Option<String>,
 }
 
 impl Barrier {
-    pub(super) fn new(promoted: BTreeSet<Uuid>) -> Self {
-        let begun = Instant::now();
-        Self { begun, asked: begun, promoted, ends: None, ids: BTreeMap::new() }
+    pub(super) fn new(promoted: BTreeSet<Uuid>, waivers: Vec<String>) -> Self {
+        let (begun, ids) = (Instant::now(), BTreeMap::new());
+        Self { begun, asked: begun, promoted, ends: None, ids, waivers, hidden: None }
     }
 
     /// Whether a mirror has been cut since the positions were read. It never gets what it lacked, so they never apply.
@@ -80,6 +84,18 @@ impl Barrier {
         let since = self.begun.max(ago(INTERVAL));
         let layout = runner.confirmed_layout(since, since).await?;
         if self.ends.is_none() {
+            // Until the upgrade is final, no waiver can be stored.
+            let found = if runner.is_upgraded() {
+                runner.hidden_topics(&layout).await?
+            } else {
+                Vec::new()
+            };
+            let is_open = |it: &Finding| it.cause() == Cause::HiddenTopic && !it.is_waived;
+            self.hidden =
+                ranked(found, &self.waivers).into_iter().find(is_open).map(|it| it.detail);
+            if self.hidden.is_some() {
+                return Ok(());
+            }
             self.list(runner, &layout);
         }
         let (ids, ends) = (&self.ids, self.ends.get_or_insert_default());
@@ -122,7 +138,16 @@ impl Barrier {
         for (name, (id, count)) in BTreeMap::from_iter(mirrors.chain(listed)) {
             let is_promoted = kept.contains(&Item::DeletedTopic(name.clone(), id))
                 || runner.broker().topic(name).is_some_and(|it| self.promoted.contains(&it.id));
-            if selects_topic(&runner.link.spec, name) && !is_promoted {
+            let own = runner.broker().topic(name).filter(|it| runner.owns(it));
+            let is_accepted = match own.map(|it| state_of(&it)) {
+                Some(State::Failed) => is_waived(&self.waivers, Cause::FailedMirror, name),
+                Some(_) => {
+                    !layout.topics.contains_key(name)
+                        && is_waived(&self.waivers, Cause::HiddenTopic, name)
+                }
+                None => is_waived(&self.waivers, Cause::UnmirroredTopic, name),
+            };
+            if selects_topic(&runner.link.spec, name) && !is_promoted && !is_accepted {
                 self.ids.insert(name.clone(), id);
                 ends.extend(layout::places(name, count).map(|place| (place, End::Unknown)));
             }
@@ -135,7 +160,7 @@ impl Barrier {
             return Some("a mirror has been promoted since they were read".to_owned());
         }
         let Some(ends) = &self.ends else {
-            return Some("the source's ends are unknown".to_owned());
+            return Some(self.hidden.as_deref().unwrap_or("the source's ends are unknown").into());
         };
         if mutation::is_on(Mutation::HastyPositions) {
             return None;
@@ -147,7 +172,7 @@ impl Barrier {
             let reason = match end {
                 End::Known(end) if own.unwrap_or(0) >= *end => return None,
                 End::Known(_) if copy.is_none_or(|it| state_of(&it) == State::Failed) => {
-                    "has no working mirror, and may hold their output; repair it, or exclude the topic"
+                    "has no working mirror, and may hold their output"
                 }
                 End::Known(_) => "lacks records that the source had when they were read",
                 End::Open(_) => "has an open transaction on the source",

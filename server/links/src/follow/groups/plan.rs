@@ -1,196 +1,129 @@
-//! Which positions a group gets in the mirrors. Pure.
+//! Who owns a group that the source has, and which positions a mirrored one gets. Pure.
 //!
 //! Invariants:
-//! - A position moves forward only to a safe one. It moves back at once, and a missing one becomes the last safe one, or else the mirror's start.
-//! - A position that the group has committed here is replaced only after the source's group was active again, or at a failover.
+//! - A position moves forward only to a safe one. It moves back at once, and a missing one becomes the mirror's start.
+//! - A mirrored group keeps no position that it has committed in a mirror.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
+use jangbu_controller::links::{Claim, Link, is_locked};
 use jangbu_coordinator::groups::copies::{Held, Holdings, Origin, Place, Positions, Write};
 
-/// The last safe offset in each partition that the source's group reads; 0 without one.
-pub(super) type Fallback = BTreeMap<Place, i64>;
-
-/// The source's group has committed, or had members in a mirrored topic, between these two times.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Activity {
-    pub(super) after_ms: i64,
-    pub(super) by_ms: i64,
+/// What a link's history says about the groups of this cluster.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Rules {
+    /// Before that, a group that has read only mirrors may be a drill under the name of the source's group.
+    pub(super) has_owners: bool,
+    /// Members may remain from the time when this cluster was the source.
+    pub(super) is_reversal: bool,
+    /// The output of the positions from that time may be gone.
+    pub(super) has_removed_records: bool,
 }
 
-impl Activity {
-    /// It supersedes every position that is not pending in a transaction.
-    pub(super) const FINAL: Self = Self { after_ms: i64::MAX, by_ms: 0 };
-
-    /// A group that moves here commits on both sides within one round, but is then ahead here.
-    fn supersedes(self, committed_ms: i64, is_ahead: bool) -> bool {
-        committed_ms < self.after_ms || (committed_ms <= self.by_ms && is_ahead)
+impl From<&Link> for Rules {
+    fn from(&Link { has_owners, is_reversal, has_removed_records, .. }: &Link) -> Self {
+        Self { has_owners, is_reversal, has_removed_records }
     }
 }
 
-/// What is known of one group.
-pub(super) struct View<'a> {
-    /// On the source, in the mirrored partitions.
-    pub(super) source: &'a Positions,
-    /// Those that its members read there without having committed.
-    pub(super) uncommitted: &'a BTreeSet<Place>,
-    /// Positions of the source whose output the mirrors have.
-    pub(super) safe: Option<&'a Positions>,
-    pub(super) held: &'a Holdings,
-    pub(super) fallback: &'a Fallback,
-    pub(super) activity: Option<Activity>,
-    /// A share group's own positions have no time, and last changed before this.
-    pub(super) changed_ms: i64,
-    /// A position that the source lacks is deleted. Members have no partitions during a rebalance, so not while there are any.
-    pub(super) deletes: bool,
+/// A group on the source.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    pub(super) positions: Positions,
+    /// The partitions that its members read, with or without a position.
+    pub(super) assigned: BTreeSet<Place>,
+    /// Members have no partitions during a rebalance, so nothing is deleted while there are any.
+    pub(super) has_members: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) writes: Vec<(Place, Write)>,
-    /// Some position of its own differs from the source's, or will if an open transaction commits.
-    pub(super) is_frozen: bool,
-    /// One of those is behind the source's.
-    pub(super) is_behind: bool,
     /// Some position has yet to follow.
     pub(super) is_waiting: bool,
-    pub(super) fallback: Fallback,
 }
 
-impl View<'_> {
-    /// `range` gives a mirror's offsets, if they are known and bound its positions.
-    pub(super) fn plan(&self, range: impl Fn(&Place) -> Option<Range<i64>>) -> Plan {
-        let mut plan = Plan::default();
-        let start =
-            |place: &Place| Write::Copy(range(place).map_or(0, |range| range.start), String::new());
-        for (place, (offset, metadata)) in self.source {
-            let held = self.held.positions.get(place);
-            let is_copied = |it: &Held| {
-                it.origin == Origin::Link && (it.offset, &it.metadata) == (*offset, metadata)
-            };
-            let safe =
-                self.safe.and_then(|safe| safe.get(place)).filter(|(safe, _)| safe <= offset);
-            let copied = held.filter(|it| it.origin == Origin::Link).map(|it| it.offset);
-            let known = copied.max(self.fallback.get(place).copied()).max(safe.map(|it| it.0));
-            let fallback = known.unwrap_or(0).min(*offset);
-            plan.fallback.insert(place.clone(), fallback);
-            if let Some(own) = held.filter(|it| self.is_kept(it, *offset)) {
-                plan.is_frozen |=
-                    (own.offset, own.end) != (*offset, *offset) || own.origin == Origin::PENDING;
-                plan.is_behind |= own.offset < *offset;
-                plan.is_waiting |= fallback < *offset;
-                continue;
-            } else if held.is_some_and(is_copied) {
+impl Wanted {
+    pub(super) fn places(&self) -> BTreeSet<&Place> {
+        self.positions.keys().chain(&self.assigned).collect()
+    }
+}
+
+pub(super) fn has_own_commits(held: &Holdings) -> bool {
+    held.positions.values().any(|it| it.origin == Origin::Own)
+}
+
+impl Rules {
+    /// The claim that follows `claim`. `reads_mirror` says that the source's group reads a topic that is not promoted.
+    pub(super) fn owner(self, claim: Claim, reads_mirror: bool, held: &Holdings) -> Claim {
+        let has_read = has_own_commits(held) || (held.has_members && !self.is_reversal);
+        let is_in_use = held.uses_writable || (has_read && self.has_owners && !is_locked(claim));
+        match claim {
+            Claim::Taken => claim,
+            Claim::Mirrored | Claim::Kept if !is_in_use => claim,
+            Claim::HandedOver if !reads_mirror => claim,
+            _ if !reads_mirror => Claim::None,
+            _ if is_in_use => Claim::Shared,
+            _ => Claim::Mirrored,
+        }
+    }
+
+    /// Whether this cluster has the output of the input below a position.
+    pub(super) fn trusts(self, held: &Held) -> bool {
+        match held.origin {
+            Origin::Link => true,
+            Origin::Earlier => self.is_reversal && !self.has_removed_records,
+            Origin::Own => false,
+        }
+    }
+
+    /// `safe` has the source's positions whose output the mirrors have, and `range` a mirror's offsets, if they are known.
+    pub(super) fn plan(
+        self,
+        (source, held): (&Wanted, &Holdings),
+        safe: Option<&Positions>,
+        range: impl Fn(&Place) -> Option<Range<i64>>,
+    ) -> Plan {
+        let (mut plan, read) = (Plan::default(), source.places());
+        for &place in read.union(&held.positions.keys().collect()) {
+            let (old, wanted) = (held.positions.get(place), source.positions.get(place));
+            if !read.contains(place) && !source.has_members {
+                plan.writes.push((place.clone(), Write::Delete));
                 continue;
             }
-            let reached =
-                held.filter(|it| !matches!(it.origin, Origin::Own { .. }) && it.offset >= *offset);
-            let write = match (reached, safe, held) {
-                (Some(_), ..) => Some(Write::Copy(*offset, metadata.clone())),
-                (_, Some((safe, metadata)), _) => Some(Write::Copy(
-                    range(place).map_or(*safe, |range| range.end.min(*safe)),
-                    metadata.clone(),
-                )),
-                (.., None | Some(Held { origin: Origin::Own { .. }, .. })) => Some(Write::Copy(
-                    range(place).map_or(fallback, |range| fallback.min(range.end).max(range.start)),
-                    String::new(),
-                )),
-                _ => None,
+            let trusted =
+                old.filter(|it| self.trusts(it)).map(|it| (it.offset, it.metadata.clone()));
+            let safe = safe
+                .and_then(|all| all.get(place))
+                .filter(|(safe, _)| wanted.is_some_and(|it| *safe <= it.0));
+            let new = match (wanted, trusted, safe) {
+                (Some(wanted), Some((offset, _)), _) if offset >= wanted.0 => wanted.clone(),
+                (_, _, Some((safe, metadata))) => {
+                    (range(place).map_or(*safe, |it| it.end.min(*safe)), metadata.clone())
+                }
+                (_, Some(trusted), _) => trusted,
+                _ => (range(place).map_or(0, |it| it.start), String::new()),
             };
-            plan.is_waiting |= write != Some(Write::Copy(*offset, metadata.clone()));
-            let is_new = |write: &Write| {
-                held.is_none_or(|it| {
-                    it.origin != Origin::Link
-                        || *write != Write::Copy(it.offset, it.metadata.clone())
-                })
-            };
-            plan.writes.extend(write.filter(is_new).map(|write| (place.clone(), write)));
+            plan.is_waiting |= wanted.is_some_and(|wanted| *wanted != new);
+            let (offset, metadata) = new;
+            if old != Some(&Held { offset, metadata: metadata.clone(), origin: Origin::Link }) {
+                plan.writes.push((place.clone(), Write::Copy(offset, metadata)));
+            }
         }
-        self.plan_others(&mut plan, start);
         plan
     }
 
-    /// The partitions in which the source's group has no position.
-    fn plan_others(&self, plan: &mut Plan, start: impl Fn(&Place) -> Write) {
-        plan.fallback.extend(self.uncommitted.iter().map(|place| (place.clone(), 0)));
-        let missing =
-            self.uncommitted.iter().filter(|place| !self.held.positions.contains_key(place));
-        plan.writes.extend(missing.map(|place| (place.clone(), start(place))));
-        // The source's group may have subscribed to a topic without committing in it. Until the end, the group may also have moved in part.
-        let covers_all = self.activity == Some(Activity::FINAL) && !plan.fallback.is_empty();
-        for (place, held) in &self.held.positions {
-            let is_own = matches!(held.origin, Origin::Own { .. });
-            let is_read = covers_all || reads(&plan.fallback, &place.0);
-            if !is_own || self.source.contains_key(place) || !is_read {
-                continue;
-            } else if self.is_kept(held, -1) {
-                plan.is_frozen = true;
-            } else {
-                let write = if self.deletes { Write::Delete } else { start(place) };
-                plan.writes.push((place.clone(), write));
-            }
-        }
-        let is_gone = |(place, held): &(&Place, &Held)| {
-            held.origin == Origin::Link
-                && !self.source.contains_key(place)
-                && !self.uncommitted.contains(place)
-        };
-        let gone = self.held.positions.iter().filter(|_| self.deletes).filter(is_gone);
-        plan.writes.extend(gone.map(|(place, _)| (place.clone(), Write::Delete)));
-    }
-
-    fn is_kept(&self, held: &Held, source: i64) -> bool {
-        let Origin::Own { committed_ms } = held.origin else { return false };
-        !self.activity.is_some_and(|it| {
-            it.supersedes(committed_ms.max(self.changed_ms), source > held.offset)
-        })
-    }
-}
-
-/// Whether the source's group reads this topic.
-pub(super) fn reads(fallback: &Fallback, topic: &str) -> bool {
-    fallback.range((topic.to_owned(), 0)..).next().is_some_and(|((name, _), _)| name == topic)
-}
-
-/// What a failover, a promotion or a reversal does to a position.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Settlement {
-    pub(super) range: Option<Range<i64>>,
-    /// A position outside the range would make a consumer start at the end.
-    pub(super) clamps: bool,
-    /// The output of positions from before the link was removed.
-    pub(super) distrusts_earlier: bool,
-    /// A mirror lacks records that it had when the positions were copied.
-    pub(super) distrusts_copies: bool,
-    /// Where a position goes that the group has committed here before this time. Nothing could store its output.
-    pub(super) fallback: Option<(i64, i64)>,
-    pub(super) hands_over: bool,
-}
-
-impl Settlement {
-    /// A copy replaces a position of the group's own.
-    pub(super) fn of(&self, held: &Held) -> Option<Write> {
-        let start = self.range.as_ref().map_or(0, |range| range.start);
-        let (offset, metadata) = match (held.origin, &self.range) {
-            (Origin::Own { committed_ms }, _) => {
-                let (safe, _) = self.fallback.filter(|(_, until_ms)| committed_ms < *until_ms)?;
-                let offset = if self.distrusts_copies { start } else { safe.max(start) };
-                return (offset < held.end).then(|| Write::Copy(offset, String::new()));
-            }
-            (Origin::Earlier, _) if self.distrusts_earlier => (start, String::new()),
-            (Origin::Link, _) if self.distrusts_copies => (start, String::new()),
-            (_, Some(range)) if self.clamps => {
-                (held.offset.max(range.start).min(range.end), held.metadata.clone())
-            }
-            (_, None) if self.clamps => return None,
-            _ => (held.offset, held.metadata.clone()),
-        };
-        let forgets = held.origin == Origin::Earlier && self.distrusts_earlier && offset < held.end;
-        match self.hands_over && held.origin == Origin::Link {
-            true => Some(Write::HandOver(offset, metadata)),
-            false => (offset != held.offset || forgets).then_some(Write::Move(offset, metadata)),
-        }
+    /// Where a mirrored group continues after a failover. Outside the log, or without a position, it would start at the end.
+    /// `is_incomplete` says that a mirror has lost records that it had when the positions were copied.
+    pub(super) fn after_failover(
+        self,
+        held: Option<&Held>,
+        log: &Range<i64>,
+        is_incomplete: bool,
+    ) -> i64 {
+        let trusted = held.filter(|it| self.trusts(it) && !is_incomplete);
+        trusted.map_or(log.start, |it| it.offset.min(log.end).max(log.start))
     }
 }
 
@@ -198,156 +131,81 @@ impl Settlement {
 mod tests {
     use super::*;
 
+    const RULES: Rules = Rules { has_owners: true, is_reversal: false, has_removed_records: false };
+
     fn at(offset: i64) -> Positions {
         [(("t".to_owned(), 0), (offset, String::new()))].into()
     }
 
-    /// The offset that is written for a mirror with the offsets 5 to 100, and whether the group is frozen.
+    fn holding(position: Option<(i64, Origin)>) -> Holdings {
+        let held = |(offset, origin)| {
+            (("t".to_owned(), 0), Held { offset, metadata: String::new(), origin })
+        };
+        Holdings { positions: position.map(held).into_iter().collect(), ..Holdings::default() }
+    }
+
+    /// The offset that is written for a mirror with the offsets 5 to 100.
     fn planned(
+        rules: Rules,
         source: i64,
         safe: Option<i64>,
         held: Option<(i64, Origin)>,
-        activity: Option<Activity>,
-    ) -> (Option<i64>, bool) {
-        let held = held.map(|(offset, origin)| {
-            (("t".to_owned(), 0), Held::new(offset..offset, String::new(), origin))
-        });
-        let held = Holdings { is_share: false, positions: held.into_iter().collect() };
-        let (source, safe, uncommitted) = (at(source), safe.map(at), BTreeSet::new());
-        let view = View {
-            source: &source,
-            uncommitted: &uncommitted,
-            safe: safe.as_ref(),
-            held: &held,
-            fallback: &Fallback::new(),
-            activity,
-            changed_ms: 0,
-            deletes: true,
-        };
-        let plan = view.plan(|_| Some(5..100));
-        let offset = |(_, write): &(Place, Write)| {
-            if let Write::Copy(offset, _) = write { *offset } else { -1 }
-        };
-        (plan.writes.first().map(offset), plan.is_frozen)
+    ) -> Option<i64> {
+        let source = Wanted { positions: at(source), ..Wanted::default() };
+        let plan = rules.plan((&source, &holding(held)), safe.map(at).as_ref(), |_| Some(5..100));
+        plan.writes
+            .first()
+            .map(|(_, it)| if let Write::Copy(offset, _) = it { *offset } else { -1 })
     }
 
     #[test]
     fn a_position_moves_forward_only_to_a_safe_one() {
         let copy = Some((20, Origin::Link));
-        assert_eq!(planned(50, None, None, None).0, Some(5), "never none");
-        assert_eq!(planned(50, None, copy, None).0, None);
-        assert_eq!(planned(50, Some(40), copy, None).0, Some(40));
-        assert_eq!(planned(10, None, copy, None).0, Some(10), "a reset on the source");
+        assert_eq!(planned(RULES, 50, None, None), Some(5), "never none");
+        assert_eq!(planned(RULES, 50, None, copy), None);
+        assert_eq!(planned(RULES, 50, Some(40), copy), Some(40));
+        assert_eq!(planned(RULES, 10, None, copy), Some(10), "a reset on the source");
+        assert_eq!(planned(RULES, 30, Some(40), copy), None, "a reset after the safe one was read");
+        assert_eq!(planned(RULES, 500, Some(400), copy), Some(100), "a mirror that is excluded");
+    }
+
+    #[test]
+    fn only_copies_and_the_positions_of_an_intact_former_source_are_trusted() {
+        let reversed = Rules { is_reversal: true, ..RULES };
+        let (own, earlier) = (Some((60, Origin::Own)), Some((20, Origin::Earlier)));
+        assert_eq!(planned(reversed, 50, None, own), Some(5));
+        assert_eq!(planned(reversed, 50, None, earlier), Some(20));
         assert_eq!(
-            planned(30, Some(40), copy, None).0,
-            None,
-            "a reset after the safe position was read"
-        );
-        assert_eq!(
-            planned(500, Some(400), copy, None).0,
-            Some(100),
-            "a mirror that holds nothing back"
+            planned(Rules { has_removed_records: true, ..reversed }, 50, None, earlier),
+            Some(5)
         );
     }
 
     #[test]
-    fn an_own_position_is_replaced_only_once_the_source_has_committed_anew() {
-        let own = |committed_ms| Some((60, Origin::Own { committed_ms }));
-        let activity = Some(Activity { after_ms: 1000, by_ms: 4000 });
-        assert_eq!(planned(50, Some(50), own(500), None), (None, true));
-        assert_eq!(planned(50, Some(50), own(500), activity), (Some(50), false), "after a drill");
-        assert_eq!(planned(50, None, own(500), activity), (Some(5), false), "while a mirror lags");
-        assert_eq!(
-            planned(50, Some(50), own(2000), activity),
-            (None, true),
-            "it has just moved here"
-        );
-        assert_eq!(
-            planned(70, Some(70), own(2000), activity),
-            (Some(70), false),
-            "it has just moved away"
-        );
-        assert_eq!(planned(70, Some(70), own(5000), activity), (None, true));
-    }
-
-    #[test]
-    fn a_drilled_or_deleted_position_returns_to_the_last_safe_one_while_a_mirror_lags() {
-        let place = ("t".to_owned(), 0);
-        let origin = Origin::Own { committed_ms: 1 };
-        let drilled = (place.clone(), Held::new(90..90, String::new(), origin));
-        for positions in [[drilled].into(), BTreeMap::new()] {
-            let view = View {
-                source: &at(50),
-                uncommitted: &BTreeSet::new(),
-                safe: None,
-                held: &Holdings { is_share: false, positions },
-                fallback: &[(place.clone(), 30)].into(),
-                activity: Some(Activity { after_ms: 2, by_ms: 3 }),
-                changed_ms: 0,
-                deletes: true,
-            };
-            for (range, offset) in [(5..100, 30), (5..20, 20), (40..100, 40)] {
-                let plan = view.plan(|_| Some(range.clone()));
-                assert_eq!(plan.writes, [(place.clone(), Write::Copy(offset, String::new()))]);
-                assert!(plan.is_waiting);
-            }
-        }
-    }
-
-    #[test]
-    fn an_offset_in_an_open_transaction_freezes_the_group() {
-        let own = |origin| planned(50, Some(50), Some((50, origin)), None);
-        assert_eq!(own(Origin::Own { committed_ms: 1 }), (None, false));
-        assert_eq!(own(Origin::PENDING), (None, true));
+    fn a_name_in_use_here_is_shared_unless_it_has_only_read_mirrors_before_the_upgrade() {
+        let (upgraded, reader) = (Rules::default(), holding(Some((60, Origin::Own))));
+        let writer = Holdings { uses_writable: true, ..reader.clone() };
+        assert_eq!(RULES.owner(Claim::None, true, &Holdings::default()), Claim::Mirrored);
+        assert_eq!(RULES.owner(Claim::None, true, &reader), Claim::Shared);
+        assert_eq!(RULES.owner(Claim::Mirrored, true, &reader), Claim::Mirrored, "a late commit");
+        assert_eq!(RULES.owner(Claim::HandedOver, false, &writer), Claim::HandedOver);
+        assert_eq!(RULES.owner(Claim::HandedOver, true, &writer), Claim::Shared);
+        assert_eq!(upgraded.owner(Claim::None, true, &reader), Claim::Mirrored);
+        assert_eq!(upgraded.owner(Claim::None, true, &writer), Claim::Shared);
     }
 
     #[test]
     fn a_failover_leaves_no_position_that_makes_a_consumer_start_at_the_end() {
-        let settlement = Settlement {
-            range: Some(5..9),
-            clamps: true,
-            distrusts_earlier: true,
-            hands_over: true,
-            ..Settlement::default()
+        let after = |position, is_incomplete| {
+            RULES.after_failover(
+                holding(position).positions.values().next(),
+                &(5..9),
+                is_incomplete,
+            )
         };
-        let settled =
-            |offset, origin| settlement.of(&Held::new(offset..offset, String::new(), origin));
-        assert_eq!(settled(2, Origin::Link), Some(Write::HandOver(5, String::new())));
-        assert_eq!(settled(8, Origin::Earlier), Some(Write::Move(5, String::new())));
-        assert_eq!(settled(2, Origin::Own { committed_ms: 1 }), None);
-    }
-
-    #[test]
-    fn a_failover_moves_back_what_was_read_here_before_it() {
-        let settled = |committed_ms, distrusts_copies| {
-            let (range, fallback) = (Some(5..100), Some((20, 1000)));
-            let origin = Origin::Own { committed_ms };
-            Settlement { range, fallback, distrusts_copies, ..Settlement::default() }
-                .of(&Held::new(60..60, String::new(), origin))
-        };
-        assert_eq!(settled(999, false), Some(Write::Copy(20, String::new())));
-        assert_eq!(settled(999, true), Some(Write::Copy(5, String::new())));
-        assert_eq!(settled(1000, false), None);
-    }
-
-    #[test]
-    fn a_drill_is_undone_in_the_partitions_without_a_position_on_the_source() {
-        let origin = Origin::Own { committed_ms: 1 };
-        let own = |name: &str| ((name.to_owned(), 1), Held::new(60..60, String::new(), origin));
-        let held = Holdings { is_share: false, positions: [own("t"), own("other")].into() };
-        let view = View {
-            source: &at(0),
-            uncommitted: &BTreeSet::new(),
-            safe: None,
-            held: &held,
-            fallback: &Fallback::new(),
-            activity: Some(Activity::FINAL),
-            changed_ms: 0,
-            deletes: true,
-        };
-        let deleted = |name: &str| ((name.to_owned(), 1), Write::Delete);
-        assert_eq!(view.plan(|_| None).writes[1..], [deleted("other"), deleted("t")]);
-        let view = View { activity: Some(Activity { after_ms: 2, by_ms: 3 }), ..view };
-        assert_eq!(view.plan(|_| None).writes[1..], [deleted("t")], "it may have moved in part");
+        assert_eq!([2, 7, 12].map(|offset| after(Some((offset, Origin::Link)), false)), [5, 7, 9]);
+        assert_eq!(after(None, false), 5);
+        assert_eq!(after(Some((7, Origin::Own)), false), 5);
+        assert_eq!(after(Some((7, Origin::Link)), true), 5);
     }
 }

@@ -1,144 +1,109 @@
-//! Reads each group on the source and in this cluster, and notices when it is active on the source.
+//! Reads the source's groups that this node coordinates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use jangbu_base::config::links::selects_group;
-use jangbu_broker::now_ms;
+use jangbu_base::protocol::link_findings::{Cause, Finding, finding};
 use jangbu_controller::Topic;
-use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Origin, Place, Positions};
+use jangbu_controller::links::{Claim, is_locked};
+use jangbu_coordinator::groups::copies::{Holdings, Mirrors, Place};
 use jangbu_coordinator::groups::find_or_create;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use super::ahead::Known;
-use super::barrier::Ranges;
-use super::plan::{Activity, Fallback, Plan, View};
-use super::{Memory, PARALLEL_MAX, id_of};
-use crate::layout;
+use super::plan::Wanted;
+use super::{PARALLEL_MAX, POLL, WAIT, by_name, failure};
 use crate::runner::Runner;
 use crate::source::{Group, Result, Source};
 
-/// Up to this many partitions, a promotion also looks for a group's first offset in an open transaction.
-const ASKED_MAX: usize = 1000;
-
-/// A group on the source.
-#[derive(Debug, Default)]
-pub(super) struct Seen {
-    positions: Positions,
-    read_ms: i64,
-    /// Until the positions here have followed it.
-    pub(super) activity: Option<Activity>,
-    /// A share group's own positions here, and since when it has had them.
-    own: (Vec<i64>, i64),
-}
-
-/// One group on both sides.
-#[derive(Clone)]
+/// One group of the source.
 pub(super) struct Read {
-    pub(super) group: Group,
-    pub(super) held: Holdings,
-    pub(super) source: Positions,
-    pub(super) fallback: Fallback,
-    pub(super) uncommitted: BTreeSet<Place>,
-    pub(super) activity: Option<Activity>,
-    pub(super) changed_ms: i64,
-    pub(super) deletes: bool,
+    pub(super) id: String,
+    /// `None` if the source has not listed it.
+    pub(super) is_share: Option<bool>,
+    pub(super) wanted: Wanted,
+    /// The records that a share group has parked.
+    parked: u64,
 }
 
-/// The groups of this node.
+/// The groups of this node, with their positions in `topics`.
 #[derive(Default)]
 pub(super) struct Reads {
-    pub(super) mirrors: Mirrors,
+    /// Those of the link whose offsets stand for the same records on the source.
+    pub(super) topics: Mirrors,
     pub(super) groups: Vec<Read>,
-    /// Those that could not be read, with the reason.
-    pub(super) failed: Vec<(String, String)>,
+    /// For those that could not be read.
+    pub(super) failed: Vec<Finding>,
 }
 
 impl Read {
-    pub(super) fn plan(
-        &self,
-        mirrors: &Mirrors,
-        safe: Option<&Positions>,
-        ranges: &Ranges,
-    ) -> Plan {
-        let Self { ref source, ref uncommitted, ref held, activity, changed_ms, deletes, .. } =
-            *self;
-        let fallback = &self.fallback;
-        let view =
-            View { source, uncommitted, safe, held, fallback, activity, changed_ms, deletes };
-        view.plan(|place| ranges.get(&id_of(mirrors, place)?).cloned())
+    /// Whether it has nothing left in the link's topics, on either cluster.
+    pub(super) fn is_gone(&self, held: &Holdings) -> bool {
+        let is_unread = self.wanted.places().is_empty() && held.positions.is_empty();
+        is_unread && (self.is_share.is_none() || !held.has_others)
+    }
+
+    pub(super) fn parked(&self) -> Option<Finding> {
+        let Self { id, parked, .. } = self;
+        let detail = format!("share group {id} has {parked} parked records, which are not copied");
+        let remedy = "redrive them on the source with `jangbu group redrive`";
+        (*parked > 0).then(|| finding(Cause::ParkedRecords, id, &detail, remedy))
+    }
+}
+
+impl Reads {
+    /// The mirrors, or the promoted topics, that a group reads on the source.
+    pub(super) fn topics_of(&self, read: &Read, is_mirror: bool) -> Vec<String> {
+        let mut names = Vec::from_iter(read.wanted.places().into_iter().map(|(name, _)| name));
+        names.dedup();
+        names.into_iter().filter(|it| self.topics[*it].is_mirror() == is_mirror).cloned().collect()
     }
 }
 
 impl Runner {
-    /// All groups of the source.
+    /// The selected groups of the source.
     pub(crate) async fn listed_groups(&self) -> Result<Vec<Group>> {
         if self.link.spec.skips_groups {
             return Ok(Vec::new());
         }
         let listed = self.source().await?.groups().await;
-        listed.map_err(|reason| format!("cannot list the source's groups: {reason}"))
+        let mut listed = listed.map_err(|reason| format!("cannot list the groups: {reason}"))?;
+        listed.retain(|group| selects_group(&self.link.spec, &group.id));
+        Ok(listed)
     }
 
-    /// The groups that this node coordinates, with those that have copies although the source no longer lists them.
-    fn own_groups(
-        &self,
-        memory: &mut Memory,
-        mirrors: &Mirrors,
-        listed: Vec<Group>,
-        read_ms: i64,
-    ) -> BTreeMap<String, Group> {
-        let coordinator = &self.node.coordinators.groups;
-        let ahead = self.groups_ahead();
-        let mut groups: BTreeMap<_, _> = listed.into_iter().map(|it| (it.id.clone(), it)).collect();
-        for (id, held) in coordinator
-            .holdings(mirrors)
-            .into_iter()
-            .filter(|(id, _)| selects_group(&self.link.spec, id))
-        {
-            // A list omits the groups of a broker that is down.
-            let is_known = ahead.iter().any(|(group, _)| *group == id)
-                || held.positions.values().any(|it| it.origin == Origin::Link);
-            if !held.is_share && is_known {
-                groups.entry(id.clone()).or_insert(Group { id, ..Group::default() });
-            } else if !groups.contains_key(&id) {
-                self.following.fallbacks.lock().insert(id.clone(), Known::default());
-                // So that its first commit on the source counts as activity.
-                memory.seen.entry(id).or_default().read_ms = read_ms;
+    fn has_loading_shard(&self, offsets: &Topic) -> bool {
+        let (broker, led) = (self.broker(), self.node.coordinators.groups.led_shards());
+        let mut others = (0..).zip(&offsets.partitions).filter(|(index, _)| !led.contains(index));
+        others.any(|(_, it)| broker.leader_of(it.group).is_none_or(|it| it.broker == broker.id()))
+    }
+
+    /// Reading a group fails while a transaction has one of its positions in the topics `stable` pending.
+    pub(super) async fn read_groups(&self, listed: Vec<Group>, stable: &Mirrors) -> Result<Reads> {
+        let (coordinator, mut topics) = (&self.node.coordinators.groups, by_name(self.topics(&[])));
+        if !listed.is_empty() && !topics.is_empty() {
+            let created = find_or_create(self.broker()).await;
+            let offsets = created.map_err(|code| format!("cannot store group offsets: {code}"))?;
+            // The round would miss the groups of a coordinator that is still loading.
+            let deadline = Instant::now() + WAIT;
+            while self.has_loading_shard(&offsets) && Instant::now() < deadline {
+                sleep(POLL / 10).await;
             }
         }
-        groups.retain(|id, _| coordinator.coordinates(id));
-        groups
-    }
-
-    /// Reads the selected groups that this node coordinates.
-    pub(super) async fn read_groups(
-        &self,
-        memory: &mut Memory,
-        mut mirrors: Mirrors,
-        mut listed: Vec<Group>,
-        is_final: bool,
-    ) -> Result<Reads> {
-        let coordinator = &self.node.coordinators.groups;
-        listed.retain(|group| selects_group(&self.link.spec, &group.id));
-        if mirrors.is_empty() {
-            return Ok(Reads::default());
-        } else if !listed.is_empty() {
-            find_or_create(self.broker())
-                .await
-                .map_err(|code| format!("cannot store group offsets: {code}"))?;
+        let mut groups: BTreeMap<_, _> =
+            listed.into_iter().map(|it| (it.id.clone(), (it, true))).collect();
+        // A list omits the groups of a broker that is down.
+        let is_open = |claim: Claim| is_locked(claim) || claim == Claim::Shared;
+        for (id, _) in self.claims().into_iter().filter(|(_, it)| is_open(it.state())) {
+            let is_share = coordinator.describe_share(&id).is_ok();
+            groups.entry(id.clone()).or_insert((Group { id, is_share, has_members: false }, false));
         }
-        let (source, read_ms) = (self.source().await?, now_ms());
-        let groups = self.own_groups(memory, &mirrors, listed, read_ms);
-        memory
-            .seen
-            .retain(|id, seen| groups.contains_key(id) || seen.read_ms == read_ms || is_final);
-        let is_seen = |id: &String| groups.contains_key(id) || memory.seen.contains_key(id);
-        self.following.fallbacks.lock().retain(|id, _| is_seen(id));
-        let known = &mirrors;
-        let source = &*source;
-        let read = |group: Group| async move {
-            (read_group(source, &group, known, is_final).await, group)
+        groups.retain(|id, _| selects_group(&self.link.spec, id) && coordinator.coordinates(id));
+        let source = &*self.source().await?;
+        let read = |(group, is_listed): (Group, bool)| async move {
+            let read = read_group(source, &group, stable).await;
+            let read = read.map_err(|reason| failure(&group.id, &reason))?;
+            Ok(Read { is_share: read.is_share.filter(|_| is_listed), ..read })
         };
         let found: Vec<_> =
             stream::iter(groups.into_values()).map(read).buffered(PARALLEL_MAX).collect().await;
@@ -147,108 +112,55 @@ impl Runner {
         }
         // Afterwards, because the positions may be those of a new topic with an old name.
         let layout = self.layout(Instant::now()).await?;
-        let is_current = |topic: &Topic| {
-            self.broker().topic(&topic.name).is_some_and(|it| it.id == topic.id && it.is_mirror())
-        };
-        mirrors.retain(|_, topic| is_current(topic) && layout.source_of(topic).is_some());
-        let (mut holdings, mut reads) =
-            (coordinator.holdings(&mirrors), Reads { mirrors, ..Reads::default() });
-        for (found, group) in found {
-            let (mut source, mut uncommitted) = match found {
-                Ok(found) => found,
-                Err(reason) => {
-                    reads.failed.push((group.id, reason));
-                    continue;
-                }
-            };
-            let activity = memory.note(&group.id, (&source, &uncommitted), &reads.mirrors, read_ms);
-            source.retain(|place, _| id_of(&reads.mirrors, place).is_some());
-            uncommitted.retain(|place| {
-                id_of(&reads.mirrors, place).is_some() && !source.contains_key(place)
-            });
-            let held = Holdings {
-                is_share: group.is_share,
-                ..holdings.remove(&group.id).unwrap_or_default()
-            };
-            let changed_ms = memory.note_own(&group.id, &held);
-            let deletes = !group.is_share && (is_final || !group.has_members);
-            let fallback =
-                self.following.fallbacks.lock().get(&group.id).map(|it| it.fallback.clone());
-            reads.groups.push(Read {
-                fallback: fallback.unwrap_or_default(),
-                group,
-                held,
-                source,
-                uncommitted,
-                activity,
-                changed_ms,
-                deletes,
-            });
+        let now = by_name(self.topics(&[]));
+        topics.retain(|name, old| {
+            let same = now.get(name).filter(|it| it.id == old.id && layout.source_of(it).is_some());
+            same.inspect(|it| old.clone_from(it))
+                .is_some_and(|it| it.mirror.iter().all(|it| !it.has_diverged))
+        });
+        let mut reads = Reads { topics, ..Reads::default() };
+        for found in found {
+            match found {
+                Ok(read) => reads.groups.push(narrowed(read, &reads.topics)),
+                Err(failure) => reads.failed.push(failure),
+            }
         }
         Ok(reads)
     }
 }
 
-impl Memory {
-    /// Remembers a group's positions on the source, and returns whether it has committed in a mirrored partition, or is reading one.
-    fn note(
-        &mut self,
-        group: &str,
-        (positions, assigned): (&Positions, &BTreeSet<Place>),
-        mirrors: &Mirrors,
-        read_ms: i64,
-    ) -> Option<Activity> {
-        let activity = self.seen.get(group).and_then(|seen| {
-            let has_moved = |(place, (offset, _)): (&Place, &(i64, String))| {
-                mirrors.contains_key(&place.0)
-                    && seen.positions.get(place).is_none_or(|(old, _)| old != offset)
-            };
-            let new = Activity { after_ms: seen.read_ms, by_ms: now_ms() };
-            let is_reading = assigned.iter().any(|(name, _)| mirrors.contains_key(name));
-            (is_reading || positions.iter().any(has_moved)).then_some(new).or(seen.activity)
-        });
-        let seen = self.seen.entry(group.to_owned()).or_default();
-        seen.positions.clone_from(positions);
-        (seen.read_ms, seen.activity) = (read_ms, activity);
-        activity
-    }
-
-    /// Returns a time just before the round that first saw a share group's own positions as they are; 0 for other groups.
-    fn note_own(&mut self, group: &str, held: &Holdings) -> i64 {
-        let Some(seen) = self.seen.get_mut(group).filter(|_| held.is_share) else { return 0 };
-        let own = held.positions.values().filter(|it| matches!(it.origin, Origin::Own { .. }));
-        let own: Vec<_> = own.flat_map(|it| [it.offset, it.end]).collect();
-        if seen.own.0 != own {
-            seen.own = (own, seen.read_ms - 1);
+/// Leaves the positions in `topics`. Beyond the cut of a promoted one, the source has other records.
+fn narrowed(mut read: Read, topics: &Mirrors) -> Read {
+    let limit = |(name, index): &Place| {
+        let topic = topics.get(name).filter(|it| it.partition(*index).is_some())?;
+        match topic.mirror.as_ref().filter(|_| !topic.is_mirror()) {
+            Some(mirror) => Some(mirror.cuts.get(usize::try_from(*index).ok()?)?.offset),
+            None => Some(i64::MAX),
         }
-        seen.own.1
-    }
+    };
+    read.wanted.assigned.retain(|place| limit(place).is_some());
+    read.wanted.positions.retain(|place, (offset, _)| {
+        limit(place).inspect(|limit| *offset = (*offset).min(*limit)).is_some()
+    });
+    read
 }
 
-/// A group's positions, and the partitions of its members. With `is_final`, it fails while a transaction has a position in one of
-/// `mirrors` pending.
-async fn read_group(
+pub(super) async fn read_group(
     source: &dyn Source,
     group: &Group,
-    mirrors: &Mirrors,
-    is_final: bool,
-) -> Result<(Positions, BTreeSet<Place>)> {
-    let mut positions = source.positions(group).await?;
-    if !is_final {
-        let assigned = if group.has_members {
-            source.assignment(group).await.unwrap_or_default()
-        } else {
-            Vec::new()
-        };
-        return Ok((positions, assigned.into_iter().collect()));
+    stable: &Mirrors,
+) -> Result<Read> {
+    let Group { id, is_share, has_members } = group.clone();
+    let mut wanted =
+        Wanted { positions: source.positions(group).await?, has_members, ..Wanted::default() };
+    if has_members {
+        wanted.assigned.extend(source.assignment(group).await.unwrap_or_default());
     }
-    let all = mirrors.iter().flat_map(|(name, it)| layout::places(name, it.partitions.len()));
-    let mut places: Vec<_> = all.take(ASKED_MAX + 1).collect();
-    if places.len() > ASKED_MAX {
-        places = positions.keys().filter(|(name, _)| mirrors.contains_key(name)).cloned().collect();
+    let places = wanted.places().into_iter().filter(|(name, _)| stable.contains_key(name));
+    let places = Vec::from_iter(places.cloned());
+    if !is_share && !places.is_empty() {
+        wanted.positions.extend(source.stable_positions(group, &places).await?);
     }
-    if !group.is_share && !places.is_empty() {
-        positions.extend(source.stable_positions(group, &places).await?);
-    }
-    Ok((positions, BTreeSet::new()))
+    let parked = if is_share { source.parked(group).await? } else { 0 };
+    Ok(Read { id, is_share: Some(is_share), wanted, parked })
 }

@@ -227,10 +227,6 @@ impl Source for Fake {
         self.call(|_| Vec::new()).await
     }
 
-    async fn hides_group(&self, _: &str) -> Result<bool> {
-        self.call(|_| false).await
-    }
-
     async fn group_configs(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
         self.call(|_| BTreeMap::new()).await
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use jangbu_cli::backup::TopicRestoreArgs;
-use jangbu_client::{Client, Error, ErrorCode, Position, TopicPartition};
+use jangbu_client::{Client, Error, ErrorCode, Position, TopicPartition, links};
 use jangbu_terminal::output;
 use jangbu_terminal::timestamp::Timestamp;
 use serde_json::{Value, json};
@@ -182,6 +182,7 @@ impl Group {
         if offsets.iter().any(|(place, offset)| ends.get(place).is_none_or(|end| offset > end)) {
             return Err(format!("{topic} ends before that; was it restored from this point?"));
         }
+        links::check_group(client, &self.name).await.map_err(|error| error.to_string())?;
         let set = match self.is_queue {
             true => client.reset_share_offsets(&self.name, &offsets).await,
             false => client.commit_offsets(&self.name, &offsets).await,

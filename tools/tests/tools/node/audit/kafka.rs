@@ -1,15 +1,13 @@
 //! The Kafka port.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
-use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{self as kafka, ApiKey, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::messages::{self as kafka, ApiKey};
+use kafka_protocol::protocol::Request;
 
 use super::Site;
 use crate::harness::until;
+use crate::requests::{self, exchange, request, text};
 
 /// The APIs that only read.
 const READS: &[i16] = &[
@@ -23,49 +21,8 @@ const INERT: i16 = 34;
 /// These need an older release or a second history: `node/released.rs` and `recover/old_copies.rs` check their events.
 const ELSEWHERE: [i16; 2] = [57, 10_004];
 
-/// A default request, but for `field = value;` and `list { .. }`, which adds one item to a list.
-macro_rules! request {
-    ($request:ident { $($fields:tt)+ }) => {{
-        let mut request = kafka::$request::default();
-        request!(@fill request, $($fields)+);
-        request
-    }};
-    (@fill $part:expr,) => {};
-    (@fill $part:expr, $field:ident = $value:expr; $($rest:tt)*) => {
-        $part.$field = $value;
-        request!(@fill $part, $($rest)*);
-    };
-    (@fill $part:expr, $list:ident { $($fields:tt)* } $($rest:tt)*) => {
-        $part.$list.push(Default::default());
-        request!(@fill $part.$list[0], $($fields)*);
-        request!(@fill $part, $($rest)*);
-    };
-}
-
-fn text<Name: From<StrBytes>>(text: &'static str) -> Name {
-    StrBytes::from_static_str(text).into()
-}
-
-fn exchange(site: &Site, (key, version, header_version): (i16, i16, i16), body: &[u8]) -> Bytes {
-    let mut frame = BytesMut::new();
-    let header =
-        RequestHeader::default().with_request_api_key(key).with_request_api_version(version);
-    header.encode(&mut frame, header_version).unwrap();
-    let mut stream = TcpStream::connect(site.node.kafka()).unwrap();
-    let mut size = u32::try_from(frame.len() + body.len()).unwrap().to_be_bytes();
-    stream.write_all(&[&size, &frame[..], body].concat()).unwrap();
-    stream.read_exact(&mut size).unwrap();
-    let mut response = vec![0; u32::from_be_bytes(size) as usize];
-    stream.read_exact(&mut response).unwrap();
-    response.into()
-}
-
 fn ask<R: Request>(site: &Site, request: &R, version: i16) -> R::Response {
-    let mut body = BytesMut::new();
-    request.encode(&mut body, version).unwrap();
-    let mut response = exchange(site, (R::KEY, version, R::header_version(version)), &body);
-    ResponseHeader::decode(&mut response, R::Response::header_version(version)).unwrap();
-    R::Response::decode(&mut response, version).unwrap()
+    requests::ask(site.node.kafka(), request, version)
 }
 
 struct Walk {
@@ -93,7 +50,7 @@ impl Walk {
 
     #[track_caller]
     fn raw(&mut self, key: i16, action: &str, body: &[u8]) {
-        self.site.expect(action, |site| exchange(site, (key, 0, 2), body));
+        self.site.expect(action, |site| exchange(site.node.kafka(), (key, 0, 2), body));
         self.covered.insert(key);
     }
 

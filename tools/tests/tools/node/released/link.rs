@@ -39,6 +39,7 @@ fn the_link_of_0_5_0_continues_at_the_new_address_of_its_source() {
         let has_position = ask(&node, "group describe classic")[0]["lag"] == 0;
         (has_record && has_position && ask(&node, "acl list").is_empty()).then_some(())
     });
+    assert_eq!(ask(&node, "group describe classic")[0]["link"], "main");
     drop(node);
     assert_verifies(&data);
 }
@@ -52,6 +53,8 @@ fn the_backup_of_0_5_0_restores_mirrors_that_can_fail_over() {
     node.ok(&["link", "failover", "main"]);
     node.ok_with(&["produce", "hourly"], "after the failover\n");
     assert_eq!(node.ok(&["consume", "hourly", "--offset", "10"]), "after the failover\n");
+    let rest = node.ok(&["consume", "hourly", "--group", "classic", "--count", "9"]);
+    assert!(rest.ends_with("after the failover\n"), "{rest}");
     drop(node);
     assert_verifies(&fixture.path("restored"));
 }

@@ -27,7 +27,12 @@ fn sides<'a>(spec: &'a Spec, source: &[Acl]) -> Sides<'a> {
         source: source.iter().cloned().collect(),
         local: BTreeSet::new(),
         owned: BTreeSet::new(),
-        kept: BTreeSet::new(),
+        of_others: BTreeSet::new(),
+        released: BTreeSet::new(),
+        mirrored_groups: BTreeSet::new(),
+        administrators: BTreeSet::new(),
+        waivers: Vec::new(),
+        has_schemas: true,
         mirrors: ["a1", "a2"].map(str::to_owned).into(),
         promoted: BTreeSet::new(),
         is_reversal: false,
@@ -38,8 +43,10 @@ fn sides<'a>(spec: &'a Spec, source: &[Acl]) -> Sides<'a> {
 /// Returns the number of findings.
 fn round(sides: &mut Sides<'_>) -> usize {
     let plan = sides.plan();
-    sides.kept.extend(plan.keep);
-    sides.kept.retain(|item| !plan.release.contains(item));
+    sides.released.extend(plan.remember);
+    sides.released.retain(|acl| !plan.forget.contains(acl));
+    sides.owned.extend(plan.adopt);
+    sides.owned.retain(|acl| !plan.release.contains(acl));
     for acl in plan.create {
         if sides.local.insert(acl.clone()) {
             sides.owned.insert(acl);
@@ -65,33 +72,24 @@ fn a_promoted_topic_keeps_its_acls_and_its_revocations() {
     let mut sides = sides(&spec, &[own.clone(), prefix, group.clone(), intern.clone(), other]);
     round(&mut sides);
     sides.promoted.extend(sides.mirrors.take("a1"));
+    round(&mut sides);
+    assert!(!sides.owned.contains(&intern), "it can be revoked here");
     sides.local.remove(&intern);
     sides.source = [intern].into();
-    assert_eq!(round(&mut sides), 2, "what stays is listed");
+    assert_eq!(round(&mut sides), 0);
     assert_eq!(sides.local, [own, grant("audit", ResourceType::Topic, "a1"), group].into());
 }
 
 #[test]
-fn a_grant_of_both_clusters_stays_but_its_revocation_is_listed() {
+fn a_grant_on_a_mirror_is_the_sources_or_an_administrators_or_is_listed() {
     let (spec, both) = (Spec::default(), grant("ada", ResourceType::Topic, "a1"));
     let mut sides = sides(&spec, std::slice::from_ref(&both));
-    sides.local.insert(both.clone());
-    assert_eq!(round(&mut sides), 0);
+    let own = ["a2", "local"].map(|name| grant("eve", ResourceType::Topic, name));
+    sides.local.extend(own.iter().chain([&both]).cloned());
+    assert_eq!((sides.plan().exposed, round(&mut sides)), (["a2".to_owned()].into(), 1));
     sides.source.clear();
-    assert_eq!((round(&mut sides), sides.local.contains(&both)), (1, true));
-    sides.local.clear();
-    assert_eq!((round(&mut sides), sides.kept.len()), (0, 0));
-}
-
-#[test]
-fn an_own_grant_on_a_mirror_is_listed_unless_an_administrator_has_it() {
-    let spec = Spec::default();
-    let mut sides = sides(&spec, &[]);
-    sides.local.extend(["a1", "local"].map(|name| grant("eve", ResourceType::Topic, name)));
-    assert_eq!(round(&mut sides), 1);
-    let on_cluster = grant("eve", ResourceType::Cluster, "kafka-cluster");
-    sides.local.insert(Acl { operation: Operation::All, ..on_cluster });
-    assert_eq!(round(&mut sides), 0);
+    sides.administrators.insert("User:eve".to_owned());
+    assert_eq!((round(&mut sides), sides.local), (0, own.into()));
 }
 
 #[test]
@@ -131,7 +129,7 @@ proptest! {
                     let (owned, late) = take_over(&spec, &sides.mirrors, &sides.source, &sides.owned);
                     std::mem::swap(&mut sides.source, &mut sides.local);
                     sides.owned = owned.into_iter().collect();
-                    sides.kept = late.into_iter().map(Item::RevokedAcl).collect();
+                    sides.released = late.into_iter().collect();
                     active = 1 - active;
                     round(&mut sides);
                 }

@@ -45,8 +45,11 @@ fn filtered() -> Spec {
     Spec { topics, groups, ..Spec::default() }
 }
 
+/// The source's ACLs that a finding names.
 fn listed(sides: &Sides<'_>) -> BTreeSet<String> {
-    sides.plan().findings.into_iter().map(|it| it.name).collect()
+    let details = Vec::from_iter(sides.plan().findings.into_iter().map(|it| it.detail));
+    let all = sides.source.iter().chain(&sides.local).map(ToString::to_string);
+    all.filter(|acl| details.iter().any(|it| it.starts_with(&format!("the ACL {acl} ")))).collect()
 }
 
 #[test]
@@ -66,10 +69,7 @@ fn a_denial_stays_with_the_grants_of_moved_applications_in_any_order_of_removal(
             sides.source.remove(&all[index]);
             round(&mut sides);
         }
-        assert_eq!((&sides.local, listed(&sides).len()), (&all.clone().into(), 3));
-        sides.local.remove(&all[1]);
-        round(&mut sides);
-        assert_eq!(sides.local, [all[0].clone()].into(), "the denial goes with the grant");
+        assert_eq!((&sides.local, sides.owned.len()), (&all.clone().into(), 0));
     }
 }
 
@@ -180,8 +180,8 @@ fn check_round(sides: &mut Sides<'_>) {
     let (before, plan) = (allowed_by_copies(sides), sides.plan());
     assert!(plan.create.is_sorted_by_key(is_grant), "denials come first");
     assert!(plan.delete.is_sorted_by_key(|acl| !is_grant(acl)), "denials go last");
+    let names = listed(sides);
     round(sides);
-    let names: BTreeSet<_> = plan.findings.into_iter().map(|it| it.name).collect();
     let excused = denied(sides.source.iter().filter(|acl| names.contains(&acl.to_string())));
     let (forbidden, after) = (denied(sides.source.iter()), allowed_by_copies(sides));
 
