@@ -43,6 +43,14 @@ pub struct Skipped {
     pub is_clash: bool,
 }
 
+#[derive(Default)]
+pub(crate) struct Options {
+    /// Nothing is written.
+    pub(crate) is_dry: bool,
+    /// The subjects of promoted topics, in which no deletion is followed.
+    pub(crate) lasting: BTreeSet<String>,
+}
+
 /// Makes `target`, which must be a link's own registry, follow `source`. No id stops resolving or changes its meaning.
 ///
 /// `source_owns` is asked about the subjects that the target has. Those that it owns are replaced and soft-deleted as the
@@ -55,7 +63,7 @@ pub fn follow<'a>(
     target: &'a Registry,
     source_owns: &'a dyn Fn(&str) -> bool,
 ) -> LocalBoxFuture<'a, anyhow::Result<Copied>> {
-    Box::pin(round::run(source, target, source_owns, false))
+    Box::pin(async move { round::run(source, target, source_owns, &Options::default()).await })
 }
 
 /// A client for this node's registry, with an empty cache.
@@ -65,19 +73,19 @@ pub(crate) fn own(node: &Arc<dyn InProcess>) -> Result<Registry> {
     Registry::with_security(config, security).map_err(|error| error.to_string())
 }
 
-/// Runs [`follow`] without changing the subjects in `kept`, or with `is_dry` any.
+/// Runs [`follow`] without changing the subjects in `kept`.
 pub(crate) async fn copy(
     source: Registry,
     target: Registry,
     kept: Option<BTreeSet<String>>,
-    is_dry: bool,
+    options: Options,
 ) -> Result<Copied> {
     let ((mut sender, copied), runtime) = (oneshot::channel(), Handle::current());
     // The future parses schemas and is not `Send`, so it gets a thread, until the caller stops waiting.
     spawn_blocking(move || {
         runtime.block_on(async {
             tokio::select! {
-                copied = follow_unless_kept(&source, &target, kept, is_dry) => drop(sender.send(copied)),
+                copied = follow_unless_kept(&source, &target, kept, &options) => drop(sender.send(copied)),
                 () = sender.closed() => {}
             }
         });
@@ -90,17 +98,17 @@ async fn follow_unless_kept(
     source: &Registry,
     target: &Registry,
     kept: Option<BTreeSet<String>>,
-    is_dry: bool,
+    options: &Options,
 ) -> anyhow::Result<Copied> {
     let source_owns = |subject: &str| kept.as_ref().is_some_and(|kept| !kept.contains(subject));
-    let copied = Box::pin(round::run(source, target, &source_owns, is_dry)).await?;
+    let copied = Box::pin(round::run(source, target, &source_owns, options)).await?;
     let lags = |subject: &str| {
         copied.skipped.contains_key(subject) && copied.own.iter().all(|it| it != subject)
     };
     if kept.is_some() || !copied.skipped.keys().any(|it| lags(it)) {
         return Ok(copied);
     }
-    Box::pin(round::run(source, target, &lags, is_dry)).await
+    Box::pin(round::run(source, target, &lags, options)).await
 }
 
 /// Whether `registry` has a schema, even one that the caller may not read.

@@ -116,7 +116,7 @@ pub fn check_waivers(waivers: &[String]) -> Result<(), String> {
 /// Turns the waived findings into notices, removes duplicates, and puts the most severe first.
 pub fn ranked(mut findings: Vec<Finding>, waivers: &[String]) -> Vec<Finding> {
     for it in findings.iter_mut().filter(|it| is_waived(waivers, it.cause(), &it.name)) {
-        it.is_waived = true;
+        (it.is_waived, it.remedy) = (true, "none while it is waived".to_owned());
         it.set_severity(Severity::Notice);
     }
     let rank = |it: &Finding| (it.severity() == Severity::Notice, it.kind, it.cause);

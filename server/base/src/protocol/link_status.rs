@@ -165,7 +165,8 @@ fn promoted_findings(topic: &TopicStatus) -> impl Iterator<Item = Finding> {
     let name = &topic.name;
     let stranded = stranded_text(topic).map(|text| {
         let detail = format!("topic {name} is written on both sides: {text}");
-        finding(Cause::StrandedRecords, name, &detail, "move its producers here")
+        let remedy = "move its producers here; `jangbu link reverse --set-aside` keeps the records";
+        finding(Cause::StrandedRecords, name, &detail, remedy)
     });
     let missed = |it: &PartitionStatus| {
         let cut: &Cut = it.cut.as_ref()?;

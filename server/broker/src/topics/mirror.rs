@@ -94,7 +94,8 @@ fn acl_links(image: &Data) -> impl Iterator<Item = (&str, &Link)> {
 /// Refuses to remove a copied ACL.
 pub(crate) fn check_removal(broker: &Broker, acls: &[&Acl]) -> Result<(), Refusal> {
     acl_links(&broker.controller.image()).try_for_each(|(name, link)| {
-        let (owned, remedy) = (owned_acls(link), "remove it on the source, or add a denial here");
+        let (owned, remedy) =
+            (owned_acls(link), "remove it on the source; a denial added here overrides a grant");
         let refuse = |acl| Err(owned_by(name, format_args!("the ACL {acl}"), remedy));
         acls.iter().find(|acl| owned.contains(acl)).map_or(Ok(()), refuse)
     })

@@ -141,7 +141,7 @@ impl Runner {
         let groups = async {
             let mut findings = self.unmatched_groups(&self.listed_groups().await?);
             if self.is_upgraded() {
-                let (kind, own) = (Kind::CheckGroups(request.clone()), self.shared_groups());
+                let (kind, own) = (Kind::CheckGroups(request.clone()), self.check_draft_groups());
                 for response in peer::call_all(self.broker(), kind, COMPARISON_TIMEOUT, own).await {
                     findings.extend(response?.findings);
                 }

@@ -82,7 +82,10 @@ impl Runner {
         }
         warnings.extend(self.promotion_warnings(request, &unchecked));
         if is_dry {
-            warnings.extend(lag.map(|it| format!("the promotion would wait: {it}")));
+            let wait = |it| {
+                finding(Cause::Lagging, "", &format!("the promotion would wait: {it}"), "wait")
+            };
+            status.findings.extend(lag.map(wait));
             let (findings, links) = (status.findings.clone(), vec![status]);
             return Ok(Response { findings, links, warnings, ..Response::default() });
         }
@@ -104,10 +107,10 @@ impl Runner {
         self.wait_until_promoted(names).await?;
         self.set_claims(&request.groups, Claim::Taken).await?;
         findings.extend(self.hand_over().await);
+        findings.retain(|it| it.cause() != Cause::MirroredGroup);
         if !names.is_empty() {
             // The next round hands over the ACLs, and lists the groups that stay mirrored.
             let later = self.review(names, review::BRIEF).await.findings.into_iter();
-            findings.retain(|it| it.cause() != Cause::MirroredGroup);
             findings.extend(later.filter(|it| it.cause() == Cause::MirroredGroup));
         }
         if is_reversal(request) {
@@ -124,8 +127,9 @@ impl Runner {
         earlier.retain(|it| is_failed_over(it) && !is_reversal(request));
         let earlier =
             earlier.iter().map(|it| (it, "was failed over earlier, and may lack records"));
-        let unchecked =
-            unchecked.iter().map(|it| (it, "is excluded or failed, and stays as it is"));
+        let unchecked = unchecked
+            .iter()
+            .map(|it| (it, "is excluded or failed, so it is made writable unchecked"));
         let named = earlier.take(NAMED_MAX).chain(unchecked);
         let texts = named.map(|(topic, text)| format!("topic {} {text}", topic.name));
         texts.chain(self.retention_warnings(&request.topics)).collect()
@@ -190,7 +194,7 @@ impl Runner {
         if lag.is_none() && found.is_empty() && obstructed(&findings).is_none() {
             match self.copy_groups_everywhere(request).await {
                 Ok(copied) => (verdict.warnings, found) = (copied.warnings, copied.findings),
-                Err(reason) => lag = Some(reason),
+                Err(reason) => (lag, found) = (Some(reason), self.blocking_topics().await),
             }
         }
         verdict.warnings.extend(self.access_warnings(&mirrored).await);
@@ -215,6 +219,13 @@ impl Runner {
         all.extend(found.into_iter().chain(open).filter(|it| concerns(it, names)).chain(current));
         *all = ranked(std::mem::take(all), &self.waivers(&[]));
         Ok(Verdict { mirrors: last, lag, ..verdict })
+    }
+
+    /// What holds positions back until the operator acts, whichever topics are promoted.
+    async fn blocking_topics(&self) -> Vec<Finding> {
+        let mut found = self.status(&[]).await.findings;
+        found.retain(|it| it.kind() == FindingKind::Topic && it.severity() == Severity::Obstacle);
+        found.into_iter().map(|it| Finding { topics: Vec::new(), ..it }).collect()
     }
 
     /// The mirrors among `names` that must lack nothing, with all of the source's topics and partitions; their ends on the source;

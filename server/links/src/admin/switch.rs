@@ -6,12 +6,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jangbu_base::protocol::link_findings::{Cause, ranked};
+use jangbu_base::protocol::link_findings::{Cause, Severity, ranked};
 use jangbu_base::protocol::link_status;
 use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::request::Action;
 use jangbu_base::protocol::proto::links::{
-    Finding, PartitionStatus, PeerResponse, Request, Response, State,
+    Finding, PartitionStatus, PeerResponse, Request, Response, State, TopicStatus,
 };
 use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::now_ms;
@@ -22,7 +22,7 @@ use jangbu_coordinator::schemas;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{not_yet, of_controller, review};
+use super::{NAMED_MAX, not_yet, of_controller, review};
 use crate::follow::{Part, pending_handover};
 use crate::peer;
 use crate::runner::{Runner, replacement, state_of};
@@ -49,7 +49,7 @@ impl Runner {
         let mut status =
             if is_dry { self.review(names, review::BRIEF).await } else { self.status(names).await };
         self.check_names(names)?;
-        let (warnings, ends_link) =
+        let (mut warnings, ends_link) =
             (self.retention_warnings(names), names.is_empty() && !self.is_ended());
         if !is_dry && self.is_upgraded() {
             // The coordinators need them, also after a restart.
@@ -66,6 +66,17 @@ impl Runner {
         let (preview, _) = self.settle_everywhere(request).await;
         let mut findings = ranked([status.findings, preview.findings].concat(), &request.waivers);
         if is_dry {
+            let is_open =
+                |it: &&TopicStatus| it.partitions.iter().any(|it| it.has_open_transaction);
+            let open = status
+                .topics
+                .iter()
+                .filter(|it| !link_status::is_decided(it.state()))
+                .filter(is_open);
+            let aborts = |it: &TopicStatus| {
+                format!("the failover aborts the open transactions in {}", it.name)
+            };
+            warnings.extend(open.take(NAMED_MAX).map(aborts));
             status.findings = findings.clone();
             return Ok(Response { links: vec![status], warnings, findings, ..Response::default() });
         }
@@ -75,8 +86,13 @@ impl Runner {
         // So that the response does not vouch for the last end of a source that is lost.
         let (pending, _) =
             tokio::join!(self.hand_over(), timeout(LAST_LOOK, self.follow_part(Part::Ends)));
+        let over = [Cause::UnreachableSource, Cause::PendingHandover, Cause::SharedGroup];
+        findings.retain(|it| it.is_waived || !over.contains(&it.cause()));
+        // Nothing is left to refuse.
         findings
-            .retain(|it| !matches!(it.cause(), Cause::UnreachableSource | Cause::PendingHandover));
+            .iter_mut()
+            .filter(|it| it.severity() == Severity::Obstacle)
+            .for_each(|it| it.set_severity(Severity::Warning));
         findings.extend(pending);
         Ok(Response { warnings, findings, ..Response::default() })
     }

@@ -9,7 +9,7 @@ pub(crate) mod tail;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jangbu_base::config::links::selects_topic;
+use jangbu_base::config::links::{is_internal, selects_topic};
 use jangbu_base::protocol::link_findings::{Cause, Finding, finding};
 use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
 use jangbu_broker::topics::mirror::administrators;
@@ -176,6 +176,18 @@ impl Runner {
             let names = missing.join(", ");
             warnings.push(format!("passwords cannot be copied; create these users with `jangbu user create`: {names:.1000}"));
         }
+        let is_broad = |acl: &&Acl| {
+            (acl.resource_type, acl.permission) == (ResourceType::Topic, Permission::Allow)
+        };
+        let own = Vec::from_iter(
+            image.topics().filter(|it| it.mirror.is_none() && !is_internal(&it.name)),
+        );
+        let copies = image.links.get(&self.link.name).map(owned_acls).unwrap_or_default();
+        let opens = |acl: &Acl| {
+            let name = &own.iter().find(|it| acl.covers(&it.name))?.name;
+            Some(format!("the copied ACL {acl} also covers {name}; add a denial if it must not"))
+        };
+        warnings.extend(copies.iter().filter(is_broad).filter_map(opens).take(5));
         let denies_writes = |acl: &&Acl| {
             (acl.resource_type, acl.permission, acl.operation)
                 == (ResourceType::Topic, Permission::Deny, Operation::Write)

@@ -22,6 +22,7 @@ use jangbu_base::config::links::selects_topic;
 use jangbu_base::protocol::link_findings::{Cause, Severity, finding, is_waived, with_severity};
 use jangbu_base::protocol::link_status::is_decided;
 use jangbu_base::protocol::proto::links::{Finding, PeerResponse, Request};
+use jangbu_broker::topics::OFFSETS_TOPIC;
 use jangbu_controller::Topic;
 use jangbu_controller::links::{
     Claim, ClaimGroups, GROUPS_MAX, GroupClaim, Step, claim, claim_groups::One as Change, is_locked,
@@ -168,6 +169,14 @@ impl Runner {
         if let Some(failure) = written.findings.iter().find(is_failure) {
             return Err(failure.detail.clone());
         }
+        for read @ Read { id, .. } in
+            reads.groups.iter().filter(|it| !request.groups.contains(&it.id))
+        {
+            let (mut moving, staying): (Vec<_>, Vec<_>) =
+                reads.topics_of(read, true).into_iter().partition(|it| named.contains_key(it));
+            let found = waiting(id, moving.pop(), staying.last(), request.kept_groups.contains(id));
+            written.findings.extend(found.filter(|_| is_locked(self.claim(id))));
+        }
         let is_running = |it: &&Read| it.wanted.has_members && !it.wanted.positions.is_empty();
         response.warnings.extend(reads.groups.iter().filter(is_running).map(|Read { id, .. }| {
             format!("group {id} still has members on the source; what they process after its handover is delivered here again")
@@ -175,20 +184,30 @@ impl Runner {
         Ok(PeerResponse { findings: written.findings, ..response })
     }
 
-    /// Before a definition is stored: the groups of this node whose names the source's groups would need.
-    pub(crate) async fn shared_groups(&self) -> Result<PeerResponse> {
-        let (topics, mut found) = (by_name(self.topics(&[])), Vec::new());
+    /// Before a definition is stored: what is wrong with those of the source's groups that this node would coordinate.
+    pub(crate) async fn check_draft_groups(&self) -> Result<PeerResponse> {
+        let (topics, source) = (&by_name(self.topics(&[])), &*self.source().await?);
         let is_mirrored = |(name, _): &&Place| {
             selects_topic(&self.link.spec, name) && topics.get(name).is_none_or(|it| it.is_mirror())
         };
-        for group @ Group { id, .. } in &self.listed_groups().await? {
-            let Ok(held) = self.node.coordinators.groups.holdings(id, &topics) else { continue };
-            if self.rules().owner(self.claim(id), true, &held) == Claim::Shared {
-                let read = read::read_group(&*self.source().await?, group, &Mirrors::new()).await?;
-                found.extend(read.wanted.places().iter().any(is_mirrored).then(|| shared(id, &[])));
+        // Without the topic, nothing is held, and the controller stands in for the coordinators.
+        let is_unused =
+            self.broker().topic(OFFSETS_TOPIC).is_none() && self.broker().controller.leads();
+        let check = |group: Group| async move {
+            let held = self.node.coordinators.groups.holdings(&group.id, topics).ok();
+            let held = held.or(is_unused.then(Holdings::default))?;
+            match read::read_group(source, &group, &Mirrors::new()).await {
+                Err(reason) => Some(failure(&group.id, &reason)),
+                Ok(read) if !read.wanted.places().iter().any(is_mirrored) => None,
+                Ok(read) => match self.rules().owner(self.claim(&read.id), true, &held) {
+                    Claim::Shared => Some(shared(&read.id, &[])),
+                    _ => read.parked(),
+                },
             }
-        }
-        Ok(PeerResponse { findings: found, ..PeerResponse::default() })
+        };
+        let checks = stream::iter(self.listed_groups().await?).map(check).buffered(PARALLEL_MAX);
+        let findings = checks.collect::<Vec<_>>().await.into_iter().flatten().collect();
+        Ok(PeerResponse { findings, ..PeerResponse::default() })
     }
 
     /// Why the mirrors have not reached the barrier in time, if they have not.
@@ -238,7 +257,11 @@ impl Runner {
                     jangbu_log::warn!(group = id, "the group returns to the source's position");
                     groups.returned.lock().insert(id.clone(), Instant::now());
                 }
-                findings.extend(waiting(reads, read, new.state()).into_iter().chain(read.parked()));
+                let (promoted, is_kept) =
+                    (reads.topics_of(read, false).pop(), new.state() == Claim::Kept);
+                findings.extend(
+                    waiting(id, promoted, mirrors.last(), is_kept).into_iter().chain(read.parked()),
+                );
                 mirrored.push(read);
             }
             // The handover of a shared name comes first.
@@ -341,13 +364,15 @@ fn shared(group: &str, topics: &[String]) -> Finding {
 }
 
 /// The entry for a group that reads a promoted topic, but is not handed over.
-fn waiting(reads: &Reads, read @ Read { id, .. }: &Read, claim: Claim) -> Option<Finding> {
-    let topic = reads.topics_of(read, false).pop()?;
-    let reason = reads.topics_of(read, true).pop().map(|it| format!("also reads the mirror {it}"));
-    let reason =
-        reason.or((claim == Claim::Kept).then(|| "was named by --keep-group".to_owned()))?;
-    let detail =
-        format!("group {id} reads the promoted topic {topic}, but is read-only: it {reason}");
+fn waiting(
+    id: &str,
+    promoted: Option<String>,
+    mirror: Option<&String>,
+    is_kept: bool,
+) -> Option<Finding> {
+    let (topic, reason) = (promoted?, mirror.map(|it| format!("also reads the mirror {it}")));
+    let reason = reason.or(is_kept.then(|| "is named by --keep-group".to_owned()))?;
+    let detail = format!("group {id} stays read-only after the promotion of {topic}: it {reason}");
     Some(finding(Cause::MirroredGroup, id, &detail, "promote the topic again with --group"))
 }
 

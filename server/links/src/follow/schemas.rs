@@ -1,13 +1,16 @@
 //! Copies the source's schemas. The source owns every subject but those that this registry had before the link.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use jangbu_base::protocol::link_findings::{Cause, Finding, finding};
+use jangbu_base::protocol::proto::links::State;
 use jangbu_base::protocol::proto::metadata::change_link::Keep;
+use jangbu_controller::Topic;
 use jangbu_controller::links::{Item, Step};
 use tokio::time::Instant;
 
-use crate::registry::{self, Copied, Skipped};
+use crate::registry::{self, Copied, Options, Skipped};
 use crate::runner::Runner;
 use crate::source::Result;
 
@@ -53,9 +56,15 @@ impl Runner {
         let is_alone =
             self.broker().controller.image().schema_links().all(|(name, _)| name == self.link.name);
         let kept = self.kept_subjects().filter(|_| is_alone);
+        let promoted = self.topics(&[State::Promoting, State::Promoted]);
+        let subjects = |it: &Arc<Topic>| ["key", "value"].map(|side| format!("{}-{side}", it.name));
+        let options = Options {
+            is_dry: self.is_draft(),
+            lasting: promoted.iter().flat_map(subjects).collect(),
+        };
         let copied = async {
             let Some(source) = source.find_registry().await? else { return Ok(Copied::default()) };
-            registry::copy(source, registry::own(&self.node.registry)?, kept, self.is_draft()).await
+            registry::copy(source, registry::own(&self.node.registry)?, kept, options).await
         };
         copied.await.map_err(|reason| format!("cannot copy schemas: {reason}"))
     }

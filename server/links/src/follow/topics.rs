@@ -129,8 +129,8 @@ impl Runner {
     pub(super) fn incomplete_findings(&self) -> impl Iterator<Item = Finding> {
         let names = if self.is_ended() { BTreeSet::new() } else { self.incomplete_mirrors() };
         names.into_iter().map(|name| {
-            let detail = format!("topic {name} has lost records here, so a failover moves the mirrored groups to the start");
-            let found = finding(Cause::IncompleteMirror, &name, &detail, "wait until it is copied again");
+            let detail = format!("topic {name} is not yet copied again, so a failover moves the mirrored groups to the start");
+            let found = finding(Cause::IncompleteMirror, &name, &detail, "wait for it");
             Finding { topics: Vec::new(), ..found }
         })
     }

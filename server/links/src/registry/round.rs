@@ -21,7 +21,7 @@ use jangbu_schemas::subject::LAST_ID_SUBJECT;
 use serde_json::{Value, json};
 
 use super::side::Side;
-use super::{Copied, Skipped};
+use super::{Copied, Options, Skipped};
 
 /// Stands for the registry itself in [`Copied::skipped`].
 const GLOBAL: &str = "(global)";
@@ -33,12 +33,11 @@ fn skipped(reason: impl Into<String>, remedy: &'static str) -> Skipped {
     Skipped { reason: reason.into(), remedy, is_clash: false }
 }
 
-/// With `is_dry`, it writes nothing.
 pub(super) async fn run(
     source: &Registry,
     target: &Registry,
     source_owns: &dyn Fn(&str) -> bool,
-    is_dry: bool,
+    Options { is_dry, lasting }: &Options,
 ) -> anyhow::Result<Copied> {
     // The target first, so that a subject which another node has just copied does not look like its own.
     let mut target = Side::list(target, "target").await?;
@@ -69,6 +68,7 @@ pub(super) async fn run(
         trimmed: BTreeSet::new(),
         source: &source,
         target: &target,
+        lasting,
     };
     round.note_unusable();
     let own = round.find_own();
@@ -93,6 +93,7 @@ struct Round<'a> {
     target: &'a Side<'a>,
     /// The target's subjects that the source does not own.
     kept: BTreeSet<&'a str>,
+    lasting: &'a BTreeSet<String>,
     wanted: Catalog,
     /// The target, with this round's writes.
     has: Catalog,
@@ -243,6 +244,7 @@ impl Round<'_> {
             let stored @ SubjectVersion { subject, version, id, .. } = &entry.stored;
             let [is_wanted, is_live] = [&self.wanted, &self.has]
                 .map(|it| it.version(subject, *version).is_some_and(|v| v.id == *id && !v.deleted));
+            let is_wanted = is_wanted || self.lasting.contains(subject);
             if is_live && (is_holding(subject) || self.follows(subject) && !is_wanted) {
                 let deleted = self.soft_delete(stored).await?;
                 failures.extend(deleted.err().map(|reason| (subject.clone(), reason)));
@@ -297,15 +299,18 @@ impl Round<'_> {
         SubjectVersion { subject, version, id, definition, .. }: &SubjectVersion,
     ) -> bool {
         let catalogs = [&self.wanted, &self.has];
-        let is_clash = self
+        let other = self
             .has
             .schema(*id)
-            .is_some_and(|it| !self.meanings.are_same(catalogs, [definition, &it.definition]));
-        if is_clash && self.skipped.get(subject).is_none_or(|it| !it.is_clash) {
+            .filter(|it| !self.meanings.are_same(catalogs, [definition, &it.definition]));
+        let is_clash = other.is_some();
+        if let Some(SubjectVersion { subject: other, .. }) = other
+            && self.skipped.get(subject).is_none_or(|it| !it.is_clash)
+        {
             let reason = format!(
-                "version {version} has id {id}, which is another schema here, so records with it cannot be copied"
+                "version {version} has id {id}, which is another schema here, in subject {other}, so records with it cannot be copied"
             );
-            let remedy = "delete that schema here permanently, or keep the source's registry and use --skip schemas";
+            let remedy = "delete that schema here permanently, with the topics that use it, whose records would decode wrongly";
             self.skipped.insert(subject.clone(), Skipped { reason, remedy, is_clash });
         }
         is_clash
@@ -419,6 +424,7 @@ impl Round<'_> {
         for (name, wanted) in &source.subjects {
             let is_followed = !is_holding(name)
                 && !self.kept.contains(name.as_str())
+                && (source.listed.contains(name) || !self.lasting.contains(name))
                 && (wanted.scope.alias().is_some() || source.complete(name).is_some());
             if let Some(has) = target.subjects.get(name).filter(|_| is_followed) {
                 let mut has = has.scope.config.clone();

@@ -247,8 +247,7 @@ pub(super) fn cuts(link: &Status, is_failover: bool) -> io::Result<()> {
     let earlier = link.topics.iter().filter(|topic| !is_failover && topic.is_failover).count();
     let done = if is_failover { "failed over" } else { "promoted" };
     let topics = counted(link.topics.len() - earlier, "topic");
-    let others =
-        if earlier > 0 { format!(" ({earlier} failed over earlier)") } else { String::new() };
+    let others = if earlier > 0 { format!(" ({earlier} without a check)") } else { String::new() };
     output::line(&format!(
         "{done} {topics} of link {}{others}; producers can now write here",
         link.name

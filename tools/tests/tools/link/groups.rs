@@ -199,7 +199,10 @@ fn promoting_a_topic_hands_over_the_groups_that_read_no_mirror_or_are_named() {
         old.commit(group, "clicks", 1);
         new.reaches(group, "clicks", 1);
     }
-    new.ok("link promote old --topic orders --group named --keep-group kept");
+    let line = "link promote old --topic orders --group named --keep-group kept";
+    let staying = ["mirrored-group:both", "mirrored-group:kept"];
+    assert_eq!(names(&new.json(&format!("{line} --dry-run"))["not_protected"]), staying);
+    assert_eq!(names(&new.json(line)["findings"]), staying);
     let commit = |offset| groups.map(|group| new.commit_once(group, "orders", offset));
     assert_eq!(commit(3), [0, READ_ONLY, 0, READ_ONLY]);
 

@@ -30,6 +30,14 @@ fn guarded() -> (Side, Side) {
 }
 
 #[test]
+fn a_group_that_the_link_cannot_read_refuses_the_creation() {
+    let (old, new) = guarded();
+    old.commit("billing", "orders", 1);
+    old.ok("acl add --deny-principal * --operation describe --group billing");
+    new.meets(&old.link(""), "uncopied-group:billing");
+}
+
+#[test]
 fn a_dry_run_and_the_promotion_meet_the_same_obstacles_in_the_cli_and_over_http() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     old.put("produce orders", "a\n");

@@ -60,7 +60,8 @@ fn a_topic_without_a_working_mirror_holds_positions_back_until_it_is_excluded() 
     old.put("produce invoices", "b\n");
     new.lists("failed-mirror:invoices");
     old.commit("billing", "orders", 2);
-    new.refuses("link promote old --topic orders --timeout 1s", 6, "invoices");
+    new.meets("link promote old --topic orders --dry-run", "failed-mirror:invoices");
+    new.meets("link promote old --topic orders", "failed-mirror:invoices");
     assert_eq!(new.position("billing", "orders"), Some(1));
     new.ok(&old.link("--replace --exclude-topic invoices"));
     new.reaches("billing", "orders", 2);

@@ -31,6 +31,23 @@ fn a_record_is_never_copied_before_its_schema() {
 }
 
 #[test]
+fn the_subject_of_a_promoted_topic_outlasts_its_deletion_on_the_source() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    for (topic, schema) in [("orders", r#""long""#), ("clicks", r#""int""#)] {
+        old.put(&format!("schema register {topic}-value - --type avro"), schema);
+        old.put(&format!("produce {topic} --schema {topic}-value"), "7\n");
+    }
+    new.link_to(&old);
+    new.ok("link promote old --topic orders");
+    for subject in ["orders-value", "clicks-value"] {
+        old.ok(&format!("schema delete {subject} --yes"));
+    }
+    until("the deletion is copied", || (!new.ok("schema list").contains("clicks")).then_some(()));
+    new.check();
+    new.put("produce orders --schema orders-value", "8\n");
+}
+
+#[test]
 fn a_clashing_id_refuses_the_creation_and_its_records_are_not_copied_if_it_is_waived() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     new.put("schema register local - --type avro", r#""int""#);

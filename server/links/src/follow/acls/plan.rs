@@ -134,8 +134,10 @@ impl Sides<'_> {
         };
         let lasting = self.local.iter().filter(|acl| is_grant(acl) && is_needed(acl));
         let wanted = self.wanted(lasting.clone());
-        let is_left = |acl: &&Acl| self.is_left_out(acl) && !stops_producers(acl);
-        let left_out: Index<'_> = self.source.difference(&self.local).filter(is_left).collect();
+        let handed: Index<'_> = lasting.clone().collect();
+        let late = self.source.difference(&self.local).filter(|acl| self.is_left_out(acl, &handed));
+        let late = BTreeSet::from_iter(late);
+        let left_out: Index<'_> = late.iter().copied().filter(|it| !stops_producers(it)).collect();
         let is_own = |acl: &&Acl| administers(acl) && !self.owned.contains(*acl);
         let own_administrators: BTreeSet<_> =
             self.local.iter().filter(is_own).map(|it| &it.principal).collect();
@@ -145,7 +147,9 @@ impl Sides<'_> {
             let is_own = !is_grant(acl)
                 || acl.resource_type == ResourceType::Cluster
                 || own_administrators.contains(&acl.principal);
-            if !self.local.contains(acl) {
+            if late.contains(acl) {
+                continue;
+            } else if !self.local.contains(acl) {
                 self.follow(acl, is_needed(acl), &left_out, &mut plan);
             } else if !is_needed(acl) && (!is_own || self.of_others.contains(acl)) {
                 plan.adopt.push(acl.clone());
@@ -174,7 +178,7 @@ impl Sides<'_> {
                 || (self.owned.contains(*acl) && !is_needed(acl))
         };
         plan.forget.extend(self.released.iter().filter(is_over).cloned());
-        self.list_missing(&mut plan);
+        self.list_missing(&late, &mut plan);
         self.list_open_cluster(&mut plan);
         self.list_former_denials(&mut plan);
         self.list_local_grants(&mut plan);
@@ -193,10 +197,17 @@ impl Sides<'_> {
     }
 
     /// Whether a denial may be part of a cut-over, so that it would stop here the applications that it stops on the source.
-    fn is_left_out(&self, acl: &Acl) -> bool {
+    /// `handed` has the grants that were handed over.
+    fn is_left_out<'a>(&self, acl: &'a Acl, handed: &Index<'a>) -> bool {
+        let is_only_theirs = match acl.resource_type {
+            ResourceType::Topic => self.is_handed_over(acl),
+            ResourceType::Group if self.mirrored_groups.iter().any(|it| acl.covers(it)) => false,
+            ResourceType::Group | ResourceType::TransactionalId => handed.opposes(acl),
+            _ => false,
+        };
         stops_producers(acl)
             || (denies_writes(acl) && covers_any(acl, &self.promoted))
-            || (!is_grant(acl) && self.is_handed_over(acl))
+            || (!is_grant(acl) && is_only_theirs)
     }
 
     /// The source's ACLs that the link selects, and its denials that limit those or `lasting`. A denial on the cluster could lock
@@ -214,7 +225,7 @@ impl Sides<'_> {
     /// For an ACL of the source that this cluster lacks.
     fn follow<'a>(&self, acl: &'a Acl, is_needed: bool, left_out: &Index<'a>, plan: &mut Plan) {
         let is_revoked = is_grant(acl) && self.released.contains(acl);
-        if self.is_left_out(acl) || self.is_handed_over(acl) || (is_revoked && is_needed) {
+        if self.is_handed_over(acl) || (is_revoked && is_needed) {
             return;
         }
         if is_revoked && !is_waived(&self.waivers, Cause::RevokedGrant, &acl.principal) {
@@ -230,7 +241,7 @@ impl Sides<'_> {
     }
 
     /// Checks the outcome of `plan`, so that the first invariant does not depend on the rules that made it.
-    fn list_missing(&self, plan: &mut Plan) {
+    fn list_missing(&self, late: &BTreeSet<&Acl>, plan: &mut Plan) {
         let (created, deleted) = (plan.create.clone(), BTreeSet::from_iter(plan.delete.clone()));
         let outcome: BTreeSet<_> = self.local.difference(&deleted).chain(&created).collect();
         let is_copy = |acl: &&Acl| {
@@ -258,7 +269,7 @@ impl Sides<'_> {
                         || copies.opposes(acl)
                 }
             };
-            if is_relevant && self.is_left_out(acl) {
+            if is_relevant && late.contains(acl) {
                 let detail = "is not copied, because it may stop clients for a cut-over";
                 plan.list(Cause::DifferentAcl, acl, detail, "add it here if it is meant to last");
             } else if is_relevant && !self.is_handed_over(acl) {

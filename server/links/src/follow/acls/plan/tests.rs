@@ -81,6 +81,22 @@ fn a_promoted_topic_keeps_its_acls_and_its_revocations() {
 }
 
 #[test]
+fn a_later_denial_is_copied_only_if_it_covers_something_that_is_still_mirrored() {
+    use ResourceType::{Group, Topic, TransactionalId};
+    let names = [(Topic, "a1"), (Group, "g"), (TransactionalId, "t"), (Topic, "a*"), (Group, "m")];
+    let (spec, grants) = (Spec::default(), names.map(|(kind, name)| grant("shop", kind, name)));
+    let mut sides = sides(&spec, &grants);
+    sides.mirrored_groups.insert("m".to_owned());
+    round(&mut sides);
+    sides.promoted.extend(sides.mirrors.take("a1"));
+    round(&mut sides);
+    let denials = grants.map(|it| Acl { permission: Permission::Deny, ..it });
+    sides.source.extend(denials.clone());
+    assert_eq!(round(&mut sides), 3);
+    assert_eq!(denials.map(|it| sides.local.contains(&it)), [false, false, false, true, true]);
+}
+
+#[test]
 fn a_grant_on_a_mirror_is_the_sources_or_an_administrators_or_is_listed() {
     let (spec, both) = (Spec::default(), grant("ada", ResourceType::Topic, "a1"));
     let mut sides = sides(&spec, std::slice::from_ref(&both));
