@@ -70,10 +70,11 @@ def check_drills(deployment):
         status = deployment.observe()
         return len(status.find("rewound-group", READER)) == len(status.find("shared-group", WRITER)) == 1
 
+    wait_until(lambda: site.mirrors(READER), f"ownership: {READER} is mirrored")
     wait_until(lambda: is_at(site, READER, COPIED_OFFSET), f"ownership: {READER} returns to the source's position")
     wait_until(are_listed, "ownership: each drilled group is listed once", pause=0.5)
-    if not is_at(site, WRITER, DRILLED_OFFSET) or [site.mirrors(group) for group in DRILLED] != [True, False]:
-        raise Failed(f"ownership: {READER} must be mirrored, and {WRITER} must stay as it was")
+    if not is_at(site, WRITER, DRILLED_OFFSET) or site.mirrors(WRITER):
+        raise Failed(f"ownership: {WRITER} must stay as it was")
     early.change_group(site)
     deployment.define_link(None, f"--replace {WAIVER}")
     wait_until(lambda: any(it["waived"] for it in site.status().find("shared-group", WRITER)), "the waiver is stored")
