@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jangbu_cli::{GrowArgs, TrimArgs};
-use jangbu_client::{Execution, Position, TopicPartition};
+use jangbu_client::{ErrorCode, Execution, Position, TopicPartition};
 use jangbu_terminal::output;
 use serde_json::json;
 
@@ -55,7 +55,11 @@ pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {
         };
         before.insert(place, offset);
     }
-    let begin = client.delete_records(&before).await?;
+    let begin = client.delete_records(&before).await.map_err(|error| match error.code() {
+        Some(ErrorCode::PolicyViolation) => anyhow::Error::new(error)
+            .context(format!("topic {topic} is a mirror, or has cleanup.policy=compact")),
+        _ => error.into(),
+    })?;
     if json {
         for (place, offset) in begin {
             let partition = place.partition;
