@@ -136,6 +136,7 @@ fn first_version(step: &Step) -> u32 {
         Step::OwnAcls(_)
         | Step::ClaimGroups(_)
         | Step::HasOwners(_)
+        | Step::HasAcls(_)
         | Step::HasListedTopics(_)
         | Step::Reversed(_) => return version::LINK_CLAIMS,
         Step::Keep(_) | Step::Checkpoint(_) | Step::SetAside(_) => true,
@@ -160,6 +161,7 @@ pub(super) fn apply(data: &mut Data, command: proto::ChangeLink) -> Result<(), o
         (Step::Define(spec), Some(link)) => define(link, spec),
         (Step::Pause(is_paused), Some(link)) => link.is_paused = is_paused,
         (Step::End(_), Some(link)) => link.is_ended = true,
+        (Step::HasAcls(has_acls), Some(link)) => link.has_acls = has_acls,
         (Step::HasSchemas(_), Some(link)) => link.has_schemas = true,
         (Step::Keep(change), Some(link)) => kept::change(link, change),
         (Step::Checkpoint(checkpoint), Some(link)) => link.checkpoint = Some(checkpoint),

@@ -200,7 +200,10 @@ impl Runner {
         }
         let noted = outcomes.entry(part).or_default();
         noted.problem = problem;
-        if let Ok(findings) = outcome {
+        // Rounds overlap, and the one that began last counts.
+        if let Ok(findings) = outcome
+            && noted.found.as_ref().is_none_or(|(at, _)| *at <= begun)
+        {
             noted.found = Some((begun, bounded(findings, FINDINGS_MAX)));
         }
     }

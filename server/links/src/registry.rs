@@ -47,7 +47,7 @@ pub struct Skipped {
 pub(crate) struct Options {
     /// Nothing is written.
     pub(crate) is_dry: bool,
-    /// The subjects of promoted topics, in which no deletion is followed.
+    /// The subjects of promoted topics, whose live versions are neither deleted nor replaced.
     pub(crate) lasting: BTreeSet<String>,
 }
 

@@ -145,7 +145,7 @@ fn topic_findings(topic: &TopicStatus, is_selected: bool) -> Vec<Finding> {
         found.extend(promoted_findings(topic));
     } else if topic.state() == State::Failed {
         let detail = format!("the mirror {name} has failed: {}", topic.reason);
-        let remedy = "delete it to copy it again, or fail it over with --topic";
+        let remedy = "fail it over with --topic, or delete it and copy what the source has now";
         found.push(finding(Cause::FailedMirror, name, &detail, remedy));
     } else if let Some(PartitionStatus { index, error, .. }) =
         topic.partitions.iter().find(is_stalled)

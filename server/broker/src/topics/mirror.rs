@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jangbu_base::protocol::link_findings::is_waived;
 use jangbu_base::protocol::proto::links::finding::Cause;
-use jangbu_base::protocol::version;
 use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
 use jangbu_controller::links::{Link, owned_acls};
 use jangbu_controller::{Data, Topic};
@@ -82,13 +81,10 @@ pub fn check_group_configs(broker: &Broker, group: &str) -> Result<(), Refusal> 
     image.group_config_link(group).map_or(Ok(()), refuse)
 }
 
-/// The links that keep this cluster's ACLs equal to their source's. They can let go of one only once the upgrade is final.
+/// The links that keep this cluster's ACLs equal to their source's.
 fn acl_links(image: &Data) -> impl Iterator<Item = (&str, &Link)> {
-    image.running_links().filter(|(_, link)| {
-        image.metadata_version >= version::LINK_CLAIMS
-            && !link.acls.is_empty()
-            && link.spec.as_ref().is_some_and(|spec| !spec.skips_acls)
-    })
+    let copies = |link: &Link| link.spec.as_ref().is_some_and(|spec| !spec.skips_acls);
+    image.running_links().filter(move |(_, link)| link.has_acls && copies(link))
 }
 
 /// Refuses to remove a copied ACL.

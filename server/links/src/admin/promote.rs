@@ -65,6 +65,8 @@ impl Runner {
             false => Verdict { status: self.status(names).await, ..Verdict::default() },
         };
         status.findings = ranked(status.findings, &request.waivers);
+        let is_moved = |it: &Finding| names.is_empty() || request.groups.contains(&it.name);
+        status.findings.retain(|it| it.cause() != Cause::MirroredGroup || !is_moved(it));
         let mut findings = status.findings.clone();
         // Once the topics are writable, only a reversal can lose anything: it may delete the former source's copy.
         findings
@@ -224,7 +226,8 @@ impl Runner {
     /// What holds positions back until the operator acts, whichever topics are promoted.
     async fn blocking_topics(&self) -> Vec<Finding> {
         let mut found = self.status(&[]).await.findings;
-        found.retain(|it| it.kind() == FindingKind::Topic && it.severity() == Severity::Obstacle);
+        found.retain(|it| matches!(it.kind(), FindingKind::Topic | FindingKind::Writes));
+        found.retain(|it| it.severity() == Severity::Obstacle);
         found.into_iter().map(|it| Finding { topics: Vec::new(), ..it }).collect()
     }
 

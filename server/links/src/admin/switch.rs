@@ -88,11 +88,17 @@ impl Runner {
             tokio::join!(self.hand_over(), timeout(LAST_LOOK, self.follow_part(Part::Ends)));
         let over = [Cause::UnreachableSource, Cause::PendingHandover, Cause::SharedGroup];
         findings.retain(|it| it.is_waived || !over.contains(&it.cause()));
-        // Nothing is left to refuse.
-        findings
-            .iter_mut()
-            .filter(|it| it.severity() == Severity::Obstacle)
-            .for_each(|it| it.set_severity(Severity::Warning));
+        for it in findings.iter_mut().filter(|it| !it.is_waived) {
+            if it.severity() == Severity::Obstacle {
+                it.set_severity(Severity::Warning);
+            }
+            if [Cause::Paused, Cause::Lagging, Cause::FailedMirror, Cause::StalledMirror]
+                .contains(&it.cause())
+            {
+                "`jangbu link reverse --set-aside` recovers what the source has"
+                    .clone_into(&mut it.remedy);
+            }
+        }
         findings.extend(pending);
         Ok(Response { warnings, findings, ..Response::default() })
     }

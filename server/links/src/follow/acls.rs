@@ -14,7 +14,7 @@ use jangbu_base::protocol::link_findings::{Cause, Finding, finding};
 use jangbu_base::security::acl::{Acl, Operation, Permission, ResourceType};
 use jangbu_broker::topics::mirror::administrators;
 use jangbu_controller::Topic;
-use jangbu_controller::links::{Item, copy_acls, is_locked, own_acls, owned_acls};
+use jangbu_controller::links::{Item, Step, copy_acls, is_locked, own_acls, owned_acls};
 
 use self::plan::Sides;
 pub(crate) use self::plan::{Plan, take_over};
@@ -38,7 +38,14 @@ impl Runner {
     pub(crate) async fn follow_acls_with(&self, has_schemas: bool) -> Result<Plan> {
         let mut seen = self.following.acls.lock().await;
         let (source, is_skipped) = (self.checked_source().await?, self.link.spec.skips_acls);
-        let found = match if is_skipped { Ok(None) } else { source.acls().await } {
+        let found = if is_skipped { Ok(None) } else { source.acls().await };
+        if let Ok(found) = &found
+            && self.is(|link| link.has_acls != found.is_some())
+            && !self.is_draft()
+        {
+            self.change_if_final(Step::HasAcls(found.is_some())).await?;
+        }
+        let found = match found {
             Ok(Some(found)) => found,
             Ok(None) if !is_skipped => return Ok(Plan::default()),
             // The rules apply even if the ACLs are skipped or hidden from the link.
@@ -53,7 +60,9 @@ impl Runner {
         };
         let has_group_acls = found.iter().any(|acl| acl.principal.starts_with("Group:"));
         let differences = self.follow_enforcement(has_group_acls).await?;
-        let sides = self.sides(found, self.layout(ago(INTERVAL)).await?.topics.keys(), has_schemas);
+        let mut sides =
+            self.sides(found, self.layout(ago(INTERVAL)).await?.topics.keys(), has_schemas);
+        sides.source.extend(sides.narrowed_denials());
         let mut plan = sides.plan();
         plan.findings.extend(differences);
         if self.is_draft() {

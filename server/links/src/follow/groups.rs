@@ -66,8 +66,8 @@ pub(super) struct Groups {
     writing: tokio::sync::Mutex<()>,
     /// When the positions were read that this node's groups have.
     pub(super) positions_at: Mutex<Option<ReadAt>>,
-    /// Until groups have owners: those that the source lacked in the last round, and when each of the others lost its own positions.
-    own: Mutex<BTreeSet<String>>,
+    /// Until groups have owners: whether the source had each in the last round, and when one lost its own positions.
+    is_of_source: Mutex<BTreeMap<String, bool>>,
     returned: Mutex<BTreeMap<String, Instant>>,
 }
 
@@ -236,7 +236,10 @@ impl Runner {
         findings: &mut Vec<Finding>,
     ) -> Result<Vec<&'a Read>> {
         let (coordinator, groups) = (&self.node.coordinators.groups, &self.following.groups);
-        let (rules, claims) = (self.rules(), self.claims());
+        let (mut rules, claims, has_owners) =
+            (self.rules(), self.claims(), self.rules().has_owners);
+        // Until a group can be made read-only, one that is in use here is left alone.
+        rules.has_owners |= !self.is_upgraded();
         let (mut changes, mut mirrored) = (Vec::new(), Vec::new());
         for read @ Read { id, .. } in &reads.groups {
             let held = coordinator.holdings(id, &reads.topics).map_err(|it| it.to_string())?;
@@ -271,11 +274,11 @@ impl Runner {
             }
         }
         self.change_claims(changes).await?;
-        if !rules.has_owners {
-            let read =
-                mirrored.iter().map(|it| &it.id).chain(reads.failed.iter().map(|it| &it.name));
-            *groups.own.lock() =
-                &BTreeSet::from_iter(coordinator.stored_groups()) - &read.cloned().collect();
+        if !has_owners {
+            let read = reads.groups.iter().filter(|it| !reads.topics_of(it, true).is_empty());
+            let read = read.map(|it| &it.id).chain(reads.failed.iter().map(|it| &it.name));
+            let stored = coordinator.stored_groups().into_iter().map(|id| (id, false));
+            *groups.is_of_source.lock() = stored.chain(read.map(|id| (id.clone(), true))).collect();
         }
         let is_full = self.is(|link| link.groups.len() >= GROUPS_MAX);
         mirrored.retain(|Read { id, .. }| {

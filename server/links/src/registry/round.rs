@@ -59,6 +59,13 @@ pub(super) async fn run(
     let is_kept = |name: &&String| !is_holding(name) && !source_owns(name);
     let present =
         target.entries().map(|it| &it.stored.subject).chain(&target.listed).chain(aliases);
+    let mut lasting = lasting.clone();
+    for Entry { stored, .. } in ordered(target.entries()).into_iter().rev().filter(|it| !it.deleted)
+    {
+        if lasting.contains(&stored.subject) {
+            lasting.extend(stored.definition.references.iter().map(|to| to.subject.clone()));
+        }
+    }
     let mut round = Round {
         kept: present.filter(is_kept).map(String::as_str).collect(),
         wanted: source.catalog(),
@@ -93,7 +100,8 @@ struct Round<'a> {
     target: &'a Side<'a>,
     /// The target's subjects that the source does not own.
     kept: BTreeSet<&'a str>,
-    lasting: &'a BTreeSet<String>,
+    /// With the subjects that they refer to.
+    lasting: BTreeSet<String>,
     wanted: Catalog,
     /// The target, with this round's writes.
     has: Catalog,
@@ -326,7 +334,11 @@ impl Round<'_> {
         if old.is_some_and(|old| old.id == *id && (*deleted || !old.deleted)) && !is_detached {
             return Ok(Ok(()));
         }
-        if let Some(to) = missing {
+        if self.lasting.contains(subject) && old.is_some_and(|old| old.id != *id && !old.deleted) {
+            let reason =
+                format!("the source has replaced version {version}, which a promoted topic uses");
+            return Ok(Err(skipped(reason, "register the schema here after the link's promotion")));
+        } else if let Some(to) = missing {
             return Ok(Err(lacks(stored, to)));
         }
         let mut copy = stored.clone();

@@ -160,6 +160,14 @@ fn a_revoked_grant_does_not_return_with_a_reversal() {
 }
 
 #[test]
+fn a_mirror_gets_no_grant_here_even_if_its_source_has_no_acl() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    old.ok("topic create salaries");
+    new.link_to(&old);
+    new.refuses("acl add --allow-principal eve --operation read --topic salaries", 1, "link old");
+}
+
+#[test]
 fn a_promoted_topic_owns_its_acls() {
     let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
     old.ok("topic create salaries");

@@ -49,6 +49,23 @@ fn a_mirror_that_is_failed_over_does_not_release_the_positions_that_it_held_back
 }
 
 #[test]
+fn output_that_is_stranded_by_a_promotion_holds_positions_back_until_it_is_waived() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\nb\n");
+    old.put("produce invoices", "a\n");
+    new.link_to(&old);
+    new.ok("link promote old --topic invoices");
+    old.commit("billing", "orders", 1);
+    new.reaches("billing", "orders", 1);
+    old.put("produce invoices", "b\n");
+    old.commit("billing", "orders", 2);
+    new.meets("link promote old --topic orders", "stranded-records:invoices");
+    assert_eq!(new.position("billing", "orders"), Some(1));
+    new.ok("link promote old --topic orders --waive stranded-records:invoices");
+    assert_eq!(new.position("billing", "orders"), Some(2));
+}
+
+#[test]
 fn a_topic_without_a_working_mirror_holds_positions_back_until_it_is_excluded() {
     let (old, new) = (Side::start(&[]), Side::start(&[]));
     old.put("produce orders", "a\nb\n");

@@ -45,6 +45,10 @@ fn the_subject_of_a_promoted_topic_outlasts_its_deletion_on_the_source() {
     until("the deletion is copied", || (!new.ok("schema list").contains("clicks")).then_some(()));
     new.check();
     new.put("produce orders --schema orders-value", "8\n");
+    old.ok("schema delete orders-value --permanent --yes");
+    old.put("schema register orders-value - --type avro", r#""string""#);
+    new.lists("uncopied-subject:orders-value");
+    new.put("produce orders --schema orders-value", "9\n");
 }
 
 #[test]

@@ -102,6 +102,12 @@ fn covered<'a>(acl: &'a Acl, topics: &'a BTreeSet<String>) -> impl Iterator<Item
     following.take_while(|name| acl.resource_type == ResourceType::Topic && acl.covers(name))
 }
 
+/// The same ACL for each of `topics` that it covers.
+fn narrowed<'a>(acl: &'a Acl, topics: &'a BTreeSet<String>) -> impl Iterator<Item = Acl> {
+    let literal = Acl { pattern_type: PatternType::Literal, ..acl.clone() };
+    covered(acl, topics).map(move |name| Acl { name: name.clone(), ..literal.clone() })
+}
+
 fn covers_any(acl: &Acl, topics: &BTreeSet<String>) -> bool {
     covered(acl, topics).next().is_some()
 }
@@ -121,6 +127,14 @@ fn is_selected(spec: &Spec, mirrors: &BTreeSet<String>, acl: &Acl) -> bool {
 }
 
 impl Sides<'_> {
+    /// What a new denial that also covers promoted topics means for the mirrors. Add it to the source's ACLs before the plan.
+    pub(super) fn narrowed_denials(&self) -> Vec<Acl> {
+        let is_late =
+            |acl: &&Acl| !is_grant(acl) && !denies_writes(acl) && covers_any(acl, &self.promoted);
+        let late = self.source.difference(&self.local).filter(is_late);
+        late.flat_map(|acl| narrowed(acl, &self.mirrors)).collect()
+    }
+
     pub(super) fn plan(&self) -> Plan {
         let mut plan = Plan::default();
         let on_promoted = |acl: &&Acl| is_grant(acl) && covers_any(acl, &self.promoted);
@@ -164,12 +178,7 @@ impl Sides<'_> {
                 plan.remember.extend(self.source.get(acl).cloned());
                 plan.release.push(acl.clone());
             } else if !is_wanted {
-                let narrowed = |name: &String| Acl {
-                    name: name.clone(),
-                    pattern_type: PatternType::Literal,
-                    ..acl.clone()
-                };
-                plan.create.extend(covered(acl, &self.promoted).map(narrowed));
+                plan.create.extend(narrowed(acl, &self.promoted));
                 plan.delete.push(acl.clone());
             }
         }
@@ -199,15 +208,13 @@ impl Sides<'_> {
     /// Whether a denial may be part of a cut-over, so that it would stop here the applications that it stops on the source.
     /// `handed` has the grants that were handed over.
     fn is_left_out<'a>(&self, acl: &'a Acl, handed: &Index<'a>) -> bool {
-        let is_only_theirs = match acl.resource_type {
-            ResourceType::Topic => self.is_handed_over(acl),
+        let is_theirs = match acl.resource_type {
+            ResourceType::Topic => covers_any(acl, &self.promoted),
             ResourceType::Group if self.mirrored_groups.iter().any(|it| acl.covers(it)) => false,
             ResourceType::Group | ResourceType::TransactionalId => handed.opposes(acl),
             _ => false,
         };
-        stops_producers(acl)
-            || (denies_writes(acl) && covers_any(acl, &self.promoted))
-            || (!is_grant(acl) && is_only_theirs)
+        stops_producers(acl) || (!is_grant(acl) && is_theirs)
     }
 
     /// The source's ACLs that the link selects, and its denials that limit those or `lasting`. A denial on the cluster could lock
@@ -316,7 +323,12 @@ impl Sides<'_> {
         };
         for acl in self.local.difference(&self.source).filter(is_local) {
             let detail = "exists only here, and gives access to a mirror";
-            plan.list(Cause::LocalGrant, acl, detail, "remove it, or add it on the source");
+            plan.list(
+                Cause::LocalGrant,
+                acl,
+                detail,
+                "remove or narrow it, or add it on the source",
+            );
             if !is_waived(&self.waivers, Cause::LocalGrant, &acl.principal) {
                 plan.exposed.extend(covered(acl, &self.mirrors).cloned());
             }

@@ -3,7 +3,8 @@
 //! They are read after the positions, so they cover all output of the input below those. A transaction's markers are written after
 //! its offsets show, so an end also covers the end of each transaction that was open, unless the source says that it is not committed.
 //!
-//! Any topic may be a job's output. So each that the link selects counts until it is promoted or waived, even without a working mirror.
+//! Any topic may be a job's output. So each that the link selects counts until it is failed over or waived, even without a working mirror.
+//! A promoted one has what the source had up to its cuts.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -22,7 +23,7 @@ use uuid::Uuid;
 
 use crate::follow::INTERVAL;
 use crate::layout::{self, Bound, Layout, Place};
-use crate::runner::{Runner, ago, state_of};
+use crate::runner::{Runner, ago, is_failed_over, state_of};
 use crate::source::Result;
 
 /// Most transactions end sooner. After this, and then this often, the source is asked whether those that are open are committed.
@@ -136,18 +137,20 @@ impl Barrier {
         let listed = layout.topics.iter().map(|(name, it)| (name, (it.id, it.leaders.len())));
         let (kept, ends) = (runner.kept(), self.ends.get_or_insert_default());
         for (name, (id, count)) in BTreeMap::from_iter(mirrors.chain(listed)) {
-            let is_promoted = kept.contains(&Item::DeletedTopic(name.clone(), id))
-                || runner.broker().topic(name).is_some_and(|it| self.promoted.contains(&it.id));
             let own = runner.broker().topic(name).filter(|it| runner.owns(it));
-            let is_accepted = match own.map(|it| state_of(&it)) {
-                Some(State::Failed) => is_waived(&self.waivers, Cause::FailedMirror, name),
-                Some(_) => {
-                    !layout.topics.contains_key(name)
-                        && is_waived(&self.waivers, Cause::HiddenTopic, name)
+            let causes: &[_] = match own.as_deref().map(state_of) {
+                _ if own.as_deref().is_some_and(is_failed_over) => continue,
+                _ if kept.contains(&Item::DeletedTopic(name.clone(), id)) => continue,
+                Some(State::Failed) => &[Cause::FailedMirror],
+                Some(State::Promoting | State::Promoted) => {
+                    &[Cause::StrandedRecords, Cause::StrandedTopic, Cause::UnmirroredTopic]
                 }
-                None => is_waived(&self.waivers, Cause::UnmirroredTopic, name),
+                Some(_) if layout.topics.contains_key(name) => &[],
+                Some(_) => &[Cause::HiddenTopic],
+                None => &[Cause::UnmirroredTopic],
             };
-            if selects_topic(&runner.link.spec, name) && !is_promoted && !is_accepted {
+            let is_accepted = causes.iter().any(|cause| is_waived(&self.waivers, *cause, name));
+            if selects_topic(&runner.link.spec, name) && !is_accepted {
                 self.ids.insert(name.clone(), id);
                 ends.extend(layout::places(name, count).map(|place| (place, End::Unknown)));
             }
@@ -167,10 +170,15 @@ impl Barrier {
         }
         ends.iter().find_map(|((name, index), end)| {
             let copy = copy_of(runner, name, self.ids[name]);
+            let cuts = copy.as_ref().filter(|it| !it.is_mirror()).and_then(|it| it.mirror.as_ref());
             let placed = copy.as_ref().and_then(|topic| topic.partition(*index));
-            let own = placed.and_then(|placed| ranges.get(&placed.group)).map(|range| range.end);
+            let own = match cuts {
+                Some(mirror) => mirror.cuts.get(usize::try_from(*index).ok()?).map(|it| it.offset),
+                None => placed.and_then(|placed| ranges.get(&placed.group)).map(|range| range.end),
+            };
             let reason = match end {
                 End::Known(end) if own.unwrap_or(0) >= *end => return None,
+                End::Known(_) if cuts.is_some() => "is written on the source after its promotion",
                 End::Known(_) if copy.is_none_or(|it| state_of(&it) == State::Failed) => {
                     "has no working mirror, and may hold their output"
                 }
@@ -187,14 +195,16 @@ pub(super) fn promoted(runner: &Runner) -> BTreeSet<Uuid> {
     runner.topics(&[State::Promoting, State::Promoted]).iter().map(|topic| topic.id).collect()
 }
 
-/// The link's mirror of the source's topic with this name and id, if all its records are the source's.
+/// The link's mirror of the source's topic with this name and id, if all its records up to any cuts are the source's.
 fn copy_of(runner: &Runner, name: &str, id: Uuid) -> Option<Arc<Topic>> {
     let topic = runner.broker().topic(name).filter(|topic| runner.owns(topic))?;
     let mirror = topic.mirror.as_ref()?;
     let is_copy = match mirror.state() {
-        State::Mirroring => topic.id == id || !mirror.has_source_id,
+        State::Mirroring | State::Promoting | State::Promoted => {
+            topic.id == id || !mirror.has_source_id
+        }
         State::Failed => topic.id == id && !mirror.has_diverged,
-        State::Adopting | State::Promoting | State::Promoted => false,
+        State::Adopting => false,
     };
     is_copy.then_some(topic)
 }

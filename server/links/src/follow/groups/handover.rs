@@ -224,10 +224,11 @@ impl Runner {
             let (seen, is_selected) =
                 (old.map_or(Claim::None, GroupClaim::state), selects_group(&self.link.spec, &id));
             // Until groups have owners, the source may have any that has read only mirrors.
+            let is_known = self.following.groups.is_of_source.lock().get(&id).copied();
             let is_presumed = !scene.rules.has_owners
-                && !held.uses_writable
                 && !held.positions.is_empty()
-                && !self.following.groups.own.lock().contains(&id);
+                && is_known.unwrap_or(!held.uses_writable)
+                && !is_waived(&scene.waivers, Cause::SharedGroup, &id);
             let mut step = Step { id, held, seen, ..Step::default() };
             match old {
                 Some(_) if !is_selected => step.claim = Some(claim_of(Claim::None)),

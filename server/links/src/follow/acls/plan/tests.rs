@@ -42,7 +42,10 @@ fn sides<'a>(spec: &'a Spec, source: &[Acl]) -> Sides<'a> {
 
 /// Returns the number of findings.
 fn round(sides: &mut Sides<'_>) -> usize {
+    let source = sides.source.clone();
+    sides.source.extend(sides.narrowed_denials());
     let plan = sides.plan();
+    sides.source = source;
     sides.released.extend(plan.remember);
     sides.released.retain(|acl| !plan.forget.contains(acl));
     sides.owned.extend(plan.adopt);
@@ -81,7 +84,7 @@ fn a_promoted_topic_keeps_its_acls_and_its_revocations() {
 }
 
 #[test]
-fn a_later_denial_is_copied_only_if_it_covers_something_that_is_still_mirrored() {
+fn a_later_denial_applies_only_to_what_is_still_mirrored() {
     use ResourceType::{Group, Topic, TransactionalId};
     let names = [(Topic, "a1"), (Group, "g"), (TransactionalId, "t"), (Topic, "a*"), (Group, "m")];
     let (spec, grants) = (Spec::default(), names.map(|(kind, name)| grant("shop", kind, name)));
@@ -92,8 +95,13 @@ fn a_later_denial_is_copied_only_if_it_covers_something_that_is_still_mirrored()
     round(&mut sides);
     let denials = grants.map(|it| Acl { permission: Permission::Deny, ..it });
     sides.source.extend(denials.clone());
-    assert_eq!(round(&mut sides), 3);
-    assert_eq!(denials.map(|it| sides.local.contains(&it)), [false, false, false, true, true]);
+    let before = sides.local.clone();
+    assert_eq!([round(&mut sides), round(&mut sides)], [4, 4]);
+    let narrowed = Acl { permission: Permission::Deny, ..grant("shop", Topic, "a2") };
+    assert_eq!(&sides.local - &before, [narrowed, denials[4].clone()].into());
+    sides.source.retain(|it| *it != denials[3]);
+    round(&mut sides);
+    assert_eq!(&sides.local - &before, [denials[4].clone()].into());
 }
 
 #[test]
