@@ -9,7 +9,7 @@ import urllib.error
 import urllib.request
 from dataclasses import dataclass
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from harness import PATIENCE_SECONDS, attempts
 from harness.node import WITHOUT_PROXY
@@ -138,13 +138,11 @@ class Site(Jangbu):
 
     def positions(self, group=GROUP):
         """The committed offset in each partition of the orders; negative if there is none."""
-
-        def request(admin):
-            asked = ConsumerGroupTopicPartitions(group, [TopicPartition(ORDERS, index) for index in PARTITIONS])
-            found = admin.list_consumer_group_offsets([asked], request_timeout=REQUEST_SECONDS)[group].result()
-            return [it.offset for it in sorted(found.topic_partitions, key=lambda it: it.partition)]
-
-        return self.ask(request, "the positions")
+        # librdkafka's admin client crashes if this request gets NOT_COORDINATOR.
+        with Consumer(self.config | {"group.id": group}) as consumer:
+            asked = [TopicPartition(ORDERS, index) for index in PARTITIONS]
+            found = answer(lambda: consumer.committed(asked, REQUEST_SECONDS), f"{self} returns the positions")
+        return [it.offset for it in sorted(found, key=lambda it: it.partition)]
 
     def commit(self, group, topic, offset):
         """In every partition."""
