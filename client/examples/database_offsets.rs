@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, Config, ConsumerConfig, GroupConfig, ListenerResult, NewAssignment, Position,
+    Client, Config, ConsumerConfig, GroupConfig, ListenerError, NewAssignment, Position,
     RebalanceListener,
 };
 use tokio::io::AsyncWriteExt;
@@ -61,16 +61,14 @@ impl Database {
 
 impl RebalanceListener for Database {
     /// Runs before the first fetch. If it fails, no record is read from a wrong offset.
-    fn on_assign<'a>(&'a self, assignment: &'a mut NewAssignment) -> ListenerResult<'a> {
-        Box::pin(async move {
-            for partition in assignment.partitions() {
-                match self.load(partition.partition).await? {
-                    Some((offset, _)) => assignment.seek(&partition, offset),
-                    None => assignment.seek_to(&partition, Position::Earliest),
-                }
+    async fn on_assign(&self, assignment: &mut NewAssignment) -> Result<(), ListenerError> {
+        for partition in assignment.partitions() {
+            match self.load(partition.partition).await? {
+                Some((offset, _)) => assignment.seek(&partition, offset),
+                None => assignment.seek_to(&partition, Position::Earliest),
             }
-            Ok(())
-        })
+        }
+        Ok(())
     }
 }
 
@@ -87,7 +85,7 @@ pub(crate) async fn run(
     let group = GroupConfig::new(format!("{topic}-totals")).with_auto_commit(None);
     let mut consumer = client.consumer(ConsumerConfig::default().with_group(group));
     consumer.listen(database.clone())?;
-    consumer.subscribe(&[topic])?;
+    consumer.subscribe([topic])?;
     let mut stored = 0;
     while stored < count {
         let records = consumer.poll(Duration::from_secs(1)).await?;

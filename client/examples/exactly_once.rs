@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, Config, ConsumerConfig, GroupConfig, GroupMetadata, Isolation, OffsetReset, Received,
+    Client, CommitMode, Config, ConsumerConfig, GroupConfig, GroupMetadata, OffsetReset, Received,
     Record, Result, TopicPartition, TransactionConfig, TransactionError, TransactionResult,
     TransactionalProducer,
 };
@@ -38,13 +38,11 @@ pub(crate) async fn run(
     // First, so that a transaction left by the previous instance ends before the consumer fetches its offsets.
     let mut producer =
         client.transactional_producer(TransactionConfig::new(transactional_id)).await?;
-    let mut consumer = client.consumer(ConsumerConfig {
-        group: Some(GroupConfig { auto_commit: None, ..GroupConfig::new(group) }),
-        offset_reset: OffsetReset::Earliest,
-        isolation: Isolation::Committed,
-        ..ConsumerConfig::default()
-    });
-    consumer.subscribe(&[from])?;
+    let config = ConsumerConfig::default()
+        .with_commit_mode(CommitMode::Transactional)
+        .with_offset_reset(OffsetReset::Earliest);
+    let mut consumer = client.consumer(config.with_group(GroupConfig::new(group)));
+    consumer.subscribe([from])?;
     let mut committed = 0;
     while committed < count {
         let records = consumer.poll(Duration::from_secs(1)).await?;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use jangbu_client::{
-    Assignor, Client, Committer, Config, ConsumerConfig, GroupConfig, ListenerFuture, OffsetReset,
-    RebalanceListener, Result, TopicPartition,
+    Assignor, Client, Config, ConsumerConfig, GroupConfig, ListenerError, NewAssignment,
+    OffsetReset, RebalanceListener, Result, Revocation,
 };
 
 #[tokio::main]
@@ -28,16 +28,13 @@ async fn main() -> Result<()> {
 struct Announce;
 
 impl RebalanceListener for Announce {
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(async move { partitions.iter().for_each(|place| println!("+ {place}")) })
+    async fn on_assign(&self, added: &mut NewAssignment) -> std::result::Result<(), ListenerError> {
+        added.partitions().iter().for_each(|place| println!("+ {place}"));
+        Ok(())
     }
 
-    fn revoked<'a>(
-        &'a self,
-        partitions: &'a [TopicPartition],
-        _: &'a Committer,
-    ) -> ListenerFuture<'a> {
-        Box::pin(async move { partitions.iter().for_each(|place| println!("- {place}")) })
+    async fn on_revoke(&self, revocation: &Revocation) {
+        revocation.partitions().iter().for_each(|place| println!("- {place}"));
     }
 }
 
@@ -54,7 +51,7 @@ pub(crate) async fn run(brokers: &str, topic: &str, group: &str, count: usize) -
         ..ConsumerConfig::default()
     });
     consumer.listen(Arc::new(Announce))?;
-    consumer.subscribe(&[topic])?;
+    consumer.subscribe([topic])?;
     {
         let mut records = pin!(consumer.records().take(count));
         while let Some(received) = records.next().await {

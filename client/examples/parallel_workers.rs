@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, CommitMode, Config, ConsumerConfig, GroupConfig, ListenerFuture, OffsetReset, Options,
-    RebalanceListener, Received, Revocation,
+    Client, CommitMode, Config, ConsumerConfig, GroupConfig, OffsetReset, RebalanceListener,
+    Received, Revocation,
 };
 use tokio::sync::Semaphore;
 
@@ -36,8 +36,8 @@ async fn main() -> Result<(), Failure> {
 struct Drain(Arc<Semaphore>);
 
 impl RebalanceListener for Drain {
-    fn on_revoke<'a>(&'a self, _: &'a Revocation) -> ListenerFuture<'a> {
-        Box::pin(async { drop(self.0.acquire_many(WORKERS).await) })
+    async fn on_revoke(&self, _: &Revocation) {
+        drop(self.0.acquire_many(WORKERS).await)
     }
 }
 
@@ -49,12 +49,13 @@ pub(crate) async fn run(
     count: usize,
 ) -> Result<(), Failure> {
     let client = Client::connect(Config::for_brokers(brokers)).await?;
-    let client = client.with_options(Options::default().with_commit_mode(CommitMode::Processed));
-    let config = ConsumerConfig::default().with_offset_reset(OffsetReset::Earliest);
+    let config = ConsumerConfig::default()
+        .with_offset_reset(OffsetReset::Earliest)
+        .with_commit_mode(CommitMode::Processed);
     let mut consumer = client.consumer(config.with_group(GroupConfig::new(group)));
     let workers = Arc::new(Semaphore::new(WORKERS as usize));
     consumer.listen(Arc::new(Drain(Arc::clone(&workers))))?;
-    consumer.subscribe(&[topic])?;
+    consumer.subscribe([topic])?;
     for _ in 0..count {
         // Take the permit after the poll: a rebalance inside the poll waits for all permits.
         let (received, store) = (consumer.next_record().await?, consumer.offset_store());

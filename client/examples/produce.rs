@@ -39,6 +39,7 @@ pub(crate) async fn run(brokers: &str, topic: &str) -> Result<u64> {
         );
     }
 
-    // Nothing is lost: whatever was taken is acknowledged or given up when this returns.
+    // Waits for every record, and fails if one has.
+    producer.flush().await?;
     Ok(producer.close().await.records)
 }

@@ -39,7 +39,7 @@ pub(crate) async fn run(
         offset_reset: OffsetReset::Earliest,
         ..ConsumerConfig::default()
     });
-    consumer.subscribe(&[from])?;
+    consumer.subscribe([from])?;
     let mut written = 0;
     while written < count {
         let records = consumer.poll(Duration::from_secs(1)).await?;

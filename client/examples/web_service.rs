@@ -52,7 +52,7 @@ pub(crate) async fn run(
     let config = ConsumerConfig::default().with_offset_reset(OffsetReset::Earliest);
     let mut consumer =
         client.consumer(config.with_group(GroupConfig::new(format!("{topic}-counter"))));
-    consumer.subscribe(&[topic])?;
+    consumer.subscribe([topic])?;
 
     let routes = axum::Router::new().route("/orders", post(add).get(count));
     let (stop, stopped) = oneshot::channel::<()>();

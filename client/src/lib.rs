@@ -1,7 +1,7 @@
 //! A Kafka client for Rust: producer, consumer, groups of both protocols and administration, with typed errors.
 //!
-//! It speaks the Kafka protocol, so it works with jangbu and with Apache Kafka; key lookups ([`Client::get`]), backups,
-//! topic restores, [`ClusterHealth::discard_lost`], [`ClusterHealth::conflicts`] and [`Client::finalize_upgrade`] need jangbu.
+//! It speaks the Kafka protocol, so it works with jangbu and with Apache Kafka. Key lookups ([`Client::get`]), backups and
+//! [`ClusterHealth`] are jangbu's own.
 //!
 //! This crate is `jangbu-client-core` with its features turned on. Use that one to compile less.
 //!
@@ -26,7 +26,7 @@
 //!
 //! Rust 1.100 or newer. `examples/` shows how to produce, consume, share a topic in a group, transform, and administrate.
 //!
-//! Every configuration is plain data with defaults, and has a method for each field. Further settings are in [`Options`], and
+//! Every configuration is plain data with defaults, and has a method for each field.
 //! [`Properties`] builds all of them from Kafka's property names.
 //!
 //! ```
@@ -46,8 +46,7 @@
 //! assert_eq!(consuming.rack.as_deref(), Some("east"));
 //! ```
 //!
-//! What the client does is told to [`Metrics`], and by spans of `tracing` at the debug level: `request`, `fetch`, `seal`,
-//! `join`, `resolve` and `adopt`.
+//! [`Client::status`] and [`Monitor`] serve a health route.
 //!
 //! A group's partitions are assigned by one of its members, or by the broker ([`GroupProtocol`]). [`OffsetStore`] commits only
 //! what is processed, and [`PartitionStreams`] gives each partition a task.

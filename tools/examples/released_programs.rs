@@ -82,11 +82,10 @@ async fn main() -> Result<()> {
 #[rustfmt::skip]
 mod client_readme_2 {
 fn main() {
-use jangbu_client::{Client, Options, Partitioner, Producer, ProducerConfig};
+use jangbu_client::{Client, Partitioner, Producer, ProducerConfig};
 
 fn producer(client: &Client) -> Producer {
-    let options = Options::default().with_partitioner(Partitioner::Crc32);
-    client.with_options(options).producer(ProducerConfig::default().with_batch_size(16_384))
+    client.producer(ProducerConfig::default().with_partitioner(Partitioner::Crc32).with_batch_size(16_384))
 }
 }
 }
@@ -528,16 +527,12 @@ async fn main() -> Result<()> {
 struct Announce;
 
 impl RebalanceListener for Announce {
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(async move { partitions.iter().for_each(|place| println!("+ {place}")) })
+    async fn on_assign(&self, added: &mut jangbu_client::NewAssignment) -> std::result::Result<(), jangbu_client::ListenerError> {
+        Ok(added.partitions().iter().for_each(|place| println!("+ {place}")))
     }
 
-    fn revoked<'a>(
-        &'a self,
-        partitions: &'a [TopicPartition],
-        _: &'a Committer,
-    ) -> ListenerFuture<'a> {
-        Box::pin(async move { partitions.iter().for_each(|place| println!("- {place}")) })
+    async fn on_revoke(&self, revocation: &jangbu_client::Revocation) {
+        revocation.partitions().iter().for_each(|place| println!("- {place}"))
     }
 }
 
@@ -585,7 +580,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, CommitMode, Config, ConsumerConfig, GroupConfig, ListenerFuture, OffsetReset, Options,
+    Client, CommitMode, Config, ConsumerConfig, GroupConfig, ListenerFuture, OffsetReset,
     RebalanceListener, Received, Revocation,
 };
 use tokio::sync::Semaphore;
@@ -623,8 +618,7 @@ pub(crate) async fn run(
     count: usize,
 ) -> Result<(), Failure> {
     let client = Client::connect(Config::for_brokers(brokers)).await?;
-    let client = client.with_options(Options::default().with_commit_mode(CommitMode::Processed));
-    let config = ConsumerConfig::default().with_offset_reset(OffsetReset::Earliest);
+    let config = ConsumerConfig::default().with_commit_mode(CommitMode::Processed).with_offset_reset(OffsetReset::Earliest);
     let mut consumer = client.consumer(config.with_group(GroupConfig::new(group)));
     let workers = Arc::new(Semaphore::new(WORKERS as usize));
     consumer.listen(Arc::new(Drain(Arc::clone(&workers))))?;
@@ -1117,4 +1111,4 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 }
 
-// SHA-256 of the text above: 3be148801f2d33131ad30252d49acf93b8e6bc04e3fdbb5bfd3017b3cf3c6652
+// SHA-256 of the text above: a00a5f30ea7f42f2adc0c641f3a1b82ea72cc0c4f3b96c6e35406b396b2f7e8c

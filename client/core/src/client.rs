@@ -19,8 +19,8 @@ use crate::cluster::{Cluster, Scope, Topic};
 use crate::config::Config;
 use crate::error::About;
 use crate::{
-    Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Options, Producer, ProducerConfig,
-    Result, Security, TopicPartition, logging,
+    ConnectionState, Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Producer,
+    ProducerConfig, Result, Security, Settings, TopicPartition, logging,
 };
 
 /// A client of one cluster. Clones share its metadata and the connections of admin calls. Each producer and consumer has
@@ -28,7 +28,8 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Client {
     cluster: Arc<Cluster>,
-    pub(crate) options: Arc<Options>,
+    /// The settings that it was made from.
+    settings: Option<Arc<Settings>>,
 }
 
 /// A topic to be created.
@@ -86,9 +87,39 @@ impl Client {
         Ok(client)
     }
 
+    /// A client that connects when it is first used, so that a service can start while the cluster is down. Consumers then
+    /// wait for the cluster, and other calls fail with [`Error::Unreachable`]. [`Client::status`] shows the connection.
+    pub fn lazy(config: Config, security: Security) -> Self {
+        let client = Self::unconnected(config, security);
+        client.cluster.watch();
+        client
+    }
+
+    pub(crate) fn inheriting(self, settings: &Settings) -> Self {
+        Self { settings: Some(Arc::new(settings.clone())), ..self }
+    }
+
+    /// Whether the cluster can be reached. It does not wait, so a health route can call it.
+    ///
+    /// From the first call on, a client that has had no response for 2 s sends a small request, to notice outages while idle.
+    pub fn status(&self) -> ConnectionState {
+        self.cluster.watch();
+        self.cluster.reach.state()
+    }
+
+    /// Fills in the partitioner of the settings, unless `config` has its own.
+    pub(crate) fn complete(&self, mut config: ProducerConfig) -> ProducerConfig {
+        if let (None, Some(settings)) = (config.partitioner, &self.settings) {
+            config.partitioner = settings.producer.partitioner;
+            let custom = || settings.producer.custom_partitioner.clone();
+            config.custom_partitioner = config.custom_partitioner.or_else(custom);
+        }
+        config
+    }
+
     pub(crate) fn unconnected(config: Config, security: Security) -> Self {
         let cluster = Arc::new(Cluster::new(config).with_security(security));
-        Self { cluster, options: Arc::default() }
+        Self { cluster, settings: None }
     }
 
     /// A client that knows no broker, and waits for none.
@@ -98,19 +129,15 @@ impl Client {
         Self::unconnected(Config { bootstrap: Vec::new(), ..config }, Security::default())
     }
 
-    /// A clone whose producers and consumers use `options`. This client is unchanged.
-    #[must_use]
-    pub fn with_options(&self, options: Options) -> Self {
-        Self { cluster: Arc::clone(&self.cluster), options: Arc::new(options) }
-    }
-
     /// A producer. It must be created inside a Tokio runtime.
     pub fn producer(&self, config: ProducerConfig) -> Producer {
         Producer::start(self, config)
     }
 
     /// A consumer without an assignment or a subscription.
-    pub fn consumer(&self, config: ConsumerConfig) -> Consumer {
+    pub fn consumer(&self, mut config: ConsumerConfig) -> Consumer {
+        let inherited = self.settings.as_ref().and_then(|it| it.consumer.commit_mode);
+        config.commit_mode = config.commit_mode.or(inherited);
         Consumer::new(self.clone(), config)
     }
 

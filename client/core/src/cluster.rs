@@ -33,6 +33,8 @@ pub(crate) use self::silence::{OVERDUE, PROBE_INTERVAL, REPLACED, is_replaced};
 use crate::config::{Config, LONGEST};
 use crate::connection::Connection;
 use crate::error::About;
+use crate::metrics::Observer;
+use crate::reach::Reach;
 use crate::task::SingleFlight;
 use crate::{Error, ErrorCode, Result, Security};
 
@@ -136,6 +138,7 @@ pub(crate) enum Scope<'a> {
 pub(crate) struct Cluster {
     pub(crate) config: Config,
     pub(crate) security: Security,
+    pub(crate) reach: Arc<Reach>,
     state: Arc<Mutex<State>>,
     /// Shared connections that are being opened.
     openings: SingleFlight<(BrokerId, String), Arc<Connection>>,
@@ -222,7 +225,14 @@ impl Cluster {
         config.request_timeout = config.request_timeout.min(LONGEST);
         config.backoff_max = config.backoff_max.min(LONGEST);
         let (security, state, openings, lookups) = Default::default();
-        Self { config, security, state, openings, lookups }
+        let reach = Arc::default();
+        config.metrics = Arc::new(Observer {
+            program: config.metrics,
+            reach: Arc::clone(&reach),
+            #[cfg(feature = "metrics")]
+            client_id: config.client_id.clone(),
+        });
+        Self { config, security, reach, state, openings, lookups }
     }
 
     pub(crate) fn with_security(self, security: Security) -> Self {
@@ -311,7 +321,9 @@ impl Cluster {
             let asking = self.ask_any(|any| {
                 Box::pin(async move { Ok((self.metadata(&any, scope).await?, any)) })
             });
-            let (mut response, asked) = asking.await?;
+            let began = Instant::now();
+            let (mut response, asked) =
+                asking.await.inspect_err(|error| self.reach.failed(began, error))?;
             if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
                 response = self.verify(response, &asked, Wanted { topic, partitions }).await;
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::metrics::{Metrics, Silent};
-use crate::setters::setters;
+use crate::setters::{Reserved, setters};
 
 /// The settings that the producers, consumers and admin calls of one [`crate::Client`] share.
 #[derive(Debug, Clone)]
@@ -28,8 +28,13 @@ pub struct Config {
     pub backoff_min: Duration,
     /// `retry.backoff.max.ms`: the longest backoff. Default: 1 s.
     pub backoff_max: Duration,
-    /// The receiver of the client's counters and timings. Default: none.
+    /// The deadline of a consumer's `close`, and how long a producer's `close` waits without an acknowledgement. Default: 12 s,
+    /// so that both fit into the 30 s that Kubernetes allows.
+    pub close_timeout: Duration,
+    /// The receiver of the client's counters and timings, besides the `metrics` crate. Default: none.
     pub metrics: Arc<dyn Metrics>,
+    #[doc(hidden)]
+    pub reserved: Reserved,
 }
 
 /// Nobody waits for longer: a moment so much later can be told, which it cannot with [`Duration::MAX`].
@@ -46,7 +51,9 @@ impl Default for Config {
             metadata_age_max: Duration::from_secs(300),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(1),
+            close_timeout: Duration::from_secs(12),
             metrics: Arc::new(Silent),
+            reserved: Reserved(()),
         }
     }
 }
@@ -55,8 +62,8 @@ setters! { Config:
     field with_client_id client_id: String,
     field with_connect_timeout connect_timeout: Duration,
     field with_request_timeout request_timeout: Duration,
-    size with_max_response_size frame_bytes_max: usize,
-    field with_frame_bytes_max frame_bytes_max: usize,
+    field with_close_timeout close_timeout: Duration,
+    size with_frame_bytes_max frame_bytes_max: usize,
     field with_metadata_age_max metadata_age_max: Duration,
     field with_backoff_min backoff_min: Duration,
     field with_backoff_max backoff_max: Duration,

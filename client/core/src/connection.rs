@@ -39,7 +39,7 @@ use crate::claims::{self, layouts};
 use crate::config::{Config, LONGEST};
 use crate::frame::Frames;
 use crate::in_process::InProcess;
-use crate::metrics::{Count, Metrics};
+use crate::metrics::{Count, Event, Metrics, Subject};
 use crate::{Error, Result, Security, logging};
 
 /// A request this client sends, with the versions it was written for.
@@ -138,7 +138,7 @@ impl Connection {
         Box::pin(async move {
             let opened = Self::connect(address, config, security).await;
             let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
-            config.metrics.count(what, 1);
+            config.metrics.add(Subject::Broker(address), what, 1);
             opened
         })
     }
@@ -460,7 +460,7 @@ impl Connection {
             return Err(self.shared.disconnected(&state));
         }
         state.next_id = id.wrapping_add(1);
-        self.shared.metrics.count(Count::Requests, 1);
+        self.shared.count(Count::Requests);
         Ok((state, id))
     }
 }
@@ -479,10 +479,14 @@ impl Shared {
         self.state.lock().expect("no code panics while it holds this lock")
     }
 
+    fn count(&self, what: Count) {
+        self.metrics.add(Subject::Broker(&self.broker), what, 1);
+    }
+
     /// Ends the connection for something that went wrong.
     fn lose(&self, reason: &str) {
         if self.die(reason) {
-            self.metrics.count(Count::ConnectionsFailed, 1);
+            self.count(Count::ConnectionsFailed);
         }
     }
 
@@ -528,7 +532,7 @@ impl Shared {
         let (id, (sender, answer)) = (state.next_id, oneshot::channel());
         state.next_id = id.wrapping_add(1);
         state.waiting.insert(id, sender);
-        self.metrics.count(Count::Requests, 1);
+        self.count(Count::Requests);
         Ok((id, answer))
     }
 
@@ -596,11 +600,11 @@ impl<R> Pending<R> {
 
     async fn bytes(&mut self) -> Result<Bytes> {
         let answered = self.shared.within(self.timeout, &mut self.answer).await;
-        let metrics = &self.shared.metrics;
-        match &answered {
-            Some(Ok(Ok(_))) => metrics.answered(self.what, self.sent.elapsed()),
-            _ => metrics.count(Count::RequestsFailed, 1),
-        }
+        let event = match &answered {
+            Some(Ok(Ok(_))) => Event::Response { api: self.what, took: self.sent.elapsed() },
+            _ => Event::Count(Count::RequestsFailed, 1),
+        };
+        self.shared.metrics.observe(Subject::Broker(&self.shared.broker), event);
         match answered {
             Some(Ok(answer)) => answer,
             Some(Err(_)) => Err(self.shared.disconnected(&self.shared.lock())),

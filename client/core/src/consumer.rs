@@ -22,11 +22,12 @@ mod isolation;
 mod position;
 mod progress;
 mod skipped;
+mod status;
 mod streams;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -34,11 +35,11 @@ use futures_util::stream::{self, Stream};
 use tokio::task::JoinSet;
 
 use crate::config::LONGEST;
-use crate::{Client, CommitMode, Error, Position, Received, Result};
+use crate::{Client, Error, Position, Received, Result};
 
 pub use batch::{RecordBatch, TopicPartition};
 use buffer::Buffer;
-pub use config::{ConsumerConfig, OffsetReset};
+pub use config::{CommitMode, ConsumerConfig, OffsetReset};
 use fetch::{Fetched, Fetcher};
 #[cfg(feature = "share")]
 pub(crate) use group::coordinator::Coordinator;
@@ -52,6 +53,9 @@ pub(crate) use group::{decode_assignment, flat};
 pub use isolation::Isolation;
 use position::{Assigned, Reason, Start};
 pub use progress::OffsetStore;
+pub(crate) use progress::Tracker;
+use status::Publisher;
+pub use status::{ConsumerStatus, GroupState, Monitor, PartitionStatus};
 pub use streams::{PartitionStream, PartitionStreams};
 
 /// Bytes of batches after which [`Consumer::poll`] decompresses no further one.
@@ -62,6 +66,9 @@ const NO_EPOCH: i32 = -1;
 
 /// One wait of those that have no end.
 const LONG: Duration = Duration::from_secs(3600);
+
+/// The longest wait within a poll, so that the status shows a waiting consumer as polling.
+const IDLE_MAX: Duration = Duration::from_secs(1);
 
 /// The result of a task.
 #[derive(Debug)]
@@ -84,7 +91,7 @@ enum Event {
 ///
 /// let config = ConsumerConfig::default().with_offset_reset(OffsetReset::Earliest);
 /// let mut consumer = client.consumer(config.with_group(GroupConfig::new("billing")));
-/// consumer.subscribe(&["orders"])?;
+/// consumer.subscribe(["orders"])?;
 /// for _ in 0..100 {
 ///     println!("{:?}", consumer.next_record().await?.record.value);
 /// }
@@ -105,6 +112,12 @@ pub struct Consumer {
     /// The offsets that resets have passed over, one range per partition, until the application takes them.
     skipped: BTreeMap<TopicPartition, Range<i64>>,
     store: OffsetStore,
+    mode: CommitMode,
+    /// The error of a seek or a pause, until it is reported.
+    refusal: Option<Error>,
+    /// When the application was last polling.
+    polled: Arc<Mutex<Instant>>,
+    publisher: Publisher,
     /// Whether records stay unprocessed until they are marked.
     is_tracking: bool,
     /// Whether records go to partition streams.
@@ -113,11 +126,20 @@ pub struct Consumer {
 
 impl Consumer {
     pub(crate) fn new(client: Client, config: ConsumerConfig) -> Self {
-        let store = OffsetStore::new();
-        let group = config.group.clone();
-        let group = group.map(|group| Membership::new(&client, group, config.rack.clone(), &store));
+        let mode = config.commit_mode.unwrap_or_default();
+        let store = OffsetStore::new(mode == CommitMode::Processed);
+        let polled = Arc::new(Mutex::new(Instant::now()));
+        let group = config.group.clone().map(|mut group| {
+            group.auto_commit.take_if(|_| mode == CommitMode::Transactional);
+            Membership::new(&client, group, config.rack.clone(), &store, &polled)
+        });
+        let committer = group.as_ref().map(Membership::committer);
         Self {
-            is_tracking: client.options.commit_mode == CommitMode::Processed,
+            publisher: Publisher::new(&client, &store, committer, &polled),
+            mode,
+            refusal: None,
+            polled,
+            is_tracking: mode != CommitMode::Returned,
             is_split: false,
             client,
             config,
@@ -132,8 +154,9 @@ impl Consumer {
         }
     }
 
-    /// The next records, at most [`max.poll.records`](crate::Options::with_max_poll_records), or none after `timeout`. Lost
+    /// The next records, at most [`ConsumerConfig::max_poll_records`], or none after `timeout`. Lost
     /// connections, new leaders and rebalances are handled inside. A running listener is awaited beyond the timeout.
+    /// An outage and a missing subscribed topic are no errors: [`Consumer::monitor`] shows them.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`], [`Error::Corrupt`], [`Error::UnknownTopic`], [`Error::UnknownPartition`], and refusals that
@@ -151,7 +174,7 @@ impl Consumer {
     }
 
     fn take_records(&mut self) -> Result<Vec<Received>> {
-        let records_max = self.client.options.max_poll_records;
+        let records_max = self.config.max_poll_records.max(1);
         let (mut all, mut bytes) = (Vec::new(), 0);
         while all.len() < records_max
             && bytes < POLL_BYTES
@@ -167,6 +190,7 @@ impl Consumer {
                 self.take_front();
             }
         }
+        self.show_position();
         Ok(all)
     }
 
@@ -208,6 +232,8 @@ impl Consumer {
         if batch.is_exhausted() {
             self.take_front();
             self.drive(Instant::now());
+        } else {
+            self.show_position();
         }
         Ok(received)
     }
@@ -231,7 +257,7 @@ impl Consumer {
         })
     }
 
-    /// The handle that marks records as processed. Marks count only with [`CommitMode::Processed`].
+    /// The handle that marks records as processed. Marking requires [`CommitMode::Processed`].
     pub fn offset_store(&self) -> OffsetStore {
         self.store.clone()
     }
@@ -263,7 +289,8 @@ impl Consumer {
 
     /// Waits until a task ends, the group needs attention, or `until`.
     async fn idle(&mut self, until: Instant) -> Result<()> {
-        let until = self.next_turn(Instant::now()).map_or(until, |turn| turn.min(until));
+        let now = Instant::now();
+        let until = self.next_turn(now).map_or(until, |turn| turn.min(until)).min(now + IDLE_MAX);
         tokio::select! {
             Some(done) = self.tasks.join_next() => self.handle(done)?,
             () = group::signalled(&mut self.group) => {}
@@ -274,11 +301,20 @@ impl Consumer {
 
     /// Starts an automatic commit if it is due, applies the results of tasks, and takes the next steps of a rebalance.
     async fn catch_up(&mut self) -> Result<()> {
+        self.publisher.watch();
+        self.check_calls()?;
         self.auto_commit();
         while let Some(done) = self.tasks.try_join_next() {
             self.handle(done)?;
         }
-        self.rebalance().await
+        self.rebalance().await?;
+        // A listener's seeks have been applied by now.
+        self.check_calls()
+    }
+
+    /// Reports a seek, a pause or a mark that could not take effect.
+    fn check_calls(&mut self) -> Result<()> {
+        self.refusal.take().map_or_else(|| self.store.check_use(), Err)
     }
 
     /// The error of a partition that has no buffered record before it. A partition that keeps failing waits for an empty buffer, so

@@ -69,7 +69,7 @@ async fn a_request_that_is_too_large_fails_no_record_and_later_ones_are_smaller(
             let record = Record::new(None::<&str>, "x".repeat(bytes));
             deliveries.push(producer.send_to("t", Some(partition), record).await.unwrap());
         }
-        timeout(PATIENCE, producer.flush()).await.unwrap();
+        timeout(PATIENCE, producer.flush()).await.unwrap().unwrap();
         for delivery in deliveries {
             delivery.await.unwrap();
         }

@@ -16,6 +16,7 @@
 //! | `admin` | Admin calls other than listing, creating and deleting a topic. Users also need `sasl`, and share offsets `share` |
 //! | `health` | `admin` and `ClusterHealth` |
 //! | `schema` | `tls`, `sasl` and the module `schema` |
+//! | `metrics` | Labelled metrics for the recorder of the `metrics` crate |
 //! | `regex` | `Consumer::subscribe_pattern` in classic groups |
 //! | `testing` | `admin` and the module `testing`, on Unix |
 
@@ -64,11 +65,11 @@ mod logging;
 mod metrics;
 #[cfg(test)]
 mod mock;
-mod options;
 mod partitioner;
 mod producer;
 mod properties;
 mod race;
+mod reach;
 mod record;
 #[cfg(feature = "schema")]
 pub mod schema;
@@ -117,10 +118,10 @@ pub use cluster::{BrokerId, Partition, Topic};
 pub use compression::Compression;
 pub use config::Config;
 pub use consumer::{
-    Assignor, Committer, Consumer, ConsumerConfig, GroupConfig, GroupMetadata, GroupProtocol,
-    Isolation, ListenerError, ListenerFuture, ListenerResult, NewAssignment, OffsetReset,
-    OffsetStore, PartitionStream, PartitionStreams, RebalanceListener, RecordBatch, Revocation,
-    TopicPartition,
+    Assignor, CommitMode, Committer, Consumer, ConsumerConfig, ConsumerStatus, GroupConfig,
+    GroupMetadata, GroupProtocol, GroupState, Isolation, ListenerError, ListenerFuture,
+    ListenerResult, Monitor, NewAssignment, OffsetReset, OffsetStore, PartitionStatus,
+    PartitionStream, PartitionStreams, RebalanceListener, RecordBatch, Revocation, TopicPartition,
 };
 pub use error::{About, Error, ErrorCode, Result, SecurityFailure};
 #[cfg(feature = "health")]
@@ -136,13 +137,13 @@ pub use jangbu_wire::partitioner::{murmur2, partition_for_key};
 #[cfg(feature = "key-lookup")]
 pub use keys::{KeyAnswer, KeyQuery, KeySearch};
 pub use metrics::{Count, Metrics};
-pub use options::{CommitMode, Options};
-pub use partitioner::Partitioner;
+pub use partitioner::{CustomPartitioner, Partitioner};
 pub use producer::{
-    Acks, BatchDelivery, Delivered, Delivery, Producer, ProducerConfig, ReturningDelivery,
-    SendError, Stats, Written,
+    Acks, BatchDelivery, Delivered, DeliveredRange, Delivery, Producer, ProducerConfig,
+    ReturningDelivery, SendError, Stats,
 };
 pub use properties::{Properties, PropertiesError, PropertyProblem, PropertyProblemKind, Settings};
+pub use reach::ConnectionState;
 pub use record::{Header, Received, Record};
 #[cfg(feature = "sasl")]
 pub use security::Sasl;

@@ -1,10 +1,15 @@
-//! What a client tells a program about its own work: counts and measurements, which the program may pass to whatever it
-//! keeps its metrics in.
+//! A client's counts and timings: for its own [`Reach`], the program's [`Metrics`], and the `metrics` crate.
 //!
-//! Invariant: nothing is told record by record, and nothing is allocated to be told.
+//! Invariant: nothing is reported record by record.
+
+#[cfg(feature = "metrics")]
+pub(crate) mod facade;
 
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
+
+use crate::reach::Reach;
 
 /// Something that is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -62,8 +67,8 @@ impl Count {
     }
 }
 
-/// Where a client tells of its work. Every method does nothing unless it is written; they are called from the client's tasks,
-/// a few times for each request, and must not wait.
+/// Receives a client's counts and timings, without labels; the feature `metrics` has labelled ones. The methods do nothing by
+/// default. They are called from the client's tasks, a few times for each request, and must not block.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -112,10 +117,69 @@ pub trait Metrics: Debug + Send + Sync {
     fn rebalanced(&self, took: Duration) {
         let _ = took;
     }
+
+    /// What the client calls. It passes the event on to the methods above.
+    #[doc(hidden)]
+    fn observe(&self, _: Subject<'_>, event: Event) {
+        match event {
+            Event::Count(what, by) => self.count(what, by),
+            Event::Response { api, took } => self.answered(api, took),
+            Event::Delivered(took) => self.delivered(took),
+            Event::Rebalanced(took) => self.rebalanced(took),
+        }
+    }
 }
 
-/// Nobody listens.
+/// What an [`Event`] is about.
+#[derive(Debug, Clone, Copy)]
+pub enum Subject<'a> {
+    /// Its address.
+    Broker(&'a str),
+    Topic(&'a str),
+    Group(&'a str),
+}
+
+/// One call of a method of [`Metrics`].
+#[derive(Debug, Clone, Copy)]
+pub enum Event {
+    Count(Count, u64),
+    Response { api: &'static str, took: Duration },
+    Delivered(Duration),
+    Rebalanced(Duration),
+}
+
+impl dyn Metrics + '_ {
+    pub(crate) fn add(&self, subject: Subject<'_>, what: Count, by: u64) {
+        if by > 0 {
+            self.observe(subject, Event::Count(what, by));
+        }
+    }
+}
+
+/// The default, which ignores everything.
 #[derive(Debug)]
 pub(crate) struct Silent;
 
 impl Metrics for Silent {}
+
+/// What a cluster puts in place of the program's [`Metrics`], to serve all three receivers.
+#[derive(Debug)]
+pub(crate) struct Observer {
+    pub(crate) program: Arc<dyn Metrics>,
+    pub(crate) reach: Arc<Reach>,
+    #[cfg(feature = "metrics")]
+    pub(crate) client_id: String,
+}
+
+impl Metrics for Observer {
+    fn observe(&self, subject: Subject<'_>, event: Event) {
+        if let Event::Response { api, .. } = event
+            && !matches!(api, "ApiVersions" | "SaslHandshake" | "SaslAuthenticate")
+        {
+            self.reach.responded();
+        }
+        #[cfg(feature = "metrics")]
+        facade::record(&self.client_id, subject, event);
+        self.program.observe(subject, event);
+    }
+}

@@ -4,12 +4,25 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use jangbu_wire::partitioner::Partitioner as Wire;
 
-use crate::Error;
+use crate::{Error, Record};
 
-/// How a producer maps a key to a partition. See [`Options::with_partitioner`](crate::Options::with_partitioner) and
+type Choose = dyn Fn(&str, &Record, i32) -> Option<i32> + Send + Sync;
+
+/// The function of [`ProducerConfig::with_custom_partitioner`](crate::ProducerConfig::with_custom_partitioner).
+#[derive(Clone)]
+pub struct CustomPartitioner(pub(crate) Arc<Choose>);
+
+impl fmt::Debug for CustomPartitioner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CustomPartitioner")
+    }
+}
+
+/// How a producer maps a key to a partition. See [`ProducerConfig::partitioner`](crate::ProducerConfig::partitioner) and
 /// [`KeyQuery::partitioner`](crate::KeyQuery::partitioner).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

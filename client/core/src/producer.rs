@@ -33,13 +33,12 @@ use crate::batch::encoded_bytes_max;
 use crate::cluster::{CURRENT, Cluster, Scope, Topic};
 use crate::config::LONGEST;
 use crate::error::About;
-use crate::options::CustomPartitioner;
 use crate::{Client, Error, Record, Result};
 
 pub use acks::Acks;
 pub use config::ProducerConfig;
 use delivery::Promise;
-pub use delivery::{BatchDelivery, Delivered, Delivery, Written};
+pub use delivery::{BatchDelivery, Delivered, DeliveredRange, Delivery};
 use gate::Gate;
 use queues::Queues;
 pub use returning::{ReturningDelivery, SendError};
@@ -53,6 +52,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// What a producer has done so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
 pub struct Stats {
     /// Records acknowledged.
     pub records: u64,
@@ -66,14 +66,33 @@ pub struct Stats {
     pub failed: u64,
 }
 
+impl Stats {
+    fn add(&mut self, more: Self) {
+        self.records += more.records;
+        self.batches += more.batches;
+        self.bytes += more.bytes;
+        self.retries += more.retries;
+        self.failed += more.failed;
+    }
+}
+
 /// Writes records. Clones share its queues.
 ///
 /// When the last clone is dropped, what was taken is still sent, as long as the runtime lives;
 /// [`Producer::close`] waits for that.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Producer {
     shared: Arc<Shared>,
-    _last: Arc<Last>,
+    last: Arc<Last>,
+    /// How many failed records this handle's flushes have reported.
+    reported: AtomicU64,
+}
+
+impl Clone for Producer {
+    fn clone(&self) -> Self {
+        let reported = AtomicU64::new(self.shared.reported.load(Ordering::Relaxed));
+        Self { shared: Arc::clone(&self.shared), last: Arc::clone(&self.last), reported }
+    }
 }
 
 /// Closes the producer with its last clone.
@@ -91,7 +110,6 @@ impl Drop for Last {
 struct Shared {
     cluster: Arc<Cluster>,
     config: ProducerConfig,
-    partitioner: Option<CustomPartitioner>,
     queues: Mutex<Queues>,
     /// Wakes the sender.
     wake: Notify,
@@ -99,24 +117,12 @@ struct Shared {
     settled: Notify,
     /// Bytes that may still be taken.
     budget: Semaphore,
-    counters: Counters,
-}
-
-#[derive(Debug, Default)]
-struct Counters {
-    records: AtomicU64,
-    batches: AtomicU64,
-    bytes: AtomicU64,
-    retries: AtomicU64,
-    failed: AtomicU64,
+    /// How many failed records any flush has reported.
+    reported: AtomicU64,
 }
 
 fn permits(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("the buffer is at most u32::MAX")
-}
-
-fn add(counter: &AtomicU64, more: usize) {
-    counter.fetch_add(more as u64, Ordering::Relaxed);
 }
 
 impl Shared {
@@ -130,7 +136,8 @@ impl Producer {
         Self::start_with(client, config, None)
     }
 
-    fn start_with(client: &Client, mut config: ProducerConfig, gate: Option<Gate>) -> Self {
+    fn start_with(client: &Client, config: ProducerConfig, gate: Option<Gate>) -> Self {
+        let mut config = client.complete(config);
         config.idempotent &= config.acks == Acks::All;
         config.in_flight_max = config.in_flight_max.clamp(1, 5);
         config.buffer_bytes = config.buffer_bytes.min(u32::MAX as usize);
@@ -138,19 +145,18 @@ impl Producer {
         config.delivery_timeout = config.delivery_timeout.min(LONGEST);
         let budget = Semaphore::new(config.buffer_bytes);
         let mut queues = Queues::new(config.clone());
-        (queues.gate, queues.partitioner) = (gate, client.options.partitioner);
+        queues.gate = gate;
         let shared = Arc::new(Shared {
             cluster: Arc::clone(client.cluster()),
-            partitioner: client.options.custom_partitioner.clone(),
             queues: Mutex::new(queues),
             wake: Notify::new(),
             settled: Notify::new(),
             budget,
-            counters: Counters::default(),
+            reported: AtomicU64::new(0),
             config,
         });
         tokio::spawn(Sender::new(Arc::clone(&shared)).run());
-        Self { _last: Arc::new(Last(Arc::clone(&shared))), shared }
+        Self { last: Arc::new(Last(Arc::clone(&shared))), shared, reported: AtomicU64::new(0) }
     }
 
     /// Queues a record for the partition of its key, or for any partition if it has none. Waits while the buffer is full.
@@ -185,7 +191,7 @@ impl Producer {
     ) -> Result<Delivery> {
         let bytes = self.judge(topic, partition, record)?;
         // The usual case takes the lock once: the topic is known, and the buffer has room.
-        if self.shared.partitioner.is_none()
+        if self.shared.config.custom_partitioner.is_none()
             && let Ok(permit) = self.shared.budget.try_acquire_many(permits(bytes))
         {
             match self.push_one(topic, partition, record, permit) {
@@ -240,7 +246,7 @@ impl Producer {
         record: &Record,
         count: usize,
     ) -> Result<Option<i32>> {
-        let (None, Some(custom)) = (partition, &self.shared.partitioner) else {
+        let (None, Some(custom)) = (partition, &self.shared.config.custom_partitioner) else {
             return Ok(partition);
         };
         let end = i32::try_from(count).expect("partition counts are i32");
@@ -284,7 +290,7 @@ impl Producer {
         let count = self.learn(topic, partition).await?;
         // Runs of records with the same choice of partition.
         let mut runs = vec![(partition, records.len())];
-        if partition.is_none() && self.shared.partitioner.is_some() {
+        if partition.is_none() && self.shared.config.custom_partitioner.is_some() {
             let chosen = records.iter().map(|record| self.choose(topic, None, record, count));
             let chosen = chosen.collect::<Result<Vec<_>>>()?;
             runs = chosen.chunk_by(|a, b| a == b).map(|run| (run[0], run.len())).collect();
@@ -391,16 +397,33 @@ impl Producer {
         }
     }
 
-    /// Waits until every record taken before this call is acknowledged or given up.
-    pub async fn flush(&self) {
+    /// Waits until every record taken before this call is acknowledged or has failed.
+    ///
+    /// # Errors
+    /// That of the last record which has failed since the previous flush, whether or not its [`Delivery`] was awaited. Each
+    /// clone reports a failure once, so give each task its own.
+    pub async fn flush(&self) -> Result<()> {
+        let reported = self.reported.load(Ordering::Relaxed);
+        self.drain().await;
+        let queues = self.shared.queues();
+        let failed = queues.stats.failed;
+        self.reported.fetch_max(failed, Ordering::Relaxed);
+        self.shared.reported.fetch_max(failed, Ordering::Relaxed);
+        queues.last_error.clone().filter(|_| failed > reported).map_or(Ok(()), Err)
+    }
+
+    /// [`Producer::flush`] for a caller that learns of failures otherwise.
+    pub(crate) async fn drain(&self) {
         let target = self.shared.queues().flush();
         self.wait(target).await;
     }
 
-    /// Takes no more records, here and in all clones, and waits until every record is acknowledged or
-    /// given up. What became of each is in its [`Delivery`], and all together in the result.
+    /// Takes no more records, here and in all clones, and waits until every record is acknowledged or has failed. The rest
+    /// fail once none has been acknowledged for [`Config::close_timeout`](crate::Config::close_timeout). Check
+    /// [`Stats::failed`], or call [`Producer::flush`] afterwards for the error.
     pub async fn close(&self) -> Stats {
-        let target = self.shared.queues().begin_closing();
+        let timeout = self.shared.cluster.config.close_timeout.min(LONGEST);
+        let target = self.shared.queues().close_within(timeout);
         self.wait(target).await;
         self.stats()
     }
@@ -421,14 +444,6 @@ impl Producer {
 
     /// What has been done so far.
     pub fn stats(&self) -> Stats {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let counters = &self.shared.counters;
-        Stats {
-            records: read(&counters.records),
-            batches: read(&counters.batches),
-            bytes: read(&counters.bytes),
-            retries: read(&counters.retries),
-            failed: read(&counters.failed),
-        }
+        self.shared.queues().stats
     }
 }

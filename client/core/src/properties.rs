@@ -28,7 +28,7 @@ use std::fmt;
 pub use problem::{PropertiesError, PropertyProblem, PropertyProblemKind};
 use reader::Reader;
 
-use crate::{Client, Config, ConsumerConfig, Options, ProducerConfig, Security, TransactionConfig};
+use crate::{Client, Config, ConsumerConfig, ProducerConfig, Security, TransactionConfig};
 
 /// Kafka client properties, with the names and values of the Java client or of librdkafka.
 ///
@@ -70,8 +70,6 @@ pub struct Settings {
     pub config: Config,
     /// For [`Client::connect_with`].
     pub security: Security,
-    /// For [`Client::with_options`]. It has the partitioner and the commit mode, so do not leave it out.
-    pub options: Options,
     /// For [`Client::producer`].
     pub producer: ProducerConfig,
     /// For [`Client::consumer`]. It has a group if `group.id` is set.
@@ -81,13 +79,19 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Connects with `config` and `security`, and returns a client that uses `options`.
+    /// Connects with `config` and `security`. A producer or consumer of that client whose own config has no partitioner or
+    /// commit mode uses the one here, because losing those would misplace or skip records.
     ///
     /// # Errors
     /// Those of [`Client::connect_with`].
     pub async fn connect(&self) -> crate::Result<Client> {
         let client = Client::connect_with(self.config.clone(), self.security.clone()).await?;
-        Ok(client.with_options(self.options.clone()))
+        Ok(client.inheriting(self))
+    }
+
+    /// The same with [`Client::lazy`].
+    pub fn lazy(&self) -> Client {
+        Client::lazy(self.config.clone(), self.security.clone()).inheriting(self)
     }
 }
 
@@ -213,7 +217,6 @@ impl Properties {
         let mut settings = Settings {
             config: Config::default(),
             security: Security::default(),
-            options: Options::default(),
             producer: ProducerConfig::default(),
             consumer: ConsumerConfig::default(),
             transaction: None,

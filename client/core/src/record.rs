@@ -56,6 +56,11 @@ impl Record {
         self
     }
 
+    /// The value of the last header with this name. `None` also if that value is null.
+    pub fn header(&self, name: &str) -> Option<&Bytes> {
+        self.headers.iter().rfind(|header| header.name == name)?.value.as_ref()
+    }
+
     /// A record with an optional key. For a literal `None`, use [`Record::from_value`].
     pub fn new(key: Option<impl Into<Bytes>>, value: impl Into<Bytes>) -> Self {
         Self { key: key.map(Into::into), value: Some(value.into()), ..Self::default() }

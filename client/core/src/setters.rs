@@ -1,6 +1,11 @@
-//! Builder methods for the config structs.
+//! Builder methods for the config structs, and the field that lets them grow.
 
-/// A method for each field. `field` takes anything that converts to its type, and `some` to the type within its `Option`.
+/// The type of a config struct's last field. A program cannot construct it, so each literal ends in `..` and still compiles
+/// when a field is added. `#[non_exhaustive]` would forbid such literals.
+#[derive(Debug, Clone, Copy)]
+pub struct Reserved(pub(crate) ());
+
+/// One method for each field. `field` takes anything that converts to its type, and `some` to the type within its `Option`.
 /// `size` takes the type itself, so that an integer literal compiles.
 macro_rules! setters {
     ($config:ident: $($kind:ident $with:ident $field:ident: $type:ty,)*) => {
@@ -17,7 +22,7 @@ macro_rules! setters {
         }
     };
     (@size $config:ident $with:ident $field:ident $type:ty) => {
-        #[doc = concat!("Sets [`", stringify!($config), "::", stringify!($field), "`]; takes an integer literal.")]
+        #[doc = concat!("Sets [`", stringify!($config), "::", stringify!($field), "`].")]
         #[must_use]
         pub fn $with(mut self, $field: $type) -> Self {
             self.$field = $field;

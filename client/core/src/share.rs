@@ -28,7 +28,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 pub use self::acquired::{Acknowledgement, Acquired};
@@ -224,7 +224,8 @@ impl ShareConsumer {
     }
 
     /// Commits, releases the records that are not acknowledged, and leaves the group. Once polled, it finishes even if its
-    /// future is dropped.
+    /// future is dropped. Acknowledgements without a response after [`Config::close_timeout`](crate::Config::close_timeout) are
+    /// reported as unconfirmed.
     pub async fn close(self) -> CommitReport {
         match crate::task::detached(self.finish()).await {
             Ok(report) => report,
@@ -235,13 +236,19 @@ impl ShareConsumer {
 
     async fn finish(mut self) -> CommitReport {
         self.shared.update(|state| state.is_closing = true);
-        let report = self.commit().await;
+        let after = self.shared.cluster.config.close_timeout.min(LONGEST);
+        let deadline = Instant::now() + after;
+        let Ok(report) = timeout_at(deadline, self.commit()).await else {
+            let error = Error::Timeout { about: None, what: "the last acknowledgements", after };
+            return self.shared.state().give_up(&error);
+        };
+        let step_end = || deadline.min(Instant::now() + CLOSE_TIMEOUT);
         let ended = self
             .shared
             .wait_for(|state| state.leaders.values().all(|leader| !leader.is_open).then_some(()));
-        let _ = timeout(CLOSE_TIMEOUT, ended).await;
+        let _ = timeout_at(step_end(), ended).await;
         self.tasks.shutdown().await;
-        let _ = timeout(CLOSE_TIMEOUT, member::leave(&self.shared)).await;
+        let _ = timeout_at(step_end(), member::leave(&self.shared)).await;
         report
     }
 }

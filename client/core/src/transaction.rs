@@ -20,6 +20,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::batch::Identity;
+use crate::consumer::Tracker;
 use crate::task::Task;
 use crate::{
     BatchDelivery, Client, Delivery, Error, ErrorCode, GroupMetadata, Producer, Record, Result,
@@ -76,6 +77,8 @@ pub struct TransactionalProducer {
     state: State,
     /// The transaction includes offsets.
     has_offsets: bool,
+    /// Those of them whose consumers learn of the commit.
+    consumed: BTreeMap<TopicPartition, (Tracker, i64)>,
     /// The offsets of a call that has not returned.
     sending_offsets: Option<(Offsets, Task<()>)>,
     /// The EndTxn in flight, and whether the commit was in doubt before it.
@@ -118,6 +121,7 @@ impl Client {
             identity,
             state: State::Ready,
             has_offsets: false,
+            consumed: BTreeMap::new(),
             sending_offsets: None,
             ending: None,
             bumping: None,
@@ -241,6 +245,9 @@ impl TransactionalProducer {
         let group = Arc::clone(self.group.get_or_insert_with(new));
         let (identity, protocol, is_lost) = (self.identity, self.protocol, metadata.is_lost);
         self.has_offsets |= !is_lost;
+        self.consumed.extend(offsets.iter().filter_map(|(place, offset)| {
+            Some((place.clone(), (metadata.trackers.get(place)?.clone(), *offset)))
+        }));
         let id = coordinator.transactional_id();
         let request = requests::offsets_request(id, identity, offsets, metadata);
         let (offsets, metadata) = (offsets.clone(), metadata.clone());
@@ -264,7 +271,7 @@ impl TransactionalProducer {
     /// `Abortable` or `Fatal` if one has failed.
     pub async fn flush(&self) -> TransactionResult<()> {
         self.check_open()?;
-        self.producer.flush().await;
+        self.producer.drain().await;
         self.check_open()
     }
 
@@ -282,6 +289,7 @@ impl TransactionalProducer {
         }
         match self.end(true).await {
             Ok(next) => {
+                self.consumed.values().for_each(|(it, offset)| it.transaction_committed(*offset));
                 self.finish(next).await;
                 Ok(())
             }
@@ -306,7 +314,7 @@ impl TransactionalProducer {
         }
         self.state = State::Aborting;
         self.producer.fail_transaction(&aborted());
-        self.producer.flush().await;
+        self.producer.drain().await;
         let _ = self.await_offsets().await;
         self.needs_bump |= self.is_started();
         let is_v1 = self.protocol == TransactionProtocol::V1;
@@ -373,6 +381,7 @@ impl TransactionalProducer {
         }
         self.producer.reset_transaction(next);
         self.has_offsets = false;
+        self.consumed.clear();
         // Not left to `begin`: a late InitProducerId would abort the transaction of a producer that has taken over.
         let bumped = self.bump().await;
         self.state = State::Ready;

@@ -27,7 +27,7 @@ async fn create_large(node: &Node, replicas: i16) {
 }
 
 async fn send(node: &Node, key: &'static str, compression: Compression) {
-    let config = ProducerConfig::default().with_record_bytes_max(100_usize << 20);
+    let config = ProducerConfig::default().with_record_bytes_max(100 << 20);
     let producer = key_client(node).await.producer(config.with_compression(compression));
     producer.send("t", Record::new(Some(key), large())).await.unwrap().await.unwrap();
 }

@@ -16,9 +16,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::{ConsumeArgs, Start};
-use jangbu_client::{
-    Client, Consumer, ConsumerConfig, Error, Options, Position, Received, Topic, links,
-};
+use jangbu_client::{Client, Consumer, ConsumerConfig, Error, Position, Received, Topic, links};
 use jangbu_connection::connect;
 use jangbu_formats::parallel;
 use jangbu_formats::write::decoded::Decoded;
@@ -206,8 +204,7 @@ fn nothing_to_read(args: &ConsumeArgs) -> &'static str {
 
 /// A consumer whose polls return all that was fetched, because the end of every partition is checked after each.
 fn reader(client: &Client, args: &ConsumeArgs, config: ConsumerConfig) -> Consumer {
-    let unlimited = client.with_options(Options::default().with_max_poll_records(usize::MAX));
-    unlimited.consumer(config.with_isolation(args.isolation))
+    client.consumer(config.with_isolation(args.isolation).with_max_poll_records(usize::MAX))
 }
 
 /// The result of an export that a signal has stopped. Only one that follows has no other end.

@@ -5,6 +5,7 @@
 //! Every test has topics and groups of its own, so that a broker can be used again.
 
 mod admin;
+mod calls;
 mod cancellation;
 mod consume;
 mod consumer_groups;
@@ -16,6 +17,8 @@ mod no_skips;
 mod processing;
 mod produce;
 mod share;
+mod status;
+mod stream_transactions;
 mod telemetry;
 mod testing;
 mod topics;

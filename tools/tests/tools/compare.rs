@@ -196,7 +196,7 @@ async fn a_running_group_is_not_synced() {
     source.commit("g", 0).await;
     let group = GroupConfig::new("g").with_auto_commit(None).with_session_timeout(PATIENCE * 5);
     let mut consumer = source.client.consumer(ConsumerConfig::default().with_group(group));
-    consumer.subscribe(&["t"]).unwrap();
+    consumer.subscribe(["t"]).unwrap();
     timeout(PATIENCE, consumer.next_record()).await.unwrap().unwrap();
     source.differs(&target, "--sync-groups", &["it has members on the source"]);
     assert!(target.client.committed("g").await.unwrap().is_empty());

@@ -23,7 +23,7 @@ pub async fn produce(job: &Job) -> Result<Sample> {
         .with_idempotent(job.settings.idempotent)
         .with_compression(Compression::None)
         .with_linger(load::LINGER)
-        .with_batch_bytes_max(load::BATCH_BYTES)
+        .with_batch_size(load::BATCH_BYTES)
         .with_buffer_bytes(load::BUFFER_BYTES)
         .with_in_flight_max(job.settings.in_flight);
     let client = connect(&job.brokers).await?;
@@ -72,7 +72,7 @@ pub async fn fill(job: &Job) -> Result<()> {
     // With a long linger, the size of the batches does not depend on this producer's speed.
     let config = ProducerConfig::default()
         .with_linger(Duration::from_secs(10))
-        .with_batch_bytes_max(FILL_BATCH_BYTES)
+        .with_batch_size(FILL_BATCH_BYTES)
         .with_buffer_bytes(load::BUFFER_BYTES);
     let client = connect(&job.brokers).await?;
     let producer = client.producer(config);

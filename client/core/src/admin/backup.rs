@@ -162,6 +162,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::restore_points`], also if the other copy is running.
+    #[doc(hidden)]
     pub async fn take_over_backup(
         &self,
         progress: impl FnMut(BackupProgress),

@@ -15,6 +15,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Broker`] if a broker is down or runs an older release, or if the cluster is not jangbu.
+    #[doc(hidden)]
     pub async fn finalize_upgrade(&self) -> Result<(i16, i16)> {
         let about = || "finalize the upgrade".to_owned();
         self.retry(about, async || {

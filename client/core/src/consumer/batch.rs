@@ -42,6 +42,8 @@ pub struct RecordBatch {
     reader: Option<Reader>,
     /// Set while its offsets count as unprocessed, so that those without a record can be cleared.
     tracker: Option<Tracker>,
+    /// Where its partition's position is shown, once records are taken one by one.
+    pub(super) shown: Option<Tracker>,
 }
 
 impl RecordBatch {
@@ -51,7 +53,7 @@ impl RecordBatch {
         batch: Batch,
         tracker: Option<Tracker>,
     ) -> Self {
-        Self { place, from, batch, reader: None, tracker }
+        Self { place, from, batch, reader: None, tracker, shown: None }
     }
 
     /// Where it was read.
@@ -183,7 +185,7 @@ impl RecordBatch {
             }
             self.from = from;
         }
-        Self { reader: None, tracker: None, ..self }
+        Self { reader: None, tracker: None, shown: None, ..self }
     }
 
     fn corrupt(&self, reason: String) -> Error {

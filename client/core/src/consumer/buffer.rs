@@ -65,6 +65,7 @@ impl Consumer {
         };
         let batches = self.buffer.extract(place, assigned);
         assigned.paused = paused;
+        assigned.tracker.lock().is_paused = paused;
         self.buffer(place, batches);
         self.fetcher.wake();
     }
@@ -75,8 +76,21 @@ impl Consumer {
         self.buffer.ready_bytes -= batch.bytes().len();
         if let Some(assigned) = self.assigned.get_mut(&batch.place) {
             assigned.position = batch.end_offset();
+            if !self.is_split {
+                assigned.tracker.show_position(assigned.position);
+            }
         }
         Some(batch)
+    }
+
+    /// Shows how far the first batch has been read.
+    #[inline]
+    pub(super) fn show_position(&mut self) {
+        let Some(front) = self.buffer.ready.front_mut() else { return };
+        if front.shown.is_none() {
+            front.shown = self.assigned.get(&front.place).map(|it| it.tracker.clone());
+        }
+        front.shown.iter().for_each(|tracker| tracker.show_position(front.from));
     }
 
     /// The next offset of a partition to return.

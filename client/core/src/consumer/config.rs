@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{GroupConfig, Isolation};
-use crate::setters::setters;
+use crate::setters::{Reserved, setters};
 
-/// How a consumer fetches. `max.poll.records` and the commit mode are in [`Options`](crate::Options).
+/// How a consumer fetches and commits.
 #[derive(Debug, Clone)]
 pub struct ConsumerConfig {
     /// `fetch.max.wait.ms`: how long a broker may wait for new records before it responds. Default: 500 ms.
@@ -29,6 +29,28 @@ pub struct ConsumerConfig {
     pub rack: Option<String>,
     /// The group for [`Consumer::subscribe`](crate::Consumer::subscribe) and for commits. Default: none.
     pub group: Option<GroupConfig>,
+    /// `max.poll.records`: the most records that one [`Consumer::poll`](crate::Consumer::poll) returns; at least 1. Default: 500.
+    pub max_poll_records: usize,
+    /// `enable.auto.offset.store`. Default: that of the [`Settings`](crate::Settings) which made the client, else
+    /// [`CommitMode::Returned`].
+    pub commit_mode: Option<CommitMode>,
+    #[doc(hidden)]
+    pub reserved: Reserved,
+}
+
+/// Which offsets a consumer commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum CommitMode {
+    /// Every record that was returned to the application: librdkafka's `enable.auto.offset.store=true`.
+    #[default]
+    Returned,
+    /// The records before the first one that is not marked in the [`OffsetStore`](crate::OffsetStore):
+    /// `enable.auto.offset.store=false`.
+    Processed,
+    /// Only those of [`TransactionalProducer::send_offsets`](crate::TransactionalProducer::send_offsets), for exactly-once
+    /// processing. There are no automatic commits, and [`Consumer::commit`](crate::Consumer::commit) fails.
+    Transactional,
 }
 
 /// `auto.offset.reset`: where a partition is read when it has no valid offset.
@@ -55,12 +77,13 @@ setters! { ConsumerConfig:
     field with_bytes_min bytes_min: i32,
     field with_bytes_max bytes_max: i32,
     field with_partition_bytes_max partition_bytes_max: i32,
-    size with_prefetch_size prefetch_bytes_max: usize,
-    field with_prefetch_bytes_max prefetch_bytes_max: usize,
+    size with_prefetch_bytes_max prefetch_bytes_max: usize,
     field with_offset_reset offset_reset: OffsetReset,
     field with_isolation isolation: Isolation,
     some with_rack rack: String,
     some with_group group: GroupConfig,
+    size with_max_poll_records max_poll_records: usize,
+    some with_commit_mode commit_mode: CommitMode,
 }
 
 impl Default for ConsumerConfig {
@@ -75,6 +98,9 @@ impl Default for ConsumerConfig {
             isolation: Isolation::Committed,
             rack: None,
             group: None,
+            max_poll_records: 500,
+            commit_mode: None,
+            reserved: Reserved(()),
         }
     }
 }

@@ -125,6 +125,7 @@ impl Consumer {
             }
             let Some(broker) = assigned.source(cluster, topic.as_deref(), place, now) else {
                 self.fetcher.stale.insert(Arc::clone(&place.topic));
+                assigned.tracker.lock().stalled_since.get_or_insert(now);
                 assigned.failures = (assigned.failures + 1).min(LEADERLESS_FAILURES_MAX);
                 round.wake_at(
                     *assigned.not_before.insert(now + cluster.config.backoff(assigned.failures)),

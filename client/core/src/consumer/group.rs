@@ -35,13 +35,14 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::{Consumer, OffsetStore};
+use super::{Consumer, GroupState, OffsetStore};
+use crate::config::LONGEST;
 use crate::{Client, Error, Result, TopicPartition, task};
 pub use assignors::Assignor;
 pub use committer::Committer;
@@ -50,7 +51,7 @@ pub(super) use committer::Ticket;
 pub use config::{GroupConfig, GroupProtocol};
 use coordinator::Coordinator;
 use heartbeat::{Assignment, Says};
-use listener::Silent;
+use listener::{Listener, Silent};
 pub use listener::{
     ListenerError, ListenerFuture, ListenerResult, NewAssignment, RebalanceListener, Revocation,
 };
@@ -60,6 +61,9 @@ pub use metadata::GroupMetadata;
 use pattern::Pattern;
 #[cfg(feature = "admin")]
 pub(crate) use protocol::{decode_assignment, flat};
+
+/// What `close` keeps of its time for the last commit.
+const COMMIT_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 enum Phase {
@@ -78,7 +82,7 @@ enum Phase {
 pub(super) struct Membership {
     link: Link,
     phase: Phase,
-    listener: Arc<dyn RebalanceListener>,
+    listener: Arc<dyn Listener>,
     heartbeat: Option<Heartbeat>,
     /// What was signalled and not dealt with yet.
     pending: Option<Signal>,
@@ -105,6 +109,8 @@ pub(super) struct Membership {
     has_revoked: bool,
     /// Calls of the listener's `on_assign` since one last succeeded.
     adoptions: u32,
+    /// How long a revocation waits for partition streams.
+    drain_timeout: Duration,
 }
 
 impl std::fmt::Debug for Membership {
@@ -119,6 +125,7 @@ impl Membership {
         config: GroupConfig,
         rack: Option<String>,
         store: &OffsetStore,
+        polled: &Arc<Mutex<Instant>>,
     ) -> Self {
         let coordinator = Coordinator::new(Arc::clone(client.cluster()), config.id.clone());
         let committer = Committer::new(coordinator, &config, store.clone());
@@ -130,9 +137,10 @@ impl Membership {
             matcher: None,
             baseline: topics::Baseline::default(),
             rack,
-            polled: Arc::new(Mutex::new(Instant::now())),
+            polled: Arc::clone(polled),
         };
         Self {
+            drain_timeout: link.config.revocation_timeout.min(LONGEST),
             link,
             phase: Phase::Out,
             listener: Arc::new(Silent),
@@ -151,6 +159,10 @@ impl Membership {
             has_revoked: false,
             adoptions: 0,
         }
+    }
+
+    pub(super) fn committer(&self) -> Committer {
+        self.link.committer.clone()
     }
 
     fn is_modern(&self) -> bool {
@@ -212,13 +224,13 @@ impl Consumer {
     ///
     /// # Errors
     /// [`Error::Invalid`] without [`super::ConsumerConfig::group`], or for a name with a character that no topic can have.
-    pub fn subscribe(&mut self, topics: &[&str]) -> Result<()> {
+    pub fn subscribe(&mut self, topics: impl IntoIterator<Item: AsRef<str>>) -> Result<()> {
+        let topics: BTreeSet<String> = topics.into_iter().map(|it| it.as_ref().into()).collect();
         let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if let Some(name) = topics.iter().find(|name| !name.bytes().all(is_legal)) {
             let hint = "for a regular expression, call `subscribe_pattern`";
             return Err(Error::Invalid(format!("invalid topic name {name:?}; {hint}")));
         }
-        let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         self.want(topics, None)
     }
 
@@ -256,14 +268,27 @@ impl Consumer {
             Phase::Joining(_) => group.pending = Some(Signal::Rebalance),
             _ => group.phase = Phase::Join,
         }
+        self.publish();
         Ok(())
+    }
+
+    /// Shows the membership in the status.
+    fn publish(&self) {
+        let Some(group) = &self.group else { return };
+        let state = match group.phase {
+            Phase::Out => GroupState::Unsubscribed,
+            // A member of the consumer protocol has this phase from its first heartbeat on.
+            Phase::Stable if !group.is_modern() || group.target.is_some() => GroupState::Stable,
+            _ => GroupState::Rebalancing,
+        };
+        self.publisher.publish(state, &group.link.topics);
     }
 
     /// Sets the listener that is told which partitions are assigned and revoked.
     ///
     /// # Errors
     /// As [`Consumer::subscribe`].
-    pub fn listen(&mut self, listener: Arc<dyn RebalanceListener>) -> Result<()> {
+    pub fn listen(&mut self, listener: Arc<impl RebalanceListener + 'static>) -> Result<()> {
         self.group.as_mut().ok_or_else(no_group)?.listener = listener;
         Ok(())
     }
@@ -278,33 +303,44 @@ impl Consumer {
 
     /// Revokes all partitions, with a commit if that is automatic, and leaves the group.
     ///
-    /// Once polled, it finishes even if its future is dropped, as long as the runtime lives.
+    /// It returns within [`Config::close_timeout`](crate::Config::close_timeout). If that passes or its future is dropped, the
+    /// work continues as long as the runtime lives.
     ///
     /// # Errors
-    /// Those of the commit; the group is left all the same.
-    pub async fn close(self) -> Result<()> {
+    /// Those of the commit, and [`Error::Timeout`] if it or a listener has not ended in time. The group is left all the same.
+    pub async fn close(mut self) -> Result<()> {
         if self.group.is_none() {
-            return Ok(());
+            return self.check_calls();
         }
-        task::detached(self.finish()).await?
+        let (timeout, (sender, committed)) = (self.close_timeout(), oneshot::channel());
+        await_close(timeout, self.finish(sender), committed).await
     }
 
-    pub(super) fn finish(mut self) -> BoxFuture<'static, Result<()>> {
+    pub(super) fn close_timeout(&self) -> Duration {
+        self.client.cluster().config.close_timeout.min(LONGEST)
+    }
+
+    /// Sends the result of the last commit, and leaves the group.
+    pub(super) fn finish(mut self, done: oneshot::Sender<Result<()>>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.note_poll(Instant::now());
             let earlier = self.finish_step().await.unwrap_or(Ok(()));
-            let Some(group) = &mut self.group else { return Ok(()) };
+            let earlier = self.check_calls().and(earlier);
+            // The commit needs some of the time, also if a stream's task is stuck.
+            let drain_max = self.close_timeout() - (self.close_timeout() / 2).min(COMMIT_TIME);
+            let Some(group) = &mut self.group else { return drop(done.send(earlier)) };
             let link = group.link.clone();
+            group.drain_timeout = group.drain_timeout.min(drain_max);
             group.hear();
             if matches!(group.pending, Some(Signal::Lost(_) | Signal::Refused(_))) {
                 link.committer.evict(&[]);
             }
             self.revoke(self.assignment(), self.is_subscribed());
             let committed = self.finish_step().await.flatten();
+            let _ = done.send(committed.and(earlier));
             // Only now, since a commit needs the newest epoch.
             self.group.iter_mut().for_each(Membership::stop_heartbeat);
             link.leave().await;
-            committed.and(earlier)
         })
     }
 
@@ -324,6 +360,9 @@ impl Consumer {
 
     /// Notes a poll, and tells whether a rebalance or a commit is due. It is called for each record.
     pub(super) fn is_wanted(&self) -> bool {
+        if self.refusal.is_some() || self.store.is_misused() {
+            return true;
+        }
         let Some(group) = &self.group else { return false };
         let now = Instant::now();
         self.note_poll(now);
@@ -342,12 +381,24 @@ impl Consumer {
         }
     }
 
-    /// Tells the heartbeat when the application last polled.
+    /// Tells the heartbeat and the status when the application last polled.
     pub(super) fn note_poll(&self, at: Instant) {
-        if let Some(group) = &self.group {
-            *group.link.polled.lock().expect("nobody panics with this lock") = at;
-        }
+        *self.polled.lock().expect("no code panics while it holds this lock") = at;
     }
+}
+
+/// Runs `closing` in a task, and waits up to `timeout` for its end. Only a late commit is an error: a member that does not
+/// leave is removed when its session expires.
+pub(super) async fn await_close(
+    timeout: Duration,
+    closing: impl Future<Output = ()> + Send + 'static,
+    mut committed: oneshot::Receiver<Result<()>>,
+) -> Result<()> {
+    let ended = tokio::time::timeout(timeout, task::detached(closing)).await;
+    committed.try_recv().unwrap_or_else(|_| match ended {
+        Ok(_) => Err(task::stopped()),
+        Err(_) => Err(Error::Timeout { about: None, what: "the last commit", after: timeout }),
+    })
 }
 
 fn no_group() -> Error {

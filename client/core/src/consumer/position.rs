@@ -83,6 +83,7 @@ pub(super) struct Assigned {
     pub(super) tracker: Tracker,
     /// The way into its partition stream.
     pub(super) inlet: Option<Inlet>,
+    pub(super) has_had_stream: bool,
 }
 
 impl Assigned {
@@ -113,6 +114,7 @@ impl Assigned {
             not_before: None,
             tracker: Tracker::default(),
             inlet: None,
+            has_had_stream: false,
         }
     }
 
@@ -120,6 +122,7 @@ impl Assigned {
     pub(super) fn committed(offset: i64, last_epoch: i32) -> Self {
         let assigned = Self::new(Target::Offset(offset));
         assigned.tracker.lock().fetched(offset - 1..offset, last_epoch);
+        assigned.tracker.lock().end_commit(offset);
         Self { committed: Some(offset), last_epoch, ..assigned }
     }
 
@@ -128,6 +131,7 @@ impl Assigned {
         self.start = Start::At;
         self.first.get_or_insert(offset);
         self.tracker.lock().clear(offset..i64::MAX);
+        self.tracker.show_position(offset);
         (self.position, self.next, self.last_epoch) = (offset, offset, NO_EPOCH);
         self.not_before = None;
     }
@@ -212,6 +216,8 @@ impl Consumer {
     pub(super) fn add(&mut self, place: TopicPartition, assigned: Assigned) {
         self.remove(&place);
         self.note_assigned(&place);
+        assigned.tracker.show_position(assigned.position);
+        assigned.tracker.lock().is_paused = assigned.paused;
         let place = self.store.insert(&place, assigned.tracker.clone());
         self.assigned.insert(place, assigned);
     }
@@ -245,21 +251,23 @@ impl Consumer {
         Some(jangbu_wire::lag::remaining(Some(position), &log, &assigned.gaps))
     }
 
-    /// Continues at `offset`. Does nothing if the partition is not assigned; to seek when a group assigns it, use
-    /// [`RebalanceListener::on_assign`](crate::RebalanceListener::on_assign).
+    /// Continues at `offset`. If the partition is not assigned, the next poll, commit or close fails. To seek when a group
+    /// assigns it, use [`RebalanceListener::on_assign`](crate::RebalanceListener::on_assign).
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
         self.move_to(&TopicPartition::new(topic, partition), Target::Offset(offset));
     }
 
     /// Continues at the beginning, the end, or the first record of a time, which the next poll, commit or revocation looks
-    /// up. Does nothing if the partition is not assigned.
+    /// up. Otherwise as [`Consumer::seek`].
     pub fn seek_to(&mut self, topic: &str, partition: i32, at: Position) {
         self.move_to(&TopicPartition::new(topic, partition), Target::Position(at));
     }
 
     pub(super) fn move_to(&mut self, place: &TopicPartition, target: Target) {
         self.forget(place);
-        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        let Some(assigned) = self.assigned.get_mut(place) else {
+            return self.refuse("seek in", place);
+        };
         if assigned.is_id_refused {
             // The target is meant for the topic that has the name now.
             let (paused, reason) = (assigned.paused, Reason::Seek);
@@ -283,9 +291,24 @@ impl Consumer {
     }
 
     /// Stops returning and fetching a partition's records. Those that are buffered are kept for [`Consumer::resume`]. The
-    /// partition stays assigned; a rebalance that revokes it ends the pause.
+    /// partition stays assigned; a rebalance that revokes it ends the pause. If it is not assigned, the next poll, commit or
+    /// close fails.
     pub fn pause(&mut self, topic: &str, partition: i32) {
-        self.set_paused(&TopicPartition::new(topic, partition), true);
+        let place = TopicPartition::new(topic, partition);
+        if !self.assigned.contains_key(&place) {
+            self.refuse("pause", &place);
+        }
+        self.set_paused(&place, true);
+    }
+
+    /// Keeps the error of a call that has no result of its own, for the next one that has.
+    fn refuse(&mut self, action: &str, place: &TopicPartition) {
+        self.refusal.get_or_insert_with(|| {
+            Error::Invalid(format!(
+                "cannot {action} {place}, which is not assigned; a group assigns partitions during a poll, \
+                 so use `RebalanceListener::on_assign`"
+            ))
+        });
     }
 
     /// Continues with a partition that was paused.

@@ -1,17 +1,19 @@
 //! What a commit needs to know of each assigned partition: unprocessed records, leader epochs and the topic id.
+//! Its status is read from there too.
 //!
 //! Invariant: where records are tracked, each one is unprocessed from the moment it is buffered until it is marked. Offsets
 //! without a record, such as transaction markers and compacted records, never hold a commit back.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
 use super::NO_EPOCH;
-use crate::{Received, TopicPartition};
+use crate::{Error, Gaps, PartitionStatus, Received, Result, TopicPartition};
 
 /// Leader epochs that are remembered for a partition.
 const EPOCHS_MAX: usize = 64;
@@ -28,6 +30,17 @@ pub(super) struct Progress {
     fetched_end: i64,
     /// The topic that the offsets belong to.
     pub(super) topic: Option<SeenTopic>,
+    /// The end of what may be read, and the gaps before it.
+    pub(super) end: Option<(i64, Gaps)>,
+    pub(super) is_paused: bool,
+    pub(super) stalled_since: Option<Instant>,
+    /// The offset after the last record that the application has marked.
+    marked_end: i64,
+    committed: Option<i64>,
+    /// When the first commit since the last successful one was sent.
+    committing_since: Option<Instant>,
+    /// The first unprocessed record, and when a status first showed it.
+    held: Option<(i64, Instant)>,
 }
 
 /// A topic's id, and when its leader last accepted that. Only the id is compared.
@@ -46,6 +59,7 @@ impl PartialEq for SeenTopic {
 impl Progress {
     /// Adds records, which follow all that are there.
     pub(super) fn track(&mut self, offsets: Range<i64>) {
+        self.marked_end = self.marked_end.min(offsets.start);
         match self.unprocessed.last_entry() {
             Some(mut last) if *last.get() == offsets.start => *last.get_mut() = offsets.end,
             _ => drop(self.unprocessed.insert(offsets.start, offsets.end)),
@@ -74,6 +88,19 @@ impl Progress {
         self.unprocessed.keys().next().map_or(position, |first| position.min(*first))
     }
 
+    /// Whether records after the first unprocessed one have been marked, and are repeated all the same.
+    pub(super) fn repeats_marked(&self) -> bool {
+        self.unprocessed.keys().next().is_some_and(|first| *first < self.marked_end)
+    }
+
+    pub(super) fn begin_commit(&mut self) {
+        self.committing_since.get_or_insert_with(Instant::now);
+    }
+
+    pub(super) fn end_commit(&mut self, offset: i64) {
+        (self.committed, self.committing_since) = (Some(offset), None);
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.unprocessed.len() >= RUNS_MAX
     }
@@ -97,13 +124,75 @@ impl Progress {
     }
 }
 
-/// A shared [`Progress`].
-#[derive(Debug, Clone, Default)]
-pub(super) struct Tracker(Arc<Mutex<Progress>>);
+/// A shared [`Progress`]. Two are equal if they belong to the same assignment.
+#[derive(Debug, Clone)]
+pub(crate) struct Tracker(Arc<Tracked>);
+
+#[derive(Debug)]
+struct Tracked {
+    progress: Mutex<Progress>,
+    /// The next offset that the application gets; negative if it is unknown. Outside the lock, since each record moves it.
+    position: AtomicI64,
+}
+
+impl PartialEq for Tracker {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Tracker {}
+
+impl Default for Tracker {
+    fn default() -> Self {
+        Self(Arc::new(Tracked { progress: Mutex::default(), position: AtomicI64::new(-1) }))
+    }
+}
 
 impl Tracker {
     pub(super) fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.0.progress.lock().expect("no code panics while it holds this lock")
+    }
+
+    #[inline]
+    pub(super) fn show_position(&self, position: i64) {
+        self.0.position.store(position, Ordering::Relaxed);
+    }
+
+    /// The next offset that the application gets, if it is known.
+    pub(super) fn position(&self) -> Option<i64> {
+        Some(self.0.position.load(Ordering::Relaxed)).filter(|position| *position >= 0)
+    }
+
+    /// Notes that a transaction has committed `offset`, so that the records before it are processed.
+    pub(crate) fn transaction_committed(&self, offset: i64) {
+        let mut progress = self.lock();
+        progress.clear(i64::MIN..offset);
+        progress.end_commit(offset);
+    }
+
+    pub(super) fn status(&self, partition: TopicPartition, now: Instant) -> PartitionStatus {
+        let position = self.position();
+        let mut progress = self.lock();
+        let processed = position.map(|position| progress.committable(position));
+        progress.held = processed.filter(|_| processed < position).map(|first| {
+            progress.held.filter(|(offset, _)| *offset == first).unwrap_or((first, now))
+        });
+        let age = |since: Option<Instant>| since.map_or(Duration::ZERO, |since| now - since);
+        let lag = |(first, (end, gaps)): (i64, &(i64, Gaps))| {
+            jangbu_wire::lag::remaining(Some(first), &(0..*end), gaps)
+        };
+        let held_for = age(progress.held.map(|(_, since)| since));
+        PartitionStatus {
+            partition,
+            position,
+            processed,
+            committed: progress.committed,
+            lag: processed.zip(progress.end.as_ref()).map(lag),
+            is_paused: progress.is_paused,
+            commit_held_for: held_for.max(age(progress.committing_since)),
+            stalled_for: age(progress.stalled_since),
+        }
     }
 }
 
@@ -112,14 +201,16 @@ impl Tracker {
 /// With [`CommitMode::Processed`](crate::CommitMode::Processed), each partition is committed up to its first record that is not
 /// marked. So mark every record, also those that you skip. Marks for a partition that is no longer assigned are ignored.
 ///
+/// In any other mode a mark would have no effect. After one, the consumer therefore commits nothing, and its polls fail.
+///
 /// ```no_run
 /// # async fn handle(_: &jangbu_client::Received) {}
 /// # async fn example(client: jangbu_client::Client) -> jangbu_client::Result<()> {
-/// use jangbu_client::{CommitMode, ConsumerConfig, GroupConfig, Options};
+/// use jangbu_client::{CommitMode, ConsumerConfig, GroupConfig};
 ///
-/// let client = client.with_options(Options::default().with_commit_mode(CommitMode::Processed));
-/// let mut consumer = client.consumer(ConsumerConfig::default().with_group(GroupConfig::new("billing")));
-/// consumer.subscribe(&["orders"])?;
+/// let config = ConsumerConfig::default().with_commit_mode(CommitMode::Processed);
+/// let mut consumer = client.consumer(config.with_group(GroupConfig::new("billing")));
+/// consumer.subscribe(["orders"])?;
 /// let (received, store) = (consumer.next_record().await?, consumer.offset_store());
 /// tokio::spawn(async move {
 ///     handle(&received).await;
@@ -129,7 +220,15 @@ impl Tracker {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct OffsetStore(Arc<Mutex<Assignments>>);
+pub struct OffsetStore(Arc<Store>);
+
+#[derive(Debug)]
+struct Store {
+    assignments: Mutex<Assignments>,
+    takes_marks: bool,
+    /// A record was marked although marks do not count.
+    is_misused: AtomicBool,
+}
 
 /// Each assignment of a partition has its own allocation of the topic's name, which its records share. So a late mark can be told
 /// from one for a record that has the same offset in a recreated topic.
@@ -155,12 +254,45 @@ impl Assignments {
 }
 
 impl OffsetStore {
-    pub(super) fn new() -> Self {
-        Self(Arc::default())
+    pub(super) fn new(takes_marks: bool) -> Self {
+        let (assignments, is_misused) = Default::default();
+        Self(Arc::new(Store { assignments, takes_marks, is_misused }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Assignments> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.0.assignments.lock().expect("no code panics while it holds this lock")
+    }
+
+    pub(super) fn is_misused(&self) -> bool {
+        self.0.is_misused.load(Ordering::Relaxed)
+    }
+
+    /// Fails once the application has marked a record in a mode that would commit unmarked ones.
+    pub(super) fn check_use(&self) -> Result<()> {
+        let reason = "records were marked as processed, which requires `CommitMode::Processed` \
+            (enable.auto.offset.store=false); this consumer commits nothing more";
+        if self.is_misused() { Err(Error::Invalid(reason.into())) } else { Ok(()) }
+    }
+
+    fn mark(&self, tracker: Option<&Tracker>, offsets: Range<i64>) {
+        if !self.0.takes_marks {
+            self.0.is_misused.store(true, Ordering::Relaxed);
+        } else if let Some(tracker) = tracker {
+            let mut progress = tracker.lock();
+            progress.marked_end = progress.marked_end.max(offsets.end);
+            progress.clear(offsets);
+        }
+    }
+
+    /// The assigned partitions, in no order.
+    pub(super) fn all(&self) -> Vec<(TopicPartition, Tracker)> {
+        self.lock().current.iter().map(|(place, it)| (place.clone(), it.clone())).collect()
+    }
+
+    pub(super) fn topics(&self) -> BTreeSet<Arc<str>> {
+        let mut topics = BTreeSet::new();
+        topics.extend(self.lock().current.keys().map(|place| Arc::clone(&place.topic)));
+        topics
     }
 
     /// Begins an assignment, and returns the partition as its records must name it.
@@ -174,7 +306,7 @@ impl OffsetStore {
     /// Removes a partition, unless it has been assigned again.
     pub(super) fn remove(&self, place: &TopicPartition, tracker: &Tracker) {
         let mut all = self.lock();
-        if all.current.get(place).is_some_and(|known| Arc::ptr_eq(&known.0, &tracker.0)) {
+        if all.current.get(place) == Some(tracker) {
             all.end(place);
         }
     }
@@ -188,19 +320,15 @@ impl OffsetStore {
     pub fn mark_processed(&self, received: &Received) {
         let place = TopicPartition::new(Arc::clone(&received.topic), received.partition);
         let all = self.lock();
-        if let Some(tracker) = all.current.get(&place)
-            && !all.ended.contains_key(&address(&received.topic))
-        {
-            tracker.lock().clear(received.offset..received.offset.saturating_add(1));
-        }
+        let is_current = !all.ended.contains_key(&address(&received.topic));
+        let tracker = all.current.get(&place).filter(|_| is_current);
+        self.mark(tracker, received.offset..received.offset.saturating_add(1));
     }
 
     /// Marks the records in a range of offsets, such as those of a [`RecordBatch`](crate::RecordBatch). It applies to the
     /// current assignment, also to records that have not been returned yet.
     pub fn mark_range_processed(&self, partition: &TopicPartition, offsets: Range<i64>) {
-        if let Some(tracker) = self.get(partition) {
-            tracker.lock().clear(offsets);
-        }
+        self.mark(self.get(partition).as_ref(), offsets);
     }
 
     /// The same for every record before `offset`.

@@ -1,8 +1,9 @@
 //! A stream for each partition: a background task runs the consumer, and passes its batches on.
 //!
-//! Not here: one partition's stream (`streams/partition.rs`).
+//! Not here: one partition's stream (`streams/partition.rs`), and its transactions (`streams/transactional.rs`).
 
 mod partition;
+mod transactional;
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -16,9 +17,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(super) use self::partition::Inlet;
 pub use self::partition::PartitionStream;
-use super::group::Ticket;
+use self::transactional::Transactional;
+use super::group::{Ticket, await_close};
 use super::position::Target;
-use super::{Consumer, OffsetStore, Start, TopicPartition};
+use super::{Consumer, Monitor, OffsetStore, Start, TopicPartition};
 use crate::task::{self, Task};
 use crate::{CommitMode, Error, Result, logging};
 
@@ -30,7 +32,8 @@ const TICK: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 enum Command {
     Commit(oneshot::Sender<Result<Ticket>>),
-    Close,
+    Pause(TopicPartition, bool, oneshot::Sender<Result<()>>),
+    Close(oneshot::Sender<Result<()>>),
 }
 
 /// Yields a [`PartitionStream`] for each partition that the consumer is assigned: librdkafka's `split_partition_queue`.
@@ -41,7 +44,7 @@ enum Command {
 /// ```no_run
 /// # async fn handle(_: jangbu_client::Received) {}
 /// # async fn example(mut consumer: jangbu_client::Consumer) -> jangbu_client::Result<()> {
-/// consumer.subscribe(&["orders"])?;
+/// consumer.subscribe(["orders"])?;
 /// let mut streams = consumer.into_partition_streams();
 /// loop {
 ///     let mut stream = streams.next_stream().await?;
@@ -60,6 +63,8 @@ pub struct PartitionStreams {
     commands: mpsc::Sender<Command>,
     wake: Arc<Notify>,
     store: OffsetStore,
+    monitor: Monitor,
+    close_timeout: Duration,
     driver: Task<()>,
 }
 
@@ -72,13 +77,15 @@ impl Consumer {
         (self.is_tracking, self.is_split) = (true, true);
         let ((sender, new), (commands, received)) = (mpsc::channel(NEW_MAX), mpsc::channel(1));
         let (wake, store) = (Arc::new(Notify::new()), self.offset_store());
+        let (monitor, close_timeout) = (self.publisher.monitor.clone(), self.close_timeout());
         let driver = Driver {
             consumer: self,
             new: sender,
             wake: Arc::clone(&wake),
             dropped: BTreeMap::new(),
         };
-        PartitionStreams { new, commands, wake, store, driver: Task::spawn(driver.run(received)) }
+        let driver = Task::spawn(driver.run(received));
+        PartitionStreams { new, commands, wake, store, monitor, close_timeout, driver }
     }
 }
 
@@ -97,15 +104,43 @@ impl PartitionStreams {
         self.store.clone()
     }
 
+    /// As [`Consumer::monitor`]. Its status has the assignment and the lag.
+    pub fn monitor(&self) -> Monitor {
+        self.monitor.watched()
+    }
+
+    /// Makes a partition's stream wait until [`PartitionStreams::resume`] or a revocation. Meanwhile it need not be polled.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned.
+    pub async fn pause(&self, topic: &str, partition: i32) -> Result<()> {
+        self.ask(|done| Command::Pause(TopicPartition::new(topic, partition), true, done)).await
+    }
+
+    /// Continues with a partition that was paused.
+    ///
+    /// # Errors
+    /// Only if the runtime is shutting down.
+    pub async fn resume(&self, topic: &str, partition: i32) -> Result<()> {
+        self.ask(|done| Command::Pause(TopicPartition::new(topic, partition), false, done)).await
+    }
+
+    async fn ask<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<Result<T>>) -> Command,
+    ) -> Result<T> {
+        let (sender, response) = oneshot::channel();
+        self.commands.send(command(sender)).await.map_err(|_| task::stopped())?;
+        response.await.map_err(|_| task::stopped())?
+    }
+
     /// Commits what the streams have processed.
     ///
     /// # Errors
     /// Those of [`Consumer::commit`]. The streams rejoin by themselves after an eviction, so the first commit after one fails with
     /// `UnknownMemberId` if processed records were not committed. Those are delivered again.
     pub async fn commit(&self) -> Result<()> {
-        let (sender, started) = oneshot::channel();
-        self.commands.send(Command::Commit(sender)).await.map_err(|_| task::stopped())?;
-        started.await.map_err(|_| task::stopped())??.wait().await
+        self.ask(Command::Commit).await?.wait().await
     }
 
     /// Ends all streams, waits for their current records, and continues as [`Consumer::close`]. A record is current until its
@@ -114,12 +149,13 @@ impl PartitionStreams {
     /// # Errors
     /// Those of [`Consumer::close`].
     pub async fn close(self) -> Result<()> {
-        let Self { commands, driver, .. } = self;
+        let Self { commands, driver, close_timeout, .. } = self;
+        let (sender, committed) = oneshot::channel();
         let closing = async move {
-            let _ = commands.send(Command::Close).await;
-            driver.await
+            let _ = commands.send(Command::Close(sender)).await;
+            let _ = driver.await;
         };
-        task::detached(closing).await?
+        await_close(close_timeout, closing, committed).await
     }
 }
 
@@ -148,9 +184,11 @@ impl Driver {
             tokio::select! {
                 command = commands.recv() => match command {
                     Some(Command::Commit(started)) => drop(started.send(self.start_commit().await)),
-                    Some(Command::Close) => {
+                    Some(Command::Pause(place, paused, done)) => drop(done.send(self.pause(&place, paused))),
+                    Some(Command::Close(done)) => {
                         self.tend(Instant::now());
-                        return self.consumer.finish().await;
+                        self.consumer.finish(done).await;
+                        return Ok(());
                     }
                     None => return Ok(()),
                 },
@@ -161,11 +199,24 @@ impl Driver {
 
     /// Starts a commit that includes the seeks of the streams.
     async fn start_commit(&mut self) -> Result<Ticket> {
+        self.consumer.check_commit()?;
         self.consumer.report_loss()?;
         self.tend(Instant::now());
         let sought = self.consumer.finish_seeks().await;
         let ticket = self.consumer.start_commit()?;
         sought.and(Ok(ticket))
+    }
+
+    fn pause(&mut self, place: &TopicPartition, paused: bool) -> Result<()> {
+        self.tend(Instant::now());
+        if !paused {
+            self.consumer.resume(&place.topic, place.partition);
+            return Ok(());
+        }
+        // Takes back what the stream has not returned.
+        self.consumer.forget(place);
+        self.consumer.pause(&place.topic, place.partition);
+        self.consumer.check_calls()
     }
 
     async fn turn(&mut self) {
@@ -211,11 +262,12 @@ impl Driver {
     fn tend(&mut self, now: Instant) {
         let consumer = &mut self.consumer;
         self.dropped.retain(|_, at| now.duration_since(*at) < TICK);
-        let marks = consumer.client.options.commit_mode == CommitMode::Returned;
+        let (mode, is_subscribed) = (consumer.mode, consumer.is_subscribed());
+        let committer = consumer.committer().ok().filter(|_| mode == CommitMode::Transactional);
         let (mut polled, mut seeks) = (now, Vec::new());
         for (place, assigned) in &mut consumer.assigned {
             if let Some(inlet) = &mut assigned.inlet {
-                let status = inlet.status(now);
+                let status = inlet.status(now, assigned.paused);
                 polled = polled.min(status.polled);
                 if status.is_dropped || status.seek.is_some() {
                     seeks.push((place.clone(), status));
@@ -223,8 +275,13 @@ impl Driver {
             } else if !self.dropped.contains_key(place)
                 && let Ok(permit) = self.new.try_reserve()
             {
-                let (inlet, stream) = partition::new(place, &assigned.tracker, &self.wake, marks);
-                (assigned.inlet, assigned.paused) = (Some(inlet), false);
+                let transactional = committer.clone().map(|committer| {
+                    // An earlier stream may have been dropped while its transaction was committing.
+                    Transactional::new(committer, is_subscribed, assigned.has_had_stream)
+                });
+                let (inlet, stream) =
+                    partition::new(place, &assigned.tracker, &self.wake, mode, transactional);
+                (assigned.inlet, assigned.has_had_stream) = (Some(inlet), true);
                 permit.send(Ok(stream));
             }
         }

@@ -1,12 +1,13 @@
 //! The configuration of a producer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Acks;
-use crate::Compression;
-use crate::setters::setters;
+use crate::setters::{Reserved, setters};
+use crate::{Compression, CustomPartitioner, Partitioner, Record};
 
-/// How a producer batches and retries. The partitioner is in [`Options`](crate::Options).
+/// How a producer partitions, batches and retries.
 ///
 /// ```
 /// use jangbu_client::{Compression, ProducerConfig};
@@ -41,25 +42,42 @@ pub struct ProducerConfig {
     /// `delivery.timeout.ms`: the time from `send` until an unacknowledged record fails. The error says whether it may be in
     /// the log all the same. Default: 120 s.
     pub delivery_timeout: Duration,
+    /// `partitioner`: the hash that maps a key to a partition. Default: that of the [`Settings`](crate::Settings) which made the
+    /// client, else [`Partitioner::Murmur2`], as in Java. With librdkafka's [`Partitioner::Crc32`], an empty key counts as none.
+    pub partitioner: Option<Partitioner>,
+    /// `partitioner.class`: see [`ProducerConfig::with_custom_partitioner`]. Default: none.
+    pub custom_partitioner: Option<CustomPartitioner>,
+    #[doc(hidden)]
+    pub reserved: Reserved,
 }
 
 setters! { ProducerConfig:
     field with_linger linger: Duration,
     size with_batch_size batch_bytes_max: usize,
-    size with_max_record_size record_bytes_max: usize,
-    size with_max_request_size request_bytes_max: usize,
-    size with_buffer_memory buffer_bytes: usize,
-    size with_max_in_flight in_flight_max: usize,
-    field with_batch_bytes_max batch_bytes_max: usize,
-    field with_record_bytes_max record_bytes_max: usize,
-    field with_request_bytes_max request_bytes_max: usize,
-    field with_buffer_bytes buffer_bytes: usize,
-    field with_in_flight_max in_flight_max: usize,
+    size with_record_bytes_max record_bytes_max: usize,
+    size with_request_bytes_max request_bytes_max: usize,
+    size with_buffer_bytes buffer_bytes: usize,
+    size with_in_flight_max in_flight_max: usize,
     field with_compression compression: Compression,
     some with_compression_level compression_level: i32,
     field with_acks acks: Acks,
     field with_idempotent idempotent: bool,
     field with_delivery_timeout delivery_timeout: Duration,
+    some with_partitioner partitioner: Partitioner,
+}
+
+impl ProducerConfig {
+    /// Sets a function of the topic, the record and the partition count that chooses the partition. It is called in `send` for
+    /// each record without an explicit partition. `None` leaves the choice to [`ProducerConfig::partitioner`], and a partition
+    /// that does not exist fails the send with [`Error::UnknownPartition`](crate::Error::UnknownPartition).
+    #[must_use]
+    pub fn with_custom_partitioner(
+        mut self,
+        choose: impl Fn(&str, &Record, i32) -> Option<i32> + Send + Sync + 'static,
+    ) -> Self {
+        self.custom_partitioner = Some(CustomPartitioner(Arc::new(choose)));
+        self
+    }
 }
 
 impl Default for ProducerConfig {
@@ -76,6 +94,9 @@ impl Default for ProducerConfig {
             acks: Acks::All,
             idempotent: true,
             delivery_timeout: Duration::from_secs(120),
+            partitioner: None,
+            custom_partitioner: None,
+            reserved: Reserved(()),
         }
     }
 }

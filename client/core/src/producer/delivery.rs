@@ -20,7 +20,7 @@ pub struct Delivered {
 
 /// Where records that were sent together were written: `count` of them, one behind the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Written {
+pub struct DeliveredRange {
     /// The partition.
     pub partition: i32,
     /// The offset of the first; `None` as for [`Delivered::offset`].
@@ -61,11 +61,20 @@ impl Placed {
     }
 
     /// Tells of the `count` records from `index` on, together as far as they follow each other.
-    fn tell(&self, mut index: i32, mut count: usize, written: &mut Vec<Written>) -> Result<()> {
+    fn tell(
+        &self,
+        mut index: i32,
+        mut count: usize,
+        written: &mut Vec<DeliveredRange>,
+    ) -> Result<()> {
         while count > 0 {
             let (first_offset, end) = self.place(index)?;
             let together = usize::try_from(end - index).map_or(count, |until| until.min(count));
-            written.push(Written { partition: self.partition, first_offset, count: together });
+            written.push(DeliveredRange {
+                partition: self.partition,
+                first_offset,
+                count: together,
+            });
             count -= together;
             index = end;
         }
@@ -172,7 +181,7 @@ pub struct BatchDelivery {
     parts: Vec<(Delivery, usize)>,
     /// How many of them are answered.
     answered: usize,
-    written: Vec<Written>,
+    written: Vec<DeliveredRange>,
 }
 
 impl BatchDelivery {
@@ -190,7 +199,7 @@ impl BatchDelivery {
 }
 
 impl Future for BatchDelivery {
-    type Output = Result<Vec<Written>>;
+    type Output = Result<Vec<DeliveredRange>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { parts, answered, written } = &mut *self;
@@ -209,7 +218,7 @@ mod tests {
     use std::sync::Arc;
     use std::task::{Context, Poll, Waker};
 
-    use super::{BatchDelivery, Delivered, Part, Promise, Written};
+    use super::{BatchDelivery, Delivered, DeliveredRange, Part, Promise};
     use crate::Error;
 
     #[test]
@@ -244,7 +253,7 @@ mod tests {
             });
         let expected = [Some(10), Some(11), Some(50), None, None, Some(-1)];
         assert_eq!(offsets.collect::<Vec<_>>(), expected);
-        let run = |first_offset, count| Written { partition: 0, first_offset, count };
+        let run = |first_offset, count| DeliveredRange { partition: 0, first_offset, count };
         let expected = [run(Some(11), 1), run(Some(50), 1), run(None, 2)];
         let answer = pin!(some).poll(&mut context);
         assert!(matches!(answer, Poll::Ready(Ok(written)) if written == expected));
@@ -270,7 +279,8 @@ mod tests {
         }
         one.deliver(0, Some(100));
         two.deliver(1, None);
-        let run = |partition, first_offset, count| Written { partition, first_offset, count };
+        let run =
+            |partition, first_offset, count| DeliveredRange { partition, first_offset, count };
         let expected = [run(0, Some(100), 2), run(1, None, 1), run(0, Some(102), 1)];
         let answer = pin!(all).poll(&mut Context::from_waker(Waker::noop()));
         assert!(matches!(answer, Poll::Ready(Ok(written)) if written == expected));

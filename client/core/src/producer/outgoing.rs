@@ -62,12 +62,24 @@ pub(super) struct Outcome {
     pub(super) failed: usize,
     pub(super) batches: usize,
     pub(super) bytes: usize,
+    pub(super) retries: usize,
     pub(super) released: usize,
     /// How long each batch that was acknowledged took.
     pub(super) took: Vec<std::time::Duration>,
     /// What the records of those batches lay in, if nobody else holds it.
     pub(super) memory: Vec<BytesMut>,
     /// Why the first of the failed records failed.
+    pub(super) error: Option<Error>,
+    /// What [`Queues::finish`](super::queues::Queues::finish) has taken from the fields above, to be reported outside its lock.
+    pub(super) reports: Vec<Report>,
+}
+
+/// What has ended in one topic.
+#[derive(Debug)]
+pub(super) struct Report {
+    pub(super) topic: Arc<str>,
+    pub(super) stats: super::Stats,
+    pub(super) took: Vec<std::time::Duration>,
     pub(super) error: Option<Error>,
 }
 

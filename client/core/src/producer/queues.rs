@@ -3,21 +3,22 @@
 //! Not here: the way of a batch through its partition's queue (`queue.rs`).
 
 use std::collections::{BTreeSet, HashMap};
+use std::mem::take;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 
 use super::ProducerConfig;
 use super::delivery::Promise;
 use super::gate::Gate;
-use super::outgoing::{Batch, Outcome, Taken};
+use super::outgoing::{Batch, Outcome, Report, Taken};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
 use crate::cluster::{BrokerId, Topic};
 use crate::config::random;
 use crate::record::now_ms;
-use crate::{Compression, Error, Partitioner, Record, Result};
+use crate::{Compression, Error, Partitioner, Record, Result, Stats};
 
 /// Memory for a topic's first batch.
 const FIRST_BYTES: usize = 4096;
@@ -30,7 +31,12 @@ const SPARE_MAX: usize = 16;
 #[derive(Debug)]
 pub(super) struct Queues {
     config: ProducerConfig,
-    pub(super) partitioner: Partitioner,
+    partitioner: Partitioner,
+    pub(super) stats: Stats,
+    /// Why a record last failed.
+    pub(super) last_error: Option<Error>,
+    /// Once it is closed: since when no record was acknowledged, and how long that may last.
+    patience: Option<(Instant, Duration)>,
     pub(super) all: Vec<Queue>,
     /// The current transaction, if the producer is transactional.
     pub(super) gate: Option<Gate>,
@@ -87,8 +93,11 @@ impl TopicQueues {
 impl Queues {
     pub(super) fn new(config: ProducerConfig) -> Self {
         Self {
+            partitioner: config.partitioner.unwrap_or(Partitioner::Murmur2),
             config,
-            partitioner: Partitioner::Murmur2,
+            stats: Stats::default(),
+            last_error: None,
+            patience: None,
             all: Vec::new(),
             gate: None,
             topics: HashMap::new(),
@@ -278,6 +287,12 @@ impl Queues {
         self.flush()
     }
 
+    /// The same, and all records fail once none has been acknowledged for `timeout`.
+    pub(super) fn close_within(&mut self, timeout: Duration) -> u64 {
+        self.patience.get_or_insert((Instant::now(), timeout));
+        self.begin_closing()
+    }
+
     /// Whether no more records are taken and none is left.
     pub(super) fn is_drained(&self) -> bool {
         self.closing && self.outstanding.is_empty()
@@ -296,6 +311,10 @@ impl Queues {
     /// Drops everything; whoever waits is told that the producer is closed.
     pub(super) fn close(&mut self) {
         self.closed = true;
+        let lost = self.unanswered() as u64;
+        if lost > 0 {
+            (self.stats.failed, self.last_error) = (self.stats.failed + lost, Some(Error::Closed));
+        }
         if let Some(gate) = &mut self.gate {
             gate.fail(Error::Closed);
         }
@@ -374,6 +393,7 @@ impl Queues {
         }
         queue.broker = Some(broker);
         let taken = queue.take(&self.config, outcome);
+        outcome.retries += usize::from(taken.as_ref().is_some_and(|taken| taken.repeated));
         self.finish(index, outcome);
         taken
     }
@@ -407,10 +427,18 @@ impl Queues {
 
     /// Gives up what has waited too long. Returns when to look again.
     pub(super) fn expire(&mut self, limits: &Limits, outcome: &mut Outcome) -> Option<Instant> {
-        let mut next = None::<Instant>;
+        let (mut limits, mut next) = (Limits { ..*limits }, None::<Instant>);
+        match self.patience {
+            // Every batch is older than the call of `close`, so all of them are late.
+            Some((since, timeout)) if limits.now >= since + timeout => {
+                limits.delivery_timeout = limits.delivery_timeout.min(timeout);
+            }
+            Some((since, timeout)) => next = Some(since + timeout),
+            None => {}
+        }
         for index in 0..self.all.len() {
             let queue = &mut self.all[index];
-            queue.expire(limits, outcome);
+            queue.expire(&limits, outcome);
             let in_flight = queue.in_flight.iter().filter(|batch| !batch.is_abandoned);
             let waiting = in_flight.chain(&queue.failed).chain(&queue.ready).chain(&queue.open);
             let at = waiting.map(|batch| batch.created + self.config.delivery_timeout).min();
@@ -430,17 +458,39 @@ impl Queues {
         for id in queue.ended.drain(..) {
             self.outstanding.remove(&id);
         }
-        if let Some(error) = outcome.error.take()
-            && let Some(gate) = &mut self.gate
-        {
-            gate.fail(error);
-        }
+        self.account(index, outcome);
         for memory in outcome.memory.drain(..) {
             self.keep(memory);
         }
         if self.outstanding.is_empty() {
             self.spare.clear();
         }
+    }
+
+    /// Counts what has ended in the queue at `index`, under the lock in which a flush sees that it has.
+    fn account(&mut self, index: usize, outcome: &mut Outcome) {
+        let count = |field: &mut usize| take(field) as u64;
+        let stats = Stats {
+            records: count(&mut outcome.delivered),
+            batches: count(&mut outcome.batches),
+            bytes: count(&mut outcome.bytes),
+            retries: count(&mut outcome.retries),
+            failed: count(&mut outcome.failed),
+        };
+        let error = outcome.error.take();
+        if let Some(error) = &error {
+            self.last_error = Some(error.clone());
+            self.gate.iter_mut().for_each(|gate| gate.fail(error.clone()));
+        }
+        if stats == Stats::default() {
+            return;
+        }
+        if let Some((since, _)) = self.patience.as_mut().filter(|_| stats.records > 0) {
+            *since = Instant::now();
+        }
+        self.stats.add(stats);
+        let (topic, took) = (Arc::clone(&self.all[index].topic), take(&mut outcome.took));
+        outcome.reports.push(Report { topic, stats, took, error });
     }
 }
 

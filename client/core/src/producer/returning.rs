@@ -63,21 +63,7 @@ impl Producer {
         topic: &str,
         record: Record,
     ) -> Result<ReturningDelivery, SendError> {
-        self.send_to_or_return(topic, None, record).await
-    }
-
-    /// The same, to a partition of the caller's choice.
-    ///
-    /// # Errors
-    /// Those of [`Producer::send_to`].
-    #[expect(clippy::result_large_err, reason = "it returns the record")]
-    pub async fn send_to_or_return(
-        &self,
-        topic: &str,
-        partition: Option<i32>,
-        record: Record,
-    ) -> Result<ReturningDelivery, SendError> {
-        match self.enqueue(topic, partition, &record).await {
+        match self.enqueue(topic, None, &record).await {
             Ok(delivery) => Ok(ReturningDelivery { delivery, record }),
             Err(error) => Err(SendError { error, record }),
         }

@@ -15,16 +15,16 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProduceResponse};
 use tokio::sync::mpsc;
 
 use self::brokers::Broker;
+use super::Shared;
 use super::gate::{Addition, Session};
-use super::outgoing::Outcome;
+use super::outgoing::{Outcome, Report};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
 use super::request::{Load, Sent, failed, is_too_large, read_answer};
-use super::{Shared, add};
 use crate::batch::{Identity, Sealed};
 use crate::client::millis;
 use crate::cluster::{BrokerId, Cluster, Dedicated, Scope};
 use crate::error::About;
-use crate::metrics::Count;
+use crate::metrics::{self, Count, Subject};
 use crate::{Error, ErrorCode, Result, logging};
 
 /// Time that the network may add to what the broker is allowed for one Produce.
@@ -266,10 +266,6 @@ impl Sender {
                 continue;
             }
             if let Some(taken) = queues.take(index, broker, lease, outcome) {
-                if taken.repeated {
-                    add(&shared.counters.retries, 1);
-                    shared.cluster.config.metrics.count(Count::ProduceRetries, 1);
-                }
                 load.add(topic, partition, index, taken);
                 load.is_exclusive = is_exclusive;
                 more |= queues.all[index].has_next();
@@ -540,26 +536,26 @@ impl Sender {
 
     /// Counts what has ended and gives its bytes back.
     fn settle(&self, outcome: &Outcome) {
-        if outcome.delivered + outcome.failed + outcome.released + outcome.bytes == 0 {
+        if outcome.reports.is_empty() && outcome.released == 0 {
             return;
         }
-        let counters = &self.shared.counters;
-        add(&counters.records, outcome.delivered);
-        add(&counters.batches, outcome.batches);
-        add(&counters.bytes, outcome.bytes);
-        add(&counters.failed, outcome.failed);
         let metrics = &self.shared.cluster.config.metrics;
-        for (what, by) in [
-            (Count::RecordsProduced, outcome.delivered),
-            (Count::BatchesProduced, outcome.batches),
-            (Count::BytesProduced, outcome.bytes),
-            (Count::RecordsGivenUp, outcome.failed),
-        ] {
-            if by > 0 {
-                metrics.count(what, by as u64);
-            }
+        for Report { topic, stats, took, .. } in &outcome.reports {
+            let topic = Subject::Topic(topic);
+            metrics.add(topic, Count::RecordsProduced, stats.records);
+            metrics.add(topic, Count::BatchesProduced, stats.batches);
+            metrics.add(topic, Count::BytesProduced, stats.bytes);
+            metrics.add(topic, Count::ProduceRetries, stats.retries);
+            metrics.add(topic, Count::RecordsGivenUp, stats.failed);
+            took.iter().for_each(|took| metrics.observe(topic, metrics::Event::Delivered(*took)));
         }
-        outcome.took.iter().for_each(|took| metrics.delivered(*took));
+        // A transaction reports its failures in the commit, and drops its records on purpose in an abort.
+        if let Some(error) = outcome.reports.iter().find_map(|report| report.error.as_ref())
+            && self.session.is_none()
+        {
+            let records: u64 = outcome.reports.iter().map(|report| report.stats.failed).sum();
+            logging::warn!(records, %error, "records were not delivered");
+        }
         self.shared.budget.add_permits(outcome.released);
         self.shared.settled.notify_waiters();
     }

@@ -23,7 +23,7 @@ const SESSION: &str = "session.timeout.ms";
 
 pub(super) fn read(reader: &mut Reader<'_>, is_librdkafka: bool, settings: &mut Settings) {
     fetching(reader, settings);
-    let Settings { consumer, options, .. } = settings;
+    let consumer = &mut settings.consumer;
     consumer.group = group(reader, is_librdkafka);
     consumer.rack = reader.text(&["client.rack"]).map(|rack| rack.value.to_owned());
 
@@ -37,9 +37,9 @@ pub(super) fn read(reader: &mut Reader<'_>, is_librdkafka: bool, settings: &mut 
     consumer.offset_reset = reset.unwrap_or_default();
     reader.get(&["allow.auto.create.topics"], |text| topic_creation(text, has_group));
 
-    reader.set(&mut options.max_poll_records, &["max.poll.records"], positive);
+    reader.set(&mut consumer.max_poll_records, &["max.poll.records"], positive);
     if reader.get(&["enable.auto.offset.store"], boolean) == Some(false) {
-        options.commit_mode = CommitMode::Processed;
+        consumer.commit_mode = Some(CommitMode::Processed);
     }
 }
 

@@ -12,7 +12,7 @@ use super::value::{
     Parsed, boolean, choice, kafka_class, kibibytes, millis, number, positive, timeout,
 };
 use crate::config::LONGEST;
-use crate::{Acks, Compression, Options, Partitioner, ProducerConfig, TransactionConfig};
+use crate::{Acks, Compression, Partitioner, ProducerConfig, TransactionConfig};
 
 const IN_FLIGHT_MAX: usize = 5;
 
@@ -35,10 +35,9 @@ pub(super) fn read(reader: &mut Reader<'_>, is_librdkafka: bool, settings: &mut 
     timing(reader, producer);
     compression(reader, producer);
     guarantees(reader, producer);
-    settings.transaction = transaction(reader, producer);
     let default = if is_librdkafka { Partitioner::Crc32 } else { Partitioner::Murmur2 };
-    let placement = placement(reader).unwrap_or(Placement::Hash(default));
-    settings.options = placement.apply(settings.options.clone());
+    *producer = placement(reader).unwrap_or(Placement::Hash(default)).apply(producer.clone());
+    settings.transaction = transaction(reader, producer);
 }
 
 fn sizes(reader: &mut Reader<'_>, producer: &mut ProducerConfig) {
@@ -194,17 +193,17 @@ fn java_placement(text: &str) -> Parsed<Placement> {
         Some("UniformStickyPartitioner") => Ok(Placement::Random),
         Some("RoundRobinPartitioner") => Ok(Placement::RoundRobin),
         _ => Err(Fault::unsupported(
-            "Java classes cannot be loaded; use `Options::with_custom_partitioner`",
+            "Java classes cannot be loaded; use `ProducerConfig::with_custom_partitioner`",
         )),
     }
 }
 
 impl Placement {
-    fn apply(self, options: Options) -> Options {
+    fn apply(self, config: ProducerConfig) -> ProducerConfig {
         match self {
-            Self::Hash(hash) => options.with_partitioner(hash),
+            Self::Hash(hash) => config.with_partitioner(hash),
             Self::HashAll(hash) => {
-                options.with_partitioner(hash).with_custom_partitioner(move |_, record, count| {
+                config.with_partitioner(hash).with_custom_partitioner(move |_, record, count| {
                     record
                         .key
                         .as_deref()
@@ -213,12 +212,12 @@ impl Placement {
                         .then(|| hash.partition(b"", count.unsigned_abs()))
                 })
             }
-            Self::Random => options.with_custom_partitioner(|_, _, count| {
+            Self::Random => config.with_custom_partitioner(|_, _, count| {
                 modulo(RandomState::new().hash_one(()), count)
             }),
             Self::RoundRobin => {
                 let turns = Mutex::new(HashMap::<String, u64>::new());
-                options.with_custom_partitioner(move |topic, _, count| {
+                config.with_custom_partitioner(move |topic, _, count| {
                     let mut turns = turns.lock().unwrap_or_else(PoisonError::into_inner);
                     let turn = turns.entry(topic.to_owned()).and_modify(|turn| *turn += 1);
                     modulo(*turn.or_default(), count)

@@ -62,8 +62,9 @@ fn java_and_librdkafka_spellings_give_the_same_settings() {
 
 #[test]
 fn the_preset_changes_only_what_is_not_set() {
-    let of =
-        |it: Settings| (it.options.partitioner, it.consumer.isolation, it.consumer.offset_reset);
+    let of = |it: Settings| {
+        (it.producer.partitioner.unwrap(), it.consumer.isolation, it.consumer.offset_reset)
+    };
     let preset = |text| properties(text).with_librdkafka_defaults().build().unwrap();
     assert_eq!(of(settings("")), (Partitioner::Murmur2, Isolation::Committed, OffsetReset::Auto));
     assert_eq!(of(preset("")), (Partitioner::Crc32, Isolation::Committed, OffsetReset::Auto));
@@ -90,7 +91,7 @@ fn special_values_keep_their_meaning() {
         (it.producer.acks, it.producer.idempotent, it.producer.in_flight_max),
         (Acks::Leader, false, 5)
     );
-    assert_eq!(it.options.commit_mode, CommitMode::Processed);
+    assert_eq!(it.consumer.commit_mode, Some(CommitMode::Processed));
     let it = settings("bootstrap.servers=PLAINTEXT://a:1, b,[::1]|transactional.id=t|linger.ms=9");
     assert_eq!(it.config.bootstrap, ["a:1", "b:9092", "[::1]:9092"]);
     assert_eq!(it.transaction.unwrap().producer.linger, Duration::from_millis(9));
@@ -101,7 +102,7 @@ fn special_values_keep_their_meaning() {
 
 #[test]
 fn partitioners_that_are_not_a_plain_hash_become_functions() {
-    let choose = |text| settings(text).options.custom_partitioner.unwrap().0;
+    let choose = |text| settings(text).producer.custom_partitioner.unwrap().0;
     let (keyless, keyed) = (Record::from_value("v"), Record::from_value("v").with_key("k"));
     let consistent = choose("partitioner=consistent");
     assert_eq!((consistent("t", &keyless, 7), consistent("t", &keyed, 7)), (Some(0), None));

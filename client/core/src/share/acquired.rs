@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::Place;
 use crate::batch::next_batch;
+use crate::metrics::Subject;
 use crate::{BrokerId, Count, Error, Metrics, Received, Result};
 
 /// The acknowledgement type of an offset without a record.
@@ -83,13 +84,14 @@ pub(super) fn pick(
         end = range.last_offset + 1;
     }
     let (at, mut picked, mut next) = (&origin.place.at, Picked::default(), 0);
+    let topic = Subject::Topic(&at.topic);
     while next < end && !bytes.is_empty() {
         let intact = picked.records.len();
         let decoded = next_batch(&mut bytes).and_then(|batch| {
             let batch = batch.ok_or("the batch is truncated")?;
-            metrics.count(Count::BatchesFetched, 1);
-            metrics.count(Count::BytesFetched, batch.bytes.len() as u64);
-            metrics.count(Count::RecordsFetched, u64::try_from(batch.count()).unwrap_or(0));
+            metrics.add(topic, Count::BatchesFetched, 1);
+            metrics.add(topic, Count::BytesFetched, batch.bytes.len() as u64);
+            metrics.add(topic, Count::RecordsFetched, u64::try_from(batch.count()).unwrap_or(0));
             batch.each(|offset, record| {
                 let range = ranges.get(ranges.partition_point(|it| it.last_offset < offset));
                 let Some(range) = range.filter(|it| it.first_offset <= offset) else { return };

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::Shared;
 use crate::client::topic_name;
+use crate::metrics::Subject;
 use crate::{Count, ErrorCode, Result, logging};
 
 /// The epochs with which a member joins and leaves.
@@ -58,7 +59,11 @@ pub(super) async fn run(shared: Arc<Shared>, topics: BTreeSet<String>) {
                         )
                     );
                     if is_lost && epoch != JOIN {
-                        config.metrics.count(Count::MembershipsLost, 1);
+                        config.metrics.add(
+                            Subject::Group(&shared.config.group),
+                            Count::MembershipsLost,
+                            1,
+                        );
                     } else {
                         shared.update(|state| state.error = Some(error));
                     }
@@ -88,7 +93,11 @@ pub(super) fn leave(shared: &Shared) -> BoxFuture<'_, ()> {
 fn assign(shared: &Shared, assignment: BTreeMap<Uuid, Vec<i32>>) {
     if shared.state().assignment != assignment {
         shared.state().assignment = assignment;
-        shared.cluster.config.metrics.count(Count::Rebalances, 1);
+        shared.cluster.config.metrics.add(
+            Subject::Group(&shared.config.group),
+            Count::Rebalances,
+            1,
+        );
         shared.reroute.notify_one();
     }
 }

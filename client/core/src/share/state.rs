@@ -26,7 +26,7 @@ const LINGER: Duration = Duration::from_millis(100);
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(25);
 
 /// Acknowledgements for one partition.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct PartitionAcks {
     /// The application's, by offset.
     pub(super) records: BTreeMap<i64, Acknowledgement>,
@@ -80,8 +80,8 @@ pub(super) struct Leader {
     renewals: Acks,
     /// When `acks` are sent without a fetch.
     acks_due: Option<Instant>,
-    /// Whether the request in flight has acknowledgements.
-    is_acknowledging: bool,
+    /// The acknowledgements of the request in flight.
+    sent: Acks,
     /// The record limit of the fetch in flight.
     reserved: usize,
 }
@@ -90,7 +90,7 @@ impl Leader {
     fn take_acks(&mut self, renews: bool) -> Acks {
         self.acks_due = self.acks_due.filter(|_| renews);
         let acks = take(if renews { &mut self.renewals } else { &mut self.acks });
-        self.is_acknowledging = !acks.is_empty();
+        self.sent.clone_from(&acks);
         acks
     }
 
@@ -192,8 +192,19 @@ impl State {
     /// The report, once every acknowledgement has an outcome.
     pub(super) fn take_report(&mut self) -> Option<CommitReport> {
         let is_settled =
-            |it: &Leader| !it.is_acknowledging && it.acks.is_empty() && it.renewals.is_empty();
+            |it: &Leader| it.sent.is_empty() && it.acks.is_empty() && it.renewals.is_empty();
         self.leaders.values().all(is_settled).then(|| take(&mut self.report))
+    }
+
+    /// The report, with `error` for the acknowledgements that have no outcome yet.
+    pub(super) fn give_up(&mut self, error: &Error) -> CommitReport {
+        let all = self.leaders.values().flat_map(|it| [&it.sent, &it.acks, &it.renewals]);
+        for (place, acks) in all.flatten() {
+            for (offset, kind) in &acks.records {
+                self.report.fail(&place.at, *offset, *kind, error);
+            }
+        }
+        take(&mut self.report)
     }
 
     /// Decides what a session does next. Also returns whether the turn has passed to another one, which has to be woken.
@@ -307,7 +318,7 @@ impl State {
         outcome: impl Fn(&Place) -> Result<Instant>,
     ) {
         let leader = self.leaders.entry(broker).or_default();
-        (leader.is_acknowledging, leader.reserved) = (false, 0);
+        (leader.sent, leader.reserved) = (Acks::new(), 0);
         for (place, acks) in acks {
             let outcome = outcome(place);
             for (offset, kind) in &acks.records {

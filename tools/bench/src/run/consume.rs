@@ -64,9 +64,7 @@ async fn fill(load: &Load, producers: &[Producer], topic: &str, total: u64) -> a
         drop(producer.send_to(topic, partition, record).await?);
     }
     for producer in producers {
-        producer.flush().await;
-        let failed = producer.stats().failed;
-        anyhow::ensure!(failed == 0, "{failed} records were not acknowledged");
+        producer.flush().await?;
     }
     Ok(())
 }

@@ -172,7 +172,8 @@ impl Writers {
             ended.map_err(|_| anyhow::anyhow!("a producer thread panicked"))??;
         }
         for producer in &producers {
-            producer.flush().await;
+            // Failures are counted, and reported with the results.
+            let _ = producer.flush().await;
         }
         anyhow::ensure!(
             in_time,

@@ -53,7 +53,7 @@ pub(super) async fn run(
         isolation: args.isolation.into(),
         ..ConsumerConfig::default()
     });
-    consumer.subscribe(&[&args.topic])?;
+    consumer.subscribe([&args.topic])?;
     let mut out = Out { printer, decoder, pending: None, json };
     let read = tokio::select! {
         read = read(&mut consumer, args, &ahead, &mut out) => read,

@@ -28,7 +28,8 @@ impl Writer {
     /// Waits until every record is acknowledged or has failed.
     pub(super) async fn flush(&self) -> jangbu_client::Result<()> {
         match self {
-            Self::Plain(producer) => producer.flush().await,
+            // The caller learns of each failure from its delivery, and names the row.
+            Self::Plain(producer) => drop(producer.flush().await),
             Self::Transactional(transaction) => transaction.producer.flush().await?,
         }
         Ok(())

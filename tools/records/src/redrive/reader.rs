@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use jangbu_client::{
-    Client, Consumer, ConsumerConfig, Isolation, OffsetReset, Options, Received, TopicPartition,
+    Client, Consumer, ConsumerConfig, Isolation, OffsetReset, Received, TopicPartition,
 };
 use jangbu_terminal::explain::Late;
 
@@ -18,9 +18,9 @@ pub(super) struct Reader(Consumer);
 
 impl Reader {
     pub(super) fn new(client: &Client, isolation: Isolation) -> Self {
-        // Callers cache what one poll returns.
-        let client = client.with_options(Options::default().with_max_poll_records(usize::MAX));
         Self(client.consumer(ConsumerConfig {
+            // Callers cache what one poll returns.
+            max_poll_records: usize::MAX,
             wait_max: FETCH_WAIT,
             prefetch_bytes_max: 1 << 20,
             offset_reset: OffsetReset::Earliest,

@@ -11,9 +11,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::{FutureExt, StreamExt};
 use jangbu_client::{
-    Acknowledgement, Assignor, Client, Committer, Config, Consumer, GroupMetadata, GroupProtocol,
-    Isolation, ListenerFuture, NewTopic, Position, ProducerConfig, RebalanceListener, Received,
-    Record, ShareConfig, TopicPartition, TransactionConfig, TransactionProtocol,
+    Acknowledgement, Assignor, Client, Config, Consumer, GroupMetadata, GroupProtocol, Isolation,
+    ListenerError, ListenerFuture, NewAssignment, NewTopic, Position, ProducerConfig,
+    RebalanceListener, Received, Record, Revocation, ShareConfig, TopicPartition,
+    TransactionConfig, TransactionProtocol,
 };
 use tokio::time::{sleep, timeout};
 
@@ -103,16 +104,13 @@ impl Owner {
 }
 
 impl RebalanceListener for Owner {
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        self.call(partitions, true)
+    async fn on_assign(&self, added: &mut NewAssignment) -> Result<(), ListenerError> {
+        self.call(&added.partitions(), true).await;
+        Ok(())
     }
 
-    fn revoked<'a>(
-        &'a self,
-        partitions: &'a [TopicPartition],
-        _: &'a Committer,
-    ) -> ListenerFuture<'a> {
-        self.call(partitions, false)
+    async fn on_revoke(&self, revocation: &Revocation) {
+        self.call(&revocation.partitions(), false).await;
     }
 }
 
@@ -170,7 +168,7 @@ async fn rebalance(broker: &Broker, seed: u64) {
         }));
         let owner = Arc::new(Owner::default());
         consumer.listen(owner.clone()).unwrap();
-        consumer.subscribe(&[&topic]).unwrap();
+        consumer.subscribe([&topic]).unwrap();
         Member { consumer, owner }
     };
     let (mut ticks, mut members, mut seen) = (Ticks::new(seed / 3), vec![join()], Vec::new());
@@ -236,7 +234,7 @@ async fn a_cancelled_send_writes_nothing_and_a_repeated_one_gets_through() {
         // A client that has no metadata of the topic, and no connection to its leader.
         let fresh = broker.client().await;
         let (client, topic) = broker.with_named_topic(&seed.to_string(), 1).await;
-        let producer = fresh.producer(ProducerConfig::default().with_buffer_memory(300_000));
+        let producer = fresh.producer(ProducerConfig::default().with_buffer_bytes(300_000));
         let (mut ticks, mut next) = (Ticks::new(seed), 0);
         for count in [1, 5000, 1, 5000, 5000, 1] {
             let records = numbers(next..next + count);
@@ -250,7 +248,7 @@ async fn a_cancelled_send_writes_nothing_and_a_repeated_one_gets_through() {
                 ticks.finish("send_batch", send).await.unwrap();
             }
         }
-        ticks.finish("flush", async || producer.flush().await).await;
+        ticks.finish("flush", async || producer.flush().await).await.unwrap();
         let stats = ticks.finish("close", async || producer.close().await).await;
         assert_eq!(stats.records, u64::from(next), "seed {seed}");
         let mut consumer = reader(&client, &topic, Isolation::Uncommitted);
@@ -296,7 +294,7 @@ async fn partition_streams_lose_nothing_to_cancellation() {
         let (client, topic) = broker.with_named_topic(&seed.to_string(), 1).await;
         fill(&client, &topic, 0, 0..300).await;
         let mut consumer = client.consumer(broker.member(|group| group.id.clone_from(&topic)));
-        consumer.subscribe(&[&topic]).unwrap();
+        consumer.subscribe([&topic]).unwrap();
         let (mut streams, mut ticks) = (consumer.into_partition_streams(), Ticks::new(seed));
         let mut stream =
             ticks.finish("next_stream", async || streams.next_stream().await).await.unwrap();

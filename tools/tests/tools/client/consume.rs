@@ -108,7 +108,7 @@ async fn a_paused_partition_hands_out_nothing_and_then_goes_on_where_it_was() {
         producer.send_batch(&topic, Some(partition), &numbers(0..50)).await.unwrap();
         consumer.assign(&topic, partition, 0);
     }
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let first = timeout(PATIENCE, consumer.next_record()).await.unwrap().unwrap();
     let (paused, other) = (first.partition, 1 - first.partition);
     consumer.pause(&topic, paused);

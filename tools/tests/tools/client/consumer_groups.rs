@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jangbu_client::{
     Client, Consumer, ConsumerConfig, ErrorCode, GroupConfig, GroupProtocol, NewTopic,
-    RebalanceListener, TopicPartition,
+    TopicPartition,
 };
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ fn member(broker: &Broker, change: impl FnOnce(&mut GroupConfig)) -> ConsumerCon
 fn listening(client: &Client, config: ConsumerConfig) -> (Consumer, Arc<Told>) {
     let told = Arc::new(Told::default());
     let mut consumer = client.consumer(config);
-    consumer.listen(Arc::clone(&told) as Arc<dyn RebalanceListener>).unwrap();
+    consumer.listen(Arc::clone(&told)).unwrap();
     (consumer, told)
 }
 
@@ -93,7 +93,7 @@ async fn an_assignor_that_the_broker_does_not_know_is_refused() {
     let (client, topic) = broker.with_topic(1).await;
     let named = |group: &mut GroupConfig| group.server_assignor = Some("alphabetical".into());
     let mut consumer = client.consumer(member(&broker, named));
-    consumer.subscribe(&[&topic]).unwrap();
+    consumer.subscribe([&topic]).unwrap();
     let error = consumer.poll(PATIENCE).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::UnsupportedAssignor), "{error}");
 }
@@ -183,7 +183,7 @@ async fn a_pattern_finds_its_topics_and_names_take_its_place() {
     };
     poll_until(&mut [&mut consumer], |members, _| has(members[0], 4)).await;
     assert_eq!(topics(&consumer), [topic("green"), topic("red")]);
-    consumer.subscribe(&[&topic("blue-1")]).unwrap();
+    consumer.subscribe([&topic("blue-1")]).unwrap();
     poll_until(&mut [&mut consumer], |members, _| has(members[0], 2)).await;
     assert_eq!(topics(&consumer), [topic("blue-1")]);
 }
@@ -206,7 +206,7 @@ async fn a_topic_that_is_deleted_is_given_up_and_the_others_are_read_on() {
     let new = NewTopic { name: other.clone(), partitions: Some(1), ..NewTopic::default() };
     client.create_topic(&new).await.unwrap();
     let mut consumer = client.consumer(member(&broker, |_| {}));
-    consumer.subscribe(&[&topic, &other]).unwrap();
+    consumer.subscribe([&topic, &other]).unwrap();
     poll_until(&mut [&mut consumer], |members, _| has(members[0], 2)).await;
     client.delete_topic(&other).await.unwrap();
     poll_until(&mut [&mut consumer], |members, _| has(members[0], 1)).await;
@@ -233,7 +233,7 @@ async fn a_busy_member_releases_a_partition_that_it_never_began_to_read() {
     let (client, topic) = broker.with_topic(2).await;
     let subscribed = || {
         let mut consumer = client.consumer(member(&broker, |_| {}));
-        consumer.subscribe(&[&topic]).unwrap();
+        consumer.subscribe([&topic]).unwrap();
         consumer
     };
     let (mut busy, mut old, mut new) = (subscribed(), subscribed(), subscribed());
@@ -279,7 +279,7 @@ async fn latest_does_not_replay_records_with_timestamps_in_the_future() {
 
     let config = member(&broker, |_| {}).with_offset_reset(jangbu_client::OffsetReset::Latest);
     let mut consumer = client.consumer(config);
-    consumer.subscribe(&[&topic]).unwrap();
+    consumer.subscribe([&topic]).unwrap();
     let has_position = |members: &[&mut Consumer]| members[0].position(&topic, 0).is_some();
     let read = poll_until(&mut [&mut consumer], |members, _| has_position(members)).await;
     assert_eq!((read[0].len(), consumer.position(&topic, 0)), (0, Some(3)));

@@ -51,7 +51,7 @@ async fn a_member_leaves_a_silent_coordinator() {
         let group = GroupConfig::new(&id).with_protocol(protocol).with_auto_commit(None);
         let config = ConsumerConfig::default().with_offset_reset(OffsetReset::Earliest);
         let mut consumer = client.consumer(config.with_group(group));
-        consumer.subscribe(&["t"]).unwrap();
+        consumer.subscribe(["t"]).unwrap();
         read(&mut consumer, 5).await;
         let coordinator = client.describe_group(&id).await.unwrap().coordinator;
         cluster.freeze(coordinator).unwrap();

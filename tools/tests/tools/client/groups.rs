@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jangbu_client::{
-    Assignor, Client, Committer, Consumer, ConsumerConfig, Error, ListenerFuture, ProducerConfig,
-    RebalanceListener, TopicPartition,
+    Assignor, Client, Consumer, ConsumerConfig, Error, ListenerError, NewAssignment,
+    ProducerConfig, RebalanceListener, Revocation, TopicPartition,
 };
 use tokio::time::timeout;
 
@@ -59,7 +59,7 @@ async fn a_member_that_reads_one_by_one_commits_within_a_large_batch() {
     producer.send_batch(&topic, None, &numbers(0..5000)).await.unwrap().await.unwrap();
     let often = Some(Duration::from_millis(10));
     let mut member = client.consumer(broker.member(|group| group.auto_commit = often));
-    member.subscribe(&[&topic]).unwrap();
+    member.subscribe([&topic]).unwrap();
     let (committer, place) = (member.committer().unwrap(), [TopicPartition::new(&*topic, 0)]);
     let mut committed = None;
     while committed.is_none_or(|offset| offset == 0) {
@@ -115,7 +115,7 @@ async fn the_next_member_begins_where_the_one_before_committed() {
     fill(&client, &topic, 0..100).await;
     let config = broker.member(|group| group.auto_commit = None);
     let mut first = client.consumer(config.clone());
-    first.subscribe(&[&topic]).unwrap();
+    first.subscribe([&topic]).unwrap();
     for _ in 0..30 {
         timeout(PATIENCE, first.next_record()).await.unwrap().unwrap();
     }
@@ -128,7 +128,7 @@ async fn the_next_member_begins_where_the_one_before_committed() {
     assert_eq!(committed[&place], 30);
     first.close().await.unwrap();
     let mut second = client.consumer(config);
-    second.subscribe(&[&topic]).unwrap();
+    second.subscribe([&topic]).unwrap();
     let received = timeout(PATIENCE, second.next_record()).await.unwrap().unwrap();
     assert_eq!(number(&received.record), 30);
 }
@@ -139,13 +139,13 @@ async fn a_member_that_closes_has_committed_by_itself_what_it_was_handed() {
     let (client, topic) = broker.with_topic(1).await;
     fill(&client, &topic, 0..100).await;
     let mut first = client.consumer(broker.member(|_| {}));
-    first.subscribe(&[&topic]).unwrap();
+    first.subscribe([&topic]).unwrap();
     for _ in 0..42 {
         timeout(PATIENCE, first.next_record()).await.unwrap().unwrap();
     }
     first.close().await.unwrap();
     let mut second = client.consumer(broker.member(|_| {}));
-    second.subscribe(&[&topic]).unwrap();
+    second.subscribe([&topic]).unwrap();
     let received = timeout(PATIENCE, second.next_record()).await.unwrap().unwrap();
     assert_eq!(number(&received.record), 42);
 }
@@ -162,20 +162,17 @@ impl Told {
 }
 
 impl RebalanceListener for Told {
-    fn revoked<'a>(
-        &'a self,
-        partitions: &'a [TopicPartition],
-        _: &'a Committer,
-    ) -> ListenerFuture<'a> {
-        Box::pin(async move { self.note("revoked", partitions) })
+    async fn on_revoke(&self, revocation: &Revocation) {
+        self.note("revoked", &revocation.partitions());
     }
 
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(async move { self.note("assigned", partitions) })
+    async fn on_assign(&self, added: &mut NewAssignment) -> Result<(), ListenerError> {
+        self.note("assigned", &added.partitions());
+        Ok(())
     }
 
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(async move { self.note("lost", partitions) })
+    async fn lost(&self, partitions: &[TopicPartition]) {
+        self.note("lost", partitions)
     }
 }
 
@@ -186,7 +183,7 @@ async fn a_cooperative_member_gives_up_only_what_another_gets() {
     let config = broker.member(|group| group.assignors = vec![Assignor::CooperativeSticky]);
     let told = Arc::new(Told::default());
     let mut one = client.consumer(config.clone());
-    one.listen(Arc::clone(&told) as Arc<dyn RebalanceListener>).unwrap();
+    one.listen(Arc::clone(&told)).unwrap();
     one.subscribe(&[&topic]).unwrap();
     poll_until(&mut [&mut one], |members, _| has(members[0], 4)).await;
     let mut two = client.consumer(config);
@@ -212,7 +209,7 @@ async fn a_static_member_comes_back_without_a_rebalance_of_the_others() {
     let named = |name: &str| broker.member(|group| group.instance_id = Some(name.to_owned()));
     let told = Arc::new(Told::default());
     let mut one = client.consumer(named("one"));
-    one.listen(Arc::clone(&told) as Arc<dyn RebalanceListener>).unwrap();
+    one.listen(Arc::clone(&told)).unwrap();
     one.subscribe(&[&topic]).unwrap();
     let mut two = client.consumer(named("two"));
     two.subscribe(&[&topic]).unwrap();
@@ -249,7 +246,7 @@ async fn without_a_group_there_is_nothing_to_subscribe_or_commit_to() {
     let broker = Broker::get();
     let client = broker.client().await;
     let mut consumer = client.consumer(ConsumerConfig::default());
-    assert!(matches!(consumer.subscribe(&["t"]), Err(Error::Invalid(_))));
+    assert!(matches!(consumer.subscribe(["t"]), Err(Error::Invalid(_))));
     assert!(matches!(consumer.commit().await, Err(Error::Invalid(_))));
 }
 
@@ -293,7 +290,7 @@ async fn a_fenced_static_member_stops_and_its_successor_keeps_the_partitions() {
     let config = broker.member(|group| group.instance_id = Some("twin".to_owned()));
     let (mut old, mut new) = (client.consumer(config.clone()), client.consumer(config));
     for member in [&mut old, &mut new] {
-        member.subscribe(&[&topic]).unwrap();
+        member.subscribe([&topic]).unwrap();
         poll_until(&mut [member], |members, _| has(members[0], 2)).await;
     }
     let fenced = Some(jangbu_client::ErrorCode::FencedInstanceId);

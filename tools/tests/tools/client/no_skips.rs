@@ -13,7 +13,7 @@ use crate::harness::until_async;
 
 fn member(broker: &Broker, client: &Client, reset: OffsetReset) -> Consumer {
     let mut consumer = client.consumer(broker.member(|_| {}).with_offset_reset(reset));
-    consumer.subscribe(&[&broker.name]).unwrap();
+    consumer.subscribe([&broker.name]).unwrap();
     consumer
 }
 
@@ -75,7 +75,7 @@ async fn a_new_group_commits_its_start_before_it_reads() {
     fill(&client, &topic, 0, 0..3).await;
     let config = broker.member(|group| group.auto_commit = None);
     let mut consumer = client.consumer(config.with_offset_reset(OffsetReset::default()));
-    consumer.subscribe(&[&topic]).unwrap();
+    consumer.subscribe([&topic]).unwrap();
     until_async(PATIENCE, "the start is known", async || {
         consumer.poll(Duration::from_millis(20)).await.unwrap();
         consumer.position(&topic, 0) == Some(3)

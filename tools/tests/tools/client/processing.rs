@@ -8,9 +8,9 @@ use futures_util::FutureExt;
 use jangbu_client::testing::TestCluster;
 use jangbu_client::{
     Assignor, BrokerId, Client, CommitMode, Compression, Consumer, ConsumerConfig, ErrorCode,
-    GroupConfig, GroupProtocol, Isolation, ListenerFuture, ListenerResult, NewAssignment,
-    OffsetReset, Options, PartitionStream, Position, ProducerConfig, RebalanceListener, Record,
-    Revocation, TopicPartition, TransactionConfig,
+    GroupConfig, GroupProtocol, Isolation, ListenerError, NewAssignment, OffsetReset,
+    PartitionStream, Position, ProducerConfig, RebalanceListener, Record, Revocation,
+    TopicPartition, TransactionConfig,
 };
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ use crate::harness::until_async;
 
 fn subscribed(client: &Client, config: ConsumerConfig, topic: &str) -> Consumer {
     let mut consumer = client.consumer(config);
-    consumer.subscribe(&[topic]).unwrap();
+    consumer.subscribe([topic]).unwrap();
     consumer
 }
 
@@ -37,9 +37,9 @@ async fn a_poll_returns_and_commits_at_most_500_records_of_a_large_batch() {
     assert_eq!(consumer.poll(PATIENCE).await.unwrap().len(), 500);
     consumer.close().await.unwrap();
     assert_eq!(committed(&client, &topic).await, 500);
-    let client = client.with_options(Options::default().with_max_poll_records(3));
     assert_eq!(
-        read(&mut subscribed(&client, broker.member(|_| {}), &topic), 1).await,
+        read(&mut subscribed(&client, broker.member(|_| {}).with_max_poll_records(3), &topic), 1)
+            .await,
         [500, 501, 502]
     );
 }
@@ -68,9 +68,8 @@ async fn only_processed_records_are_committed_in_whatever_order_they_are_marked(
         producer.send(&topic, Record::from_value("v")).await.unwrap().await.unwrap();
         if commits { producer.commit().await } else { producer.abort().await }.unwrap();
     }
-    let client = client.with_options(Options::default().with_commit_mode(CommitMode::Processed));
     let config =
-        broker.member(|group| group.auto_commit = None).with_isolation(Isolation::Committed);
+        broker.member(|group| group.auto_commit = None).with_commit_mode(CommitMode::Processed);
     let mut consumer = subscribed(&client, config, &topic);
     let mut records = Vec::new();
     until_async(PATIENCE, "all is read", async || {
@@ -92,8 +91,8 @@ async fn a_stream_ends_at_revocation_which_waits_for_its_current_record() {
     for partition in 0..2 {
         fill(&client, &topic, partition, 0..10).await;
     }
-    let client = client.with_options(Options::default().with_revocation_timeout(PATIENCE));
-    let join = || subscribed(&client, broker.member(|_| {}), &topic).into_partition_streams();
+    let config = broker.member(|group| group.revocation_timeout = PATIENCE);
+    let join = || subscribed(&client, config.clone(), &topic).into_partition_streams();
     let mut first = join();
     let mut streams = [first.next_stream().await.unwrap(), first.next_stream().await.unwrap()];
     // The other stream is not polled meanwhile.
@@ -140,21 +139,19 @@ async fn a_stream_seeks_and_one_that_is_dropped_restarts_at_its_unprocessed_reco
 struct Seeker(AtomicBool);
 
 impl RebalanceListener for Seeker {
-    fn on_assign<'a>(&'a self, assignment: &'a mut NewAssignment) -> ListenerResult<'a> {
-        Box::pin(async move {
-            if !self.0.swap(true, Ordering::Relaxed) {
-                return Err("the database is down".into());
-            }
-            if let [first, second] = &assignment.partitions()[..] {
-                assignment.seek(first, 7);
-                assignment.pause(second);
-            }
-            Ok(())
-        })
+    async fn on_assign(&self, assignment: &mut NewAssignment) -> Result<(), ListenerError> {
+        if !self.0.swap(true, Ordering::Relaxed) {
+            return Err("the database is down".into());
+        }
+        if let [first, second] = &assignment.partitions()[..] {
+            assignment.seek(first, 7);
+            assignment.pause(second);
+        }
+        Ok(())
     }
 
-    fn on_revoke<'a>(&'a self, revocation: &'a Revocation) -> ListenerFuture<'a> {
-        Box::pin(async { revocation.committer().commit(&revocation.offsets()).await.unwrap() })
+    async fn on_revoke(&self, revocation: &Revocation) {
+        revocation.committer().commit(&revocation.offsets()).await.unwrap()
     }
 }
 
@@ -280,6 +277,7 @@ async fn batches_that_arrive_while_a_partition_has_no_stream_are_not_skipped() {
         let mut streams = consumer.into_partition_streams();
         let mut stream = streams.next_stream().await.unwrap();
         fill(&client, &topic, 0, 3..4).await;
+        streams.resume(&topic, 0).await.unwrap();
         for offset in 0..4 {
             assert_eq!(next_offset(&mut stream).await, Some(offset));
         }
@@ -290,8 +288,9 @@ async fn batches_that_arrive_while_a_partition_has_no_stream_are_not_skipped() {
 async fn partition_streams_report_a_listener_that_panics_and_continue() {
     struct PanicsOnce(AtomicBool);
     impl RebalanceListener for PanicsOnce {
-        fn assigned<'a>(&'a self, _: &'a [TopicPartition]) -> ListenerFuture<'a> {
-            Box::pin(async { assert!(self.0.swap(true, Ordering::Relaxed), "on purpose") })
+        async fn on_assign(&self, _: &mut NewAssignment) -> Result<(), ListenerError> {
+            assert!(self.0.swap(true, Ordering::Relaxed), "on purpose");
+            Ok(())
         }
     }
     let broker = Broker::get();

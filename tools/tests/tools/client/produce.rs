@@ -142,6 +142,6 @@ async fn none_is_taken_of_records_of_which_one_is_too_large_or_the_partition_unk
     assert_eq!((refused.topic(), refused.partition()), (Some(&*topic), Some(0)));
     let refused = producer.send_batch(&topic, Some(9), &records[..3]).await;
     assert!(matches!(refused, Err(Error::UnknownPartition { partition: 9, .. })));
-    producer.flush().await;
+    producer.flush().await.unwrap();
     assert_eq!(client.offset(&topic, 0, Position::Latest).await.unwrap(), 0);
 }

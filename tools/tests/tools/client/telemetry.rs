@@ -54,7 +54,7 @@ async fn round_trip(broker: &Broker, client: &Client) {
     producer.close().await;
     let config = broker.member(|group| group.protocol = GroupProtocol::Consumer);
     let mut consumer = client.consumer(config);
-    consumer.subscribe(&[&broker.name]).unwrap();
+    consumer.subscribe([&broker.name]).unwrap();
     for _ in 0..100 {
         timeout(PATIENCE, consumer.next_record()).await.unwrap().unwrap();
     }
@@ -131,7 +131,7 @@ async fn a_refusal_tells_what_it_is_about_and_whether_to_try_again() {
     assert_eq!((gone.group(), gone.topic()), (Some(broker.name.as_str()), None), "{gone}");
     // Somebody is in the group, so a commit of nobody is refused.
     let mut member = client.consumer(broker.member(|_| {}));
-    member.subscribe(&[&topic]).unwrap();
+    member.subscribe([&topic]).unwrap();
     let assigned = async {
         while member.assignment().is_empty() {
             member.poll(Duration::from_millis(50)).await.unwrap();

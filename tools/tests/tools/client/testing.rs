@@ -72,7 +72,7 @@ async fn a_broker_keeps_its_data_across_a_restart_and_is_removed_on_drop() {
         .with_group(GroupConfig::new("readers"))
         .with_offset_reset(OffsetReset::Earliest);
     let mut consumer = cluster.client().await.unwrap().consumer(config);
-    consumer.subscribe(&["orders"]).unwrap();
+    consumer.subscribe(["orders"]).unwrap();
     let received = consumer.poll(WAIT_MAX).await.unwrap();
     assert_eq!(received[0].record.value.as_deref(), Some(&b"kept"[..]));
 

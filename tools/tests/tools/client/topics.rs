@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, CommitMode, Config, Error, Isolation, OffsetReset, Options, Partitioner,
+    Client, CommitMode, Config, Error, Isolation, OffsetReset, Partitioner, Producer,
     ProducerConfig, Record, TopicPartition, TransactionConfig, TransactionError, partition_for_key,
 };
 use tokio::time::{sleep, timeout};
@@ -11,9 +11,8 @@ use tokio::time::{sleep, timeout};
 use super::{Broker, PATIENCE, committed, fill, read, reader};
 use crate::harness::until_async;
 
-async fn partition(client: &Client, topic: &str, key: &'static str) -> Result<i32, Error> {
-    let (producer, record) = (client.producer(ProducerConfig::default()), Record::tombstone(key));
-    Ok(producer.send(topic, record).await?.await?.partition)
+async fn partition(producer: Producer, topic: &str, key: &'static str) -> Result<i32, Error> {
+    Ok(producer.send(topic, Record::tombstone(key)).await?.await?.partition)
 }
 
 async fn delete(broker: &Broker, topic: &str) {
@@ -26,18 +25,24 @@ async fn delete(broker: &Broker, topic: &str) {
 async fn the_partitioner_is_a_setting() {
     let broker = Broker::get();
     let (client, topic) = broker.with_topic(12).await;
-    let crc32 = Options::default().with_partitioner(Partitioner::Crc32);
+    let crc32 = ProducerConfig::default().with_partitioner(Partitioner::Crc32);
     // 0xcbf43926 is the check value of CRC-32.
     let expected = i32::try_from(0xcbf4_3926_u32 % 12).unwrap();
-    assert_ne!(partition(&client, &topic, "123456789").await.unwrap(), expected);
-    let client = client.with_options(crc32.with_custom_partitioner(|_, record, count| {
+    assert_ne!(
+        partition(client.producer(ProducerConfig::default()), &topic, "123456789").await.unwrap(),
+        expected
+    );
+    let config = crc32.with_custom_partitioner(|_, record, count| {
         let offset: i32 =
             str::from_utf8(record.key.as_ref()?.strip_prefix(b"last-")?).ok()?.parse().ok()?;
         Some(count - 1 - offset)
-    }));
-    assert_eq!(partition(&client, &topic, "123456789").await.unwrap(), expected);
-    assert_eq!(partition(&client, &topic, "last-1").await.unwrap(), 10);
-    let producer = client.producer(ProducerConfig::default());
+    });
+    assert_eq!(
+        partition(client.producer(config.clone()), &topic, "123456789").await.unwrap(),
+        expected
+    );
+    assert_eq!(partition(client.producer(config.clone()), &topic, "last-1").await.unwrap(), 10);
+    let producer = client.producer(config);
     let records = ["last-0", "last-0", "123456789", "last-12"].map(Record::tombstone);
     let error = producer.send_batch(&topic, None, &records).await.unwrap_err();
     assert!(matches!(error, Error::UnknownPartition { partition: -1, count: 12, .. }), "{error}");
@@ -54,7 +59,8 @@ async fn a_new_producer_of_an_old_client_sees_added_partitions() {
     admin.add_partitions(&topic, 6).await.unwrap();
     assert_ne!(partition_for_key(b"key", 6), 0);
     until_async(PATIENCE, "the cache ages", async || {
-        partition(&client, &topic, "key").await.unwrap() == partition_for_key(b"key", 6)
+        partition(client.producer(ProducerConfig::default()), &topic, "key").await.unwrap()
+            == partition_for_key(b"key", 6)
     })
     .await;
 }
@@ -65,7 +71,7 @@ async fn a_topic_that_is_created_again_is_read_from_its_start_or_reported() {
     let (client, topic) = broker.with_topic(1).await;
     fill(&client, &topic, 0, 0..10).await;
     let mut member = client.consumer(broker.member(|group| group.auto_commit = None));
-    member.subscribe(&[&topic]).unwrap();
+    member.subscribe([&topic]).unwrap();
     let mut strict = reader(&client, &topic, Isolation::Uncommitted);
     let mut latest = client
         .consumer(jangbu_client::ConsumerConfig::default().with_offset_reset(OffsetReset::Latest));
@@ -95,7 +101,7 @@ async fn a_transaction_commits_no_offsets_of_an_earlier_topic_with_the_same_name
     let (client, topic) = broker.with_topic(1).await;
     fill(&client, &topic, 0, 0..10).await;
     let mut member = client.consumer(broker.member(|group| group.auto_commit = None));
-    member.subscribe(&[&topic]).unwrap();
+    member.subscribe([&topic]).unwrap();
     read(&mut member, 10).await;
     let mut producer = client.transactional_producer(TransactionConfig::new(&topic)).await.unwrap();
     producer.begin().await.unwrap();
@@ -125,7 +131,7 @@ async fn a_deleted_topic_stops_neither_commits_nor_other_topics() {
     let config = Config::for_brokers(&broker.address).with_request_timeout(PATIENCE * 10);
     let client = Client::connect(config).await.unwrap();
     let mut consumer = client.consumer(broker.member(|group| group.auto_commit = None));
-    consumer.subscribe(&[&kept, &retired]).unwrap();
+    consumer.subscribe([&kept, &retired]).unwrap();
     read(&mut consumer, 6).await;
     delete(&broker, &retired).await;
     timeout(PATIENCE, consumer.commit()).await.unwrap().unwrap();
@@ -161,7 +167,7 @@ async fn a_classic_group_follows_a_pattern() {
     for invalid in ["a(", "a)|(b"] {
         assert!(matches!(consumer.subscribe_pattern(invalid), Err(Error::Invalid(_))));
     }
-    assert!(consumer.subscribe(&["^a.*"]).unwrap_err().to_string().contains("subscribe_pattern"));
+    assert!(consumer.subscribe(["^a.*"]).unwrap_err().to_string().contains("subscribe_pattern"));
     consumer.subscribe_pattern(&format!("{}-[ab]", broker.name)).unwrap();
     for (suffix, value) in [("a", 1), ("ab", 2), ("b", 3)] {
         let (admin, topic) = broker.with_named_topic(suffix, 1).await;
@@ -180,12 +186,9 @@ async fn late_marks_and_records_for_a_deleted_topic_do_not_count_for_its_success
     let producer = client.producer(ProducerConfig::default());
     producer.send_to(&topic, Some(0), Record::from_value("old")).await.unwrap().await.unwrap();
     let config = broker.member(|group| group.auto_commit = None);
-    let mut consumer = broker
-        .client()
-        .await
-        .with_options(Options::default().with_commit_mode(CommitMode::Processed))
-        .consumer(config);
-    consumer.subscribe(&[&topic]).unwrap();
+    let mut consumer =
+        broker.client().await.consumer(config.with_commit_mode(CommitMode::Processed));
+    consumer.subscribe([&topic]).unwrap();
     let old = consumer.next_record().await.unwrap();
     delete(&broker, &topic).await;
     let (admin, _) = broker.with_topic(1).await;

@@ -184,7 +184,7 @@ async fn offsets_commit_and_abort_with_their_transaction_under_both_group_protoc
         let mut consumer = client.consumer(broker.member(|group| {
             (group.protocol, group.auto_commit) = (group_protocol, None);
         }));
-        consumer.subscribe(&[&topic]).unwrap();
+        consumer.subscribe([&topic]).unwrap();
         let (committer, places) =
             (consumer.committer().unwrap(), [TopicPartition::new(&*topic, 0)]);
         let mut producer = start(&client, config(&topic, protocol)).await;

@@ -13,7 +13,7 @@ use crate::consumer::position::{Target, is_deleted};
 use crate::consumer::progress::SeenTopic;
 use crate::consumer::{Assigned, Consumer, NO_EPOCH, OffsetReset, Reason, RecordBatch, Start};
 use crate::error::About;
-use crate::metrics::{Count, Metrics};
+use crate::metrics::{Count, Metrics, Subject};
 use crate::{Error, ErrorCode, Position, Result, TopicPartition, logging};
 
 /// How long a follower is read that the leader named (KIP-392).
@@ -107,8 +107,10 @@ impl Consumer {
             logging::debug!(%place, broker = part.follower, "switching to the preferred read replica");
             assigned.follower = Some((BrokerId(part.follower), Instant::now() + FOLLOWER_TIME));
         }
-        count(&*self.client.cluster().config.metrics, &part);
+        count(&*self.client.cluster().config.metrics, Subject::Topic(&place.topic), &part);
         let mut progress = assigned.tracker.lock();
+        (progress.end, progress.stalled_since) =
+            (Some((part.readable_end, assigned.gaps.clone())), None);
         if !asked.topic_id.is_nil() {
             (assigned.topic_id, assigned.is_id_refused) = (asked.topic_id, false);
             progress.topic = Some(SeenTopic { id: asked.topic_id, at: sent });
@@ -223,6 +225,7 @@ impl Consumer {
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         assigned.failures = assigned.failures.saturating_add(1);
         assigned.follower = None;
+        assigned.tracker.lock().stalled_since.get_or_insert_with(Instant::now);
         let pause = self.client.cluster().config.backoff(assigned.failures);
         assigned.not_before = Some(Instant::now() + pause);
         self.fetcher.stale.insert(Arc::clone(&place.topic));
@@ -308,13 +311,13 @@ impl Consumer {
     }
 }
 
-fn count(metrics: &dyn Metrics, part: &Part) {
+fn count(metrics: &dyn Metrics, topic: Subject<'_>, part: &Part) {
     if !part.batches.is_empty() {
         let records = part.batches.iter().map(|batch| u64::try_from(batch.count()).unwrap_or(0));
-        metrics.count(Count::RecordsFetched, records.sum());
-        metrics.count(Count::BatchesFetched, part.batches.len() as u64);
+        metrics.add(topic, Count::RecordsFetched, records.sum());
+        metrics.add(topic, Count::BatchesFetched, part.batches.len() as u64);
         let bytes = part.batches.iter().map(|batch| batch.bytes.len() as u64);
-        metrics.count(Count::BytesFetched, bytes.sum());
+        metrics.add(topic, Count::BytesFetched, bytes.sum());
     }
 }
 

@@ -205,7 +205,8 @@ async fn a_reset_waits_until_the_records_before_it_are_returned() {
 async fn offsets_that_compaction_has_removed_hold_no_commit_back() {
     for is_batch in [false, true] {
         let mut consumer = consumer();
-        consumer.is_tracking = true;
+        (consumer.is_tracking, consumer.store) = (true, crate::OffsetStore::new(true));
+        consumer.assign("t", 0, 5);
         // Offsets 5 and 6 are gone, and so are 10 and 11 at the end of the batch.
         let mut bytes = batch(7, 3);
         bytes[23..27].copy_from_slice(&4_i32.to_be_bytes());

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::Ticket;
 use crate::consumer::{Consumer, Event, OffsetReset, Reason, Start, TopicPartition};
 use crate::error::About;
-use crate::{Error, ErrorCode, Result};
+use crate::{CommitMode, Error, ErrorCode, Result};
 
 /// The least time until it is looked again whether a commit is done.
 const COMMIT_PAUSE: Duration = Duration::from_millis(100);
@@ -20,16 +20,17 @@ pub(super) fn ignore_deleted(mut ticket: Ticket, is_subscribed: bool) -> Ticket 
 }
 
 impl Consumer {
-    /// Commits every record that has been returned, or with [`CommitMode::Processed`](crate::CommitMode::Processed) what has
+    /// Commits every record that has been returned, or with [`CommitMode::Processed`] what has
     /// been processed. A subscribed topic that has been deleted is left out.
     ///
     /// Once polled, the commit finishes even if its future is dropped. A pending [`Consumer::seek_to`] is looked up and
     /// committed after that; if the future is dropped first, it stays pending.
     ///
     /// # Errors
-    /// [`Error::Invalid`] without a group, and those of [`crate::Committer::commit`]. Until an evicted member has joined
+    /// [`Error::Invalid`] without a group or with [`CommitMode::Transactional`], and those of [`crate::Committer::commit`]. Until an evicted member has joined
     /// again, that includes the offsets of the partitions that a poll has dropped.
     pub async fn commit(&mut self) -> Result<()> {
+        self.check_commit()?;
         if let Some(group) = &self.group
             && group.link.committer.is_evicted()
         {
@@ -42,11 +43,23 @@ impl Consumer {
         }
     }
 
+    /// Refuses a commit that would leave out a call of the application, or bypass its transactions.
+    pub(in crate::consumer) fn check_commit(&mut self) -> Result<()> {
+        if self.mode == CommitMode::Transactional {
+            let reason =
+                "with `CommitMode::Transactional`, offsets are committed by `send_offsets`";
+            return Err(Error::Invalid(reason.into()));
+        }
+        self.check_calls()
+    }
+
     /// Whether a start at the end is committed. Otherwise the next owner would start at a later end, and skip what this
     /// member has not committed. An application that turns off automatic commits and chooses a policy gets Kafka's behaviour.
     pub(in crate::consumer) fn commits_start(&self) -> bool {
         self.group.as_ref().is_some_and(|group| {
-            group.link.config.auto_commit.is_some() || self.config.offset_reset == OffsetReset::Auto
+            group.link.config.auto_commit.is_some()
+                || self.mode == CommitMode::Transactional
+                || self.config.offset_reset == OffsetReset::Auto
         })
     }
 

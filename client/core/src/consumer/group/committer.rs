@@ -157,7 +157,7 @@ impl Committer {
         state.lost.extend(partitions.iter().cloned());
     }
 
-    pub(super) fn is_evicted(&self) -> bool {
+    pub(in crate::consumer) fn is_evicted(&self) -> bool {
         self.state().is_evicted
     }
 
@@ -266,7 +266,17 @@ impl Sending {
                 state.running.as_ref().map(|commit| commit.entries.clone())
             };
             let Some(entries) = entries else { break };
+            let tracked = entries.iter().filter_map(|(place, entry)| {
+                Some((place.clone(), entry.offset, committer.store.get(place)?))
+            });
+            let tracked: Vec<_> = tracked.collect();
+            tracked.iter().for_each(|(.., tracker)| tracker.lock().begin_commit());
             let failed = committer.send(entries).await;
+            for (place, offset, tracker) in tracked {
+                if !failed.contains_key(&place) {
+                    tracker.lock().end_commit(offset);
+                }
+            }
             if let Some(error) = failed.values().next() {
                 logging::warn!(%error, partitions = failed.len(), "offset commit failed");
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Assignor;
-use crate::setters::setters;
+use crate::setters::{Reserved, setters};
 
 /// `group.protocol`: who assigns the partitions of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -44,6 +44,11 @@ pub struct GroupConfig {
     /// revocation and [`crate::Consumer::close`], but not dropping the consumer. Partitions that the application assigned are
     /// committed only by `close`. Default: 5 s.
     pub auto_commit: Option<Duration>,
+    /// How long a revocation waits for the tasks of [`PartitionStream`](crate::PartitionStream)s to finish their current
+    /// records. Default: 10 s.
+    pub revocation_timeout: Duration,
+    #[doc(hidden)]
+    pub reserved: Reserved,
 }
 
 setters! { GroupConfig:
@@ -55,6 +60,7 @@ setters! { GroupConfig:
     field with_assignors assignors: Vec<Assignor>,
     some with_server_assignor server_assignor: String,
     field with_auto_commit auto_commit: Option<Duration>,
+    field with_revocation_timeout revocation_timeout: Duration,
 }
 
 impl GroupConfig {
@@ -70,6 +76,8 @@ impl GroupConfig {
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
             server_assignor: None,
             auto_commit: Some(Duration::from_secs(5)),
+            revocation_timeout: Duration::from_secs(10),
+            reserved: Reserved(()),
         }
     }
 

@@ -12,11 +12,11 @@ use crate::{Position, TopicPartition};
 /// How often a revocation looks whether partition streams have finished their records.
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
 
-/// The future of a listener's method: `Box::pin(async move { .. })`.
+/// The boxed future of [`RebalanceListener::on_revoke`] or [`RebalanceListener::lost`].
 pub type ListenerFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 /// Any error of [`RebalanceListener::on_assign`].
 pub type ListenerError = Box<dyn std::error::Error + Send + Sync>;
-/// The future of [`RebalanceListener::on_assign`].
+/// The boxed future of [`RebalanceListener::on_assign`].
 pub type ListenerResult<'a> = Pin<Box<dyn Future<Output = Result<(), ListenerError>> + Send + 'a>>;
 
 /// Is told which partitions a member gains and loses: Java's `ConsumerRebalanceListener`.
@@ -25,58 +25,65 @@ pub type ListenerResult<'a> = Pin<Box<dyn Future<Output = Result<(), ListenerErr
 /// to its end, once. Calls never overlap. A panic continues in the poll that waits for it.
 ///
 /// ```
-/// use jangbu_client::{ListenerResult, NewAssignment, RebalanceListener, TopicPartition};
+/// use jangbu_client::{ListenerError, NewAssignment, RebalanceListener, TopicPartition};
 ///
 /// # async fn load_offset(_: &TopicPartition) -> std::io::Result<i64> { Ok(0) }
 /// struct FromDatabase;
 ///
 /// impl RebalanceListener for FromDatabase {
-///     fn on_assign<'a>(&'a self, assignment: &'a mut NewAssignment) -> ListenerResult<'a> {
-///         Box::pin(async move {
-///             for partition in assignment.partitions() {
-///                 assignment.seek(&partition, load_offset(&partition).await?);
-///             }
-///             Ok(())
-///         })
+///     async fn on_assign(&self, assignment: &mut NewAssignment) -> Result<(), ListenerError> {
+///         for partition in assignment.partitions() {
+///             assignment.seek(&partition, load_offset(&partition).await?);
+///         }
+///         Ok(())
 ///     }
 /// }
 /// ```
 pub trait RebalanceListener: Send + Sync {
     /// Called before new partitions are fetched; it can seek and pause them. After an error, which the poll returns, they are
-    /// not read, and the next poll calls it again. By default it calls [`RebalanceListener::assigned`].
-    fn on_assign<'a>(&'a self, assignment: &'a mut NewAssignment) -> ListenerResult<'a> {
-        Box::pin(async move {
-            self.assigned(&assignment.partitions()).await;
-            Ok(())
-        })
-    }
-
-    /// Called before partitions are released: the last chance to commit them. By default it calls
-    /// [`RebalanceListener::revoked`].
-    fn on_revoke<'a>(&'a self, revocation: &'a Revocation) -> ListenerFuture<'a> {
-        Box::pin(async move { self.revoked(&revocation.partitions(), &revocation.committer).await })
-    }
-
-    /// As [`RebalanceListener::on_revoke`], without the offsets.
-    fn revoked<'a>(
+    /// not read, and the next poll calls it again.
+    fn on_assign<'a>(
         &'a self,
-        partitions: &'a [TopicPartition],
-        committer: &'a Committer,
-    ) -> ListenerFuture<'a> {
-        let _ = (partitions, committer);
-        Box::pin(async {})
+        assignment: &'a mut NewAssignment,
+    ) -> impl Future<Output = Result<(), ListenerError>> + Send + 'a {
+        let _ = assignment;
+        async { Ok(()) }
     }
 
-    /// As [`RebalanceListener::on_assign`], for a listener that only observes.
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        let _ = partitions;
-        Box::pin(async {})
+    /// Called before partitions are released: the last chance to commit them.
+    fn on_revoke<'a>(&'a self, revocation: &'a Revocation) -> impl Future<Output = ()> + Send + 'a {
+        let _ = revocation;
+        async {}
     }
 
     /// Called after the group has evicted this member. Others may own the partitions already, and commits are refused.
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
+    fn lost<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> impl Future<Output = ()> + Send + 'a {
         let _ = partitions;
-        Box::pin(async {})
+        async {}
+    }
+}
+
+/// A [`RebalanceListener`] as a trait object.
+pub(super) trait Listener: Send + Sync {
+    fn on_assign<'a>(&'a self, assignment: &'a mut NewAssignment) -> ListenerResult<'a>;
+    fn on_revoke<'a>(&'a self, revocation: &'a Revocation) -> ListenerFuture<'a>;
+    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a>;
+}
+
+impl<L: RebalanceListener> Listener for L {
+    fn on_assign<'a>(&'a self, assignment: &'a mut NewAssignment) -> ListenerResult<'a> {
+        Box::pin(RebalanceListener::on_assign(self, assignment))
+    }
+
+    fn on_revoke<'a>(&'a self, revocation: &'a Revocation) -> ListenerFuture<'a> {
+        Box::pin(RebalanceListener::on_revoke(self, revocation))
+    }
+
+    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
+        Box::pin(RebalanceListener::lost(self, partitions))
     }
 }
 
@@ -84,11 +91,15 @@ pub trait RebalanceListener: Send + Sync {
 pub(super) struct Silent;
 impl RebalanceListener for Silent {}
 
-/// The partitions that a rebalance adds, before they are fetched. Its methods ignore any other partition.
+/// The partitions that a rebalance adds, before they are fetched. A seek or pause of any other partition is as the consumer's own:
+/// it applies to one that the member keeps, and otherwise fails the poll.
 #[derive(Debug)]
-pub struct NewAssignment(pub(super) BTreeMap<TopicPartition, Addition>);
+pub struct NewAssignment {
+    pub(super) new: BTreeMap<TopicPartition, Addition>,
+    pub(super) others: BTreeMap<TopicPartition, Addition>,
+}
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Addition {
     /// The group's offset and its leader epoch.
     pub(super) committed: Option<(i64, i32)>,
@@ -97,14 +108,18 @@ pub(super) struct Addition {
 }
 
 impl NewAssignment {
+    pub(super) fn new(new: BTreeMap<TopicPartition, Addition>) -> Self {
+        Self { new, others: BTreeMap::new() }
+    }
+
     /// The added partitions. There may be none.
     pub fn partitions(&self) -> Vec<TopicPartition> {
-        self.0.keys().cloned().collect()
+        self.new.keys().cloned().collect()
     }
 
     /// The group's committed offset, where the partition starts unless the listener seeks.
     pub fn committed(&self, partition: &TopicPartition) -> Option<i64> {
-        Some(self.0.get(partition)?.committed?.0)
+        Some(self.new.get(partition)?.committed?.0)
     }
 
     /// Starts the partition at `offset`, the next one to read.
@@ -117,13 +132,16 @@ impl NewAssignment {
         self.change(partition, |added| added.target = Some(Target::Position(at)));
     }
 
-    /// Starts the partition paused, until [`Consumer::resume`](crate::Consumer::resume). Partition streams are never paused.
+    /// Starts the partition paused, until [`Consumer::resume`](crate::Consumer::resume).
     pub fn pause(&mut self, partition: &TopicPartition) {
         self.change(partition, |added| added.is_paused = true);
     }
 
     fn change(&mut self, partition: &TopicPartition, change: impl FnOnce(&mut Addition)) {
-        self.0.get_mut(partition).map(change);
+        match self.new.get_mut(partition) {
+            Some(added) => change(added),
+            None => change(self.others.entry(partition.clone()).or_default()),
+        }
     }
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::recreated::of_recreated_topics;
-use super::{Phase, no_group};
+use super::{Committer, no_group};
 use crate::cluster::Cluster;
-use crate::consumer::progress::SeenTopic;
+use crate::consumer::progress::{SeenTopic, Tracker};
 use crate::consumer::{Consumer, Start};
 use crate::{Result, TopicPartition};
 
@@ -17,20 +17,48 @@ pub struct GroupMetadata {
     pub(crate) member: String,
     pub(crate) generation: i32,
     pub(crate) instance: Option<String>,
-    /// The consumer is subscribed, but is not a member now.
+    /// The consumer is subscribed but is not a member now, or a partition has been released.
     pub(crate) is_lost: bool,
     /// Each partition's position, and the leader epoch that a commit of it carries.
     pub(crate) epochs: BTreeMap<TopicPartition, (i64, i32)>,
     /// The topic from which each partition was last fetched.
     topics: BTreeMap<TopicPartition, SeenTopic>,
+    /// The assignments that learn of the commit.
+    pub(crate) trackers: BTreeMap<TopicPartition, Tracker>,
 }
 
 impl GroupMetadata {
     /// For offsets that are committed to `group` without being a member. Only the transactional id fences those.
     pub fn new(group: impl Into<String>) -> Self {
         let group = group.into();
-        let (member, epochs, topics) = Default::default();
-        Self { group, member, generation: -1, instance: None, is_lost: false, epochs, topics }
+        let (member, epochs, topics, trackers) = Default::default();
+        let (generation, instance, is_lost) = (-1, None, false);
+        Self { group, member, generation, instance, is_lost, epochs, topics, trackers }
+    }
+
+    /// The membership of `committer` now, for these partitions with their positions.
+    pub(in crate::consumer) fn of<'a>(
+        committer: &Committer,
+        is_subscribed: bool,
+        partitions: impl Iterator<Item = (&'a TopicPartition, &'a Tracker, Option<i64>)>,
+    ) -> Self {
+        let mut metadata = Self::new(&committer.coordinator.group);
+        if is_subscribed {
+            let identity = committer.identity();
+            metadata.is_lost = identity.generation < 0;
+            (metadata.member, metadata.instance) = (identity.member, identity.instance);
+            metadata.generation = identity.generation;
+        }
+        for (place, tracker, position) in partitions {
+            // Checked after the identity was read: a coordinator accepts a newer generation for partitions that have moved.
+            metadata.is_lost |= committer.store.get(place).as_ref() != Some(tracker);
+            let progress = tracker.lock();
+            let epoch = position.map(|offset| (offset, progress.epoch_before(offset)));
+            metadata.epochs.extend(epoch.map(|epoch| (place.clone(), epoch)));
+            metadata.topics.extend(progress.topic.map(|topic| (place.clone(), topic)));
+            metadata.trackers.insert(place.clone(), tracker.clone());
+        }
+        metadata
     }
 
     /// Fails if one of the `offsets` was read from an earlier topic of its name.
@@ -55,34 +83,14 @@ impl Consumer {
     /// [`crate::Error::Invalid`] without a group, or if it has `auto_commit`, which would commit outside the transaction.
     pub fn group_metadata(&self) -> Result<GroupMetadata> {
         let group = self.group.as_ref().ok_or_else(no_group)?;
-        let config = &group.link.config;
-        if config.auto_commit.is_some() {
-            let reason = "offsets in transactions require a group with `auto_commit: None`";
+        if group.link.config.auto_commit.is_some() {
+            let reason = "offsets in transactions require `CommitMode::Transactional` or `auto_commit: None`";
             return Err(crate::Error::Invalid(reason.into()));
         }
-        let with_epoch = |(place, offset): (TopicPartition, i64)| {
-            let epoch = self.assigned[&place].tracker.lock().epoch_before(offset);
-            (place, (offset, epoch))
-        };
-        let epochs = self.positions().into_iter().map(with_epoch).collect();
-        let topics = self
-            .assigned
-            .iter()
-            .filter_map(|(place, it)| Some((place.clone(), it.tracker.lock().topic?)))
-            .collect();
-        if matches!(group.phase, Phase::Out) {
-            return Ok(GroupMetadata { epochs, topics, ..GroupMetadata::new(&config.id) });
-        }
-        let identity = group.link.committer.identity();
-        Ok(GroupMetadata {
-            group: config.id.clone(),
-            member: identity.member,
-            generation: identity.generation,
-            instance: identity.instance,
-            is_lost: identity.generation < 0,
-            epochs,
-            topics,
-        })
+        let partitions = self.assigned.iter().map(|(place, it)| {
+            (place, &it.tracker, (it.start == Start::At).then(|| self.position_of(place, it)))
+        });
+        Ok(GroupMetadata::of(&group.link.committer, self.is_subscribed(), partitions))
     }
 
     /// The next offset to hand out, for every assigned partition where it is known.

@@ -48,11 +48,13 @@ impl Consumer {
     /// Takes the next steps of a rebalance, if there is one.
     pub(in crate::consumer) async fn rebalance(&mut self) -> Result<()> {
         loop {
+            self.publish();
             if self.group.as_ref().is_some_and(|group| group.step.is_some()) {
                 // A failed commit has been logged, and does not stop the rebalance.
                 let _ = self.finish_step().await?;
             }
             if !self.advance()? {
+                self.publish();
                 return Ok(());
             }
         }

@@ -45,7 +45,7 @@ impl Link {
         let still_new = BTreeSet::from_iter(self.follow_commits(places, added).await?);
         starts.retain(|place, _| still_new.contains(place));
         if self.committer.start(starts.clone()).wait().await.is_ok() {
-            for (place, addition) in &mut added.0 {
+            for (place, addition) in &mut added.new {
                 if let Some(offset) = starts.get(place).filter(|_| addition.lacks_start()) {
                     addition.committed = Some((*offset, NO_EPOCH));
                 }
@@ -58,7 +58,7 @@ impl Link {
     async fn siblings(&self, added: &NewAssignment) -> Vec<TopicPartition> {
         let cluster = &self.committer.coordinator.cluster;
         let mut highest = BTreeMap::<Arc<str>, i32>::new();
-        for (place, addition) in &added.0 {
+        for (place, addition) in &added.new {
             if addition.lacks_start() {
                 highest.insert(Arc::clone(&place.topic), place.partition);
             }
@@ -86,7 +86,7 @@ impl Link {
         // Some other member may have an open transaction at any time.
         let commits = self.committer.fetch_commits(&places, false).await?;
         let known: BTreeSet<&str> = commits.keys().map(|place| &*place.topic).collect();
-        for (place, addition) in &mut added.0 {
+        for (place, addition) in &mut added.new {
             if addition.lacks_start() && known.contains(&*place.topic) {
                 match commits.get(place) {
                     Some(commit) => addition.committed = Some(*commit),

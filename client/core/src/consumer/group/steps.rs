@@ -8,18 +8,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 use tracing::Instrument;
 
 use super::commits::ignore_deleted;
-use super::listener::Addition;
-use super::{Identity, Joined, NewAssignment, Phase, RebalanceListener, Revocation, Signal};
+use super::listener::{Addition, Listener};
+use super::{Identity, Joined, NewAssignment, Phase, Revocation, Signal};
 use crate::consumer::position::{Target, resolve_seeks};
 use crate::consumer::{Assigned, Consumer, OffsetReset, Reason, TopicPartition};
-use crate::metrics::Count;
+use crate::metrics::{Count, Event, Subject};
 use crate::{Client, Error, ErrorCode, Isolation, Position, Result, logging, task};
 
 /// How a step has ended.
@@ -34,17 +34,17 @@ pub(super) enum Outcome {
 /// What a revocation does besides calling the listener.
 struct Release {
     revocation: Revocation,
-    listener: Option<Arc<dyn RebalanceListener>>,
+    listener: Option<Arc<dyn Listener>>,
     commits: bool,
     is_subscribed: bool,
     client: Client,
     isolation: Isolation,
+    drain_timeout: Duration,
 }
 
 impl Release {
     async fn run(mut self) -> Result<()> {
-        let drain_timeout = self.client.options.revocation_timeout;
-        if timeout(drain_timeout, self.revocation.drain()).await.is_err() {
+        if timeout(self.drain_timeout, self.revocation.drain()).await.is_err() {
             logging::warn!("revoking partitions whose streams have not finished their records");
         }
         let sought = self.finish_seeks().await;
@@ -63,6 +63,11 @@ impl Release {
         committer.flush().await;
         for (place, assigned) in &self.revocation.partitions {
             committer.store.remove(place, &assigned.tracker);
+            let progress = assigned.tracker.lock();
+            if progress.repeats_marked() {
+                let offset = progress.committable(assigned.position);
+                logging::warn!(%place, offset, "a record was not marked as processed; the marked ones after it will be delivered again");
+            }
         }
         committed
     }
@@ -81,6 +86,7 @@ impl Release {
         if !self.commits {
             return Ok(());
         }
+        self.revocation.committer.store.check_use()?;
         let mut offsets = self.revocation.offsets();
         offsets.retain(|place, offset| {
             let assigned = self.revocation.partitions.get_mut(place);
@@ -134,6 +140,7 @@ impl Consumer {
             is_subscribed,
             client: self.client.clone(),
             isolation: self.config.isolation,
+            drain_timeout: group.drain_timeout,
         };
         self.start_step(async move { Outcome::Revoked(release.run().await) });
     }
@@ -146,8 +153,8 @@ impl Consumer {
             let committed = joined.committed.get(place).copied();
             (place.clone(), Addition { committed, target: None, is_paused: false })
         };
-        let mut added = NewAssignment(new.map(addition).collect());
-        added.0.keys().for_each(|place| group.link.committer.regain(place));
+        let mut added = NewAssignment::new(new.map(addition).collect());
+        added.new.keys().for_each(|place| group.link.committer.regain(place));
         let (listener, id) = (Arc::clone(&group.listener), group.link.config.id.clone());
         let backoff =
             (group.adoptions > 0).then(|| self.client.cluster().config.backoff(group.adoptions));
@@ -175,10 +182,16 @@ impl Consumer {
 
     /// Starts to read the added partitions, and completes the rebalance.
     fn adopted(&mut self, joined: Joined, added: NewAssignment) {
-        for (place, addition) in added.0 {
+        for (place, addition) in added.new {
             let assigned =
                 Assigned { paused: addition.is_paused, ..self.begin_at(&place, &addition) };
             self.add(place, assigned);
+        }
+        for (place, change) in added.others {
+            change.target.into_iter().for_each(|target| self.move_to(&place, target));
+            if change.is_paused {
+                self.pause(&place.topic, place.partition);
+            }
         }
         let Some(group) = &mut self.group else { return };
         let (has_revoked, config) = (std::mem::take(&mut group.has_revoked), &group.link.config);
@@ -186,8 +199,8 @@ impl Consumer {
         group.forfeited.clear();
         logging::debug!(group = config.id, assigned = ?joined.assigned, "rebalance complete");
         let metrics = &self.client.cluster().config.metrics;
-        metrics.count(Count::Rebalances, 1);
-        metrics.rebalanced(group.began.elapsed());
+        metrics.add(Subject::Group(&config.id), Count::Rebalances, 1);
+        metrics.observe(Subject::Group(&config.id), Event::Rebalanced(group.began.elapsed()));
         // The subscription may have changed while the listener ran.
         let mut rejoins = matches!(group.phase, Phase::Join);
         if let Some(owned) = joined.held {
@@ -238,7 +251,8 @@ impl Consumer {
         }
         let mut identity = group.link.committer.identity();
         if let Some(Signal::Lost(error)) = &group.pending {
-            self.client.cluster().config.metrics.count(Count::MembershipsLost, 1);
+            let metrics = &self.client.cluster().config.metrics;
+            metrics.add(Subject::Group(&group.link.config.id), Count::MembershipsLost, 1);
             logging::warn!(group = group.link.config.id, %error, "group membership lost; rejoining");
             if error.code() == Some(ErrorCode::UnknownMemberId) {
                 identity = Identity::nobody(identity.instance);

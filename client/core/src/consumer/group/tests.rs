@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Assignor, Committer, GroupConfig, ListenerFuture, RebalanceListener, Signal};
+use super::{
+    Assignor, GroupConfig, ListenerError, NewAssignment, RebalanceListener, Revocation, Signal,
+};
 use crate::{Client, Config, Consumer, ConsumerConfig, Error, TopicPartition};
 use broker::{Broker, Rules, list};
 
@@ -21,20 +23,17 @@ const POLL: Duration = Duration::from_millis(10);
 struct Told(Broker);
 
 impl RebalanceListener for Told {
-    fn revoked<'a>(
-        &'a self,
-        partitions: &'a [TopicPartition],
-        _: &'a Committer,
-    ) -> ListenerFuture<'a> {
-        Box::pin(async move { self.0.note(format!("revoked {}", list(partitions))) })
+    async fn on_revoke(&self, revocation: &Revocation) {
+        self.0.note(format!("revoked {}", list(&revocation.partitions())));
     }
 
-    fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(async move { self.0.note(format!("assigned {}", list(partitions))) })
+    async fn on_assign(&self, added: &mut NewAssignment) -> Result<(), ListenerError> {
+        self.0.note(format!("assigned {}", list(&added.partitions())));
+        Ok(())
     }
 
-    fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(async move { self.0.note(format!("lost {}", list(partitions))) })
+    async fn lost(&self, partitions: &[TopicPartition]) {
+        self.0.note(format!("lost {}", list(partitions)))
     }
 }
 
@@ -42,8 +41,9 @@ impl RebalanceListener for Told {
 struct Patient(Broker);
 
 impl RebalanceListener for Patient {
-    fn assigned<'a>(&'a self, _: &'a [TopicPartition]) -> ListenerFuture<'a> {
-        Box::pin(self.0.hears("beat"))
+    async fn on_assign(&self, _: &mut NewAssignment) -> Result<(), ListenerError> {
+        self.0.hears("beat").await;
+        Ok(())
     }
 }
 
@@ -79,7 +79,7 @@ fn reads(consumer: &Consumer, topic: &str) -> bool {
 /// A member that reads the topic `t`.
 async fn reader(broker: &Broker, assignor: Assignor) -> Consumer {
     let mut consumer = member(broker, assignor).await;
-    consumer.subscribe(&["t"]).unwrap();
+    consumer.subscribe(["t"]).unwrap();
     poll_until(&mut consumer, |consumer| reads(consumer, "t")).await;
     consumer
 }
@@ -89,7 +89,7 @@ async fn a_member_is_heard_while_the_application_is_busy() {
     let broker = Broker::start(Rules { holds: true, ..Rules::of(&["t"]) }).await;
     let mut consumer = member(&broker, Assignor::Range).await;
     consumer.listen(Arc::new(Patient(broker.clone()))).unwrap();
-    consumer.subscribe(&["t"]).unwrap();
+    consumer.subscribe(["t"]).unwrap();
     poll_until(&mut consumer, |_| !broker.noted(&["join"]).is_empty()).await;
     broker.tell(|rules| rules.holds = false);
     timeout(PATIENCE, broker.hears("beat")).await.expect("it beats without a poll");
@@ -111,9 +111,9 @@ async fn a_commit_does_not_wait_for_others_to_join() {
 async fn whoever_subscribes_to_something_else_while_it_joins_joins_for_that_afterwards() {
     let broker = Broker::start(Rules { holds: true, ..Rules::of(&["t", "u"]) }).await;
     let mut consumer = member(&broker, Assignor::Range).await;
-    consumer.subscribe(&["t"]).unwrap();
+    consumer.subscribe(["t"]).unwrap();
     poll_until(&mut consumer, |_| !broker.noted(&["join"]).is_empty()).await;
-    consumer.subscribe(&["u"]).unwrap();
+    consumer.subscribe(["u"]).unwrap();
     consumer.poll(POLL).await.unwrap();
     broker.tell(|rules| rules.holds = false);
     poll_until(&mut consumer, |consumer| reads(consumer, "u")).await;
@@ -127,7 +127,7 @@ async fn whoever_subscribes_to_something_else_while_it_joins_joins_for_that_afte
 async fn a_cooperative_member_gives_up_what_it_wants_no_more_before_it_joins() {
     let broker = Broker::start(Rules::of(&["t", "u"])).await;
     let mut consumer = reader(&broker, Assignor::CooperativeSticky).await;
-    consumer.subscribe(&["u"]).unwrap();
+    consumer.subscribe(["u"]).unwrap();
     poll_until(&mut consumer, |consumer| reads(consumer, "u")).await;
     assert_eq!(
         broker.noted(&["join", "revoked", "assigned"]),
@@ -201,7 +201,7 @@ async fn leader_epochs_pass_from_commits_to_fetches_and_back() {
 async fn a_member_that_has_joined_again_does_not_commit_the_partitions_that_it_lost() {
     let broker = Broker::start(Rules::of(&["t", "u"])).await;
     let mut consumer = reader(&broker, Assignor::CooperativeSticky).await;
-    consumer.subscribe(&["u"]).unwrap();
+    consumer.subscribe(["u"]).unwrap();
     consumer.group.as_mut().unwrap().pending = Some(Signal::Lost(Error::Closed));
     poll_until(&mut consumer, |consumer| reads(consumer, "u")).await;
     let offsets = ["t", "u"].map(|topic| (TopicPartition::new(topic, 0), 7));

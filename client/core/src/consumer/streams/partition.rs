@@ -12,9 +12,10 @@ use std::time::Instant;
 use futures_util::Stream;
 use tokio::sync::Notify;
 
+use super::transactional::Transactional;
 use crate::consumer::position::Target;
 use crate::consumer::progress::Tracker;
-use crate::{Error, Position, Received, RecordBatch, Result, TopicPartition};
+use crate::{CommitMode, Error, Position, Received, RecordBatch, Result, TopicPartition};
 
 #[derive(Debug, Default)]
 struct Inbox {
@@ -61,7 +62,7 @@ fn lock(inbox: &Mutex<Inbox>) -> MutexGuard<'_, Inbox> {
 pub(in crate::consumer) struct Inlet {
     inbox: Arc<Mutex<Inbox>>,
     polled: Instant,
-    marks: bool,
+    mode: CommitMode,
 }
 
 pub(super) struct Status {
@@ -71,12 +72,12 @@ pub(super) struct Status {
     pub(super) is_dropped: bool,
 }
 
-/// `marks`: asking for the next record marks the previous one as processed.
 pub(super) fn new(
     place: &TopicPartition,
     tracker: &Tracker,
     wake: &Arc<Notify>,
-    marks: bool,
+    mode: CommitMode,
+    transactional: Option<Transactional>,
 ) -> (Inlet, PartitionStream) {
     let inbox = Arc::new(Mutex::new(Inbox::default()));
     let stream = PartitionStream {
@@ -84,12 +85,14 @@ pub(super) fn new(
         inbox: Arc::clone(&inbox),
         tracker: tracker.clone(),
         wake: Arc::clone(wake),
-        marks,
+        marks: mode == CommitMode::Returned,
+        transactional,
+        position: None,
         current: None,
         generation: 0,
         returned: None,
     };
-    (Inlet { inbox, polled: Instant::now(), marks }, stream)
+    (Inlet { inbox, polled: Instant::now(), mode }, stream)
 }
 
 impl Inlet {
@@ -126,9 +129,9 @@ impl Inlet {
         inbox.position.take()
     }
 
-    pub(super) fn status(&mut self, now: Instant) -> Status {
+    pub(super) fn status(&mut self, now: Instant, is_paused: bool) -> Status {
         let mut inbox = lock(&self.inbox);
-        if std::mem::take(&mut inbox.was_polled) || inbox.waker.is_some() {
+        if std::mem::take(&mut inbox.was_polled) || inbox.waker.is_some() || is_paused {
             self.polled = now;
         }
         Status { polled: self.polled, seek: inbox.seek.take(), is_dropped: inbox.is_dropped }
@@ -143,7 +146,7 @@ impl Inlet {
 
     /// Whether a record that was returned can still be marked as processed.
     pub(in crate::consumer) fn can_mark(&self) -> bool {
-        !self.marks || !lock(&self.inbox).is_dropped
+        self.mode == CommitMode::Processed || !lock(&self.inbox).is_dropped
     }
 }
 
@@ -156,18 +159,22 @@ impl Drop for Inlet {
 /// The records of one partition, in order. It ends when the partition is revoked or lost, or the consumer is closed.
 ///
 /// A record is committed once the stream is asked for the next one; with
-/// [`CommitMode::Processed`](crate::CommitMode::Processed), once it is marked. A revocation waits for that, up to
-/// [`Options::with_revocation_timeout`](crate::Options::with_revocation_timeout).
+/// [`CommitMode::Processed`], once it is marked; with [`CommitMode::Transactional`], by a transaction. A revocation waits for
+/// that, up to [`GroupConfig::revocation_timeout`](crate::GroupConfig::revocation_timeout).
 ///
 /// A stream that is not polled holds up only its own partition. If it is dropped before its end, for example by a panic, a new
 /// one starts at the first unprocessed record a second later.
 #[derive(Debug)]
 pub struct PartitionStream {
-    place: TopicPartition,
+    pub(super) place: TopicPartition,
     inbox: Arc<Mutex<Inbox>>,
-    tracker: Tracker,
+    pub(super) tracker: Tracker,
     wake: Arc<Notify>,
+    /// Asking for the next record marks the previous one as processed.
     marks: bool,
+    pub(super) transactional: Option<Transactional>,
+    /// The offset after what was returned since the last seek.
+    pub(super) position: Option<i64>,
     /// The batch that is being decoded, and the inbox's generation when it was taken.
     current: Option<RecordBatch>,
     generation: u64,
@@ -203,6 +210,8 @@ impl PartitionStream {
 
     fn move_to(&mut self, target: Target) {
         self.mark_returned();
+        self.position = None;
+        self.transactional.iter_mut().for_each(Transactional::cancel_rewind);
         let mut inbox = lock(&self.inbox);
         inbox.clear();
         inbox.seek = Some(target);
@@ -222,6 +231,18 @@ impl Stream for PartitionStream {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.mark_returned();
+        if this.transactional.as_ref().is_some_and(Transactional::is_rewinding) {
+            // Waiting for the committed offset counts as polling, and ends with the stream.
+            let mut inbox = lock(&this.inbox);
+            if inbox.is_ended {
+                return Poll::Ready(None);
+            }
+            inbox.waker = Some(context.waker().clone());
+            drop(inbox);
+            let rewound = ready!(this.poll_rewind(context));
+            lock(&this.inbox).wake();
+            rewound?;
+        }
         let budget = ready!(tokio::task::coop::poll_proceed(context));
         loop {
             // Decompression happens outside the lock.
@@ -235,7 +256,8 @@ impl Stream for PartitionStream {
             if this.generation == inbox.generation
                 && let Some(batch) = &this.current
             {
-                inbox.position = Some(batch.from);
+                (inbox.position, this.position) = (Some(batch.from), Some(batch.from));
+                this.tracker.show_position(batch.from);
                 if let Some(next) = next {
                     this.returned = next.as_ref().ok().map(|received| received.offset);
                     budget.made_progress();

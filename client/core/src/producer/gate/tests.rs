@@ -72,7 +72,7 @@ fn a_sequence_error_fails_the_transaction_and_drops_what_was_not_sent() {
 
     let (target, mut outcome) = (queues.flush(), Outcome::default());
     queues.discard(&mut outcome);
-    assert_eq!((outcome.failed, queues.settled(target)), (1, true));
+    assert_eq!((outcome.reports[0].stats.failed, queues.settled(target)), (1, true));
     queues.reset(Some(Identity { producer_id: 7, epoch: 1 }), &mut outcome);
     assert_eq!(exchange(&mut queues, Answer::Acknowledged(Some(0))), (1, 0));
 }

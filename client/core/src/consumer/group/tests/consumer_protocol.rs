@@ -37,7 +37,7 @@ async fn setup() -> (Coordinator, Consumer) {
     };
     let client = Client::connect(config).await.unwrap();
     let mut consumer = client.consumer(ConsumerConfig::default().with_group(group));
-    consumer.subscribe(&["t"]).unwrap();
+    consumer.subscribe(["t"]).unwrap();
     (coordinator, consumer)
 }
 
@@ -144,7 +144,7 @@ async fn a_pattern_is_removed_although_the_heartbeat_that_removes_it_fails() {
         consumer.subscribe_pattern("t.*").unwrap();
         poll_until(&mut consumer, |consumer| reads(consumer, "t")).await;
         coordinator.fail(|beat| beat.subscribed_topic_regex.as_deref() == Some(""), code);
-        consumer.subscribe(&["t"]).unwrap();
+        consumer.subscribe(["t"]).unwrap();
         let is_removed = |_: &Consumer| {
             let state = coordinator.state.borrow();
             state.heartbeats.iter().any(|beat| beat.subscribed_topic_regex.as_deref() == Some(""))
@@ -202,7 +202,7 @@ async fn a_fenced_static_member_neither_rejoins_nor_leaves_for_its_successor() {
         let error = consumer.poll(PATIENCE).await.unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::FencedInstanceId));
         assert!(consumer.assignment().is_empty());
-        consumer.subscribe(&["t"]).unwrap();
+        consumer.subscribe(["t"]).unwrap();
     }
     consumer.close().await.unwrap();
     let state = coordinator.state.borrow();

@@ -21,7 +21,7 @@ async fn later_partitions_are_assigned_before_the_metadata_expires_and_read_from
     let client = Client::connect(Config::for_brokers(&broker.address())).await.unwrap();
     let group = GroupConfig::new("g").with_heartbeat_interval(Duration::from_millis(10));
     let mut consumer = client.consumer(ConsumerConfig::default().with_group(group));
-    consumer.subscribe(&["old", "late"]).unwrap();
+    consumer.subscribe(["old", "late"]).unwrap();
     poll_until(&mut consumer, |consumer| reads(consumer, "old")).await;
     broker.tell(|rules| rules.topics.extend([("late", 1), ("old", 2)]));
     poll_until(&mut consumer, |consumer| consumer.assignment().len() == 3).await;

@@ -1,0 +1,166 @@
+//! A service sees outages, missing topics, its lag and held-up commits, and can start and stop while the cluster is down.
+
+use std::time::Duration;
+
+use jangbu_client::testing::TestCluster;
+use jangbu_client::{
+    Acknowledgement, BrokerId, Client, CommitMode, Config, ConnectionState, ConsumerConfig, Error,
+    GroupConfig, GroupProtocol, GroupState, OffsetReset, ProducerConfig, Record, Security,
+    ShareConfig,
+};
+use tokio::time::timeout;
+
+use super::{Broker, PATIENCE, fill, read};
+use crate::harness::{Cli, JANGBU, until_async};
+
+const ONLY: BrokerId = BrokerId(1);
+
+async fn cluster() -> TestCluster {
+    let cluster = TestCluster::builder().with_binary(JANGBU).start().await.unwrap();
+    cluster.create_topic("t", 1).await.unwrap();
+    fill(&cluster.client().await.unwrap(), "t", 0, 0..3).await;
+    cluster
+}
+
+fn member(protocol: GroupProtocol) -> ConsumerConfig {
+    let group = GroupConfig::new(format!("{protocol:?}")).with_protocol(protocol);
+    ConsumerConfig::default().with_group(group).with_offset_reset(OffsetReset::Earliest)
+}
+
+fn is_down(state: &ConnectionState) -> bool {
+    matches!(state, ConnectionState::Disconnected { .. })
+}
+
+#[tokio::test]
+async fn a_client_starts_while_the_cluster_is_down_and_shows_each_outage() {
+    let cluster = cluster().await;
+    cluster.kill(ONLY).unwrap();
+    let config = Config::for_brokers(&cluster.bootstrap_servers());
+    let client = Client::lazy(config, Security::default());
+    let mut monitors = Vec::new();
+    for protocol in [GroupProtocol::Classic, GroupProtocol::Consumer] {
+        let mut consumer = client.consumer(member(protocol));
+        consumer.subscribe(["t"]).unwrap();
+        monitors.push(consumer.monitor());
+        tokio::spawn(async move { while consumer.next_record().await.is_ok() {} });
+    }
+    until_async(PATIENCE, "the outage", async || is_down(&client.status())).await;
+    assert!(matches!(monitors[0].status().error(), Some(Error::Unreachable { .. })));
+    assert!(monitors.iter().all(|it| it.status().group == GroupState::Rebalancing));
+    cluster.restart(ONLY).await.unwrap();
+    until_async(PATIENCE, "all is read", async || {
+        monitors.iter().map(|it| it.status()).all(|status| {
+            let position = status.partition("t", 0).and_then(|it| it.position);
+            (position, status.group) == (Some(3), GroupState::Stable) && status.error().is_none()
+        })
+    })
+    .await;
+    cluster.kill(ONLY).unwrap();
+    until_async(PATIENCE, "the second outage", async || {
+        let status = monitors[0].status();
+        is_down(&status.connection) && !status.partitions[0].stalled_for.is_zero()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_idle_client_notices_a_frozen_broker_and_its_return() {
+    let cluster = cluster().await;
+    let client = cluster.client().await.unwrap();
+    assert!(client.status().is_connected());
+    cluster.freeze(ONLY).unwrap();
+    until_async(PATIENCE, "the outage", async || is_down(&client.status())).await;
+    cluster.thaw(ONLY).unwrap();
+    until_async(PATIENCE, "the return", async || client.status().is_connected()).await;
+}
+
+#[tokio::test]
+async fn a_missing_topic_is_shown_until_it_is_created() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    let late = format!("{topic}-late");
+    let mut consumer = client.consumer(broker.member(|it| it.protocol = GroupProtocol::Consumer));
+    consumer.subscribe([&topic, &late]).unwrap();
+    let monitor = consumer.monitor();
+    tokio::spawn(async move { consumer.next_record().await });
+    until_async(PATIENCE, "the error", async || {
+        matches!(monitor.status().error(), Some(Error::UnknownTopic { topic }) if *topic == late)
+    })
+    .await;
+    broker.with_named_topic("late", 1).await;
+    until_async(PATIENCE, "its end", async || monitor.status().error().is_none()).await;
+}
+
+#[tokio::test]
+async fn one_unmarked_record_shows_as_lag_and_as_a_held_commit() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..50).await;
+    let mut consumer =
+        client.consumer(broker.member(|_| {}).with_commit_mode(CommitMode::Processed));
+    consumer.subscribe([&topic]).unwrap();
+    let (monitor, store, mut forgotten) = (consumer.monitor(), consumer.offset_store(), None);
+    for offset in 0..50 {
+        let received = consumer.next_record().await.unwrap();
+        assert_eq!(monitor.status().partitions[0].position, Some(offset + 1));
+        if offset == 3 { forgotten = Some(received) } else { store.mark_processed(&received) }
+    }
+    consumer.commit().await.unwrap();
+    until_async(PATIENCE, "the hold", async || !monitor.status().commit_held_for().is_zero()).await;
+    let partition = &monitor.status().partitions[0];
+    assert_eq!(
+        (partition.processed, partition.committed, partition.lag),
+        (Some(3), Some(3), Some(47))
+    );
+    store.mark_processed(&forgotten.unwrap());
+    assert_eq!((monitor.status().lag(), monitor.status().commit_held_for()), (0, Duration::ZERO));
+    consumer.close().await.unwrap();
+    assert_eq!(
+        (monitor.status().group, monitor.status().partitions.len()),
+        (GroupState::Closed, 0)
+    );
+}
+
+/// Only the deadline of `close` can end these waits: the other timeouts have no limit.
+#[tokio::test]
+async fn every_close_ends_with_an_error_while_the_broker_is_frozen() {
+    struct At(String);
+    impl Cli for At {
+        fn brokers(&self) -> String {
+            self.0.clone()
+        }
+    }
+    let cluster = cluster().await;
+    let at = At(cluster.bootstrap_servers());
+    at.ok(&["group", "reset", "workers", "--share", "--topic", "t", "--to-earliest"]);
+    let config = Config::for_brokers(&at.0).with_request_timeout(Duration::MAX);
+    let client = Client::connect(config.with_close_timeout(Duration::from_secs(1))).await.unwrap();
+    let producer = client.producer(ProducerConfig::default().with_delivery_timeout(Duration::MAX));
+    let mut consumers = [GroupProtocol::Classic, GroupProtocol::Consumer].map(|protocol| {
+        let mut config = member(protocol);
+        config.group.as_mut().unwrap().auto_commit = Some(PATIENCE * 10);
+        client.consumer(config)
+    });
+    consumers.iter_mut().for_each(|consumer| consumer.subscribe(["t"]).unwrap());
+    let [mut consumer, split] = consumers;
+    read(&mut consumer, 3).await;
+    let mut streams = split.into_partition_streams();
+    let mut stream = streams.next_stream().await.unwrap();
+    for _ in 0..2 {
+        stream.next_record().await.unwrap();
+    }
+    let mut worker = client.share_consumer(ShareConfig::new("workers"), ["t"]).unwrap();
+    let jobs = worker.poll(PATIENCE).await.unwrap();
+    producer.send("t", Record::from_value("3")).await.unwrap().await.unwrap();
+
+    cluster.freeze(ONLY).unwrap();
+    let delivery = producer.send("t", Record::from_value("4")).await.unwrap();
+    worker.acknowledge(&jobs[0], Acknowledgement::Accept);
+    let closing =
+        async { tokio::join!(consumer.close(), streams.close(), producer.close(), worker.close()) };
+    let (closed, split, stats, report) = timeout(PATIENCE, closing).await.unwrap();
+    assert!(matches!((&closed, &split), (Err(Error::Timeout { .. }), Err(Error::Timeout { .. }))));
+    assert_eq!((stats.records, stats.failed, report.unconfirmed), (1, 1, 1));
+    assert!(matches!(delivery.await, Err(Error::Undelivered { in_doubt: true, .. })));
+    assert!(producer.flush().await.is_err());
+}
