@@ -5,4 +5,5 @@
 pub mod cleaning;
 pub mod retention;
 pub mod schedule;
+pub mod scrub;
 pub mod succession;

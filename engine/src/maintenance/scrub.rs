@@ -5,7 +5,7 @@
 //!
 //! Invariant: no data block enters the block cache, and the tail cache serves only entries that are not written yet.
 //!
-//! Not here: pacing and comparing (`server/broker/src/tasks/scrub.rs`), checking a stopped store (`inspect.rs`).
+//! Not here: pacing (`rules/scrub.rs`), comparing (`server/broker/src/tasks/scrub.rs`), checking a stopped store (`inspect.rs`).
 
 pub(crate) mod files;
 
@@ -101,6 +101,18 @@ impl PartitionLog {
             segment.first.max(from)..end
         })
         .find(|run| !run.is_empty())
+    }
+
+    /// The first run of entries in `start..end` without a known fault. It is empty if there is none.
+    #[must_use]
+    pub fn readable(&self, mut start: Index, end: Index) -> (Index, Index) {
+        for fault in self.faults().entries {
+            if fault.entries.start > start {
+                return (start, end.min(fault.entries.start));
+            }
+            start = start.max(fault.entries.end);
+        }
+        (start, end)
     }
 
     /// Verifies entries from `start` on, below `end` and about 1 MiB at most, and returns their checksum; `None` if the log

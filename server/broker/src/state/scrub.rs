@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use jangbu_engine::PartitionId;
+use jangbu_engine::rules::scrub::Budget;
 use jangbu_panics::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -54,20 +55,6 @@ struct Finding {
     pass: u64,
 }
 
-/// The scrub's share of the disk, which its own pass and the requests of other nodes both use.
-#[derive(Debug, Default)]
-pub struct Budget {
-    /// When the reads so far are paid for, and at which rate they were charged.
-    pub(crate) paid_at: Option<(Instant, u64)>,
-    /// When the node's traffic was last sampled, its bytes appended, and its disk reads.
-    pub sample: Option<(Instant, u64, u64)>,
-    pub is_busy: bool,
-    /// The node's disk reads, and when they were last seen to rise.
-    pub(crate) backlog: Option<(u64, Instant)>,
-    /// A moment, and how old the last complete pass was then.
-    pub(crate) last_pass: Option<(Instant, Duration)>,
-}
-
 #[derive(Debug, Default)]
 struct State {
     totals: ScrubSummary,
@@ -78,6 +65,7 @@ struct State {
 #[derive(Debug, Default)]
 pub struct Scrub {
     state: Mutex<State>,
+    /// Its own pass and the requests of other nodes both use it.
     pub budget: Mutex<Budget>,
 }
 

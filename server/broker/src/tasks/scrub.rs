@@ -4,7 +4,7 @@
 //! the other replicas, bucket by bucket; compacted batches are verified. No phase involves a Raft instance, so idle
 //! partitions stay quiesced.
 //!
-//! Not here: the checks (the engine's `scrub.rs`), the repair (`repair.rs`).
+//! Not here: the checks and their pace (the engine's two `scrub.rs`), the repair (`repair.rs`).
 
 mod compare;
 mod findings;
@@ -17,22 +17,18 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use jangbu_boxed::boxed;
+use jangbu_engine::rules::scrub::{START_DELAY, Settings};
 use tokio::time::Instant;
 
 pub use compare::serve;
 
 use crate::{Broker, now_ms};
 use findings::StoredFindings;
-use pace::Settings;
 use pass::Pass;
 use progress::Progress;
 
-/// Startup has the disk to itself for this long, unless the interval is shorter.
-const START_DELAY: Duration = Duration::from_secs(20);
-/// The same on a broker that starts without replicas, and so has no old data to verify.
+/// In place of [`START_DELAY`] on a broker that starts without replicas, and so has no old data to verify.
 const EMPTY_DELAY: Duration = Duration::from_secs(120);
-/// The same when a pass was interrupted.
-const RESUME_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs until the node drains.
 #[boxed]
@@ -64,9 +60,8 @@ async fn repeat(broker: &Broker, pass: &mut Pass<'_>) {
     let is_first = last_pass_ms.is_none() && !has_findings;
     pace::note_pass(broker, if is_first { Duration::ZERO } else { age });
     let delay = if broker.replicas.count() == 0 { EMPTY_DELAY } else { START_DELAY };
-    pace::wait(broker, started, |settings: Settings| match position {
-        Some(_) => RESUME_DELAY.min(settings.interval),
-        None => settings.pause(cost_bytes).saturating_sub(age).max(delay.min(settings.interval)),
+    pace::wait(broker, started, |settings: Settings| {
+        settings.first_pause(position, cost_bytes, age, delay)
     })
     .await;
     let mut has_lost_findings = position.is_some() && has_findings;

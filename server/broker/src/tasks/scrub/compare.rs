@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use jangbu_boxed::boxed;
 use jangbu_engine::{Index, PartitionId};
 
-use super::pace::{self, Settings};
+use super::pace;
 use super::pass::timed;
 use super::replica::Replica;
 use crate::Broker;
@@ -142,7 +142,7 @@ fn mark(broker: &Broker, replica: &Replica, start: Index) {
 /// Why this replica abstains.
 #[boxed]
 pub async fn serve(broker: Arc<Broker>, request: Checksum) -> Result<Checksummed, String> {
-    Settings::of(&broker).ok_or("the scrub is disabled on this broker")?;
+    pace::settings(&broker).ok_or("the scrub is disabled on this broker")?;
     let (group, start, end) =
         (PartitionId(request.group), Index(request.start), Index(request.end));
     let shared = Arc::clone(&broker);

@@ -5,12 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jangbu_engine::rules::scrub::{Position, SAVE_EVERY, cost};
 use jangbu_engine::{FileDamage, Index, Offset, PartitionId, SstFile};
 use tokio::time::Instant;
 
 use super::compare::{compare, is_left_to_leader};
-use super::pace::{self, Settings};
-use super::progress::{Position, Progress};
+use super::pace;
+use super::progress::Progress;
 use super::replica::{Replica, corrupt_index};
 use crate::state::scrub::Subject;
 use crate::{Broker, now_ms};
@@ -18,9 +19,6 @@ use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::peer::Sum;
 use jangbu_controller::METADATA;
 use jangbu_replication::consensus::stored_checkpoint;
-
-/// How often the position is saved. A shorter pass writes nothing, so that an idle node stays idle.
-const SAVE_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs blocking work and measures it; `None` if the runtime is stopping.
 pub(super) async fn timed<T: Send + 'static>(
@@ -80,8 +78,8 @@ impl<'a> Pass<'a> {
     /// Records a step that ended before `next`, and waits for the rate limit, at least `pause`.
     async fn stepped(&mut self, next: Position, (bytes, took): (u64, Duration), pause: Duration) {
         self.progress.position = Some(next);
-        self.progress.cost_bytes = self.progress.cost_bytes.saturating_add(pace::cost(bytes));
-        let (now, charged) = (Instant::now(), Settings::of(self.broker));
+        self.progress.cost_bytes = self.progress.cost_bytes.saturating_add(cost(bytes));
+        let (now, charged) = (Instant::now(), pace::settings(self.broker));
         let pause = pause.max(pace::charge(self.broker, bytes, took));
         if self.saved_at.elapsed() + pause >= SAVE_EVERY {
             self.save().await;
@@ -127,13 +125,8 @@ impl<'a> Pass<'a> {
         let engine = self.broker.engine.clone();
         let Some((Ok(files), _)) = timed(move || engine.sst_files()).await else { return };
         for file in files {
-            let number = file.number();
-            match self.resumed {
-                Some(Position::File { number: at, offset }) if at == number => {
-                    self.file(file, offset).await
-                }
-                resumed if resumed > Some(Position::File { number, offset: 0 }) => {}
-                _ => self.file(file, 0).await,
+            if let Some(offset) = Position::in_file(self.resumed, file.number()) {
+                self.file(file, offset).await;
             }
         }
     }
@@ -165,25 +158,15 @@ impl<'a> Pass<'a> {
     }
 
     async fn bucket(&mut self, bucket: u64) {
-        if self.resumed > Some(Position::Entries { bucket, group: u32::MAX, index: u64::MAX }) {
+        if Position::in_bucket(self.resumed, bucket, u32::MAX).is_none() {
             return;
         }
         let is_in =
             move |replica: &Replica| replica.log.entries_in_bucket(bucket, Index(0)).is_some();
         for replica in self.replicas(is_in).await {
-            let group = replica.log.id().0;
-            let from = match self.resumed {
-                Some(Position::Entries { bucket: b, group: g, index })
-                    if (b, g) == (bucket, group) =>
-                {
-                    index
-                }
-                resumed if resumed > Some(Position::Entries { bucket, group, index: 0 }) => {
-                    continue;
-                }
-                _ => 0,
-            };
-            self.entries(&replica, bucket, Index(from)).await;
+            if let Some(from) = Position::in_bucket(self.resumed, bucket, replica.log.id().0) {
+                self.entries(&replica, bucket, Index(from)).await;
+            }
         }
     }
 
@@ -195,7 +178,7 @@ impl<'a> Pass<'a> {
             if start >= end || is_left_to_leader(self.broker, replica) {
                 return;
             }
-            let (readable, end) = replica.readable(start, end);
+            let (readable, end) = replica.log.readable(start, end);
             if readable > start {
                 replica.report(self.broker, &format!("entries {start} to {}", readable.0 - 1));
                 from = readable;
@@ -233,11 +216,7 @@ impl<'a> Pass<'a> {
 
     async fn compacted(&mut self, replica: &Replica) {
         let group = replica.log.id().0;
-        let mut offset = match self.resumed {
-            Some(Position::Compacted { group: at, offset }) if at == group => offset,
-            resumed if resumed > Some(Position::Compacted { group, offset: 0 }) => return,
-            _ => 0,
-        };
+        let Some(mut offset) = Position::in_compacted(self.resumed, group) else { return };
         let end = replica.log.settled().map_or(0, |settled| settled.next_offset.0);
         while offset < end {
             let log = replica.log.clone();

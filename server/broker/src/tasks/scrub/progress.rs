@@ -1,23 +1,49 @@
 //! How far the scrub has come, stored in the data directory so that a restart does not begin the pass again.
 
 use jangbu_engine::Engine;
+use jangbu_engine::rules::scrub::Position;
 use serde::{Deserialize, Serialize};
 
 use jangbu_base::platform::spawn_blocking;
 
 const KEY: &str = "scrub.progress";
 
-/// The next thing to verify. Positions are ordered as a pass visits them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Position {
+/// The stored form of a [`Position`].
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Position")]
+enum StoredPosition {
     File { number: u64, offset: u64 },
     Entries { bucket: u64, group: u32, index: u64 },
     Compacted { group: u32, offset: i64 },
 }
 
+/// Serde's remote types do not reach into an `Option`.
+mod optional {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Position, StoredPosition};
+
+    #[derive(Serialize, Deserialize)]
+    struct Stored(#[serde(with = "StoredPosition")] Position);
+
+    pub(super) fn serialize<S: Serializer>(
+        position: &Option<Position>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        position.map(Stored).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Position>, D::Error> {
+        Ok(Option::<Stored>::deserialize(deserializer)?.map(|stored| stored.0))
+    }
+}
+
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     /// `None` between passes.
+    #[serde(default, with = "optional")]
     pub(super) position: Option<Position>,
     /// What the current pass, or else the last one, has counted against the rate.
     pub(super) cost_bytes: u64,

@@ -40,23 +40,12 @@ impl Replica {
         }
     }
 
-    /// The first run of entries in `start..end` without a known fault. It is empty if there is none.
-    pub(super) fn readable(&self, mut start: Index, end: Index) -> (Index, Index) {
-        for fault in self.log.faults().entries {
-            if fault.entries.start > start {
-                return (start, end.min(fault.entries.start));
-            }
-            start = start.max(fault.entries.end);
-        }
-        (start, end)
-    }
-
     /// The checksum for a leader. If there is damage, the entries after it are verified too, because the leader moves on. Blocks.
     pub(super) fn checksum(&self, start: Index, end: Index) -> Result<Option<Checksum>, Error> {
         let checksum = self.log.checksum(start, end);
         let (mut from, mut last) = (start, checksum.as_ref().err().and_then(corrupt_index));
         while let Some(index) = last {
-            from = self.readable(Index(index.max(from).0 + 1), end).0;
+            from = self.log.readable(Index(index.max(from).0 + 1), end).0;
             last = (from < end)
                 .then(|| self.log.checksum(from, end).err())
                 .flatten()
