@@ -1,6 +1,7 @@
-//! Background work, in steps that the caller paces: retention, reclamation, compaction and the scrub.
+//! Background work, in steps that the caller paces: retention, reclamation, compaction, the scrub and backups.
 
 pub(crate) mod active_segment;
+pub(crate) mod backup;
 pub(crate) mod build;
 pub(crate) mod clean;
 pub(crate) mod compacted;

@@ -1,121 +1,71 @@
-//! The queue of appends, and the thread that hands them to the engine, which may block.
+//! The queue of appends, and the thread that checks their conditions and hands them to the engine, which may block.
 //!
-//! Small appends to one log that wait here together share a batch, as in a Kafka producer. None waits for that.
+//! Small unconditional appends to one log that wait here together share a batch, as in a Kafka producer. None waits for that.
 //!
 //! Invariants:
-//! - The appends to a log reach the engine in the order in which they were queued, and each is completed exactly once.
-//! - A log's synced end moves before the append completes, so its caller can read it.
-//! - An append's failure reaches its future, or else the next flush or close.
+//! - Only this thread appends, so nothing is appended between the check of a condition and its records.
+//! - The appends that write to a log or have a condition on it are handled in the order in which they were queued.
 //!
 //! Bound: queued records belong to their future. Those whose future was dropped take at most [`ABANDONED_BYTES_MAX`], and one more append.
 
 use std::collections::VecDeque;
-use std::ops::Range;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, mpsc};
-use std::task::{Context, Poll, Waker};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jangbu_panics::sync::{Condvar, Mutex};
+use smallvec::SmallVec;
 
 use super::catalog::OpenLog;
+use super::completion::{Abandoned, Completion, Outcome, Placed, Starts, starts};
+use super::condition::{Checker, Condition};
 use super::error::{Error, Result};
-use super::park::block_on;
-use super::record::Batch;
-use super::tail::Tail;
+use super::record::Encoded;
 use crate::encoding::entry::{EntryKind, LogState, NewEntry};
 use crate::ids::{Index, Term};
+use crate::log::logs::Engine;
 use crate::maintenance::disk::{Budget, Grant, Priority, RETRY};
-use crate::state::completion::SyncListener;
 
 /// The term of every entry.
 pub(super) const TERM: Term = Term(1);
 const ABANDONED_BYTES_MAX: usize = 64 << 20;
 /// Appends share a batch up to this size. Reading one of its records reads all of it.
 const SHARED_BYTES_MAX: usize = 32 << 10;
-/// What a queued append takes beside its batch, about.
-const JOB_BYTES: usize = 256;
+/// What a log or a condition of a queued append takes beside its records or its key, about.
+const ITEM_BYTES: usize = 256;
 /// How long an append waits for disk space that other writes hold only for the moment.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-type Offsets = Result<Range<u64>>;
-
-/// What a batch and the futures of its appends share.
+/// What one append writes, and under which conditions.
 #[derive(Debug, Default)]
-struct Slot {
-    /// Its first offset.
-    result: Option<Result<u64>>,
-    /// One for each future that has had to wait.
-    wakers: Vec<Option<Waker>>,
-    /// The size of the appends whose futures were dropped while it was queued.
-    abandoned_bytes: usize,
-    has_left_queue: bool,
-    /// Whether a future was dropped before there was a result.
-    is_abandoned: bool,
+pub(super) struct Write {
+    /// The records for each log, perhaps none, in the order of the logs' ids.
+    pub(super) parts: SmallVec<[(Arc<OpenLog>, Encoded); 1]>,
+    pub(super) conditions: Vec<(Arc<OpenLog>, Condition)>,
 }
 
-/// What is left of the appends whose futures were dropped.
-#[derive(Debug, Default)]
-struct Abandoned {
-    queued_bytes: AtomicUsize,
-    /// The first failure that has not been reported.
-    failure: Mutex<Option<Error>>,
-}
-
-impl Abandoned {
-    fn note(&self, result: &Result<u64>) {
-        if let Err(error) = result {
-            self.failure.lock().get_or_insert_with(|| error.clone());
-        }
+impl Write {
+    fn logs(&self) -> impl Iterator<Item = &Arc<OpenLog>> {
+        self.parts.iter().map(|(log, _)| log).chain(self.conditions.iter().map(|(log, _)| log))
     }
-}
 
-/// Completes the futures of a batch with the first result that it gets, if need be by being dropped.
-#[derive(Debug)]
-struct Completion {
-    slot: Arc<Mutex<Slot>>,
-    abandoned: Arc<Abandoned>,
-    tail: Arc<Tail>,
-    /// Those of the batch. Set before the engine gets it.
-    offsets: OnceLock<Range<u64>>,
-    /// [`Queue::settle`] waits until this is dropped.
-    _pending: mpsc::Sender<()>,
-}
-
-impl Completion {
-    fn complete(&self, result: impl FnOnce() -> Result<u64>) {
-        let mut slot = self.slot.lock();
-        let is_abandoned = std::mem::take(&mut slot.is_abandoned);
-        let result = slot.result.get_or_insert_with(result);
-        if is_abandoned {
-            self.abandoned.note(result);
-        }
-        let wakers = std::mem::take(&mut slot.wakers);
-        drop(slot);
-        wakers.into_iter().flatten().for_each(Waker::wake);
+    fn queued_bytes(&self) -> usize {
+        let records = self.parts.iter().map(|(_, records)| records.size());
+        let keys = self.conditions.iter().map(|(_, condition)| condition.size());
+        records.chain(keys).map(|bytes| bytes + ITEM_BYTES).sum()
     }
-}
 
-impl SyncListener for Completion {
-    fn synced(self: Arc<Self>, _last: Index, result: crate::error::Result<()>) {
-        let offsets = self.offsets.get().expect("they are set before the append");
-        let result = result.map(|()| self.tail.advance(offsets.end));
-        self.complete(|| result.map(|()| offsets.start).map_err(Error::of));
-    }
-}
-
-impl Drop for Completion {
-    fn drop(&mut self) {
-        self.complete(|| Err(Error::Io("the store has stopped during an append".to_owned())));
+    /// Its only part, if it may share a batch with other appends.
+    fn shareable(&mut self) -> Option<&mut (Arc<OpenLog>, Encoded)> {
+        let [part] = &mut self.parts[..] else { return None };
+        self.conditions.is_empty().then_some(part)
     }
 }
 
 #[derive(Debug)]
 struct Job {
-    log: Arc<OpenLog>,
-    batch: Batch,
+    write: Write,
     queued: Instant,
     completion: Arc<Completion>,
 }
@@ -123,17 +73,25 @@ struct Job {
 #[derive(Debug, Default)]
 struct Jobs {
     waiting: VecDeque<Job>,
-    /// Each batch since the last [`Queue::settle`] holds a sender.
+    /// Each job since the last [`Queue::settle`] holds a sender.
     pending: Option<(mpsc::Sender<()>, mpsc::Receiver<()>)>,
     is_closed: bool,
 }
 
 impl Jobs {
-    /// The last job of `log`, unless it has been taken.
-    fn last_of(&mut self, log: &Arc<OpenLog>) -> Option<&mut Job> {
+    /// Moves the records of `write` into the last job of their log, if both allow that. Returns its completion, and the number of
+    /// records before them.
+    fn share(&mut self, write: &mut Write) -> Option<(&Completion, u64)> {
+        let (log, records) = write.shareable()?;
         // Jobs are taken all at once, so a place that holds a job of this log is current.
         let job = self.waiting.get_mut(log.place_in_queue.load(Ordering::Relaxed))?;
-        Arc::ptr_eq(&job.log, log).then_some(job)
+        let (other, batch) = job.write.shareable()?;
+        if !Arc::ptr_eq(other, log) || batch.size() + records.size() > SHARED_BYTES_MAX {
+            return None;
+        }
+        let preceding = batch.count();
+        batch.extend(write.parts.pop()?.1);
+        Some((&job.completion, preceding.into()))
     }
 }
 
@@ -148,44 +106,33 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Never blocks.
-    pub(super) fn push(&self, log: &Arc<OpenLog>, batch: Batch) -> Append {
-        if self.abandoned.queued_bytes.load(Ordering::Relaxed) >= ABANDONED_BYTES_MAX {
+    pub(super) fn push(&self, mut write: Write) -> Outcome {
+        if self.abandoned.queued_bytes() >= ABANDONED_BYTES_MAX {
             return self.ready(Err(Error::Overloaded));
         }
-        let (bytes, count) = (batch.size(), u64::from(batch.count()));
-        let mut jobs = self.jobs.lock();
+        let (bytes, mut jobs) = (write.queued_bytes(), self.jobs.lock());
         if jobs.is_closed {
-            return self.ready(Err(log.error(crate::error::Error::Closed)));
+            let cause = write.logs().next().map(|log| log.error(crate::error::Error::Closed));
+            return self.ready(Err(cause.unwrap_or(Error::Closed)));
         }
-        let last = jobs.last_of(log).filter(|job| job.batch.size() + bytes <= SHARED_BYTES_MAX);
-        let (slot, first) = if let Some(job) = last {
-            let first = u64::from(job.batch.count());
-            job.batch.extend(&batch);
-            (Arc::clone(&job.completion.slot), first)
-        } else {
-            let (slot, queued) = (Arc::default(), Instant::now());
-            let completion = Arc::new(Completion {
-                slot: Arc::clone(&slot),
-                abandoned: Arc::clone(&self.abandoned),
-                tail: Arc::clone(&log.tail),
-                offsets: OnceLock::new(),
-                _pending: jobs.pending.get_or_insert_with(mpsc::channel).0.clone(),
-            });
-            log.place_in_queue.store(jobs.waiting.len(), Ordering::Relaxed);
-            jobs.waiting.push_back(Job { log: Arc::clone(log), batch, queued, completion });
-            (slot, 0)
-        };
+        if let Some((completion, preceding)) = jobs.share(&mut write) {
+            return completion.outcome(preceding, bytes);
+        }
+        let pending = jobs.pending.get_or_insert_with(mpsc::channel).0.clone();
+        let completion = Completion::new(&self.abandoned, pending);
+        let outcome = completion.outcome(0, bytes);
+        write
+            .logs()
+            .for_each(|log| log.place_in_queue.store(jobs.waiting.len(), Ordering::Relaxed));
+        jobs.waiting.push_back(Job { write, queued: Instant::now(), completion });
         drop(jobs);
         self.changed.notify_one();
-        let (records, abandoned) = (first..first + count, Some(Arc::clone(&self.abandoned)));
-        Append { slot, records, waker: None, bytes: bytes + JOB_BYTES, abandoned }
+        outcome
     }
 
-    /// An append without records, at the offset `result`.
-    pub(super) fn ready(&self, result: Result<u64>) -> Append {
-        let slot = Slot { result: Some(result), has_left_queue: true, ..Slot::default() };
-        let (slot, abandoned) = (Arc::new(Mutex::new(slot)), Some(Arc::clone(&self.abandoned)));
-        Append { slot, records: 0..0, waker: None, bytes: 0, abandoned }
+    /// The future of an append that is not queued.
+    pub(super) fn ready(&self, result: Result<Starts>) -> Outcome {
+        Outcome::ready(&self.abandoned, result)
     }
 
     /// Blocks until every earlier append is complete.
@@ -197,8 +144,7 @@ impl Queue {
 
     /// Fails once if an append has failed whose future was dropped.
     pub(super) fn report(&self) -> Result<()> {
-        let failure = self.abandoned.failure.lock().take();
-        failure.map_or(Ok(()), |cause| Err(Error::Unawaited(Box::new(cause))))
+        self.abandoned.report()
     }
 
     /// Takes no more appends. Those that are queued are still made.
@@ -208,8 +154,9 @@ impl Queue {
     }
 
     /// Runs until it is closed and empty.
-    pub(super) fn run(&self, budget: &Budget) {
+    pub(super) fn run(&self, engine: &Engine, budget: &Budget) {
         let (_closing, mut taken) = (FailOnDrop(self), VecDeque::new());
+        let mut appender = Appender { engine, budget, last: Weak::new() };
         loop {
             let mut jobs = self.jobs.lock();
             self.changed.wait_while(&mut jobs, |jobs| jobs.waiting.is_empty() && !jobs.is_closed);
@@ -218,15 +165,8 @@ impl Queue {
             if taken.is_empty() {
                 return;
             }
-            while let Some(job) = taken.pop_front() {
-                let mut slot = job.completion.slot.lock();
-                slot.has_left_queue = true;
-                if slot.abandoned_bytes > 0 {
-                    self.abandoned.queued_bytes.fetch_sub(slot.abandoned_bytes, Ordering::Relaxed);
-                }
-                drop(slot);
-                job.submit(budget);
-            }
+            let mut checker = Checker::new(budget);
+            taken.drain(..).for_each(|job| appender.handle(job, &mut checker));
         }
     }
 }
@@ -249,28 +189,62 @@ pub(super) fn next_entry(log: &LogState, batch: Bytes) -> NewEntry {
     NewEntry { index: Index(index), term, kind: EntryKind::Batch, payload: batch }
 }
 
-impl Job {
-    fn submit(self, budget: &Budget) {
-        let Self { log, batch, queued, completion } = self;
-        let (count, has_keys, batch) = (batch.count(), batch.keyed_count > 0, batch.seal());
-        let prepared = admit(budget, budget.cost_of(&batch, has_keys), queued).and_then(|grant| {
-            // A log pays for a key index from its first key on.
-            let keyed = if has_keys { log.partition.set_keyed(true) } else { Ok(()) };
-            keyed.map(|()| grant).map_err(|error| log.error(error))
-        });
-        let _grant = match prepared {
-            Ok(grant) => grant,
-            Err(error) => return completion.complete(|| Err(error)),
-        };
-        let state = log.partition.state();
-        let start = state.end_offset.0.unsigned_abs();
-        completion.offsets.get_or_init(|| start..start + u64::from(count));
-        let listener = Arc::<Completion>::clone(&completion);
-        if let Err(error) = log.partition.append_shared([next_entry(&state, batch)], listener) {
-            let error = log.error(error);
-            completion.complete(|| Err(error));
+struct Appender<'a> {
+    engine: &'a Engine,
+    budget: &'a Budget,
+    /// Of the last job that the engine has accepted. It is gone once that is complete.
+    last: Weak<Completion>,
+}
+
+impl Appender<'_> {
+    fn handle(&mut self, Job { write, queued, completion }: Job, checker: &mut Checker<'_>) {
+        let checked = write.conditions.iter().try_for_each(|(log, it)| checker.check(log, it));
+        if checked.is_err() || write.parts.iter().all(|(_, records)| records.count() == 0) {
+            // In this order: once `last` is gone, a failure of its sync has closed the engine.
+            let earlier = self.last.upgrade();
+            let live = write.logs().try_for_each(|log| log.check_live());
+            let result = live.and(checked).map(|()| starts(&place(&write)));
+            return completion.complete_after(earlier.as_deref(), result);
+        }
+        completion.leave_queue();
+        match self.submit(write, queued, &completion) {
+            Ok(()) => self.last = Arc::downgrade(&completion),
+            Err(error) => completion.complete(|| Err(error)),
         }
     }
+
+    fn submit(&self, write: Write, queued: Instant, completion: &Arc<Completion>) -> Result<()> {
+        completion.placed.get_or_init(|| place(&write));
+        let parts = write.parts.into_iter().filter(|(_, records)| records.count() > 0);
+        let batches: SmallVec<[_; 2]> =
+            parts.map(|(log, records)| (log, records.keyed_count > 0, records.seal())).collect();
+        let costs =
+            batches.iter().map(|(_, has_keys, batch)| self.budget.cost_of(batch, *has_keys));
+        let _grant = admit(self.budget, costs.sum(), queued)?;
+        for (log, ..) in batches.iter().filter(|(_, has_keys, _)| *has_keys) {
+            // A log pays for a key index from its first key on.
+            log.partition.set_keyed(true).map_err(|error| log.error(error))?;
+        }
+        let entries = batches.iter().map(|(log, _, batch)| {
+            (&log.partition, next_entry(&log.partition.state(), batch.clone()))
+        });
+        self.engine.append_atomically(entries, Arc::<Completion>::clone(completion)).map_err(
+            |error| {
+                let (log, ..) =
+                    batches.iter().find(|(log, ..)| log.is_named_by(&error)).unwrap_or(&batches[0]);
+                log.error(error)
+            },
+        )
+    }
+}
+
+/// The offsets that `write` takes if it is appended next.
+fn place(write: &Write) -> Placed {
+    let place = |(log, records): &(Arc<OpenLog>, Encoded)| {
+        let start = log.accepted_end();
+        (Arc::clone(&log.tail), start..start + u64::from(records.count()))
+    };
+    write.parts.iter().map(place).collect()
 }
 
 fn admit(budget: &Budget, cost: u64, queued: Instant) -> Result<Grant> {
@@ -282,72 +256,5 @@ fn admit(budget: &Budget, cost: u64, queued: Instant) -> Result<Grant> {
             }
             Err(_) => std::thread::sleep(RETRY),
         }
-    }
-}
-
-/// The future of [`Log::append_async`](super::Log::append_async): the offsets of the records, once they are synced.
-///
-/// The append proceeds whether or not this is polled, and dropping it does not cancel it. If it then fails, the next
-/// [`Store::flush`](super::Store::flush) or [`Store::close`](super::Store::close) reports that.
-#[derive(Debug)]
-#[must_use = "only its result tells whether the records were stored"]
-pub struct Append {
-    slot: Arc<Mutex<Slot>>,
-    /// Its records within their batch.
-    records: Range<u64>,
-    /// Its place among the slot's wakers.
-    waker: Option<usize>,
-    /// What it takes in the queue.
-    bytes: usize,
-    /// `None` once it has returned its result.
-    abandoned: Option<Arc<Abandoned>>,
-}
-
-impl Append {
-    /// Blocks until it is complete.
-    ///
-    /// # Errors
-    /// As [`Log::append`](super::Log::append).
-    pub fn wait(self) -> Result<Range<u64>> {
-        block_on(self, None).unwrap_or(Err(Error::Closed))
-    }
-}
-
-impl Future for Append {
-    type Output = Result<Range<u64>>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Offsets> {
-        let (this, waker) = (self.get_mut(), context.waker().clone());
-        let mut slot = this.slot.lock();
-        if let Some(result) = slot.result.clone() {
-            this.abandoned = None;
-            let Range { start, end } = this.records;
-            return Poll::Ready(result.map(|first| first + start..first + end));
-        }
-        let place = *this.waker.get_or_insert_with(|| {
-            slot.wakers.push(None);
-            slot.wakers.len() - 1
-        });
-        // Dropping a waker can run any code.
-        let _replaced = slot.wakers[place].replace(waker);
-        drop(slot);
-        Poll::Pending
-    }
-}
-
-impl Drop for Append {
-    fn drop(&mut self) {
-        let Some(abandoned) = &self.abandoned else { return };
-        let mut slot = self.slot.lock();
-        if !slot.has_left_queue {
-            slot.abandoned_bytes += self.bytes;
-            abandoned.queued_bytes.fetch_add(self.bytes, Ordering::Relaxed);
-        }
-        match &slot.result {
-            Some(result) => abandoned.note(result),
-            None => slot.is_abandoned = true,
-        }
-        let _waker = self.waker.and_then(|place| slot.wakers.get_mut(place)?.take());
-        drop(slot);
     }
 }

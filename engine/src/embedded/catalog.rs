@@ -6,13 +6,14 @@
 //! - A log is handed out only once its name is durable, so one without a name is empty unless a repair has lost the name.
 //! - Opening the store reads only the names.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Once};
 
 use jangbu_panics::sync::Mutex;
 
 use super::error::{Error, RECOVERY, Result};
+use super::identity::LogId;
 use super::losses;
 use super::options::LogOptions;
 use super::tail::Tail;
@@ -35,11 +36,14 @@ const COMPRESSION_LEVEL: i32 = 1;
 #[derive(Debug)]
 pub(super) struct OpenLog {
     pub(super) name: String,
+    pub(super) id: LogId,
     pub(super) partition: PartitionLog,
     pub(super) options: Mutex<LogOptions>,
     pub(super) tail: Arc<Tail>,
     /// Where its last job was put in the queue of appends, whose lock guards this.
     pub(super) place_in_queue: AtomicUsize,
+    /// Applies retention before the application gets its first handle.
+    pub(super) first_use: Once,
 }
 
 impl OpenLog {
@@ -50,8 +54,15 @@ impl OpenLog {
     ) -> crate::error::Result<Arc<Self>> {
         // Recovery has synced all that it found.
         let tail = Arc::new(Tail::new(partition.state().end_offset.0.unsigned_abs()));
-        let (name, place_in_queue) = (name.to_owned(), AtomicUsize::default());
-        let log = Self { name, partition, options: Mutex::new(options), tail, place_in_queue };
+        let log = Self {
+            name: name.to_owned(),
+            id: LogId::of(&partition, name)?,
+            partition,
+            options: Mutex::new(options),
+            tail,
+            place_in_queue: AtomicUsize::default(),
+            first_use: Once::new(),
+        };
         log.apply(options).map(|()| Arc::new(log))
     }
 
@@ -81,6 +92,31 @@ impl OpenLog {
     /// The offset after the last synced record.
     pub(super) fn end(&self) -> Offset {
         Offset(self.tail.end().cast_signed())
+    }
+
+    /// The first offset that can be read.
+    pub(super) fn start(&self) -> u64 {
+        self.partition.state().log_start_offset.0.unsigned_abs()
+    }
+
+    /// The offset after the last record that the engine has accepted, synced or not.
+    pub(super) fn accepted_end(&self) -> u64 {
+        self.partition.state().end_offset.0.unsigned_abs()
+    }
+
+    /// Fails if it was deleted, or the store is closed.
+    pub(super) fn check_live(&self) -> Result<()> {
+        let live = self.partition.check_open().and_then(|()| self.partition.partition.live());
+        live.map(drop).map_err(|error| self.error(error))
+    }
+
+    pub(super) fn out_of_range(&self, offset: u64) -> Error {
+        Error::OutOfRange { offset, start: self.start(), end: self.tail.end() }
+    }
+
+    /// Whether `error` reports damage in this log.
+    pub(super) fn is_named_by(&self, error: &EngineError) -> bool {
+        matches!(error, EngineError::Corrupt { partition, .. } if *partition == self.partition.id())
     }
 
     pub(super) fn error(&self, error: EngineError) -> Error {
@@ -129,6 +165,14 @@ fn stored(db: &Db, id: PartitionId) -> Result<Option<(LogOptions, String)>> {
     let unknown = || Error::Io(format!("log {id} was written by a later version of jangbu"));
     let row = recovery::opaque(db, id, Tag::Vote).map_err(Error::of)?;
     row.map(|row| LogOptions::decode(&row).ok_or_else(unknown)).transpose()
+}
+
+fn check_name(name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        let problem = "a log name must have 1 to 255 bytes and no control characters";
+        return Err(Error::Invalid(problem.to_owned()));
+    }
+    Ok(())
 }
 
 fn recovered_name(id: PartitionId) -> String {
@@ -230,6 +274,19 @@ impl Catalog {
         log.map(Some)
     }
 
+    /// Opens a log if it exists.
+    pub(super) fn existing(&self, name: &str) -> Result<Option<Arc<OpenLog>>> {
+        check_name(name)?;
+        match self.listed(name)? {
+            None => Ok(None),
+            Some(Listed { opened: Some(log), .. }) => log.map(Some),
+            Some(_) => {
+                let _changing = self.changing.lock();
+                self.open(name)
+            }
+        }
+    }
+
     /// Opens or creates a log, and gives it the `options` if there are any. `check` can refuse them for a log that has others.
     pub(super) fn log(
         &self,
@@ -238,10 +295,7 @@ impl Catalog {
         budget: &Budget,
         check: impl FnOnce(Arc<OpenLog>) -> Result<()>,
     ) -> Result<Arc<OpenLog>> {
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
-            let problem = "a log name must have 1 to 255 bytes and no control characters";
-            return Err(Error::Invalid(problem.to_owned()));
-        }
+        check_name(name)?;
         options.as_ref().map_or(Ok(()), LogOptions::validate)?;
         let is_current = |log: &Arc<OpenLog>| options.is_none_or(|it| it == *log.options.lock());
         let opened = self.listed(name)?.and_then(|listed| listed.opened).transpose()?;
@@ -265,6 +319,7 @@ impl Catalog {
         *next = next.checked_add(1).ok_or_else(exhausted)?;
         let created = self.engine.log(id, options.retention.class(options.is_compacted));
         let created = created.and_then(|log| losses::begin(&self.engine, log));
+        let created = created.and_then(|log| LogId::assign(&log).map(|()| log));
         let created = created.and_then(|log| OpenLog::open(log, name, options));
         let log =
             created.and_then(|log| log.save(options).map(|()| log)).map_err(|it| self.error(it))?;
@@ -288,6 +343,12 @@ impl Catalog {
 
     pub(super) fn names(&self) -> Vec<String> {
         self.logs.lock().keys().cloned().collect()
+    }
+
+    /// The names of the logs with these ids, sorted.
+    pub(super) fn names_of(&self, ids: &BTreeSet<PartitionId>) -> Vec<String> {
+        let logs = self.logs.lock();
+        logs.iter().filter(|(_, log)| ids.contains(&log.id)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Opens the logs that nobody has asked for, which need retention too, while `goes_on`. Returns whether none is left.

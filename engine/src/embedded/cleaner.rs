@@ -71,6 +71,25 @@ impl Cleaner {
             self.look(shared);
             self.next_look = Instant::now() + LOOK.max(begun.elapsed() * LOOK_COST_FACTOR);
         }
+        self.next_step(shared)
+    }
+
+    /// Does what is due without pauses, and begins no step but the first after the `deadline`.
+    pub(super) fn finish(&mut self, shared: &Shared, deadline: Instant) {
+        // The second look finds the logs that the first has indexed.
+        for _ in 0..2 {
+            if self.due.is_empty() {
+                self.look(shared);
+            }
+            while self.next_step(shared).is_some() {
+                if Instant::now() >= deadline {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn next_step(&mut self, shared: &Shared) -> Option<Duration> {
         let job = self.due.pop()?;
         let (begun, appended_bytes) = (Instant::now(), shared.engine.stats().appended_bytes);
         let waited = match self.work(&job, &shared.budget) {

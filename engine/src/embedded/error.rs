@@ -8,6 +8,8 @@ use crate::error::Error as EngineError;
 pub(super) const RECOVERY: &str = "copy the closed store, run `jangbu inspect repair` on it unless that is done, and \
      then open it once with StoreOptions::accept_loss";
 
+const SHOWN_KEY_BYTES: usize = 64;
+
 /// The result of an operation on an embedded store.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -26,6 +28,9 @@ pub enum Error {
         /// Which records, and why.
         reason: String,
     },
+    /// A [`Condition`](super::Condition) does not hold. Nothing was written.
+    #[error(transparent)]
+    Conflict(Conflict),
     /// The directory is open in this or another process.
     #[error("{} is already open, in this or another process", .0.display())]
     Locked(PathBuf),
@@ -66,6 +71,47 @@ pub enum Error {
     /// and an append that returned this may or may not be stored.
     #[error("{0}")]
     Io(String),
+}
+
+/// The first condition of an append that does not hold, with the actual value. That value is synced, so a read finds it or a later one.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Conflict {
+    /// The log has another end.
+    #[error("the log {log:?} ends at offset {actual}, but the append expects {expected}")]
+    End {
+        /// The name of the log.
+        log: String,
+        /// The end in the condition.
+        expected: u64,
+        /// The offset after its last record.
+        actual: u64,
+    },
+    /// The key has another version. `None` means that it has no value.
+    #[error(
+        "the key {} of the log {log:?} is {}, but the append expects it to be {}",
+        shown(.key), describe(*.actual), describe(*.expected)
+    )]
+    Version {
+        /// The name of the log.
+        log: String,
+        /// The key in the condition.
+        key: Vec<u8>,
+        /// The version in the condition.
+        expected: Option<u64>,
+        /// The version that the key has.
+        actual: Option<u64>,
+    },
+}
+
+/// The start of a key, for a message.
+fn shown(key: &[u8]) -> String {
+    let (start, rest) = key.split_at(key.len().min(SHOWN_KEY_BYTES));
+    format!("\"{}{}\"", start.escape_ascii(), if rest.is_empty() { "" } else { "..." })
+}
+
+fn describe(version: Option<u64>) -> String {
+    version.map_or("absent".to_owned(), |version| format!("at version {version}"))
 }
 
 impl Error {

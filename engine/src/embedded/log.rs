@@ -1,24 +1,31 @@
 //! One log of an embedded store.
 //!
 //! Invariant: every read, wait and lookup ends at the synced end of the log.
+//!
+//! Not here: lookups by key (`lookup.rs`).
 
-use std::ops::Range;
+use std::ops::{Range, RangeBounds};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use super::append::Append;
+#[cfg(doc)]
+use super::Error;
+use super::batch::{Append, Batch};
 use super::catalog::OpenLog;
-use super::cleaner;
-use super::error::{Error, Result};
+use super::condition::Condition;
+use super::error::Result;
+use super::follow::Follow;
+use super::identity::LogId;
 use super::options::LogOptions;
 use super::park::block_on;
 use super::read::Records;
-use super::record::{Batch, NewRecord, Record, unix_ms};
+use super::record::{NewRecord, Record, unix_ms};
 use super::store::Running;
 use super::tail::Wait;
+use super::task::Task;
 use crate::encoding::records;
-use crate::encoding::table::KeyRecord;
 use crate::ids::Offset;
+use crate::maintenance::disk::Budget;
 
 /// An ordered sequence of records, whose offsets count from 0. Clones share it, and any thread may use it.
 #[derive(Clone)]
@@ -40,6 +47,12 @@ impl Log {
         &self.open.name
     }
 
+    /// What tells it from every other log, including earlier and later ones with its name.
+    #[must_use]
+    pub fn id(&self) -> LogId {
+        self.open.id
+    }
+
     /// Its options.
     pub fn options(&self) -> LogOptions {
         *self.open.options.lock()
@@ -48,13 +61,23 @@ impl Log {
     /// The first offset that can be read. Trimming and retention move it.
     #[must_use]
     pub fn start(&self) -> u64 {
-        self.open.partition.state().log_start_offset.0.unsigned_abs()
+        self.open.start()
     }
 
     /// The offset after the last synced record.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.open.tail.end()
+    }
+
+    /// The size of its records before compression, as [`LogOptions::retention_bytes`] counts it. Appends that are being synced count
+    /// too. May block on the disk.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`], [`Error::Deleted`], [`Error::Closed`], [`Error::Io`].
+    pub fn size_bytes(&self) -> Result<u64> {
+        self.open.check_live()?;
+        self.open.partition.size().map(|size| size.live_bytes).map_err(|it| self.open.error(it))
     }
 
     /// Appends one record, and returns its offset once it is synced.
@@ -96,22 +119,47 @@ impl Log {
         &self,
         records: impl IntoIterator<Item = impl Into<NewRecord<'a>>>,
     ) -> Append {
-        match Batch::encode(records.into_iter().map(Into::into)) {
-            Ok(batch) => self.push(batch),
-            Err(error) => self.running.shared.appends.ready(Err(error)),
-        }
+        Append(Batch::new(&self.running).append(self, records).commit_async())
     }
 
-    fn push(&self, batch: Batch) -> Append {
-        if batch.count() == 0 {
-            return self.running.shared.appends.ready(Ok(self.end()));
-        }
-        if batch.keyed_count < batch.count() && self.options().is_compacted {
-            let problem =
-                format!("the log {:?} is compacted, so every record needs a key", self.name());
-            return self.running.shared.appends.ready(Err(Error::Invalid(problem)));
-        }
-        self.running.shared.appends.push(&self.open, batch)
+    /// As [`Log::append_batch`], if `condition` holds. Concurrent conditional appends share a sync, as others do.
+    ///
+    /// ```
+    /// use jangbu_engine::embedded::{Condition, Error, NewRecord, Record};
+    ///
+    /// # let dir = tempfile::tempdir()?;
+    /// # let log = jangbu_engine::embedded::Store::open(&dir)?.log("counters")?;
+    /// loop {
+    ///     let old = log.get("visits")?;
+    ///     let count = old.as_ref().map_or(0, |record| record.value()[0]);
+    ///     let unchanged = Condition::version("visits", old.as_ref().map(Record::version));
+    ///     match log.append_if(unchanged, [NewRecord::keyed("visits", &[count + 1])]) {
+    ///         Err(Error::Conflict(_)) => continue,
+    ///         appended => break appended?,
+    ///     }
+    /// };
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] with the actual value; otherwise as [`Log::append`].
+    pub fn append_if<'a>(
+        &self,
+        condition: Condition,
+        records: impl IntoIterator<Item = impl Into<NewRecord<'a>>>,
+    ) -> Result<Range<u64>> {
+        self.append_if_async(condition, records).wait()
+    }
+
+    /// As [`Log::append_if`], without blocking. See [`Log::append_async`].
+    pub fn append_if_async<'a>(
+        &self,
+        condition: Condition,
+        records: impl IntoIterator<Item = impl Into<NewRecord<'a>>>,
+    ) -> Append {
+        Append(
+            Batch::new(&self.running).require(self, condition).append(self, records).commit_async(),
+        )
     }
 
     /// The records from the offset `from` on. Reading may block on the disk.
@@ -120,6 +168,34 @@ impl Log {
     /// between its offsets.
     pub fn read(&self, from: u64) -> Records {
         Records::new(self.clone(), from)
+    }
+
+    /// As [`Log::read`], for the records within `offsets`. A range without a start begins at [`Log::start`], and every range stops at
+    /// [`Log::end`].
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let log = jangbu_engine::embedded::Store::open(&dir)?.log("events")?;
+    /// log.append_batch(["a", "b", "c", "d"])?;
+    /// let newest_first = log.range(1..3).rev().collect::<Result<Vec<_>, _>>()?;
+    /// assert_eq!([newest_first[0].value(), newest_first[1].value()], [b"c", b"b"]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn range(&self, offsets: impl RangeBounds<u64>) -> Records {
+        Records::within(self.clone(), offsets.start_bound().cloned(), offsets.end_bound().cloned())
+    }
+
+    /// Its newest record, which may be a tombstone. May block on the disk.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`], [`Error::Deleted`], [`Error::Closed`], [`Error::Io`].
+    pub fn last(&self) -> Result<Option<Record>> {
+        self.range(..).next_back().transpose()
+    }
+
+    /// A stream of the records from the offset `from` on, which waits for new ones at the end and never blocks.
+    pub fn follow(&self, from: u64) -> Follow {
+        Follow::new(self.clone(), from)
     }
 
     /// The offset of the first record whose timestamp is at least `time`, or [`Log::end`] if there is none.
@@ -154,54 +230,25 @@ impl Log {
         self.open.tail.wait(offset)
     }
 
-    /// The newest record with this key, unless that is a tombstone or below [`Log::start`]. Works on any log, and may block on the disk.
-    ///
-    /// In a log that began without keys, and after a repair, the first call reads the log to index it.
-    ///
-    /// # Errors
-    /// [`Error::Damaged`], [`Error::Deleted`], [`Error::Closed`], [`Error::Io`]; [`Error::DiskFull`] while it is being indexed.
-    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Record>> {
-        let found = self.newest(key.as_ref())?.filter(|record| record.value.is_some());
-        Ok(found.map(|KeyRecord { key, offset, timestamp, value, .. }| Record {
-            offset: offset.0.unsigned_abs(),
-            timestamp_ms: timestamp,
-            key: Some(key),
-            value,
-        }))
-    }
-
-    fn newest(&self, key: &[u8]) -> Result<Option<KeyRecord>> {
-        let (partition, failed) = (&self.open.partition, |error| self.open.error(error));
-        partition
-            .check_open()
-            .and_then(|()| partition.partition.live().map(drop))
-            .map_err(failed)?;
-        if !self.open.require_key_index().map_err(failed)? {
-            return Ok(None);
-        }
-        while !cleaner::index_step(&self.open, &self.running.shared.budget)? {}
-        loop {
-            let (start, end) = (self.start(), self.open.end());
-            let found = partition.get(key, end).map_err(failed)?;
-            // A record may have been synced meanwhile, for which compaction or a trim has removed the earlier ones.
-            let is_trimmed = found.is_none() && self.start() > start && self.open.end() > end;
-            if partition.cleaned_until() <= end && !is_trimmed {
-                return Ok(found);
-            }
-        }
-    }
-
     /// Deletes the records below the offset `before`, durably. Their disk space comes back in the background.
     ///
     /// # Errors
     /// [`Error::OutOfRange`] above [`Log::end`]; [`Error::Deleted`], [`Error::Closed`], [`Error::Io`].
     pub fn trim(&self, before: u64) -> Result<()> {
-        let (partition, end) = (&self.open.partition, self.end());
-        if before > end {
-            return Err(Error::OutOfRange { offset: before, start: self.start(), end });
-        }
-        self.running.shared.budget.check();
-        let trimmed = partition.set_log_start(Offset(before.cast_signed()));
-        trimmed.and_then(|()| partition.barrier()).map_err(|error| self.open.error(error))
+        trim(&self.open, &self.running.shared.budget, before)
     }
+
+    /// As [`Log::trim`], without blocking.
+    pub fn trim_async(&self, before: u64) -> Task<()> {
+        Task::start(self, move |log, budget| trim(log, budget, before))
+    }
+}
+
+fn trim(log: &OpenLog, budget: &Budget, before: u64) -> Result<()> {
+    if before > log.tail.end() {
+        return Err(log.out_of_range(before));
+    }
+    budget.check();
+    let trimmed = log.partition.set_log_start(Offset(before.cast_signed()));
+    trimmed.and_then(|()| log.partition.barrier()).map_err(|error| log.error(error))
 }

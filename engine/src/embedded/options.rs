@@ -1,5 +1,6 @@
 //! The options of an embedded store and of its logs.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use jangbu_wire::loss;
@@ -9,6 +10,7 @@ use crate::clock::millis;
 use crate::maintenance::disk::Sizing;
 use crate::maintenance::rules::cleaning::Policy;
 use crate::maintenance::rules::retention::Retention;
+use crate::maintenance::rules::scrub;
 use crate::options::Options;
 
 /// The memory for which [`Options::default`] is sized.
@@ -17,19 +19,25 @@ const MEMORY_BYTES_MIN: usize = 16 << 20;
 /// More brings no speed, and a longer recovery.
 const USED_MEMORY_BYTES_MAX: u64 = 4 << 30;
 const TOMBSTONE_RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// The default and the bounds are those of a broker.
+const ERASE_DEADLINE: Duration = Duration::from_hours(7 * 24);
+const ERASE_DEADLINES: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_hours(3650 * 24);
 /// Kafka's default.
 const DIRTY_RATIO_MIN: f64 = 0.5;
 /// The first byte of a log's stored options.
 const VERSION: u8 = 1;
 
 /// How a [`Store`](super::Store) is opened. These options are not stored.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct StoreOptions {
     memory_bytes: usize,
     disk_reserve_bytes: Option<u64>,
     direct_io: bool,
     accept_loss: bool,
+    erase_deadline: Duration,
+    scrub: scrub::Settings,
 }
 
 impl Default for StoreOptions {
@@ -39,6 +47,8 @@ impl Default for StoreOptions {
             disk_reserve_bytes: None,
             direct_io: true,
             accept_loss: false,
+            erase_deadline: ERASE_DEADLINE,
+            scrub: scrub::Settings::DEFAULT,
         }
     }
 }
@@ -75,7 +85,74 @@ impl StoreOptions {
         Self { accept_loss, ..self }
     }
 
+    /// The time after which records that were trimmed, deleted, expired or compacted away are in no file of the store, provided that
+    /// it is open meanwhile. A shorter one rewrites retained data more often. Default 7 days; from 1 s to 3,650 days.
+    ///
+    /// Once the deadline has passed, [`Store::close`](super::Store::close) waits for the erasure.
+    pub fn erase_deadline(self, erase_deadline: Duration) -> Self {
+        Self { erase_deadline, ..self }
+    }
+
+    /// The longest pause between two passes of the background scrub. A small store is scrubbed more often, down to once a minute.
+    /// Default 7 days; zero disables it.
+    pub fn scrub_interval(self, interval: Duration) -> Self {
+        Self { scrub: scrub::Settings { interval, ..self.scrub }, ..self }
+    }
+
+    /// The bytes per second that the background scrub reads at most. Default 16 MiB; zero disables it.
+    pub fn scrub_rate(self, rate: u64) -> Self {
+        Self { scrub: scrub::Settings { rate, ..self.scrub }, ..self }
+    }
+
+    /// See [`StoreOptions::memory_bytes`].
+    #[must_use]
+    pub fn get_memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// See [`StoreOptions::disk_reserve_bytes`]; `None` for the default.
+    #[must_use]
+    pub fn get_disk_reserve_bytes(&self) -> Option<u64> {
+        self.disk_reserve_bytes
+    }
+
+    /// See [`StoreOptions::direct_io`].
+    #[must_use]
+    pub fn get_direct_io(&self) -> bool {
+        self.direct_io
+    }
+
+    /// See [`StoreOptions::erase_deadline`].
+    #[must_use]
+    pub fn get_erase_deadline(&self) -> Duration {
+        self.erase_deadline
+    }
+
+    /// See [`StoreOptions::scrub_interval`].
+    #[must_use]
+    pub fn get_scrub_interval(&self) -> Duration {
+        self.scrub.interval
+    }
+
+    /// See [`StoreOptions::scrub_rate`].
+    #[must_use]
+    pub fn get_scrub_rate(&self) -> u64 {
+        self.scrub.rate
+    }
+
+    /// `None` if the background scrub is disabled.
+    pub(super) fn scrub(&self) -> Option<scrub::Settings> {
+        Some(self.scrub).filter(|it| it.rate > 0 && !it.interval.is_zero())
+    }
+
+    /// Validates all options, and returns the sizes that follow from them.
     pub(super) fn sizing(&self) -> Result<Sizing> {
+        if !ERASE_DEADLINES.contains(&self.erase_deadline) {
+            let given = self.erase_deadline;
+            return Err(Error::Invalid(format!(
+                "erase_deadline must be between 1 s and 3,650 days, not {given:?}"
+            )));
+        }
         if self.memory_bytes < MEMORY_BYTES_MIN {
             let given = self.memory_bytes;
             return Err(Error::Invalid(format!(
@@ -171,6 +248,42 @@ impl LogOptions {
     /// [`Store::log_with`](super::Store::log_with) fails with [`Error::WouldDelete`]. This option is not stored. Default false.
     pub fn accept_loss(self, accepts_loss: bool) -> Self {
         Self { accepts_loss, ..self }
+    }
+
+    /// See [`LogOptions::retention_time`]; `None` if there is no limit.
+    #[must_use]
+    pub fn get_retention_time(&self) -> Option<Duration> {
+        u64::try_from(self.retention.ms).ok().map(Duration::from_millis)
+    }
+
+    /// See [`LogOptions::retention_bytes`]; `None` if there is no limit.
+    #[must_use]
+    pub fn get_retention_bytes(&self) -> Option<u64> {
+        u64::try_from(self.retention.bytes).ok()
+    }
+
+    /// See [`LogOptions::compacted`].
+    #[must_use]
+    pub fn get_compacted(&self) -> bool {
+        self.is_compacted
+    }
+
+    /// See [`LogOptions::compaction_lag`].
+    #[must_use]
+    pub fn get_compaction_lag(&self) -> Duration {
+        Duration::from_millis(self.compaction_lag_ms.unsigned_abs())
+    }
+
+    /// See [`LogOptions::tombstone_retention`].
+    #[must_use]
+    pub fn get_tombstone_retention(&self) -> Duration {
+        Duration::from_millis(self.tombstone_retention_ms.unsigned_abs())
+    }
+
+    /// See [`LogOptions::compressed`].
+    #[must_use]
+    pub fn get_compressed(&self) -> bool {
+        self.is_compressed
     }
 
     /// Which records a log with these options keeps.

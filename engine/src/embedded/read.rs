@@ -1,26 +1,25 @@
-//! Iterates over the records of a log.
+//! Iterates over a range of a log's records, from either end.
+//!
+//! Invariant: a pass over the records ends at the synced end that the log had when the pass began.
 
-use std::borrow::Cow;
+mod backward;
+pub(super) mod forward;
 
-use bytes::Bytes;
+use std::ops::{Bound, Range};
 
+use self::backward::Backward;
+use self::forward::{Fetched, Forward};
 use super::error::{Error, Result};
 use super::log::Log;
 use super::record::Record;
-use crate::encoding::batch::{HEADER_BYTES, Header};
-use crate::encoding::entry::Entry;
-use crate::encoding::records::{self, codec};
-use crate::ids::Offset;
 
-/// The first read is small, for a caller that wants one record. Each further one is [`GROWTH`] times larger.
-const FIRST_READ_BYTES: usize = 4 << 10;
-const READ_BYTES_MAX: usize = 1 << 20;
-const GROWTH: usize = 16;
-
-/// The iterator of [`Log::read`].
+/// The iterator of [`Log::read`] and [`Log::range`]. Use [`Iterator::rev`] to read the newest records first.
 ///
-/// It returns `None` at the end of the log, and goes on if it is called again after more was synced. After an error it only returns
-/// `None`, so a loop that follows the log must end or start a new one. It holds about 1 MiB, or one append if that is larger.
+/// It returns `None` at the end that the log had at the first call, so a loop may append to the log that it reads. That of
+/// [`Log::read`] then goes on if it is called again, up to the end at that time, unless it was read backwards.
+///
+/// After an error it only returns `None`, so a loop that follows the log must end or start a new one. It holds about 1 MiB for each
+/// direction, or one append if that is larger.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -40,113 +39,95 @@ const GROWTH: usize = 16;
 #[must_use = "it reads nothing unless it is iterated"]
 pub struct Records {
     log: Log,
-    position: u64,
-    read_bytes: usize,
-    batches: std::vec::IntoIter<Entry>,
-    current: Option<Current>,
+    front: Forward,
+    back: Backward,
+    /// Where the current pass ends, once it has begun.
+    end: Option<u64>,
+    /// What bounds every pass. Without one, a pass that has ended is followed by another.
+    bound: Option<u64>,
+    /// Whether it still begins wherever the log starts.
+    is_from_start: bool,
     has_failed: bool,
-}
-
-/// The batch that is being decoded.
-#[derive(Debug)]
-struct Current {
-    header: Header,
-    body: Bytes,
-    decoded_bytes: usize,
-    end: u64,
-}
-
-impl Current {
-    fn of(batch: &Entry) -> Option<Self> {
-        let header = Header::parse_stored(&batch.payload).ok()?;
-        let body = match codec::decompress(header.codec(), &batch.payload[HEADER_BYTES..]).ok()? {
-            // It stands for offsets that a repair has skipped.
-            _ if header.is_control() => Bytes::new(),
-            Cow::Borrowed(_) => batch.payload.slice(HEADER_BYTES..),
-            Cow::Owned(plain) => plain.into(),
-        };
-        Some(Self { header, body, decoded_bytes: 0, end: batch.next_offset().0.unsigned_abs() })
-    }
-
-    /// The next record from the offset `from` on.
-    fn next(&mut self, from: u64) -> std::result::Result<Option<Record>, records::Malformed> {
-        while self.decoded_bytes < self.body.len() {
-            let (record, _) = records::Record::first(&self.body[self.decoded_bytes..])?;
-            self.decoded_bytes += record.bytes.len();
-            let offset =
-                self.header.base_offset.0.saturating_add(record.head.offset_delta).unsigned_abs();
-            if offset >= from {
-                let [key, value] =
-                    [record.key, record.value].map(|field| Some(self.body.slice_ref(field?)));
-                let timestamp_ms =
-                    self.header.base_timestamp.saturating_add(record.head.timestamp_delta);
-                return Ok(Some(Record { offset, timestamp_ms, key, value }));
-            }
-        }
-        Ok(None)
-    }
 }
 
 impl Records {
     pub(super) fn new(log: Log, position: u64) -> Self {
-        let batches = Vec::new().into_iter();
-        Self {
-            log,
-            position,
-            read_bytes: FIRST_READ_BYTES,
-            batches,
-            current: None,
-            has_failed: false,
-        }
+        let (front, back) = (Forward::new(position), Backward::default());
+        Self { log, front, back, end: None, bound: None, is_from_start: false, has_failed: false }
     }
 
-    /// The offset from which it continues. Keep it to resume later.
+    pub(super) fn within(log: Log, start: Bound<u64>, end: Bound<u64>) -> Self {
+        let position = match start {
+            Bound::Included(offset) => offset,
+            Bound::Excluded(offset) => offset.saturating_add(1),
+            Bound::Unbounded => log.start(),
+        };
+        let bound = match end {
+            Bound::Included(offset) => offset.saturating_add(1),
+            Bound::Excluded(offset) => offset,
+            Bound::Unbounded => u64::MAX,
+        };
+        let is_from_start = start == Bound::Unbounded;
+        Self { bound: Some(bound), is_from_start, ..Self::new(log, position) }
+    }
+
+    /// The offset from which it continues forwards. Keep it, with the [id](Log::id) of the log, to resume later.
     #[must_use]
     pub fn position(&self) -> u64 {
-        self.position
+        self.front.position
     }
 
-    fn advance(&mut self) -> Result<Option<Record>> {
-        let malformed = |at| Error::Damaged(format!("the record at offset {at} is malformed"));
-        loop {
-            if let Some(current) = &mut self.current {
-                if let Some(record) =
-                    current.next(self.position).map_err(|_| malformed(self.position))?
-                {
-                    self.position = record.offset + 1;
-                    return Ok(Some(record));
-                }
-                self.position = self.position.max(current.end);
-                self.current = None;
+    /// The offsets that the current pass has yet to cover, unless there are none.
+    fn remaining(&mut self) -> Result<Option<Range<u64>>> {
+        let (log, position) = (&self.log.open, self.front.position);
+        let end =
+            *self.end.get_or_insert_with(|| log.tail.end().min(self.bound.unwrap_or(u64::MAX)));
+        if position < end {
+            return Ok(Some(position..end));
+        }
+        log.check_live()?;
+        if position > log.tail.end() { Err(log.out_of_range(position)) } else { Ok(None) }
+    }
+
+    fn first(&mut self) -> Result<Option<Record>> {
+        while let Some(Range { start, end }) = self.remaining()? {
+            if let Some(record) = self.front.next(end)? {
+                self.is_from_start = false;
+                return Ok(Some(record));
             }
-            match self.batches.next() {
-                Some(batch) => {
-                    self.current =
-                        Some(Current::of(&batch).ok_or_else(|| malformed(self.position))?)
+            if self.front.position > start {
+                continue;
+            }
+            match Fetched::read(&self.log.open, start, self.front.read_bytes) {
+                Err(Error::OutOfRange { start, .. }) if self.is_from_start => {
+                    self.front.position = start;
                 }
-                None if self.fetch()? => {}
-                None => return Ok(None),
+                fetched => self.front.fill(fetched?, end),
             }
         }
+        self.end = self.bound.and(self.end);
+        Ok(None)
     }
 
-    /// Returns whether there are more batches.
-    fn fetch(&mut self) -> Result<bool> {
-        let (open, end) = (&self.log.open, self.log.open.end());
-        let Some(from) = i64::try_from(self.position).ok().map(Offset).filter(|from| *from <= end)
-        else {
-            let (start, end) = (self.log.start(), end.0.unsigned_abs());
-            return Err(Error::OutOfRange { offset: self.position, start, end });
+    fn last_remaining(&mut self) -> Result<Option<Record>> {
+        self.bound.get_or_insert(u64::MAX);
+        let Some(offsets) = self.remaining()? else { return Ok(None) };
+        let record = match self.back.next(&self.log.open, offsets.clone()) {
+            Err(Error::OutOfRange { .. }) if self.is_from_start => None,
+            record => record?,
         };
-        let read = open.partition.read(from, end, self.read_bytes);
-        let batches = read.map_err(|error| open.error_at(Some(self.position), error))?;
-        self.read_bytes = (self.read_bytes * GROWTH).min(READ_BYTES_MAX);
-        if batches.is_empty() {
-            // Compaction has removed whatever lay between.
-            self.position = end.0.unsigned_abs();
+        self.end = Some(record.as_ref().map_or(offsets.start, Record::offset));
+        Ok(record)
+    }
+
+    fn take_with(
+        &mut self,
+        take: fn(&mut Self) -> Result<Option<Record>>,
+    ) -> Option<Result<Record>> {
+        if self.has_failed {
+            return None;
         }
-        self.batches = batches.into_iter();
-        Ok(self.batches.len() > 0)
+        take(self).inspect_err(|_| self.has_failed = true).transpose()
     }
 }
 
@@ -154,9 +135,12 @@ impl Iterator for Records {
     type Item = Result<Record>;
 
     fn next(&mut self) -> Option<Result<Record>> {
-        if self.has_failed {
-            return None;
-        }
-        self.advance().inspect_err(|_| self.has_failed = true).transpose()
+        self.take_with(Self::first)
+    }
+}
+
+impl DoubleEndedIterator for Records {
+    fn next_back(&mut self) -> Option<Result<Record>> {
+        self.take_with(Self::last_remaining)
     }
 }

@@ -9,11 +9,12 @@ use super::error::{Error, Result};
 use crate::clock;
 use crate::encoding::batch::{HEADER_BYTES, Header};
 use crate::encoding::records::{self, Head, NO_HEADERS};
+use crate::encoding::table::KeyRecord;
 
-/// The most that the records of one append may take, with about ten bytes of overhead each.
+/// The most that the records of one append may take, over all its logs and with about ten bytes of overhead each.
 pub const BATCH_BYTES_MAX: usize = 64 << 20;
 
-/// A key or a value: a `String`, a `Vec<u8>`, or a reference to anything that holds bytes.
+/// A key, a value or the value of a header: a `String`, a `Vec<u8>`, or a reference to anything that holds bytes.
 #[derive(Debug, Clone)]
 pub struct Field<'a>(Cow<'a, [u8]>);
 
@@ -42,12 +43,13 @@ pub struct NewRecord<'a> {
     key: Option<Field<'a>>,
     value: Option<Field<'a>>,
     timestamp: Option<SystemTime>,
+    headers: Vec<(Cow<'a, str>, Field<'a>)>,
 }
 
 impl<'a> NewRecord<'a> {
     /// A record without a key.
     pub fn new(value: impl Into<Field<'a>>) -> Self {
-        Self { key: None, value: Some(value.into()), timestamp: None }
+        Self { key: None, value: Some(value.into()), timestamp: None, headers: Vec::new() }
     }
 
     /// A record that [`Log::get`](super::Log::get) finds by its key.
@@ -57,12 +59,29 @@ impl<'a> NewRecord<'a> {
 
     /// A record that says that `key` has no value any more.
     pub fn tombstone(key: impl Into<Field<'a>>) -> Self {
-        Self { key: Some(key.into()), value: None, timestamp: None }
+        Self { key: Some(key.into()), value: None, timestamp: None, headers: Vec::new() }
     }
 
     /// Sets its timestamp, which is otherwise the time of the append. It is stored in whole milliseconds, and retention goes by it.
     pub fn at(self, timestamp: SystemTime) -> Self {
         Self { timestamp: Some(timestamp), ..self }
+    }
+
+    /// Adds a header. Headers keep their order, and a name may repeat.
+    pub fn header(mut self, name: impl Into<Cow<'a, str>>, value: impl Into<Field<'a>>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Its headers as a batch holds them, in `buffer` if there are any.
+    fn encode_headers<'b>(&self, buffer: &'b mut Vec<u8>) -> &'b [u8] {
+        if self.headers.is_empty() {
+            return NO_HEADERS;
+        }
+        buffer.clear();
+        let headers = self.headers.iter().map(|(name, value)| (name.as_bytes(), Some(&*value.0)));
+        records::put_headers(buffer, headers);
+        buffer
     }
 }
 
@@ -79,12 +98,24 @@ pub struct Record {
     pub(super) timestamp_ms: i64,
     pub(super) key: Option<Bytes>,
     pub(super) value: Option<Bytes>,
+    pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
 impl Record {
+    pub(super) fn of(KeyRecord { key, offset, timestamp, value, headers }: KeyRecord) -> Self {
+        let offset = offset.0.unsigned_abs();
+        Self { offset, timestamp_ms: timestamp, key: Some(key), value, headers }
+    }
+
     /// Its position in the log.
     #[must_use]
     pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// The version that it gives its key, for [`Condition::version`](super::Condition::version). This is its offset.
+    #[must_use]
+    pub fn version(&self) -> u64 {
         self.offset
     }
 
@@ -112,6 +143,20 @@ impl Record {
     pub fn is_tombstone(&self) -> bool {
         self.value.is_none()
     }
+
+    /// The names and values of its headers, in order.
+    pub fn headers(&self) -> impl DoubleEndedIterator<Item = (&str, &[u8])> + ExactSizeIterator {
+        // An embedded store writes neither names that are not UTF-8 nor null values.
+        self.headers.iter().map(|(name, value)| {
+            (str::from_utf8(name).unwrap_or_default(), value.as_deref().unwrap_or_default())
+        })
+    }
+
+    /// The value of its last header with this name.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers().rfind(|(found, _)| *found == name).map(|(_, value)| value)
+    }
 }
 
 /// `None` before 1970.
@@ -120,19 +165,24 @@ pub(super) fn unix_ms(time: SystemTime) -> Option<i64> {
     Some(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
+pub(super) fn too_large() -> Error {
+    Error::Invalid("the records of one append exceed 64 MiB; split them".to_owned())
+}
+
 /// Records of one log that are stored together.
 #[derive(Debug)]
-pub(super) struct Batch {
+pub(super) struct Encoded {
     /// Begins with room for the header, unless it is empty.
     bytes: Vec<u8>,
     header: Header,
     pub(super) keyed_count: u32,
 }
 
-impl Batch {
+impl Encoded {
     pub(super) fn encode<'a>(all: impl Iterator<Item = NewRecord<'a>>) -> Result<Self> {
         let (now_ms, expected) = (clock::now_ms(), all.size_hint().0);
         let mut batch = Self { bytes: Vec::new(), header: Header::new(0, now_ms), keyed_count: 0 };
+        let mut buffer = Vec::new();
         for record in all {
             let timestamp = record.timestamp.map_or(Some(now_ms), unix_ms).ok_or_else(|| {
                 Error::Invalid("a record's timestamp must not be before 1970".to_owned())
@@ -143,17 +193,17 @@ impl Batch {
             let [key, value] =
                 [&record.key, &record.value].map(|field| field.as_ref().map(|it| &*it.0));
             let next = records::NewRecord { head: batch.next_head(timestamp), key, value };
-            let size = next.encoded_bytes(NO_HEADERS);
+            let headers = record.encode_headers(&mut buffer);
+            let size = next.encoded_bytes(headers);
             if batch.bytes.len().max(HEADER_BYTES) + size > BATCH_BYTES_MAX {
-                let problem = "the records of one append exceed 64 MiB; split them";
-                return Err(Error::Invalid(problem.to_owned()));
+                return Err(too_large());
             }
             if batch.count() == 0 {
                 let likely = (size + 4).saturating_mul(expected).min(1 << 20).max(size);
                 batch.bytes.reserve(HEADER_BYTES + likely);
                 batch.bytes.resize(HEADER_BYTES, 0);
             }
-            batch.put(&next);
+            batch.put(&next, headers);
         }
         Ok(batch)
     }
@@ -171,8 +221,8 @@ impl Batch {
         Head { timestamp_delta, offset_delta: self.header.record_count.into() }
     }
 
-    fn put(&mut self, record: &records::NewRecord<'_>) {
-        record.put_encoded(&mut self.bytes, NO_HEADERS);
+    fn put(&mut self, record: &records::NewRecord<'_>, headers: &[u8]) {
+        record.put_encoded(&mut self.bytes, headers);
         let header = &mut self.header;
         let timestamp = header.base_timestamp + record.head.timestamp_delta;
         header.max_timestamp = header.max_timestamp.max(timestamp);
@@ -181,12 +231,18 @@ impl Batch {
         self.keyed_count += u32::from(record.key.is_some());
     }
 
-    /// Adds the records of `other`. Neither may be empty.
-    pub(super) fn extend(&mut self, other: &Self) {
-        for record in records::each(&other.bytes[HEADER_BYTES..], other.header.record_count) {
-            let records::Record { head, key, value, .. } = record.expect("it was encoded here");
+    /// Adds the records of `other`.
+    pub(super) fn extend(&mut self, other: Self) {
+        if self.count() == 0 {
+            *self = other;
+            return;
+        }
+        let body = other.bytes.get(HEADER_BYTES..).unwrap_or_default();
+        for record in records::each(body, other.header.record_count) {
+            let records::Record { head, key, value, headers, .. } =
+                record.expect("it was encoded here");
             let head = self.next_head(other.header.base_timestamp + head.timestamp_delta);
-            self.put(&records::NewRecord { head, key, value });
+            self.put(&records::NewRecord { head, key, value }, headers);
         }
     }
 

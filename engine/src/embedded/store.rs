@@ -9,12 +9,14 @@ use std::thread::{self, JoinHandle, ThreadId};
 use jangbu_panics::sync::Mutex;
 
 use super::append::Queue;
-use super::catalog::Catalog;
+use super::batch::Batch;
+use super::catalog::{Catalog, OpenLog};
 use super::error::{Error, Result};
 use super::log::Log;
 use super::options::{LogOptions, StoreOptions};
 use super::park::Stop;
-use super::{reclaim, upkeep};
+use super::task::{self, Pool};
+use super::{backup, reclaim, scrub, upkeep};
 use crate::log::logs::Engine;
 use crate::maintenance::disk::{Ballast, Budget, Priority, volume};
 use crate::store::db::preflight;
@@ -26,11 +28,11 @@ pub fn is_store(dir: impl AsRef<Path>) -> bool {
     format::is_embedded(dir.as_ref())
 }
 
-/// The name of a file in `dir`, apart from those that file systems and tools add by themselves.
-fn other_file(dir: &Path) -> std::io::Result<Option<String>> {
+/// The name of a file in `dir`, apart from `own` and those that file systems and tools add by themselves.
+pub(super) fn other_file(dir: &Path, own: &str) -> std::io::Result<Option<String>> {
     for file in std::fs::read_dir(dir)? {
         let name = file?.file_name().to_string_lossy().into_owned();
-        if !name.starts_with('.') && name != "lost+found" && name != format::CREATING {
+        if !name.starts_with('.') && name != "lost+found" && name != own {
             return Ok(Some(name));
         }
     }
@@ -41,7 +43,7 @@ fn other_file(dir: &Path) -> std::io::Result<Option<String>> {
 ///
 /// It closes when the last `Store` and [`Log`] are dropped, which blocks as [`Store::close`] does.
 #[derive(Debug, Clone)]
-pub struct Store(Arc<Running>);
+pub struct Store(pub(super) Arc<Running>);
 
 /// What the handles and the threads share.
 #[derive(Debug)]
@@ -50,6 +52,8 @@ pub(super) struct Shared {
     pub(super) budget: Budget,
     pub(super) catalog: Catalog,
     pub(super) appends: Queue,
+    pub(super) tasks: Pool,
+    pub(super) options: StoreOptions,
     pub(super) stop: Stop,
     /// Held for the whole of closing.
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -86,8 +90,10 @@ impl Store {
         }
         std::fs::create_dir_all(dir).map_err(failed)?;
         let dir = stable_path(dir).map_err(failed)?;
+        backup::check_complete(&dir)?;
         if !is_store(&dir) {
-            let (is_broker, other) = (format::exists(&dir), other_file(&dir).map_err(failed)?);
+            let (is_broker, other) =
+                (format::exists(&dir), other_file(&dir, format::CREATING).map_err(failed)?);
             // Another process may have created the store since the first look.
             match other.filter(|_| !is_store(&dir)) {
                 Some(_) if is_broker => return Err(Error::BrokerDirectory(dir)),
@@ -118,15 +124,13 @@ impl Store {
             budget: Budget::new(dir, sizing, Some(engine.clone()), volume),
             engine,
             appends: Queue::default(),
+            tasks: Pool::default(),
+            options,
             stop: Stop::default(),
             threads: Mutex::default(),
         });
         let mut running = Running { thread_ids: shared.engine.handle.thread_ids.clone(), shared };
-        running
-            .spawn("store-append", |shared| shared.appends.run(&shared.budget))
-            .map_err(failed)?;
-        running.spawn("store-upkeep", upkeep::run).map_err(failed)?;
-        running.spawn("store-reclaim", reclaim::run).map_err(failed)?;
+        running.start_threads().map_err(failed)?;
         Ok(Self(Arc::new(running)))
     }
 
@@ -154,7 +158,26 @@ impl Store {
         let guarded = options.filter(|it| !it.accepts_loss);
         let check = |open| guarded.map_or(Ok(()), |options| handle(open).check_keeps(options));
         let stored = options.map(|it| it.accept_loss(false));
-        catalog.log(name, stored, budget, check).map(handle)
+        catalog.log(name, stored, budget, check).map(|open| self.hand_out(open))
+    }
+
+    /// The log with this name, if it exists. Nothing is created.
+    ///
+    /// # Errors
+    /// As [`Store::log`].
+    pub fn existing_log(&self, name: &str) -> Result<Option<Log>> {
+        Ok(self.0.shared.catalog.existing(name)?.map(|open| self.hand_out(open)))
+    }
+
+    /// Records that have expired while the store was closed are never seen. Only now, because the caller may have changed the options.
+    fn hand_out(&self, open: Arc<OpenLog>) -> Log {
+        open.first_use.call_once(|| reclaim::expire_now(&open, &self.0.shared.budget));
+        Log { open, running: Arc::clone(&self.0) }
+    }
+
+    /// Begins an atomic append to any of its logs.
+    pub fn batch(&self) -> Batch {
+        Batch::new(&self.0)
     }
 
     /// The names of all logs, sorted.
@@ -187,6 +210,22 @@ impl Store {
         appends.report()
     }
 
+    /// The options with which it was opened.
+    pub fn options(&self) -> StoreOptions {
+        self.0.shared.options.clone()
+    }
+
+    /// The space of its records and key indexes, on the disk and in write buffers, including what is deleted and not yet reclaimed.
+    /// The journal and the ballast do not count. May block on the disk.
+    ///
+    /// # Errors
+    /// [`Error::Closed`], [`Error::Io`].
+    pub fn size_bytes(&self) -> Result<u64> {
+        let engine = &self.0.shared.engine;
+        let space = engine.space().map_err(|error| Error::within(&engine.handle, error))?;
+        Ok(space.stored_bytes)
+    }
+
     /// The counters and latency histograms of the engine. No I/O.
     #[must_use]
     pub fn stats(&self) -> crate::metrics::stats::EngineStats {
@@ -194,6 +233,9 @@ impl Store {
     }
 
     /// Completes the queued appends, stops the threads and releases the directory. All handles then fail with [`Error::Closed`].
+    ///
+    /// First it applies retention, and spends up to about a second on compaction and on reclaiming disk space, so that these also
+    /// happen in a program that runs only briefly. It completes an erasure that is [overdue](StoreOptions::erase_deadline).
     ///
     /// # Errors
     /// [`Error::Io`] if a write or sync has failed; [`Error::Unawaited`] as for [`Store::flush`].
@@ -203,6 +245,14 @@ impl Store {
 }
 
 impl Running {
+    fn start_threads(&mut self) -> std::io::Result<()> {
+        self.spawn("store-append", |shared| shared.appends.run(&shared.engine, &shared.budget))?;
+        self.spawn("store-upkeep", upkeep::run)?;
+        self.spawn("store-reclaim", reclaim::run)?;
+        self.spawn("store-scrub", scrub::run)?;
+        (0..task::THREADS).try_for_each(|_| self.spawn("store-task", |it| it.tasks.run(&it.budget)))
+    }
+
     fn spawn(&mut self, name: &str, run: fn(&Shared)) -> std::io::Result<()> {
         let shared = Arc::clone(&self.shared);
         let thread = thread::Builder::new().name(name.to_owned()).spawn(move || run(&shared))?;
@@ -234,6 +284,7 @@ impl Drop for Running {
 impl Shared {
     fn close(&self) -> Result<()> {
         self.appends.close();
+        self.tasks.close();
         self.stop.set();
         let mut threads = self.threads.lock();
         if threads.drain(..).map(JoinHandle::join).filter(std::result::Result::is_err).count() > 0 {

@@ -1,5 +1,7 @@
 //! The synced end of a log, and those who wait for it to move.
 //!
+//! Invariant: whoever has seen one log's new end finds the new ends of all logs of that append.
+//!
 //! Bound: one waker for each [`Wait`] that exists.
 
 use std::collections::BTreeMap;
@@ -9,18 +11,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use jangbu_panics::sync::Mutex;
+use smallvec::SmallVec;
 
 use super::error::{Error, Result};
 
 #[derive(Debug)]
 pub(super) struct Tail {
-    end: AtomicU64,
     waits: AtomicU64,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    end: u64,
     /// By the awaited offset and the number of the wait.
     wakers: BTreeMap<(u64, u64), Waker>,
     /// Why the end will never move again.
@@ -29,22 +32,26 @@ struct State {
 
 impl Tail {
     pub(super) fn new(end: u64) -> Self {
-        Self { end: end.into(), waits: 0.into(), state: Mutex::default() }
+        Self { waits: 0.into(), state: Mutex::new(State { end, ..State::default() }) }
     }
 
     pub(super) fn end(&self) -> u64 {
-        self.end.load(Ordering::Acquire)
+        self.state.lock().end
     }
 
-    /// Everything below `end` is synced.
-    pub(super) fn advance(&self, end: u64) {
-        let before = self.end.fetch_max(end, Ordering::AcqRel);
-        debug_assert!(before < end, "appends complete in order");
-        let mut state = self.state.lock();
-        let later = state.wakers.split_off(&(end, 0));
-        let reached = std::mem::replace(&mut state.wakers, later);
-        drop(state);
-        reached.into_values().for_each(Waker::wake);
+    /// Moves each of the tails to its synced end, all in one step. They must be in the order of their logs' ids.
+    pub(super) fn advance<'a>(ends: impl Iterator<Item = (&'a Self, u64)>) {
+        let mut locked: SmallVec<[_; 2]> =
+            ends.map(|(tail, end)| (tail.state.lock(), end)).collect();
+        let mut reached = SmallVec::<[_; 2]>::new();
+        for (state, end) in &mut locked {
+            debug_assert!(state.end < *end, "appends complete in order");
+            state.end = *end;
+            let later = state.wakers.split_off(&(*end, 0));
+            reached.push(std::mem::replace(&mut state.wakers, later));
+        }
+        drop(locked);
+        reached.into_iter().flat_map(BTreeMap::into_values).for_each(Waker::wake);
     }
 
     /// Fails all waits for later records.
@@ -75,7 +82,7 @@ impl Future for Wait {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let waker = context.waker().clone();
         let mut state = self.tail.state.lock();
-        if self.tail.end() > self.key.0 {
+        if state.end > self.key.0 {
             return Poll::Ready(Ok(()));
         }
         if let Some(error) = &state.error {

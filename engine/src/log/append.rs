@@ -1,17 +1,48 @@
-//! Appends entries to a log.
+//! Appends entries to a log, or atomically to several.
 //!
 //! Entries are checked and copied before the log's lock is taken, and placed and queued within one acquisition of it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use smallvec::SmallVec;
+
 use super::PartitionLog;
+use super::logs::Engine;
 use crate::encoding::entry::NewEntry;
 use crate::error::{Error, Result};
-use crate::ids::Offset;
+use crate::ids::{Index, Offset};
 use crate::state::completion::{Completion, SyncListener};
 use crate::state::{Prepared, PreparedEntries};
 use crate::store::read_error::{WRITE_RETRY_MAX, retry};
+
+impl Engine {
+    /// Appends an entry to each of several logs, so that a crash keeps all or none. `listener` is called once, after the sync, with
+    /// the index of the last entry. There must be at least one log, in ascending order of ids.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::append`]. Then no log has changed, unless the engine is closed.
+    pub(crate) fn append_atomically<'a>(
+        &self,
+        entries: impl IntoIterator<Item = (&'a PartitionLog, NewEntry)>,
+        listener: Arc<dyn SyncListener>,
+    ) -> Result<()> {
+        let (mut logs, mut appends) = (SmallVec::<[_; 2]>::new(), SmallVec::<[_; 2]>::new());
+        let mut last = Index::default();
+        for (log, entry) in entries {
+            last = entry.index;
+            appends.push((&log.partition, log.prepare_entries([entry])?));
+            log.note_change();
+            logs.push(log);
+        }
+        let mut done = Some(Completion::Listener(listener, last));
+        while !self.handle.core.try_append_joined(&mut appends, &mut done)? {
+            // After a start, the totals are read from the disk.
+            logs.iter().try_for_each(|log| retry(WRITE_RETRY_MAX, || log.totals()).map(drop))?;
+        }
+        Ok(())
+    }
+}
 
 impl PartitionLog {
     /// Appends `entries`: assigns offsets, stamps base offset and leader epoch, and hands them to the

@@ -3,7 +3,6 @@
 //! Not here: opening and closing it (`engine.rs`).
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use rocksdb::{IteratorMode, PrefixRange, ReadOptions};
 
@@ -103,9 +102,7 @@ impl Engine {
     /// Does what belongs to no partition, durable on return; `bytes` of room have been taken for it.
     pub(crate) fn through_writer(&self, op: Op, bytes: usize) -> Result<()> {
         log::wait(|done| {
-            let (done, accepted) = (Some(Completion::Callback(done)), Instant::now());
-            let command =
-                Command { partition: None, seq: 0, op, bytes, done, accepted, relaxed: false };
+            let command = Command::of_node(op, bytes, Some(Completion::Callback(done)));
             self.handle.core.commands.push(command).map_err(|_| Error::Closed)
         })
     }

@@ -129,7 +129,8 @@ impl State {
         Ok(Change { op, seq, cached, freed: 0 })
     }
 
-    fn check_order(&self, entries: &[Prepared]) -> Result<(), String> {
+    /// Fails if [`State::append`] would refuse `entries`.
+    pub(crate) fn check_order(&self, entries: &[Prepared]) -> Result<(), String> {
         let mut next = self.next;
         let mut term = self.last.map_or(Term(0), |last| last.term);
         let mut end = self.end.0;

@@ -169,9 +169,17 @@ pub(crate) struct Command {
     pub(crate) accepted: Instant,
     /// Whether its log was relaxed then.
     pub(crate) relaxed: bool,
+    /// Whether the next command must be in the same write group, so that a crash keeps both or neither.
+    pub(crate) is_joined: bool,
 }
 
 impl Command {
+    /// A command that belongs to no partition.
+    pub(crate) fn of_node(op: Op, bytes: usize, done: Option<Completion>) -> Self {
+        let (partition, accepted) = (None, Instant::now());
+        Self { partition, seq: 0, op, bytes, done, accepted, relaxed: false, is_joined: false }
+    }
+
     /// Whether it may be answered before its sync: it appends nothing but batches outside transactions to a relaxed log.
     pub(crate) fn is_relaxed(&self) -> bool {
         let Op::Append { records, .. } = &self.op else { return false };

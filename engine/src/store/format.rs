@@ -19,7 +19,7 @@ const FIRST: u32 = 4;
 /// Added to the number of an embedded store. Releases that know no such stores then refuse it, instead of running a broker on it.
 const EMBEDDED_BASE: u32 = 1000;
 
-pub(super) const FILE: &str = "jangbu-format";
+pub(crate) const FILE: &str = "jangbu-format";
 const FILE_NEW: &str = "jangbu-format.new";
 const PREFIX: &str = "jangbu storage format ";
 
@@ -33,7 +33,7 @@ pub(crate) const EMBEDDED: &str = "jangbu-embedded";
 /// Exists from before the first other file of a new store until it has a watermark. Without it, any other file shows that there was a store.
 pub(crate) const CREATING: &str = "jangbu-creating";
 /// The names in a data directory that only a store which has been created has; see `engine/FORMAT.md`.
-const NAMES: [&str; 15] = [
+pub(crate) const NAMES: [&str; 15] = [
     FILE,
     EMBEDDED,
     GAPS,

@@ -41,7 +41,7 @@ use crate::store::direct_io::open_uncached;
 use crate::store::read_error::is_file_damage;
 use crate::store::read_gate::Place;
 
-const DIRECTORY: &str = "payloads";
+pub(crate) const DIRECTORY: &str = "payloads";
 /// The most that one request reads: a sync waits for it.
 const REQUEST_BYTES_MAX: usize = 512 << 10;
 /// Two batches are read together if no more than this lies between them.

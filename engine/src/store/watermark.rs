@@ -273,6 +273,13 @@ fn create(dir: &Path, mark: &Mark) -> io::Result<File> {
     Ok(file)
 }
 
+/// Gives a copy of a store its first mark; durable on return.
+pub(crate) fn write_first(dir: &Path, identity: &[u8], sequence: u64) -> io::Result<()> {
+    let mark =
+        Mark { generation: 0, sequence, at_ms: clock::unsigned_ms(), store: store_id(identity) };
+    create(dir, &mark).map(drop)
+}
+
 fn reopen(dir: &Path, mark: &Mark) -> io::Result<File> {
     let file = OpenOptions::new().write(true).open(path(dir))?;
     file.write_all_at(&[0; SLOT_BYTES], LATEST_AT)?;

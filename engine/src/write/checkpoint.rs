@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use jangbu_panics::sync::{Condvar, Mutex};
+use jangbu_panics::sync::{Condvar, Mutex, MutexGuard};
 
 use crate::error::{Error, Result};
 use crate::store::db::Db;
@@ -35,6 +35,11 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
+    /// No checkpoint runs, and so no segment is released, while the result lives. Take it before the database.
+    pub(crate) fn suspend(&self) -> MutexGuard<'_, ()> {
+        self.running.lock()
+    }
+
     pub(super) fn wake(&self) {
         *self.is_due.lock() = true;
         self.changed.notify_one();
@@ -125,6 +130,19 @@ fn begin(core: &Core, db: &Db, purpose: Purpose) -> Result<Option<Boundary>> {
         .and_then(|()| db.journal().roll().map_err(db.file_error("writing the journal")));
     let opened = rolled.inspect_err(|error| core.fail(error))?;
     opened.map(Some).map_err(db.file_error("starting a journal segment"))
+}
+
+/// Ends the journal's segment at a boundary between write groups, and returns it with what `look` finds while no group is logged. All
+/// before it is durable on return.
+pub(crate) fn cut<T>(core: &Core, db: &Db, look: impl FnOnce() -> T) -> Result<(Boundary, T)> {
+    let groups = core.groups.lock();
+    let rolled = db.journal().roll().map_err(db.file_error("writing the journal"));
+    let boundary = rolled.inspect_err(|error| core.fail(error))?;
+    let boundary = boundary.map_err(db.file_error("starting a journal segment"))?;
+    let found = look();
+    drop(groups);
+    sync::now(core, db)?;
+    apply::with(core, db).map(|()| (boundary, found))
 }
 
 /// Leaves the journal small. The engine's threads must have ended.

@@ -4,6 +4,7 @@
 //! - The first failure of a write or sync latches: from then on everything answers `Closed`.
 //! - RocksDB is dropped in `close`, when no thread and no read holds it any more.
 
+mod joined;
 mod reopen;
 mod sizes;
 
@@ -345,7 +346,8 @@ impl Core {
             (true, false) => Delay::Group { bytes },
         };
         let (done, accepted) = (done.take(), Instant::now());
-        let command = Command { partition, seq, op, bytes, done, accepted, relaxed };
+        let command =
+            Command { partition, seq, op, bytes, done, accepted, relaxed, is_joined: false };
         self.commands.push_with(command, delay).map_err(|_| Error::Closed)?;
         Ok(true)
     }

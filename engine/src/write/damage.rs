@@ -3,7 +3,6 @@
 //! Nothing here waits for the writer. The rows become durable with the next sync; what a crash forgets is found again.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use super::core::Core;
 use crate::encoding::keys::{self, BucketId};
@@ -16,11 +15,8 @@ use crate::store::repairs::INCIDENTS;
 
 impl Core {
     fn push_lazy(&self, op: Op) {
-        let accepted = Instant::now();
-        let command =
-            Command { partition: None, seq: 0, op, bytes: 0, done: None, accepted, relaxed: false };
         // A closed engine records nothing.
-        let _ = self.commands.push(command);
+        let _ = self.commands.push(Command::of_node(op, 0, None));
     }
 
     pub(crate) fn note_incident(&self, place: &str) {

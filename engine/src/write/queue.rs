@@ -125,11 +125,20 @@ impl<T> Queue<T> {
 
     /// The same with a delay.
     pub(crate) fn push_with(&self, item: T, delay: Delay) -> Result<(), T> {
+        self.push_all([item], delay).map_err(|[item]| item)
+    }
+
+    /// The same for several items, with no other between them. A thread that drains finds all of them or none.
+    pub(crate) fn push_all<I: IntoIterator<Item = T>>(
+        &self,
+        items: I,
+        delay: Delay,
+    ) -> Result<(), I> {
         let mut inner = self.inner.lock();
         if inner.closed {
-            return Err(item);
+            return Err(items);
         }
-        inner.items.push_back(item);
+        inner.items.extend(items);
         if let Delay::Plug { bytes } | Delay::Group { bytes } = delay {
             inner.delayed_bytes += bytes;
         }

@@ -8,6 +8,7 @@
 //!
 //! Invariants:
 //! - Commands reach RocksDB in the order they were queued, and are completed in that order.
+//! - Joined commands are in one write group, even beyond its bounds.
 //! - RocksDB has a command before it completes, except for relaxed appends and, if that is set, all appends.
 //! - After the first failure nothing more is written; what is queued is failed, and the last thread
 //!   to end calls `on_failure`, once.
@@ -234,14 +235,15 @@ impl Drop for End<'_> {
 
 fn next_group(core: &Core) -> Option<(Vec<Command>, Turn<'_, Command>)> {
     let (mut bytes, mut count) = (0, 0);
-    let mut alone = false;
+    let (mut alone, mut is_joined) = (false, false);
     let commands = core.commands.drain(|next| {
         let first = count == 0;
         let fits = first || !(alone || matches!(next.op, Op::Relocate(_)));
         alone = matches!(next.op, Op::Relocate(_));
         bytes += next.bytes;
         count += 1;
-        fits && (first || bytes <= GROUP_BYTES_MAX && count <= GROUP_COMMANDS_MAX)
+        let is_required = std::mem::replace(&mut is_joined, next.is_joined) || first;
+        fits && (is_required || bytes <= GROUP_BYTES_MAX && count <= GROUP_COMMANDS_MAX)
     });
     if let Some((commands, _)) = &commands {
         observe_wait(core, commands);
@@ -346,6 +348,10 @@ impl<'db> Writer<'db> {
         debug_assert!(
             !commands.iter().any(awaits_relocation),
             "a relocation takes effect before the next command of its log is written"
+        );
+        assert!(
+            commands.last().is_none_or(|last| !last.is_joined),
+            "joined commands are in one write group"
         );
         let arranged = placement::arrange(commands);
         self.place(&arranged);

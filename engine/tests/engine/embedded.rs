@@ -1,10 +1,17 @@
 //! The embedded store, through its public API alone.
 
+mod atomic;
+mod backup;
+mod model;
+mod reading;
+mod released;
+mod upkeep;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, mpsc};
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -35,6 +42,29 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "{what}");
         thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// An executor that has nothing but a thread.
+fn block_on<F: Future>(future: F) -> F::Output {
+    struct Unpark(thread::Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let (mut future, waker) =
+        (std::pin::pin!(future), Waker::from(Arc::new(Unpark(thread::current()))));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+fn assert_verifies(dir: &Path) {
+    let report = jangbu_engine::inspect::Store::open(dir).unwrap().verify(|_, _| ()).unwrap();
+    assert_eq!(report.problems, []);
 }
 
 fn record_bytes(dir: &Path) -> u64 {

@@ -3,6 +3,8 @@
 //!
 //! `JANGBU_DAMAGE_SEEDS=N` runs more seeds.
 
+mod atomic;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -19,6 +21,7 @@ use crate::fixture::{PowerCut, append, batch_entry, indexes, log, open, segments
 
 const SECTOR_BYTES: usize = 512;
 const SEGMENTS_MAX: u64 = 200;
+const SYNCING: &str = "model-journal-syncing";
 
 /// What the disk has of the journal for certain.
 #[derive(Default, Clone)]
@@ -44,7 +47,7 @@ fn read(path: &Path) -> (u64, Vec<u8>) {
     (path.metadata().unwrap().ino(), fs::read(path).unwrap())
 }
 
-/// Follows the syncs of the engine that has just been opened in `dir`.
+/// Follows the syncs of the engine that has just been opened in `dir`. Each passes the fail point [`SYNCING`] before it counts.
 fn watch(dir: &Path, omission: Option<Omission>) -> Arc<Mutex<Durable>> {
     let names = segments(dir);
     let contents = names.iter().map(|path| read(path)).collect();
@@ -52,6 +55,7 @@ fn watch(dir: &Path, omission: Option<Omission>) -> Arc<Mutex<Durable>> {
     for number in 0..SEGMENTS_MAX {
         let (durable, dir) = (Arc::clone(&durable), dir.to_owned());
         let synced = move || {
+            fail::eval(SYNCING, |_| ());
             let path = dir.join(format!("store/{number:06}.log"));
             let is_closed = segments(&dir).last() != Some(&path);
             if omission != Some(Omission::All)
@@ -93,7 +97,8 @@ fn after_power_failure(dir: &Path, durable: &Durable, rng: &mut impl Rng) -> tem
         let target = copy.path().join(path.strip_prefix(dir).unwrap());
         match durable.names.contains(&path) || rng.random_bool(kept) {
             true => fs::write(target, bytes).unwrap(),
-            false => fs::remove_file(target).unwrap(),
+            false if target.exists() => fs::remove_file(target).unwrap(),
+            false => {}
         }
     }
     copy

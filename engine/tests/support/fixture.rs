@@ -75,6 +75,7 @@ fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).into_iter().flatten().map(|file| file.unwrap()) {
         if file.file_type().unwrap().is_file()
+            && file.file_name() != "ballast"
             && let Err(error) = fs::copy(file.path(), to.join(file.file_name()))
         {
             // RocksDB deletes obsolete files in the background.

@@ -8,6 +8,8 @@
 //!
 //! Not here: what the rows are (`row.rs`).
 
+use std::ops::Range;
+
 use crate::encoding::batch::{HEADER_BYTES, Header};
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
 use crate::encoding::keys::{Area, behind};
@@ -57,6 +59,21 @@ impl PartitionLog {
     #[must_use]
     pub fn cleaned_until(&self) -> Offset {
         self.partition.state.lock().table.bound()
+    }
+
+    /// The offset up to which RocksDB has the log, and those of the later batches that lie within `offsets`. A lookup beyond that
+    /// offset waits for a sync; a caller that searches these batches itself does not. No I/O.
+    pub(crate) fn unwritten(&self, offsets: Range<Offset>) -> Result<(Offset, Vec<Entry>)> {
+        self.check_open()?;
+        let state = self.partition.live()?;
+        let Some(first) = state.tail.first_behind(state.written_seq) else {
+            return Ok((state.end, Vec::new()));
+        };
+        let from = state.tail.find(offsets.start.max(first.base_offset));
+        let entries = from.and_then(|index| state.tail.iter_from(index)).into_iter().flatten();
+        let entries = entries.take_while(|entry| entry.base_offset < offsets.end);
+        let batches = entries.filter(|entry| entry.kind == EntryKind::Batch);
+        Ok((first.base_offset, batches.cloned().collect()))
     }
 
     /// The newest record of `key` below `below` (exclusive; at most the high watermark), tombstones included. May read

@@ -34,6 +34,11 @@ const RETRY_PART: u64 = 16;
 const FOLLOW_UP_MS: u64 = 60_000;
 
 impl Engine {
+    /// Whether a cycle is in progress, which a restart would begin again.
+    pub(crate) fn is_erasing(&self) -> bool {
+        self.handle.core.reclamation.lock().erasure.is_some()
+    }
+
     /// The logs that must be purged, and up to where, before the erasure cycle in progress can continue. See [`Engine::reclaim`].
     #[must_use]
     pub fn erasable(&self) -> Vec<(PartitionId, Index)> {

@@ -51,7 +51,7 @@ impl Engine {
             self.write_filler((64 * files).clamp(16 << 10, 4 << 20))?;
             db.compact("default", None, None);
             if current()? != old {
-                // Deletions are never disabled, but this call searches the directory for obsolete files.
+                // Only a backup disables deletions, and never during reclamation. But this call searches the directory for obsolete files.
                 return db.raw().enable_file_deletions().map_err(failed("deleting obsolete files"));
             }
         }

@@ -79,7 +79,7 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     /// The path of its file.
-    pub(super) fn current(store: &Path) -> io::Result<PathBuf> {
+    pub(crate) fn current(store: &Path) -> io::Result<PathBuf> {
         Ok(store.join(fs::read_to_string(store.join("CURRENT"))?.trim_end()))
     }
 
@@ -158,7 +158,7 @@ impl Manifest {
     }
 
     /// The paths and sizes of the live SST files.
-    pub(super) fn table_files(&self) -> impl Iterator<Item = (PathBuf, u64)> {
+    pub(crate) fn table_files(&self) -> impl Iterator<Item = (PathBuf, u64)> {
         self.tables.iter().map(|(number, table)| (self.table_path(*number), table.bytes))
     }
 

@@ -21,11 +21,16 @@ const FAILED_COMPACTIONS_MAX: usize = 16;
 impl Core {
     /// The database, also while the engine is closing.
     pub(crate) fn database(&self) -> Option<Reading<'_>> {
-        if self.pausing.load(Ordering::Relaxed) > 0 {
+        if self.is_pausing() {
             drop(self.pause_gate.try_read_for(YIELD_MAX));
         }
         let guard = self.db.read();
         guard.is_some().then(|| Reading(guard))
+    }
+
+    /// Whether a thread waits for the reads in progress to end.
+    pub(crate) fn is_pausing(&self) -> bool {
+        self.pausing.load(Ordering::Relaxed) > 0
     }
 
     /// [`Db::reopen`] in a [pause](Core::pause).

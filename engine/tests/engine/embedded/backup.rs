@@ -1,0 +1,97 @@
+//! Backups of a store that is in use.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use jangbu_engine::embedded::{Error, Log, LogOptions, NewRecord, Store, StoreOptions};
+use proptest::prelude::Rng;
+
+use super::{assert_verifies, small_store};
+use crate::damage::rng;
+
+fn logs(store: &Store) -> [Log; 3] {
+    let all = LogOptions::new();
+    [("state", all.compacted(true)), ("outbox", all.retention_bytes(1 << 20)), ("events", all)]
+        .map(|(name, options)| store.log_with(name, options).unwrap())
+}
+
+#[test]
+fn a_backup_under_load_has_every_acknowledged_append_and_no_half_of_one() {
+    let home = tempfile::tempdir().unwrap();
+    let (store, is_done) = (small_store(&home.path().join("store")), AtomicBool::new(false));
+    let ([state, outbox, events], mut noise) = (logs(&store), vec![0; 100_000]);
+    rng(1).fill_bytes(&mut noise);
+    let write = |bytes: usize| {
+        while !is_done.load(Ordering::Relaxed) && events.end() < 20_000 {
+            let batch = store.batch().append(&state, [NewRecord::keyed(bytes.to_string(), "v")]);
+            batch
+                .append(&outbox, [&noise[..bytes]])
+                .append(&events, [&noise[..200]])
+                .commit()
+                .unwrap();
+        }
+    };
+    let backups = thread::scope(|scope| {
+        [10, 20, 3000, 100_000]
+            .into_iter()
+            .for_each(|bytes| drop(scope.spawn(move || write(bytes))));
+        let back_up = |number: u64| {
+            events.wait((events.end() + 100).min(19_999), super::FOREVER)?;
+            if number % 2 == 1 {
+                store.flush()?;
+            }
+            let (dir, acknowledged) = (home.path().join(format!("backups/{number}")), events.end());
+            store.backup(&dir).map(|()| (dir, acknowledged))
+        };
+        let backups: Result<Vec<_>, Error> = (0..5).map(back_up).collect();
+        is_done.store(true, Ordering::Relaxed);
+        backups.unwrap()
+    });
+    store.close().unwrap();
+    assert_verifies(&home.path().join("store"));
+    for (dir, acknowledged) in backups {
+        assert_verifies(&dir);
+        let copy = small_store(&dir);
+        let copied = logs(&copy);
+        let end = copied[0].end();
+        assert!(end >= acknowledged && copied.each_ref().map(Log::end) == [end; 3], "{copied:?}");
+        assert_eq!(copied.each_ref().map(Log::id), [state.id(), outbox.id(), events.id()]);
+        assert_eq!(copied[0].scan("").map(|it| it.unwrap().version()).max(), Some(end - 1));
+        assert!(copied[1].range(..).all(|record| noise.starts_with(record.unwrap().value())));
+        assert_eq!(copied[2].read(0).map(Result::unwrap).count() as u64, end);
+        assert_eq!((copy.scrub(), copied[2].append("later")), (Ok(()), Ok(end)));
+    }
+}
+
+#[test]
+fn a_backup_that_has_lost_the_end_of_its_journal_does_not_open() {
+    let home = tempfile::tempdir().unwrap();
+    let (store, backup) = (small_store(&home.path().join("store")), home.path().join("backup"));
+    store.log("events").unwrap().append("<last>").unwrap();
+    store.backup(&backup).unwrap();
+    let segment = crate::fixture::segments(&backup).pop().unwrap();
+    let bytes = std::fs::read(&segment).unwrap();
+    let end = bytes.windows(6).position(|found| found == b"<last>").unwrap();
+    std::fs::write(segment, &bytes[..end]).unwrap();
+    assert!(matches!(Store::open(&backup), Err(Error::Damaged(_))));
+}
+
+#[test]
+fn a_backup_overwrites_nothing_and_keeps_out_of_the_reserve() {
+    let home = tempfile::tempdir().unwrap();
+    let [dir, first, file] = ["store", "first", "file"].map(|name| home.path().join(name));
+    let store = small_store(&dir);
+    store.backup(&first).unwrap();
+    std::fs::write(&file, "").unwrap();
+    let before = crate::damage::files(&first);
+    for refused in
+        [&first, &file, &dir, &dir.join("payloads/new"), &home.path().to_owned(), &"".into()]
+    {
+        assert!(matches!(store.backup(refused), Err(Error::Invalid(_))), "{}", refused.display());
+    }
+    assert!(crate::damage::files(&first) == before && small_store(&first).logs().is_empty());
+    store.close().unwrap();
+    assert_eq!(store.backup(home.path().join("closed")), Err(Error::Closed));
+    let full = Store::open_with(&dir, StoreOptions::new().disk_reserve_bytes(1 << 60)).unwrap();
+    assert!(matches!(full.backup(home.path().join("full")), Err(Error::DiskFull(_))));
+}
