@@ -74,8 +74,8 @@ impl<'a> Checker<'a> {
     /// Only for the thread that appends. May read the disk.
     pub(super) fn check(&mut self, log: &OpenLog, condition: &Condition) -> Result<()> {
         log.check_live()?;
-        let conflict = match &condition.0 {
-            &Expected::End(expected) => {
+        let conflict = match condition.0 {
+            Expected::End(expected) => {
                 let actual = log.accepted_end();
                 (actual != expected).then(|| Conflict::End {
                     log: log.name.clone(),
@@ -83,7 +83,7 @@ impl<'a> Checker<'a> {
                     actual,
                 })
             }
-            &Expected::Version(ref key, expected) => {
+            Expected::Version(ref key, expected) => {
                 let actual = self.version(log, key)?;
                 (actual != expected).then(|| Conflict::Version {
                     log: log.name.clone(),

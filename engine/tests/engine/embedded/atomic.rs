@@ -18,7 +18,7 @@ fn increment(log: &Log, key: &str) {
         let unchanged = Condition::version(key, old.as_ref().map(Record::version));
         match log.append_if(unchanged, [NewRecord::keyed(key, &(count + 1).to_be_bytes())]) {
             Err(Error::Conflict(_)) => {}
-            result => return drop(result.unwrap()),
+            result => return result.map(drop).unwrap(),
         }
     }
 }
