@@ -40,7 +40,7 @@ REMOVED = {
     "OffsetCommitRequestPartition": (2, "CommitTimestamp", "int64", "1"),
 }
 # Versions that the client asks for beyond those in its table: consumers and links fetch by topic id.
-NEWEST = {"Fetch": 13}
+NEWEST = {"Fetch": 16}
 # The layout and the Rust type of each primitive.
 PRIMITIVES = {
     "bool": ("BOOLEAN", "bool"),

@@ -322,7 +322,10 @@ impl Client {
             .leader(topic, partition)
             .ok_or_else(|| Error::refused(offsets_of(place), ErrorCode::LeaderNotAvailable))?;
         let request = list_request(&[place], at.timestamp()).with_isolation_level(isolation.code());
-        let asking = async { self.cluster.connection(leader).await?.call(&request).await };
+        let asking = async {
+            let connection = self.cluster.connection(leader).await?;
+            connection.call(&self.cluster.with_epochs(request, &connection)).await
+        };
         let watched = std::iter::once((place, false));
         let answer = tokio::select! {
             biased;

@@ -5,14 +5,15 @@
 //! - No lock is held while waiting for the network.
 //!
 //! Not here: choosing a connection (`connections.rs`), coordinators (`route.rs`), brokers that lag (`lag.rs`) or are silent
-//! (`silence.rs`), and retries (`retry` in `client.rs`, and the producer's and consumer's loops).
+//! (`silence.rs`), leader epochs (`epochs.rs`), and retries (`retry` in `client.rs`, and the producer's and consumer's loops).
 
 mod connections;
+mod epochs;
 mod lag;
 mod route;
 mod silence;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 pub(crate) use self::connections::Dedicated;
+use self::epochs::Confirmation;
+pub(crate) use self::epochs::{EPOCH_WAIT, Hint, NO_EPOCH};
 use self::lag::Wanted;
 #[cfg(feature = "admin")]
 pub(crate) use self::route::Watched;
@@ -67,25 +70,6 @@ impl Topic {
     #[must_use]
     pub fn id(&self) -> Option<String> {
         (!self.id.is_nil()).then(|| self.id.to_string())
-    }
-
-    /// Keeps what is known of partitions that have had later leaders than a broker tells, or that it does not know: it may have been cut off
-    /// from the others.
-    fn keep_newer(&mut self, known: &Self) {
-        if self.id.is_nil() || self.id != known.id {
-            return;
-        }
-        let told = self.partitions.iter_mut().zip(&mut self.leader_epochs);
-        let newest = known.partitions.iter().zip(&known.leader_epochs);
-        for ((partition, epoch), (newer, newer_epoch)) in told.zip(newest) {
-            if *epoch < *newer_epoch {
-                partition.clone_from(newer);
-                *epoch = *newer_epoch;
-            }
-        }
-        let count = self.partitions.len();
-        self.partitions.extend(known.partitions.iter().skip(count).cloned());
-        self.leader_epochs.extend(known.leader_epochs.iter().skip(count));
     }
 }
 
@@ -168,11 +152,18 @@ struct State {
     names: HashMap<Uuid, Arc<str>>,
     /// The ids of the topics that this client deleted last, which a lagging broker may still list.
     deleted: VecDeque<Uuid>,
+    /// Since when every response about one of `topics` has had an older leader epoch than the cache.
+    outdated: BTreeMap<String, Instant>,
+    /// The last successful survey of each of `topics`.
+    confirmed: HashMap<String, Confirmation>,
+    /// Counts the changes of `topics` and `addresses`.
+    version: u64,
 }
 
 impl State {
     /// Takes new addresses, and closes connections whose address now belongs to another broker.
     fn learn_addresses(&mut self, addresses: HashMap<BrokerId, String>) {
+        self.version += u64::from(self.addresses != addresses);
         self.addresses = addresses;
         let mut connections = std::mem::take(&mut self.connections);
         connections.retain(|broker, connection| self.may_be_at(*broker, connection));
@@ -197,14 +188,24 @@ impl State {
     }
 
     fn learn(&mut self, mut topic: Topic) {
-        if let Some(known) = self.topics.get(&topic.name) {
-            topic.keep_newer(known);
+        let known = self.topics.get(&topic.name).cloned();
+        let same = known.as_ref().filter(|known| known.id == topic.id && !known.id.is_nil());
+        if same.is_some_and(|known| topic.keep_newer(known)) {
+            self.outdated.entry(topic.name.clone()).or_insert_with(Instant::now);
+        } else {
+            self.outdated.remove(&topic.name);
         }
-        self.forget(&topic.name);
+        self.learned.insert(topic.name.clone(), Instant::now());
+        if known.as_deref() == Some(&topic) {
+            return;
+        }
+        if let Some(known) = known {
+            self.names.remove(&known.id);
+        }
         if !topic.id.is_nil() {
             self.names.insert(topic.id, Arc::from(topic.name.as_str()));
         }
-        self.learned.insert(topic.name.clone(), Instant::now());
+        self.version += 1;
         self.topics.insert(topic.name.clone(), Arc::new(topic));
     }
 
@@ -212,6 +213,9 @@ impl State {
         if let Some(known) = self.topics.remove(name) {
             self.names.remove(&known.id);
             self.learned.remove(name);
+            self.outdated.remove(name);
+            self.confirmed.remove(name);
+            self.version += 1;
         }
     }
 }
@@ -327,7 +331,9 @@ impl Cluster {
             if let Scope::OrCreate(topic) | Scope::Existing(topic) = scope {
                 response = self.verify(response, &asked, Wanted { topic, partitions }).await;
             }
-            self.remember(response, scope)
+            let remembered = self.remember(response, scope);
+            self.check_for_rollback().await;
+            remembered
         })
     }
 
@@ -350,12 +356,11 @@ impl Cluster {
 
     fn remember(&self, answer: MetadataResponse, scope: Scope<'_>) -> Result<()> {
         let mut state = self.state();
-        let addresses = answer
+        let mut addresses: HashMap<_, _> = answer
             .brokers
             .iter()
             .map(|broker| (BrokerId(broker.node_id.0), format_address(&broker.host, broker.port)))
             .collect();
-        state.learn_addresses(addresses);
         state.controller = Some(BrokerId(answer.controller_id.0));
         let (mut outcome, mut told) = (Ok(()), HashSet::new());
         for topic in answer.topics {
@@ -369,6 +374,8 @@ impl Cluster {
                 }
             }
         }
+        state.keep_newer_leaders(&mut addresses);
+        state.learn_addresses(addresses);
         if matches!(scope, Scope::All) {
             let gone = state.topics.keys().filter(|name| !told.contains(*name)).cloned();
             for name in gone.collect::<Vec<_>>() {

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use tokio::sync::{mpsc, oneshot};
@@ -306,6 +306,12 @@ impl Connection {
     /// Whether the broker knows this version of a request.
     pub(crate) fn supports<R: Api>(&self, version: i16) -> bool {
         self.versions.get(&R::KEY).is_some_and(|(low, high)| (*low..=*high).contains(&version))
+    }
+
+    /// Whether the broker's leader epochs may be sent back. Before Metadata 9 (Kafka 2.4), they can be stale during a
+    /// reassignment, and the Java client ignores them too.
+    pub(crate) fn has_reliable_epochs(&self) -> bool {
+        self.version::<MetadataRequest>().is_ok_and(|version| version >= 9)
     }
 
     /// Whether the broker knows a request's version 0, the only one of jangbu's own.

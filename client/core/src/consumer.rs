@@ -34,6 +34,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use tokio::task::JoinSet;
 
+use crate::cluster::NO_EPOCH;
 use crate::config::LONGEST;
 use crate::{Client, Error, Position, Received, Result};
 
@@ -60,9 +61,6 @@ pub use streams::{PartitionStream, PartitionStreams};
 
 /// Bytes of batches after which [`Consumer::poll`] decompresses no further one.
 const POLL_BYTES: usize = 1 << 20;
-
-/// A leader epoch that is not known.
-const NO_EPOCH: i32 = -1;
 
 /// One wait of those that have no end.
 const LONG: Duration = Duration::from_secs(3600);
@@ -339,7 +337,6 @@ impl Consumer {
                 done.map_err(|error| Error::Invalid(format!("consumer task failed: {error}")))?
             }
         };
-        self.fetcher.wake();
         match done {
             Event::Fetched(answer) => self.fetched(answer),
             Event::Found { place, at, result } => self.found(&place, at, result),

@@ -46,6 +46,7 @@ mod compression;
 mod config;
 mod connection;
 mod consumer;
+mod deadline;
 mod error;
 #[cfg(test)]
 mod faults;

@@ -22,6 +22,11 @@ impl<T: Send + 'static> Task<T> {
     pub(crate) fn spawn(work: impl Future<Output = Result<T>> + Send + 'static) -> Self {
         Self(tokio::spawn(work.in_current_span()))
     }
+
+    /// Whether it has ended, also by the shutdown of its runtime.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.0.is_finished()
+    }
 }
 
 impl<T> Future for Task<T> {

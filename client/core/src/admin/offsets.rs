@@ -257,7 +257,7 @@ impl Client {
         for (leader, wanted) in by_leader {
             let connection = self.cluster().connection(leader).await?;
             let request = list_request(&wanted, at).with_isolation_level(isolation.code());
-            let answer = connection.call(&request).await?;
+            let answer = connection.call(&self.cluster().with_epochs(request, &connection)).await?;
             for topic in &answer.topics {
                 for partition in &topic.partitions {
                     let at = TopicPartition::new(topic.name.to_string(), partition.partition_index);

@@ -97,7 +97,7 @@ pub(crate) static PRODUCE: Response = Response { flexible: 9, tagged_header: tru
         field("rack", NullableString).since(10),
     ])))).since(10) },
 ] } };
-pub(crate) static FETCH: Response = Response { flexible: 12, tagged_header: true, body: layout(&[
+pub(crate) static FETCH: Response = Response { flexible: 12, tagged_header: true, body: Layout { fields: &[
     field("throttle_time_ms", INT32).since(1),
     field("error_code", INT16).since(7),
     field("session_id", INT32).since(7),
@@ -131,7 +131,14 @@ pub(crate) static FETCH: Response = Response { flexible: 12, tagged_header: true
             ]))).since(12) },
         ] }))),
     ])))),
-]) };
+], tagged: &[
+    Tagged { tag: 0, field: field("node_endpoints", Array(&Struct(&layout(&[
+        field("node_id", INT32).since(16),
+        field("host", String).since(16),
+        field("port", INT32).since(16),
+        field("rack", NullableString).since(16),
+    ])))).since(16) },
+] } };
 pub(crate) static LIST_OFFSETS: Response = Response { flexible: 6, tagged_header: true, body: layout(&[
     field("throttle_time_ms", INT32).since(2),
     field("topics", Array(&Struct(&layout(&[

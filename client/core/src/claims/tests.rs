@@ -76,7 +76,7 @@ fn every() -> Vec<(Case, i16)> {
         case::<SaslHandshakeRequest>,
         case::<SaslAuthenticateRequest>,
         case::<ProduceRequest>,
-        || Case { versions: 4..=13, ..case::<FetchRequest>() },
+        || Case { versions: 4..=16, ..case::<FetchRequest>() },
         case::<kafka_protocol::messages::OffsetForLeaderEpochRequest>,
         case::<ListOffsetsRequest>,
         case::<InitProducerIdRequest>,

@@ -67,7 +67,7 @@ impl Consumer {
         assigned.paused = paused;
         assigned.tracker.lock().is_paused = paused;
         self.buffer(place, batches);
-        self.fetcher.wake();
+        self.fetcher.touch(place);
     }
 
     /// Takes the first batch off the buffer, and moves the position past it.
@@ -115,7 +115,7 @@ impl Consumer {
     /// Drops a partition's buffered batches and its error. The next fetch is at its position.
     pub(super) fn forget(&mut self, place: &TopicPartition) {
         self.errors.remove(place);
-        self.fetcher.wake();
+        self.fetcher.touch(place);
         self.sync_position();
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         assigned.has_reported_error = false;

@@ -1,176 +1,167 @@
-//! Decides what to fetch: all assigned partitions, from all leaders at once, until enough is buffered.
+//! Keeps fetching all assigned partitions, from all leaders at once, until enough is buffered.
 //!
-//! Invariant: at most one Fetch per broker is in flight, and at most one per partition whose response counts.
+//! Invariants:
+//! - At most one Fetch per broker is in flight.
+//! - Whoever changes a partition's state calls [`Fetcher::touch`]. Only such partitions are planned again, and all of them when
+//!   the metadata changes, so the cost of a round does not depend on the idle ones.
 //!
-//! Not here: the request and its response (`fetch/request.rs`), and what follows from that (`fetch/results.rs`).
+//! Not here: one partition's next step (`fetch/plan.rs`), sessions (`fetch/session.rs`), the request and its response
+//! (`fetch/request.rs`), and what follows from that (`fetch/results.rs`).
 
+mod agenda;
+mod plan;
 mod request;
 mod results;
+mod session;
+mod sources;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tracing::Instrument;
-use uuid::Uuid;
 
+use self::agenda::Agenda;
+use self::request::Fetch;
 pub(super) use self::request::Fetched;
-use self::request::{Asked, Fetch};
-use super::{Assigned, Consumer, Event, Reason, Start, TopicPartition};
-use crate::cluster::{BrokerId, Cluster, Dedicated, Scope, Topic};
+use self::sources::{Channel, Sources};
+use super::{Consumer, Event, Start, TopicPartition};
+use crate::cluster::{BrokerId, Cluster, EPOCH_WAIT, Scope, Topic};
+use crate::task::Task;
 use crate::{Client, Isolation, Position, Result, logging};
 
 /// How long a broker may hold a Fetch that leaves out a partition whose stream is full, and may soon need more.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
-/// The backoff doubles only this often while a partition has no leader, because it adds to the time of a failover.
-const LEADERLESS_FAILURES_MAX: u32 = 3;
 
 /// The state of a consumer's fetches.
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
-    /// The connections that have no Fetch in flight.
-    connections: HashMap<BrokerId, Dedicated>,
-    busy: HashSet<BrokerId>,
-    stale: HashSet<Arc<str>>,
+    agenda: Agenda,
+    sources: Sources,
+    /// Partitions whose stream is missing or full, with the broker that has more of them. They are planned in every round.
+    backlogged: BTreeMap<TopicPartition, Option<BrokerId>>,
+    /// Of the metadata with which the partitions were planned.
+    metadata_version: u64,
+    stale: BTreeSet<Arc<str>>,
+    /// Those of the stale topics about which several brokers are to be asked.
+    doubted: HashSet<Arc<str>>,
     refreshing: HashSet<Arc<str>>,
-    turn: usize,
-    /// What the last [`Consumer::drive`] found, unless something has changed since.
-    settled: Option<Round>,
+    /// When a wait for current metadata was last logged.
+    warned: Option<tokio::time::Instant>,
+    /// Set by the first round.
+    started: Option<Started>,
+}
+
+#[derive(Debug)]
+struct Started {
+    cluster: Arc<Cluster>,
+    /// It ends only with the runtime, and so with the requests in flight.
+    sentinel: Task<()>,
+    /// When the last routine survey began, or else the first round.
+    surveyed: tokio::time::Instant,
+    survey: Option<Task<()>>,
 }
 
 impl Fetcher {
-    /// Makes the next [`Consumer::drive`] look at every partition.
+    /// Makes the next [`Consumer::drive`] plan every partition.
     pub(super) fn wake(&mut self) {
-        self.settled = None;
+        self.agenda.add_all();
+    }
+
+    /// Makes the next [`Consumer::drive`] plan this partition, which may no longer be assigned.
+    pub(super) fn touch(&mut self, place: &TopicPartition) {
+        self.agenda.add(place);
+    }
+
+    /// Closes the fetch sessions, within a second. Nothing is fetched afterwards.
+    pub(super) fn close(&mut self) -> impl Future<Output = ()> + use<> {
+        let (sources, started) = (std::mem::take(&mut self.sources), self.started.take());
+        async move {
+            if let Some(Started { cluster, .. }) = started {
+                sources.close(cluster).await;
+            }
+        }
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Round {
-    is_full: bool,
-    wake: Option<Instant>,
-}
-
-impl Round {
-    fn wake_at(&mut self, at: Instant) {
-        self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        if self.sources.has_sessions()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(self.close());
+        }
     }
 }
 
-/// What the next requests ask for.
-#[derive(Default)]
-struct Plan {
-    asks: HashMap<BrokerId, Vec<Asked>>,
-    /// Brokers with a partition whose stream is full.
-    backlogged: HashSet<BrokerId>,
-    /// Partitions whose topic has been deleted and created again.
-    recreated: Vec<TopicPartition>,
+/// All partitions of a topic, as a range of keys.
+fn of_topic(topic: &Arc<str>) -> RangeInclusive<TopicPartition> {
+    let place = |partition| TopicPartition::new(Arc::clone(topic), partition);
+    place(i32::MIN)..=place(i32::MAX)
 }
 
 impl Consumer {
     /// Starts whatever can be started. Returns when to come back if nothing happens before.
     pub(super) fn drive(&mut self, now: Instant) -> Option<Instant> {
+        if self.fetcher.started.as_ref().is_none_or(|started| started.sentinel.is_finished()) {
+            self.start_fetching();
+        }
+        self.plan_due(now);
         // Waiting for room avoids a small Fetch after each batch that the application takes.
         let limit = self.config.prefetch_bytes_max;
         let room = usize::try_from(self.config.bytes_max).unwrap_or(0).min(limit / 2);
         let is_full = self.buffer.ready_bytes >= (limit - room).max(1);
-        if let Some(last) = self.fetcher.settled
-            && last.is_full == is_full
-            && last.wake.is_none_or(|wake| wake > now)
-        {
-            return last.wake;
-        }
-        let mut round = Round { is_full, wake: None };
-        let plan = self.plan(now, &mut round);
-        for (broker, asked) in plan.asks {
-            self.ask(broker, asked, plan.backlogged.contains(&broker));
-        }
-        for place in &plan.recreated {
-            self.recreated(place);
-            round.wake_at(now);
+        while !is_full && let Some((broker, channel)) = self.fetcher.sources.take_ready() {
+            self.ask(broker, channel);
+            self.survey_if_aged();
         }
         self.refresh_stale();
-        self.fetcher.settled = Some(round);
-        round.wake
+        self.fetcher.agenda.next(now)
     }
 
-    fn plan(&mut self, now: Instant, round: &mut Round) -> Plan {
-        let (mut plan, cluster) = (Plan::default(), self.client.cluster());
-        let share = self.config.prefetch_bytes_max / self.assigned.len().max(1);
-        let mut topic = None::<Arc<Topic>>;
-        for (place, assigned) in &mut self.assigned {
-            if let Some(at) = assigned.not_before.filter(|at| *at > now) {
-                round.wake_at(at);
-                continue;
-            }
-            if let Start::LookUp(at) = assigned.start {
-                assigned.start = Start::LookingUp(at);
-                let (client, isolation) = (self.client.clone(), self.config.isolation);
-                let wants_new = assigned.reason == Reason::NewRecords;
-                self.tasks.spawn(look_up(client, place.clone(), at, isolation, wants_new));
-            }
-            let is_idle = assigned.start == Start::At && assigned.in_flight.is_none();
-            if !is_idle || round.is_full || assigned.paused {
-                continue;
-            }
-            if topic.as_ref().is_none_or(|topic| *topic.name != *place.topic) {
-                topic = cluster.cached(&place.topic);
-            }
-            let current_id = topic.as_ref().map_or(Uuid::nil(), |topic| topic.id);
-            if assigned.is_id_refused && ![Uuid::nil(), assigned.topic_id].contains(&current_id) {
-                plan.recreated.push(place.clone());
-                continue;
-            }
-            let Some(broker) = assigned.source(cluster, topic.as_deref(), place, now) else {
-                self.fetcher.stale.insert(Arc::clone(&place.topic));
-                assigned.tracker.lock().stalled_since.get_or_insert(now);
-                assigned.failures = (assigned.failures + 1).min(LEADERLESS_FAILURES_MAX);
-                round.wake_at(
-                    *assigned.not_before.insert(now + cluster.config.backoff(assigned.failures)),
-                );
-                continue;
-            };
-            if self.fetcher.busy.contains(&broker) {
-                continue;
-            }
-            if self.is_split && !assigned.inlet.as_ref().is_some_and(|inlet| inlet.has_room(share))
-            {
-                plan.backlogged.insert(broker);
-            } else if self.is_tracking && assigned.tracker.lock().is_full() {
-                logging::warn!(%place, "fetching is suspended: too many records are not marked as processed");
-                round.wake_at(*assigned.not_before.insert(now + cluster.config.backoff_max));
-            } else {
-                assigned.in_flight = Some(assigned.next);
-                plan.asks.entry(broker).or_default().push(Asked {
-                    place: place.clone(),
-                    topic_id: if assigned.topic_id.is_nil() {
-                        current_id
-                    } else {
-                        assigned.topic_id
-                    },
-                    offset: assigned.next,
-                    last_epoch: assigned.last_epoch,
-                    gaps_until: assigned.gaps_until,
-                    is_follower: assigned.follower.is_some(),
-                });
+    /// Begins on the current runtime. The requests of an earlier one, which has shut down, will never end.
+    fn start_fetching(&mut self) {
+        let cluster = Arc::clone(self.client.cluster());
+        let sentinel = Task::spawn(std::future::pending());
+        let surveyed = tokio::time::Instant::now();
+        self.fetcher.started = Some(Started { cluster, sentinel, surveyed, survey: None });
+        self.fetcher.sources = Sources::default();
+        self.fetcher.refreshing.clear();
+        self.fetcher.wake();
+        for assigned in self.assigned.values_mut() {
+            if let Start::LookingUp(at) = assigned.start {
+                assigned.start = Start::LookUp(at);
             }
         }
-        plan
     }
 
-    fn ask(&mut self, broker: BrokerId, mut asked: Vec<Asked>, is_backlogged: bool) {
-        // Brokers fill their response in the order asked, so the order must vary.
-        self.fetcher.turn = self.fetcher.turn.wrapping_add(1);
-        let turns = self.fetcher.turn % asked.len();
-        asked.rotate_left(turns);
+    fn plan_due(&mut self, now: Instant) {
+        let (fetcher, version) = (&mut self.fetcher, self.client.cluster().metadata_version());
+        if std::mem::replace(&mut fetcher.metadata_version, version) != version {
+            fetcher.wake();
+        }
+        std::mem::take(&mut fetcher.backlogged).keys().for_each(|place| fetcher.touch(place));
+        let mut topic = None::<Arc<Topic>>;
+        for place in fetcher.agenda.take(now, self.assigned.keys()) {
+            if topic.as_ref().is_none_or(|topic| *topic.name != *place.topic) {
+                topic = self.client.cluster().cached(&place.topic);
+            }
+            let target = self.plan(&place, topic.as_deref(), now);
+            self.fetcher.sources.set(place, target);
+        }
+    }
+
+    fn ask(&mut self, broker: BrokerId, channel: Box<Channel>) {
         let config = &self.config;
+        let is_backlogged = self.fetcher.backlogged.values().any(|source| *source == Some(broker));
         let room = config.prefetch_bytes_max.saturating_sub(self.buffer.ready_bytes).max(1);
-        let span = logging::debug_span!("fetch", broker = broker.0, partitions = asked.len());
+        let partitions = channel.session.len();
+        let span = logging::debug_span!("fetch", broker = broker.0, partitions);
         let fetch = Fetch {
             broker,
-            asked,
             wait: if is_backlogged { config.wait_max.min(CATCH_UP_WAIT) } else { config.wait_max },
             bytes_min: config.bytes_min,
             bytes_max: config.bytes_max.min(i32::try_from(room).unwrap_or(i32::MAX)),
@@ -178,11 +169,25 @@ impl Consumer {
             isolation: config.isolation,
             rack: config.rack.clone().unwrap_or_default(),
         };
-        self.fetcher.busy.insert(broker);
-        let connection = self.fetcher.connections.remove(&broker);
         let cluster = Arc::clone(self.client.cluster());
-        let fetching = async move { Event::Fetched(fetch.run(&cluster, connection).await) };
+        let fetching = async move { Event::Fetched(fetch.run(&cluster, channel).await) };
         self.tasks.spawn(fetching.instrument(span));
+    }
+
+    /// Checks the leaders every `metadata_age_max`. A deposed one gives no error; it only has no new records.
+    fn survey_if_aged(&mut self) {
+        let Some(started) = &mut self.fetcher.started else { return };
+        if started.surveyed.elapsed() < started.cluster.config.metadata_age_max.max(EPOCH_WAIT) {
+            return;
+        }
+        let mut topics: Vec<_> = self.assigned.keys().map(|it| Arc::clone(&it.topic)).collect();
+        topics.dedup();
+        let cluster = Arc::clone(&started.cluster);
+        started.surveyed = tokio::time::Instant::now();
+        started.survey = Some(Task::spawn(async move {
+            cluster.survey(&topics).await;
+            Ok(())
+        }));
     }
 
     /// Refreshes the metadata of topics that had errors, and checks that the application's own partitions exist.
@@ -191,13 +196,16 @@ impl Consumer {
             if !self.fetcher.refreshing.insert(Arc::clone(&topic)) {
                 continue;
             }
-            let of_topic = self.assigned.keys().filter(|place| place.topic == topic);
-            let mut numbers = of_topic.map(|place| place.partition);
+            let is_doubted = self.fetcher.doubted.remove(&topic);
+            let mut numbers = self.assigned.range(of_topic(&topic)).map(|(it, _)| it.partition);
             let extremes = [numbers.next(), numbers.next_back()].into_iter().flatten();
             let checked: Vec<_> = extremes.filter(|_| !self.is_subscribed()).collect();
             let cluster = Arc::clone(self.client.cluster());
             self.tasks.spawn(async move {
                 let mut result = cluster.refresh(Scope::Existing(&topic)).await;
+                if is_doubted && result.is_ok() {
+                    cluster.survey(std::slice::from_ref(&topic)).await;
+                }
                 for partition in checked {
                     if result.is_ok() {
                         result = cluster.topic_with(&topic, partition).await.map(drop);
@@ -242,20 +250,4 @@ pub(super) async fn new_since(
         return Ok(end);
     }
     Ok(client.offset_for(place, at, isolation).await?.min(end))
-}
-
-impl Assigned {
-    /// The broker to be read: a follower that the leader named, or the leader.
-    fn source(
-        &mut self,
-        cluster: &Cluster,
-        topic: Option<&Topic>,
-        place: &TopicPartition,
-        now: Instant,
-    ) -> Option<BrokerId> {
-        self.follower =
-            self.follower.filter(|(broker, until)| *until > now && cluster.lists(*broker));
-        let follower = self.follower.map(|(broker, _)| broker);
-        follower.or_else(|| topic?.partitions.get(usize::try_from(place.partition).ok()?)?.leader)
-    }
 }

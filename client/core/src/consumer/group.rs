@@ -310,6 +310,7 @@ impl Consumer {
     /// Those of the commit, and [`Error::Timeout`] if it or a listener has not ended in time. The group is left all the same.
     pub async fn close(mut self) -> Result<()> {
         if self.group.is_none() {
+            self.fetcher.close().await;
             return self.check_calls();
         }
         let (timeout, (sender, committed)) = (self.close_timeout(), oneshot::channel());
@@ -340,7 +341,7 @@ impl Consumer {
             let _ = done.send(committed.and(earlier));
             // Only now, since a commit needs the newest epoch.
             self.group.iter_mut().for_each(Membership::stop_heartbeat);
-            link.leave().await;
+            tokio::join!(link.leave(), self.fetcher.close());
         })
     }
 

@@ -9,8 +9,9 @@ use uuid::Uuid;
 use super::progress::Tracker;
 use super::streams::Inlet;
 use super::{NO_EPOCH, RecordBatch, TopicPartition};
-use crate::cluster::BrokerId;
-use crate::{Client, Consumer, Error, Gaps, Isolation, Position, Result};
+use crate::cluster::{BrokerId, Topic};
+use crate::error::About;
+use crate::{Client, Consumer, Error, ErrorCode, Gaps, Isolation, Position, Result};
 
 /// Whether the offset to fetch is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +56,12 @@ pub(super) struct Assigned {
     pub(super) next: i64,
     /// The leader epoch of the record before `next`, by which a broker detects a truncation (KIP-320); -1 after a seek.
     pub(super) last_epoch: i32,
+    /// The epoch of the commit that it began with, or the last that a leader accepted. A leader with a lower one is deposed.
+    pub(super) least_epoch: i32,
+    /// Since when its metadata has been in doubt, until a fetch succeeds.
+    pub(super) doubted_since: Option<tokio::time::Instant>,
+    /// The log has lost the record before `next`, and it is not known how many more.
+    pub(super) is_truncated: bool,
     /// The topic id with which a fetch first succeeded; nil until then.
     pub(super) topic_id: Uuid,
     /// The leader does not know that id.
@@ -72,8 +79,6 @@ pub(super) struct Assigned {
     /// The gaps below `gaps_until`, unless no fetch has been far enough from the end to ask for them.
     pub(super) gaps: Gaps,
     pub(super) gaps_until: i64,
-    /// The offset of the Fetch in flight.
-    pub(super) in_flight: Option<i64>,
     /// A replica that the leader named, and until when it is read.
     pub(super) follower: Option<(BrokerId, Instant)>,
     pub(super) failures: u32,
@@ -97,6 +102,9 @@ impl Assigned {
             first: (start == Start::At).then_some(offset),
             next: offset,
             last_epoch: NO_EPOCH,
+            least_epoch: NO_EPOCH,
+            doubted_since: None,
+            is_truncated: false,
             topic_id: Uuid::nil(),
             is_id_refused: false,
             start,
@@ -107,7 +115,6 @@ impl Assigned {
             readable_end: None,
             gaps: Gaps::NONE,
             gaps_until: 0,
-            in_flight: None,
             follower: None,
             failures: 0,
             has_reported_error: false,
@@ -123,7 +130,7 @@ impl Assigned {
         let assigned = Self::new(Target::Offset(offset));
         assigned.tracker.lock().fetched(offset - 1..offset, last_epoch);
         assigned.tracker.lock().end_commit(offset);
-        Self { committed: Some(offset), last_epoch, ..assigned }
+        Self { committed: Some(offset), last_epoch, least_epoch: last_epoch, ..assigned }
     }
 
     /// Moves the position. Nothing may be buffered.
@@ -133,7 +140,34 @@ impl Assigned {
         self.tracker.lock().clear(offset..i64::MAX);
         self.tracker.show_position(offset);
         (self.position, self.next, self.last_epoch) = (offset, offset, NO_EPOCH);
-        self.not_before = None;
+        (self.not_before, self.is_truncated) = (None, false);
+    }
+
+    /// Whether `id` is that of another topic than the one that has been read.
+    pub(super) fn is_other_topic(&self, id: Uuid) -> bool {
+        !self.topic_id.is_nil() && !id.is_nil() && id != self.topic_id
+    }
+
+    /// Its leader epoch in the metadata, unless that describes another topic of the same name.
+    pub(super) fn leader_epoch(&self, topic: Option<&Topic>, partition: i32) -> i32 {
+        let same = topic.filter(|topic| !self.is_other_topic(topic.id));
+        same.map_or(NO_EPOCH, |topic| topic.leader_epoch(partition))
+    }
+
+    /// Whether its position is from a later leader than the one of this epoch.
+    pub(super) fn is_ahead_of(&self, leader_epoch: i32) -> bool {
+        (0..self.least_epoch).contains(&leader_epoch)
+    }
+
+    /// Notes that its metadata is in doubt, and returns since when.
+    pub(super) fn doubt(&mut self) -> tokio::time::Instant {
+        *self.doubted_since.get_or_insert_with(tokio::time::Instant::now)
+    }
+
+    /// Drops epochs that the cluster does not have, so that they are neither sent nor committed again.
+    pub(super) fn forget_epochs(&mut self) {
+        (self.least_epoch, self.last_epoch) = (NO_EPOCH, NO_EPOCH);
+        self.tracker.lock().fetched(i64::MIN..self.next, NO_EPOCH);
     }
 
     /// The target of a seek that has not been looked up yet.
@@ -170,7 +204,7 @@ pub(super) async fn resolve_seeks(
         .collect();
     let mut lookups = Vec::new();
     for (place, at) in &seeks {
-        lookups.push(client.offset_for(place, *at, isolation));
+        lookups.push(look_up_seek(client, place, &partitions[place], *at, isolation));
     }
     let results = join_all(lookups).await;
     let mut failure = None;
@@ -184,6 +218,32 @@ pub(super) async fn resolve_seeks(
         }
     }
     failure.map_or(Ok(!seeks.is_empty()), Err)
+}
+
+/// Looks up the target of a seek, but not at a leader that is older than the position.
+async fn look_up_seek(
+    client: &Client,
+    place: &TopicPartition,
+    assigned: &Assigned,
+    at: Position,
+    isolation: Isolation,
+) -> Result<i64> {
+    let cluster = client.cluster();
+    let is_stale = || {
+        let topic = cluster.cached(&place.topic);
+        assigned.is_ahead_of(assigned.leader_epoch(topic.as_deref(), place.partition))
+    };
+    if is_stale() {
+        cluster.survey(std::slice::from_ref(&place.topic)).await;
+    }
+    let was_stale = is_stale();
+    let offset = client.offset_for(place, at, isolation).await?;
+    // The lookup may have loaded the metadata.
+    if was_stale || is_stale() {
+        let about = About::of("list offsets for", &place.topic, Some(place.partition));
+        return Err(Error::refused(about, ErrorCode::UnknownLeaderEpoch));
+    }
+    Ok(offset)
 }
 
 /// Whether a lookup has failed because its partition does not exist.
@@ -286,7 +346,9 @@ impl Consumer {
         let (isolation, is_subscribed) = (self.config.isolation, self.is_subscribed());
         let resolved =
             resolve_seeks(&mut self.assigned, &self.client, isolation, is_subscribed).await;
-        self.fetcher.wake();
+        if !matches!(resolved, Ok(false)) {
+            self.fetcher.wake();
+        }
         resolved
     }
 

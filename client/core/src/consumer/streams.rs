@@ -235,7 +235,6 @@ impl Driver {
         let now = Instant::now();
         self.dispatch();
         self.tend(now);
-        self.consumer.fetcher.wake();
         let wake = self.consumer.drive(now).map_or(now + TICK, |wake| wake.min(now + TICK));
         tokio::select! {
             idled = self.consumer.idle(wake) => idled,

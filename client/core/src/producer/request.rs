@@ -14,9 +14,10 @@ use super::gate::Session;
 use super::outgoing::Taken;
 use super::queue::Answer;
 use crate::batch::Stamped;
+use crate::cluster::{BrokerId, Hint};
 use crate::connection::{Connection, Pending};
 use crate::error::About;
-use crate::{Error, ErrorCode, Result};
+use crate::{Error, ErrorCode, Result, TopicPartition};
 
 /// A batch in a request: its queue and its id.
 pub(super) type Sent = (usize, u64);
@@ -190,6 +191,21 @@ pub(super) fn failed(error: Error, topic: &str, partition: i32) -> Answer {
 pub(super) fn is_too_large(response: &ProduceResponse) -> bool {
     let partitions = || response.responses.iter().flat_map(|topic| &topic.partition_responses);
     partitions().count() > 1 && partitions().all(|it| matches!(judge(it, ""), Answer::TooLarge(_)))
+}
+
+/// The leaders that a response names for the partitions that it refuses.
+pub(super) fn hints(response: &ProduceResponse) -> Vec<Hint> {
+    let mut hints = Vec::new();
+    for topic in &response.responses {
+        let refused = topic.partition_responses.iter().filter(|it| Hint::comes_with(it.error_code));
+        hints.extend(refused.map(|refused| Hint {
+            place: TopicPartition::new(topic.name.as_str(), refused.index),
+            topic_id: topic.topic_id,
+            leader: BrokerId(refused.current_leader.leader_id.0),
+            epoch: refused.current_leader.leader_epoch,
+        }));
+    }
+    hints
 }
 
 /// What the answer says of one partition's batch.

@@ -19,13 +19,13 @@ use super::Shared;
 use super::gate::{Addition, Session};
 use super::outgoing::{Outcome, Report};
 use super::queue::{Answer, Due, Lease, Limits, Queue};
-use super::request::{Load, Sent, failed, is_too_large, read_answer};
+use super::request::{Load, Sent, failed, hints, is_too_large, read_answer};
 use crate::batch::{Identity, Sealed};
 use crate::client::millis;
-use crate::cluster::{BrokerId, Cluster, Dedicated, Scope};
+use crate::cluster::{BrokerId, Cluster, Dedicated, Hint, Scope};
 use crate::error::About;
 use crate::metrics::{self, Count, Subject};
-use crate::{Error, ErrorCode, Result, logging};
+use crate::{Error, ErrorCode, Result, TopicPartition, logging};
 
 /// Time that the network may add to what the broker is allowed for one Produce.
 const GRACE: Duration = Duration::from_secs(5);
@@ -506,13 +506,22 @@ impl Sender {
         if is_refused_whole && bytes > SMALL_REQUEST_BYTES {
             self.request_bytes_max = self.request_bytes_max.min(bytes / 2);
         }
+        let redirected = match &result {
+            Ok(Some(response)) => self.follow_hints(broker, response),
+            _ => BTreeSet::new(),
+        };
         let shared = Arc::clone(&self.shared);
         let mut queues = shared.queues();
-        let backoff = |failures| shared.cluster.config.backoff(failures);
         let mut outcome = Outcome::default();
         for (index, id) in batches {
             let Some(queue) = queues.all.get(*index) else { continue };
             let topic = Arc::clone(&queue.topic);
+            let is_redirected = !redirected.is_empty()
+                && redirected.contains(&TopicPartition::new(Arc::clone(&topic), queue.partition));
+            let backoff = |failures| match is_redirected {
+                true => Duration::ZERO,
+                false => shared.cluster.config.backoff(failures),
+            };
             let mut answer = match &result {
                 Ok(Some(response)) => match read_answer(response, &topic, queue.partition) {
                     Answer::TooLarge(error) if is_refused_whole => Answer::RequestTooLarge(error),
@@ -532,6 +541,22 @@ impl Sender {
         }
         drop(queues);
         self.settle(&outcome);
+    }
+
+    /// Caches the leaders that a response names (KIP-951). Returns the partitions that have left `broker` for such a leader,
+    /// which are retried without a backoff. That cannot loop, because a hint counts only if its epoch is the newest.
+    fn follow_hints(
+        &self,
+        broker: BrokerId,
+        response: &ProduceResponse,
+    ) -> BTreeSet<TopicPartition> {
+        let (cluster, hints) = (&self.shared.cluster, hints(response));
+        let endpoints = response.node_endpoints.iter();
+        cluster.follow_hints(&hints, endpoints.map(|it| (it.node_id.0, &*it.host, it.port)));
+        let has_moved = |Hint { place, leader, .. }: &Hint| {
+            *leader != broker && cluster.leader(&place.topic, place.partition) == Some(*leader)
+        };
+        hints.into_iter().filter(has_moved).map(|hint| hint.place).collect()
     }
 
     /// Counts what has ended and gives its bytes back.

@@ -1,52 +1,60 @@
 //! One Fetch: sends it, and splits the response into checked batches. Asks for the gaps where one may lie ahead.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jangbu_wire::gaps::LENGTH_MIN;
 use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use uuid::Uuid;
 
+use super::session::{Format, Session, VERSION_TOPIC_IDS};
+use super::sources::Channel;
 use crate::api::GET_KEYS;
 use crate::batch::{Batch, next_batch};
-use crate::client::{gaps_in, list_request, millis, topic_name};
-use crate::cluster::{BrokerId, Cluster, Dedicated};
-use crate::connection::Connection;
-use crate::consumer::NO_EPOCH;
+use crate::client::{gaps_in, list_request, millis};
+use crate::cluster::{BrokerId, Cluster, Dedicated, Hint};
+use crate::connection::{Connection, Pending};
 use crate::consumer::isolation::Aborted;
 use crate::{ErrorCode, Gaps, Isolation, Position, Result, TopicPartition};
 
-/// The first versions with the epoch of the last fetched record, and with topic ids instead of names.
-const VERSION_LAST_EPOCH: i16 = 12;
-const VERSION_TOPIC_IDS: i16 = 13;
+/// The newest version that is used. It is the first with the addresses of hinted leaders (KIP-951).
+const VERSION_MAX: i16 = 16;
 /// How long fetched records may wait for the gaps.
 const GAPS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A partition in a request.
-#[derive(Debug)]
+/// A partition in a request, or in its session.
+#[derive(Debug, Clone)]
 pub(super) struct Asked {
     pub(super) place: TopicPartition,
     /// Nil if the topic is fetched by name.
     pub(super) topic_id: Uuid,
     pub(super) offset: i64,
     pub(super) last_epoch: i32,
+    /// A broker that is in another epoch refuses the fetch.
+    pub(super) leader_epoch: i32,
     /// The gaps below this offset are known.
     pub(super) gaps_until: i64,
     pub(super) is_follower: bool,
+    /// No fetch has succeeded since the partition was assigned.
+    pub(super) is_new: bool,
 }
 
 impl Asked {
     fn watched(&self) -> (&TopicPartition, bool) {
         (&self.place, self.is_follower)
     }
+
+    /// What a session remembers of it.
+    pub(super) fn position(&self) -> (i64, i32, i32) {
+        (self.offset, self.last_epoch, self.leader_epoch)
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct Fetch {
     pub(super) broker: BrokerId,
-    pub(super) asked: Vec<Asked>,
     pub(super) wait: Duration,
     pub(super) bytes_min: i32,
     pub(super) bytes_max: i32,
@@ -58,7 +66,7 @@ pub(super) struct Fetch {
 /// The response for one partition.
 #[derive(Debug)]
 pub(super) struct Part {
-    /// Its place in the request.
+    /// Its place in [`Fetched::asked`].
     pub(super) index: usize,
     pub(super) code: i16,
     /// The end of what may be read.
@@ -77,135 +85,165 @@ pub(super) struct Part {
 #[derive(Debug)]
 pub(in crate::consumer) struct Fetched {
     pub(super) broker: BrokerId,
-    pub(super) connection: Option<Dedicated>,
+    pub(super) channel: Box<Channel>,
     pub(super) sent: Instant,
+    /// The partitions in the response, or all of them after a failure.
     pub(super) asked: Vec<Asked>,
     pub(super) result: Result<Vec<Part>>,
 }
 
 impl Fetch {
-    pub(super) async fn run(mut self, cluster: &Cluster, connection: Option<Dedicated>) -> Fetched {
-        let (broker, sent) = (self.broker, Instant::now());
-        let fetching = async {
-            let dedicated = match connection.filter(Dedicated::is_usable) {
-                Some(open) => open,
-                None => cluster.dedicated(broker).await?,
-            };
-            let (version, response) = self.call(&dedicated.connection).await?;
-            Ok((version, response, dedicated))
+    pub(super) async fn run(self, cluster: &Cluster, mut channel: Box<Channel>) -> Fetched {
+        let sent = Instant::now();
+        let (asked, result) = match self.exchange(cluster, &mut channel).await {
+            Ok((response, dedicated)) => {
+                let (asked, mut parts) = self.read(response, &mut channel.session, cluster);
+                add_gaps(&dedicated.connection, &asked, &mut parts).await;
+                channel.connection = Some(dedicated);
+                (asked, Ok(parts))
+            }
+            Err(error) => {
+                channel.session.reset();
+                (channel.session.partitions().cloned().collect(), Err(error))
+            }
         };
-        let moved = cluster.until_moved(broker, self.asked.iter().map(Asked::watched), self.wait);
-        let outcome = tokio::select! {
+        Fetched { broker: self.broker, channel, sent, asked, result }
+    }
+
+    async fn exchange(
+        &self,
+        cluster: &Cluster,
+        Channel { session, connection }: &mut Channel,
+    ) -> Result<(FetchResponse, Dedicated)> {
+        let dedicated = match connection.take().filter(Dedicated::is_usable) {
+            Some(open) => open,
+            None => self.unless_moved(cluster, session, cluster.dedicated(self.broker)).await?,
+        };
+        let pending = self.submit(&dedicated.connection, session)?;
+        Ok((self.unless_moved(cluster, session, pending.answer()).await?, dedicated))
+    }
+
+    /// Waits for `work`, unless the broker is overdue and has been replaced.
+    async fn unless_moved<T>(
+        &self,
+        cluster: &Cluster,
+        session: &Session,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let moved =
+            cluster.until_moved(self.broker, session.partitions().map(Asked::watched), self.wait);
+        tokio::select! {
             biased;
-            outcome = fetching => outcome,
+            outcome = work => outcome,
             error = moved => Err(error),
-        };
-        let (result, connection) = match outcome {
-            Ok((version, response, dedicated)) => {
-                if version < VERSION_TOPIC_IDS {
-                    self.asked.iter_mut().for_each(|asked| asked.topic_id = Uuid::nil());
-                }
-                let mut parts = self.read(response);
-                self.add_gaps(&dedicated.connection, &mut parts).await;
-                (Ok(parts), Some(dedicated))
-            }
-            Err(error) => (Err(error), None),
-        };
-        Fetched { broker, connection, sent, asked: self.asked, result }
-    }
-
-    async fn call(&self, connection: &Connection) -> Result<(i16, FetchResponse)> {
-        let has_ids = self.asked.iter().all(|asked| !asked.topic_id.is_nil());
-        let version = match has_ids && connection.supports::<FetchRequest>(VERSION_TOPIC_IDS) {
-            true => VERSION_TOPIC_IDS,
-            false => connection.version::<FetchRequest>()?,
-        };
-        let timeout = connection.request_timeout().saturating_add(self.wait);
-        let pending = connection.submit_version(&self.request(version), version, timeout)?;
-        Ok((version, pending.answer().await?))
-    }
-
-    /// Asks a jangbu leader for the gaps of the partitions that are out of range, or far enough from their end to have an unknown one.
-    /// After a failure, the next fetch asks again.
-    async fn add_gaps(&self, connection: &Connection, parts: &mut [Part]) {
-        let mut due = HashMap::new();
-        for (at, part) in parts.iter().enumerate() {
-            let asked = &self.asked[part.index];
-            let unknown = part.readable_end.saturating_sub(asked.gaps_until.max(asked.offset));
-            let is_out = part.code == ErrorCode::OffsetOutOfRange.code();
-            if !asked.is_follower && (is_out || unknown >= LENGTH_MIN) {
-                due.insert(&asked.place, at);
-            }
-        }
-        if due.is_empty() || !connection.lists(GET_KEYS) {
-            return;
-        }
-        let places: Vec<_> = due.keys().copied().collect();
-        let request = list_request(&places, Position::Latest.timestamp());
-        let Ok(Ok(response)) = tokio::time::timeout(GAPS_TIMEOUT, connection.call(&request)).await
-        else {
-            return;
-        };
-        for topic in &response.topics {
-            for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
-                let place = TopicPartition::new(topic.name.to_string(), found.partition_index);
-                if let Some(&at) = due.get(&place) {
-                    parts[at].gaps = Some(gaps_in(found));
-                }
-            }
         }
     }
 
-    fn request(&self, version: i16) -> FetchRequest {
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        let mut places: HashMap<(&str, Uuid), usize> = HashMap::new();
-        for asked in &self.asked {
-            let last_epoch = if version < VERSION_LAST_EPOCH { NO_EPOCH } else { asked.last_epoch };
-            let partition = FetchPartition::default()
-                .with_partition(asked.place.partition)
-                .with_current_leader_epoch(NO_EPOCH)
-                .with_last_fetched_epoch(last_epoch)
-                .with_fetch_offset(asked.offset)
-                .with_partition_max_bytes(self.partition_bytes_max);
-            let at = *places.entry((&asked.place.topic, asked.topic_id)).or_insert_with(|| {
-                let topic = FetchTopic::default().with_topic(topic_name(&asked.place.topic));
-                topics.push(topic.with_topic_id(asked.topic_id));
-                topics.len() - 1
-            });
-            topics[at].partitions.push(partition);
-        }
-        FetchRequest::default()
-            .with_replica_id((-1).into())
+    fn submit(
+        &self,
+        connection: &Connection,
+        session: &mut Session,
+    ) -> Result<Pending<FetchRequest>> {
+        let is_usable =
+            |at: &i16| session.has_topic_ids() && connection.supports::<FetchRequest>(*at);
+        let version = match (VERSION_TOPIC_IDS..=VERSION_MAX).rfind(is_usable) {
+            Some(version) => version,
+            None => connection.version::<FetchRequest>()?,
+        };
+        let has_leader_epochs = connection.has_reliable_epochs();
+        let partition_bytes_max = self.partition_bytes_max;
+        let request = session
+            .request(Format { version, has_leader_epochs, partition_bytes_max })
             .with_max_wait_ms(millis(self.wait))
             .with_min_bytes(self.bytes_min)
             .with_max_bytes(self.bytes_max)
             .with_isolation_level(self.isolation.code())
-            .with_session_epoch(-1)
-            .with_rack_id(self.rack.clone().into())
-            .with_topics(topics)
+            .with_rack_id(self.rack.clone().into());
+        let timeout = connection.request_timeout().saturating_add(self.wait);
+        connection.submit_version(&request, version, timeout)
     }
 
-    fn read(&self, response: FetchResponse) -> Vec<Part> {
-        let part =
-            |index: usize, data| read_part(index, self.asked[index].offset, data, self.isolation);
+    /// Splits a response, and applies it to the session and its leader hints to the metadata.
+    fn read(
+        &self,
+        response: FetchResponse,
+        session: &mut Session,
+        cluster: &Cluster,
+    ) -> (Vec<Asked>, Vec<Part>) {
         if response.error_code != 0 {
-            let refused = PartitionData::default().with_error_code(response.error_code);
-            return (0..self.asked.len()).map(|index| part(index, refused.clone())).collect();
+            return self.refused(response.error_code, session);
         }
-        // A response has either the name or the id.
-        let mut indexes = HashMap::with_capacity(self.asked.len());
-        for (index, Asked { place, topic_id, .. }) in self.asked.iter().enumerate() {
-            let name = if topic_id.is_nil() { &*place.topic } else { "" };
-            indexes.insert((name, *topic_id, place.partition), index);
-        }
-        let mut parts = Vec::new();
+        let (mut all, mut parts, mut hints) = (Vec::new(), Vec::new(), Vec::new());
         for topic in response.responses {
+            let Some(name) = session.name(&topic.topic, topic.topic_id) else { continue };
             for data in topic.partitions {
-                let key = (topic.topic.as_str(), topic.topic_id, data.partition_index);
-                parts.extend(indexes.get(&key).map(|index| part(*index, data)));
+                let place = TopicPartition::new(Arc::clone(&name), data.partition_index);
+                let Some(asked) = session.sent(&place) else { continue };
+                if Hint::comes_with(data.error_code) {
+                    let (topic_id, named) = (asked.topic_id, &data.current_leader);
+                    let (leader, epoch) = (BrokerId(named.leader_id.0), named.leader_epoch);
+                    hints.push(Hint { place, topic_id, leader, epoch });
+                }
+                parts.push(read_part(all.len(), asked.offset, data, self.isolation));
+                all.push(asked);
             }
         }
-        parts
+        let endpoints = response.node_endpoints.iter();
+        cluster.follow_hints(&hints, endpoints.map(|it| (it.node_id.0, &*it.host, it.port)));
+        // The limit never leaves out the first partition, so one that has no records for another reason cannot keep that place.
+        let is_left_out = |(asked, part): &(&Asked, &Part)| {
+            part.batches.is_empty() && part.readable_end > asked.offset
+        };
+        if let Some((asked, _)) = all.iter().zip(&parts).skip(1).find(is_left_out) {
+            session.begin_with(&asked.place);
+        }
+        session.accepted(response.session_id);
+        (all, parts)
+    }
+
+    /// A refused incremental request, usually of an evicted session, is repeated at once as a full one. The refusal of a full
+    /// one applies to each partition.
+    fn refused(&self, code: i16, session: &mut Session) -> (Vec<Asked>, Vec<Part>) {
+        let affected = session.partitions().filter(|_| !session.is_incremental());
+        let all: Vec<_> = affected.filter_map(|asked| session.sent(&asked.place)).collect();
+        session.reset();
+        let refusal = PartitionData::default().with_error_code(code);
+        let part = |(index, asked): (usize, &Asked)| {
+            read_part(index, asked.offset, refusal.clone(), self.isolation)
+        };
+        let parts = all.iter().enumerate().map(part).collect();
+        (all, parts)
+    }
+}
+
+/// Asks a jangbu leader for the gaps of the partitions that are out of range, or far enough from their end to have an unknown one.
+/// After a failure, the next fetch asks again.
+async fn add_gaps(connection: &Connection, all: &[Asked], parts: &mut [Part]) {
+    let mut due = HashMap::new();
+    for (at, part) in parts.iter().enumerate() {
+        let asked = &all[part.index];
+        let unknown = part.readable_end.saturating_sub(asked.gaps_until.max(asked.offset));
+        let is_out = part.code == ErrorCode::OffsetOutOfRange.code();
+        if !asked.is_follower && (is_out || unknown >= LENGTH_MIN) {
+            due.insert(&asked.place, at);
+        }
+    }
+    if due.is_empty() || !connection.lists(GET_KEYS) {
+        return;
+    }
+    let places: Vec<_> = due.keys().copied().collect();
+    let request = list_request(&places, Position::Latest.timestamp());
+    let Ok(Ok(response)) = tokio::time::timeout(GAPS_TIMEOUT, connection.call(&request)).await
+    else {
+        return;
+    };
+    for topic in &response.topics {
+        for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
+            let place = TopicPartition::new(topic.name.to_string(), found.partition_index);
+            if let Some(&at) = due.get(&place) {
+                parts[at].gaps = Some(gaps_in(found));
+            }
+        }
     }
 }
 

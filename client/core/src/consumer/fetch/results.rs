@@ -3,21 +3,26 @@
 //! Invariants:
 //! - Batches of a partition enter the buffer in offset order, each once: a response counts only for the next offset to fetch.
 //! - A position jumps only over a gap, or with a warning or an error, and only after the buffered records before it have been returned.
+//! - A leader that is known to be deposed never moves a position. If no epoch shows whether it is, other brokers are asked first.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::of_topic;
 use super::request::{Asked, Fetched, Part};
 use crate::cluster::BrokerId;
 use crate::consumer::position::{Target, is_deleted};
 use crate::consumer::progress::SeenTopic;
 use crate::consumer::{Assigned, Consumer, NO_EPOCH, OffsetReset, Reason, RecordBatch, Start};
+use crate::deadline::after;
 use crate::error::About;
 use crate::metrics::{Count, Metrics, Subject};
 use crate::{Error, ErrorCode, Position, Result, TopicPartition, logging};
 
 /// How long a follower is read that the leader named (KIP-392).
 const FOLLOWER_TIME: Duration = Duration::from_secs(300);
+/// The failures in a row after which a disputed leader epoch is checked with other brokers. It is common during an election.
+const EPOCH_FAILURES_MIN: u32 = 2;
 
 impl Consumer {
     /// Applies a metadata refresh. A broker that cannot be reached is no error: the fetch is retried.
@@ -32,12 +37,13 @@ impl Consumer {
         // One of a group's topics may be gone; the group continues with the others.
         let mut is_reported = error.is_retriable() || (self.group.is_some() && missing.is_none());
         let config = &self.client.cluster().config;
-        for (place, assigned) in &mut self.assigned {
-            if place.topic != *topic || missing.is_some_and(|missing| missing != place.partition) {
+        for (place, assigned) in self.assigned.range_mut(of_topic(topic)) {
+            if missing.is_some_and(|missing| missing != place.partition) {
                 continue;
             }
             let failures = if error.is_retriable() { assigned.failures } else { u32::MAX };
-            assigned.not_before = Some(Instant::now() + config.backoff(failures));
+            assigned.not_before = Some(after(Instant::now(), config.backoff(failures)));
+            self.fetcher.touch(place);
             if !std::mem::replace(&mut is_reported, true) {
                 self.errors.insert(place.clone(), error.clone().asking(|| fetch_from(place)));
             }
@@ -46,19 +52,14 @@ impl Consumer {
 
     /// Buffers what a broker returned.
     pub(in crate::consumer) fn fetched(&mut self, fetched: Fetched) {
-        let Fetched { broker, connection, sent, asked, result } = fetched;
-        self.fetcher.busy.remove(&broker);
-        self.fetcher.connections.extend(connection.map(|connection| (broker, connection)));
-        for one in &asked {
-            if let Some(assigned) = self.assigned.get_mut(&one.place) {
-                assigned.in_flight.take_if(|offset| *offset == one.offset);
-            }
-        }
+        let Fetched { broker, channel, sent, mut asked, result } = fetched;
+        self.fetcher.sources.put_back(broker, channel);
         let parts = match result {
             Ok(parts) => parts,
             Err(error) => {
                 logging::warn!(broker = broker.0, %error, "fetch failed; retrying");
-                asked.iter().for_each(|one| self.try_later(&one.place));
+                asked.retain(|one| !self.fetcher.sources.has_left(&one.place, broker));
+                self.try_later_together(&asked);
                 if let Some(first) =
                     asked.iter().find(|one| !error.is_retriable() && self.wants(one))
                 {
@@ -70,7 +71,9 @@ impl Consumer {
         };
         for mut part in parts {
             let asked = &asked[part.index];
+            self.fetcher.touch(&asked.place);
             if !self.wants(asked) {
+                self.note_end(asked, &part);
                 continue;
             }
             if let Some(gaps) = part.gaps.take()
@@ -80,6 +83,8 @@ impl Consumer {
             }
             match (ErrorCode::try_from_code(part.code), part.cut_at) {
                 (None, None) => self.file(asked, part, broker, sent),
+                _ if self.fetcher.sources.has_left(&asked.place, broker) => {}
+                _ if self.is_superseded(asked) => self.redirect(&asked.place),
                 // A follower may lag behind what the leader has returned; the leader decides.
                 _ if asked.is_follower => self.try_later(&asked.place),
                 (Some(code), _) => self.refused(asked, code, broker),
@@ -92,15 +97,48 @@ impl Consumer {
     fn wants(&self, asked: &Asked) -> bool {
         let assigned = self.assigned.get(&asked.place);
         assigned.is_some_and(|it| {
-            it.start == Start::At && it.next == asked.offset && it.inlet.is_some() == self.is_split
+            it.start == Start::At
+                && it.next == asked.offset
+                && it.inlet.is_some() == self.is_split
+                && !it.is_truncated
         })
+    }
+
+    /// Keeps the end offset of a response that is discarded: a session does not report it again.
+    fn note_end(&mut self, asked: &Asked, part: &Part) {
+        if let Some(assigned) = self.assigned.get_mut(&asked.place)
+            && assigned.readable_end.is_some()
+            && assigned.topic_id == asked.topic_id
+            && part.code == 0
+        {
+            assigned.readable_end = Some(part.readable_end);
+        }
+    }
+
+    /// Whether a later leader is known than the one that was asked, for example from its own hint.
+    fn is_superseded(&self, asked: &Asked) -> bool {
+        let Some(assigned) = self.assigned.get(&asked.place) else { return false };
+        let topic = self.client.cluster().cached(&asked.place.topic);
+        let current = assigned.leader_epoch(topic.as_deref(), asked.place.partition);
+        (0..current.max(assigned.least_epoch)).contains(&asked.leader_epoch)
+    }
+
+    /// Fetches from the later leader without a backoff. That cannot loop, because the epoch rises each time.
+    fn redirect(&mut self, place: &TopicPartition) {
+        self.assigned.entry(place.clone()).and_modify(|assigned| assigned.follower = None);
+        // A hint has neither the replicas nor the other partitions.
+        self.fetcher.stale.insert(Arc::clone(&place.topic));
     }
 
     fn file(&mut self, asked: &Asked, part: Part, broker: BrokerId, sent: Instant) {
         // The request may have been sent for an earlier assignment, whose name records must not share.
         let found = self.assigned.range_mut(&asked.place..=&asked.place).next();
         let Some((place, assigned)) = found else { return };
-        (assigned.failures, assigned.not_before) = (0, None);
+        if assigned.is_ahead_of(asked.leader_epoch) {
+            return;
+        }
+        (assigned.failures, assigned.not_before, assigned.doubted_since) = (0, None, None);
+        assigned.least_epoch = assigned.least_epoch.max(asked.leader_epoch);
         assigned.has_reported_error &= part.corrupt.is_some();
         assigned.readable_end = Some(part.readable_end);
         if part.follower >= 0 && part.follower != broker.0 {
@@ -161,42 +199,63 @@ impl Consumer {
 
     fn refused(&mut self, asked: &Asked, code: ErrorCode, broker: BrokerId) {
         let place = &asked.place;
-        let (is_drained, policy) = (self.is_drained(place), self.reset_policy());
         let Some(assigned) = self.assigned.get_mut(place) else { return };
+        if code == ErrorCode::OffsetOutOfRange {
+            return self.offset_refused(asked);
+        }
+        if !code.is_retriable() {
+            let error = Error::refused(fetch_from(place).offset(asked.offset), code);
+            let address = self.client.cluster().address(broker);
+            return self.fail(place, address.iter().fold(error, |error, at| error.at(at)));
+        }
+        logging::debug!(%place, %code, "fetch failed; retrying");
+        assigned.is_id_refused |= !assigned.topic_id.is_nil()
+            && matches!(code, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId);
+        if matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch)
+            && assigned.failures >= EPOCH_FAILURES_MIN
+        {
+            let since = assigned.doubt();
+            return self.survey_later(place, since);
+        }
+        self.try_later(place);
+    }
+
+    /// Rules out the harmless causes of `OFFSET_OUT_OF_RANGE`.
+    fn offset_refused(&mut self, asked: &Asked) {
+        let (place, is_drained) = (&asked.place, self.is_drained(&asked.place));
+        let confirmed = self.client.cluster().confirmation(&place.topic);
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        // The log start has passed the position, but perhaps no record.
         let after_gap = assigned.gaps.skip(asked.offset);
-        let reset = match (code, policy) {
-            // The log start has passed the position, but perhaps no record.
-            (ErrorCode::OffsetOutOfRange, _) if after_gap > asked.offset => {
-                return if is_drained { assigned.seek(after_gap) } else { self.try_later(place) };
+        if after_gap > asked.offset {
+            return if is_drained { assigned.seek(after_gap) } else { self.try_later(place) };
+        }
+        // Kafka also says so of an epoch that it does not know, such as one committed on another cluster.
+        if assigned.readable_end.is_none() && assigned.last_epoch != NO_EPOCH {
+            assigned.last_epoch = NO_EPOCH;
+            return;
+        }
+        // An offset without an epoch, as after a seek, may be from a later leader than this one.
+        if assigned.last_epoch == NO_EPOCH && asked.leader_epoch != NO_EPOCH {
+            let since = assigned.doubt();
+            if confirmed.is_none_or(|confirmed| confirmed.at < since) {
+                return self.survey_later(place, since);
             }
-            // Kafka also says so of an epoch that it does not know, such as one committed on another cluster.
-            (ErrorCode::OffsetOutOfRange, _)
-                if assigned.readable_end.is_none() && assigned.last_epoch != NO_EPOCH =>
-            {
-                assigned.last_epoch = NO_EPOCH;
-                return;
-            }
-            (ErrorCode::OffsetOutOfRange, OffsetReset::Error) => {
-                return self.fail(place, out_of_range(place, asked.offset));
-            }
-            (ErrorCode::OffsetOutOfRange, _) if !is_drained => return self.try_later(place),
-            (ErrorCode::OffsetOutOfRange, OffsetReset::Auto | OffsetReset::Earliest) => {
-                Position::Earliest
-            }
-            (ErrorCode::OffsetOutOfRange, OffsetReset::Latest) => Position::Latest,
-            _ if code.is_retriable() => {
-                logging::debug!(%place, %code, "fetch failed; retrying");
-                assigned.is_id_refused |= !assigned.topic_id.is_nil()
-                    && matches!(code, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId);
-                return self.try_later(place);
-            }
-            _ => {
-                let error = Error::refused(fetch_from(place).offset(asked.offset), code);
-                let address = self.client.cluster().address(broker);
-                return self.fail(place, address.iter().fold(error, |error, at| error.at(at)));
-            }
+        }
+        self.out_of_range(place, asked.offset);
+    }
+
+    /// Applies the reset policy to an offset that is not in the log.
+    pub(super) fn out_of_range(&mut self, place: &TopicPartition, offset: i64) {
+        let reset = match self.reset_policy() {
+            OffsetReset::Error => return self.fail(place, out_of_range(place, offset)),
+            _ if !self.is_drained(place) => return self.try_later(place),
+            OffsetReset::Auto | OffsetReset::Earliest => Position::Earliest,
+            OffsetReset::Latest => Position::Latest,
         };
-        (assigned.start, assigned.reason) = (Start::LookUp(reset), Reason::Reset(asked.offset));
+        let Some(assigned) = self.assigned.get_mut(place) else { return };
+        (assigned.start, assigned.reason) = (Start::LookUp(reset), Reason::Reset(offset));
+        self.fetcher.touch(place);
     }
 
     /// Starts at the beginning of a topic that was deleted and created again: all of its records are new. Without a group or a
@@ -221,14 +280,24 @@ impl Consumer {
         self.errors.insert(place.clone(), error);
     }
 
-    fn try_later(&mut self, place: &TopicPartition) {
+    pub(super) fn try_later(&mut self, place: &TopicPartition) {
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         assigned.failures = assigned.failures.saturating_add(1);
         assigned.follower = None;
         assigned.tracker.lock().stalled_since.get_or_insert_with(Instant::now);
         let pause = self.client.cluster().config.backoff(assigned.failures);
-        assigned.not_before = Some(Instant::now() + pause);
+        assigned.not_before = Some(after(Instant::now(), pause));
         self.fetcher.stale.insert(Arc::clone(&place.topic));
+        self.fetcher.touch(place);
+    }
+
+    /// The same for the partitions of a request, with one backoff, so that the next request has all of them again.
+    fn try_later_together(&mut self, all: &[Asked]) {
+        all.iter().for_each(|asked| self.try_later(&asked.place));
+        let earliest = all.iter().filter_map(|it| self.assigned.get(&it.place)?.not_before).min();
+        for asked in all {
+            self.assigned.entry(asked.place.clone()).and_modify(|it| it.not_before = earliest);
+        }
     }
 
     /// Continues at an offset that was looked up.
@@ -238,6 +307,7 @@ impl Consumer {
         at: Position,
         result: Result<i64>,
     ) {
+        self.fetcher.touch(place);
         let (is_subscribed, commits_start) = (self.is_subscribed(), self.commits_start());
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         if assigned.start != Start::LookingUp(at) {
@@ -282,6 +352,7 @@ impl Consumer {
         offset: i64,
         result: Result<()>,
     ) {
+        self.fetcher.touch(place);
         let Some(assigned) = self.assigned.get_mut(place) else { return };
         let Start::LookingUp(at) = assigned.start else { return };
         if assigned.reason != Reason::UncommittedStart(offset) {

@@ -1,5 +1,9 @@
 //! How a consumer applies Fetch responses.
 
+mod broker;
+mod epochs;
+mod sessions;
+
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 
@@ -32,11 +36,19 @@ fn ends(from: i64, bytes: BytesMut) -> (Vec<i64>, bool) {
 
 fn fetched(partition: i32, offset: i64, result: Result<Vec<Part>>) -> Fetched {
     let (place, topic_id) = (TopicPartition::new("t", partition), Uuid::nil());
-    let asked =
-        vec![Asked { place, topic_id, offset, last_epoch: -1, gaps_until: 0, is_follower: false }];
+    let asked = vec![Asked {
+        place,
+        topic_id,
+        offset,
+        last_epoch: -1,
+        leader_epoch: -1,
+        gaps_until: 0,
+        is_follower: false,
+        is_new: false,
+    }];
     Fetched {
         broker: BrokerId(1),
-        connection: None,
+        channel: Box::default(),
         sent: std::time::Instant::now(),
         asked,
         result,
