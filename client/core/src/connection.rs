@@ -247,7 +247,7 @@ impl Connection {
             metrics: Arc::clone(&config.metrics),
             state: Mutex::new(state),
         });
-        let reading = read_answers(reader, Arc::clone(&shared), config.frame_bytes_max);
+        let reading = read_answers(reader, Reading(Arc::clone(&shared)), config.frame_bytes_max);
         let timeout = config.request_timeout;
         let writer = Writer {
             stream,
@@ -628,7 +628,17 @@ fn no_response(address: &str, config: &Config) -> Error {
     Error::unreachable(address, format!("no response within {ms} ms"))
 }
 
-async fn read_answers(reader: ReadHalf, shared: Arc<Shared>, frame_bytes_max: usize) {
+/// Ends the connection when its reading task is dropped, so that no handle reuses it after its runtime has shut down.
+struct Reading(Arc<Shared>);
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.0.die("the Tokio runtime of the connection has shut down");
+    }
+}
+
+async fn read_answers(reader: ReadHalf, reading: Reading, frame_bytes_max: usize) {
+    let shared = &reading.0;
     let mut frames = Frames::new(reader, frame_bytes_max);
     let reason = loop {
         match frames.next().await {

@@ -83,26 +83,46 @@ where
         self.0.lock().expect("no code panics while it holds this lock")
     }
 
-    /// The result of the task for `key`. `work` is spawned unless one is running.
+    /// The result of the task for `key`. `work` is spawned unless one is running, or if that one ends with its runtime.
     pub(crate) fn run<F>(&self, key: K, work: F) -> impl Future<Output = Result<T>> + use<K, T, F>
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        let (flight, mut work) = (Self(Arc::clone(&self.0)), Some(Box::pin(work)));
+        let mut result = flight.join(&key, &mut work);
+        async move {
+            loop {
+                match result.await {
+                    Ok(result) => return result,
+                    Err(_) if work.is_none() => return Err(stopped()),
+                    Err(_) => result = flight.join(&key, &mut work),
+                }
+            }
+        }
+    }
+
+    /// Where the result of the task for `key` arrives. Takes `work` if it has to start one.
+    fn join<F>(&self, key: &K, work: &mut Option<F>) -> Shared<oneshot::Receiver<Result<T>>>
     where
         F: Future<Output = Result<T>> + Send + 'static,
     {
         let (sender, result) = oneshot::channel();
         let mut running = self.lock();
-        let is_new = !running.contains_key(&key);
+        let work = work.take_if(|_| !running.contains_key(key));
         let result = running.entry(key.clone()).or_insert_with(|| result.shared()).clone();
         drop(running);
-        if is_new {
-            let entry = Entry(Arc::clone(&self.0), key);
+        if let Some(work) = work {
+            // Fields drop in order, so the key is gone before a waiter learns that the task was dropped.
+            let ending = (Entry(Arc::clone(&self.0), key.clone()), sender);
             let work = async move {
                 let result = work.await;
+                let (entry, sender) = { ending };
                 drop(entry);
                 let _ = sender.send(result);
             };
             tokio::spawn(work.in_current_span());
         }
-        result.map(|result| result.unwrap_or_else(|_| Err(stopped())))
+        result
     }
 }
 
@@ -114,5 +134,27 @@ impl<K: Eq + Hash, T> Drop for Entry<K, T> {
         if let Ok(mut running) = self.0.lock() {
             running.remove(&self.1);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use tokio::runtime::Builder;
+
+    use super::SingleFlight;
+
+    #[test]
+    fn a_caller_does_the_work_itself_if_the_shared_task_ends_with_its_runtime() {
+        let [first, second] = [(); 2].map(|()| Builder::new_current_thread().build().unwrap());
+        let flight = SingleFlight::<(), u8>::default();
+        first.block_on(async { drop(flight.run((), pending())) });
+        let waiting = {
+            let _inside = second.enter();
+            flight.run((), ready(Ok(7)))
+        };
+        drop(first);
+        assert_eq!(second.block_on(waiting).unwrap(), 7);
     }
 }

@@ -2,6 +2,7 @@
 
 mod broker;
 mod epochs;
+mod runtimes;
 mod sessions;
 
 use bytes::{Bytes, BytesMut};
