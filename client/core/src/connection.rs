@@ -8,6 +8,7 @@
 //!
 //! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`tls.rs`), SASL (`login.rs`) and quotas (`throttle.rs`).
 
+pub(crate) mod address;
 mod dial;
 #[cfg(feature = "sasl")]
 mod login;
@@ -144,6 +145,7 @@ impl Connection {
     }
 
     async fn connect(address: &str, config: &Config, security: &Security) -> Result<Self> {
+        let address = address::without_listener(address, security)?;
         if let Some(node) = &security.in_process {
             return Self::connect_in_process(&**node, address, config).await;
         }
@@ -216,6 +218,7 @@ impl Connection {
         config: &Config,
         security: &Security,
     ) -> Result<Self> {
+        let address = address::without_listener(address, security)?;
         let resolved = dial::resolve(address, config.request_timeout).await;
         let resolved = resolved.map_err(|error| Error::unreachable(address, error))?;
         let halves = stream::open(address, resolved, security).await?;

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::silence::OVERDUE;
 use super::{BrokerId, Cluster, State, lock};
 use crate::connection::Connection;
+use crate::connection::address::without_listener;
 use crate::race::race;
 use crate::{Error, Result};
 
@@ -195,6 +196,10 @@ impl Cluster {
     }
 
     async fn bootstrap(&self) -> Result<Arc<Connection>> {
+        // Another address must not hide a prefix that asks for missing security.
+        for address in &self.config.bootstrap {
+            without_listener(address, &self.security)?;
+        }
         let attempts: Vec<_> =
             self.config.bootstrap.iter().map(|address| self.open(address)).collect();
         let reason = match race(attempts, STAGGER).await {

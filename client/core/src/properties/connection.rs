@@ -7,6 +7,7 @@ use super::reader::Reader;
 use super::value::{Parsed, choice, list, millis, timeout};
 use crate::Config;
 use crate::config::LONGEST;
+use crate::connection::address::listener_needs;
 
 pub(super) const PROTOCOL: &str = "security.protocol";
 const BOOTSTRAP: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
@@ -76,7 +77,12 @@ fn brokers(text: &str, protocol: Option<Protocol>) -> Parsed<Vec<String>> {
     for entry in list(text) {
         let (listener, rest) = entry.split_once("://").unwrap_or(("", entry));
         // Dropping an `SSL://` would connect in plain text.
-        if parse_protocol(listener).is_ok_and(|named| protocol.is_some_and(|it| it != named)) {
+        let (needs_tls, needs_sasl) = listener_needs(listener);
+        let conflicts = |it: Protocol| match parse_protocol(listener) {
+            Ok(named) => it != named,
+            Err(_) => (needs_tls && !it.has_tls) || (needs_sasl && !it.has_sasl),
+        };
+        if protocol.is_some_and(conflicts) {
             return Err(Fault::conflict("a broker's prefix differs from security.protocol"));
         }
         all.push(address(rest).ok_or_else(invalid)?);
