@@ -17,6 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, Scope, Topic};
 use crate::config::Config;
+use crate::deadline::after;
 use crate::error::About;
 use crate::{
     ConnectionState, Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Producer,
@@ -348,7 +349,7 @@ impl Client {
     where
         F: Future<Output = Result<T>>,
     {
-        let deadline = Instant::now() + self.cluster.config.request_timeout;
+        let deadline = after(Instant::now(), self.cluster.config.request_timeout);
         for failures in 1.. {
             let (watch, attempt) = (self.cluster.watch_shared(), attempt());
             let attempted = tokio::select! {
@@ -377,7 +378,7 @@ impl Client {
     ) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let pause = self.cluster.config.backoff(failures);
-            if Instant::now() + pause >= deadline {
+            if after(Instant::now(), pause) >= deadline {
                 return false;
             }
             logging::debug!(%error, ?pause, "request failed; retrying");

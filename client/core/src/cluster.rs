@@ -33,7 +33,7 @@ use self::lag::Wanted;
 pub(crate) use self::route::Watched;
 pub(crate) use self::route::{Coordinating, Route};
 pub(crate) use self::silence::{OVERDUE, PROBE_INTERVAL, REPLACED, is_replaced};
-use crate::config::{Config, LONGEST};
+use crate::config::Config;
 use crate::connection::Connection;
 use crate::error::About;
 use crate::metrics::Observer;
@@ -226,8 +226,6 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 impl Cluster {
     pub(crate) fn new(mut config: Config) -> Self {
-        config.request_timeout = config.request_timeout.min(LONGEST);
-        config.backoff_max = config.backoff_max.min(LONGEST);
         let (security, state, openings, lookups) = Default::default();
         let reach = Arc::default();
         config.metrics = Arc::new(Observer {

@@ -88,7 +88,7 @@ impl Config {
     pub(crate) fn backoff(&self, failures: u32) -> Duration {
         let factor = 1_u32 << failures.saturating_sub(1).min(16);
         let pause = self.backoff_min.saturating_mul(factor).min(self.backoff_max);
-        pause.mul_f64(1.0 - 0.25 * f64::from(random()) / f64::from(u32::MAX))
+        pause - pause.mul_f64(0.25 * f64::from(random()) / f64::from(u32::MAX))
     }
 }
 

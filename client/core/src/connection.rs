@@ -37,7 +37,8 @@ use tracing::Instrument;
 use self::stream::{ReadHalf, WriteHalf};
 use self::writer::Writer;
 use crate::claims::{self, layouts};
-use crate::config::{Config, LONGEST};
+use crate::config::Config;
+use crate::deadline::after;
 use crate::frame::Frames;
 use crate::in_process::InProcess;
 use crate::metrics::{Count, Event, Metrics, Subject};
@@ -197,7 +198,7 @@ impl Connection {
         config: &Config,
         security: &Security,
     ) -> Result<(Self, Writer, tokio::time::Instant)> {
-        let deadline = tokio::time::Instant::now() + config.connect_timeout.min(LONGEST);
+        let deadline = after(tokio::time::Instant::now(), config.connect_timeout);
         let greeting = async {
             let halves = stream::open(address, vec![at], security).await?;
             let (mut connection, mut writer) = Self::start(halves, address, config);
@@ -330,7 +331,11 @@ impl Connection {
     /// Queues a request and returns at once. `extra` is added to the time allowed for the answer, for
     /// requests in which the broker is asked to wait.
     pub(crate) fn submit<R: Api>(&self, request: &R, extra: Duration) -> Result<Pending<R>> {
-        self.submit_version(request, self.version::<R>()?, self.request_timeout + extra)
+        self.submit_version(
+            request,
+            self.version::<R>()?,
+            self.request_timeout.saturating_add(extra),
+        )
     }
 
     /// The same in `version_max` or an older version.
@@ -347,7 +352,7 @@ impl Connection {
     ) -> Result<Pending<R>> {
         let client_id = &self.shared.client_id;
         let answer = self.enqueue(|id| encode_pieces::<R>(version, id, client_id, body))?;
-        Ok(Pending::new(&self.shared, answer, version, self.request_timeout + extra))
+        Ok(Pending::new(&self.shared, answer, version, self.request_timeout.saturating_add(extra)))
     }
 
     /// The same for a request that is not answered: [`Pending::written`].

@@ -35,7 +35,7 @@ use futures_util::stream::{self, Stream};
 use tokio::task::JoinSet;
 
 use crate::cluster::NO_EPOCH;
-use crate::config::LONGEST;
+use crate::deadline::after;
 use crate::{Client, Error, Position, Received, Result};
 
 pub use batch::{RecordBatch, TopicPartition};
@@ -160,7 +160,7 @@ impl Consumer {
     /// [`Error::OffsetOutOfRange`], [`Error::Corrupt`], [`Error::UnknownTopic`], [`Error::UnknownPartition`], and refusals that
     /// a retry does not change. Positions stay where they are.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<Received>> {
-        let deadline = Instant::now() + timeout.min(LONGEST);
+        let deadline = after(Instant::now(), timeout);
         while self.wait(deadline).await? {
             let records = self.take_records()?;
             self.drive(Instant::now());
@@ -197,7 +197,7 @@ impl Consumer {
     /// # Errors
     /// Those of [`Consumer::poll`], except that records are not decoded.
     pub async fn poll_batch(&mut self, timeout: Duration) -> Result<Option<RecordBatch>> {
-        let deadline = Instant::now() + timeout.min(LONGEST);
+        let deadline = after(Instant::now(), timeout);
         while self.wait(deadline).await? {
             let batch = self.take_front();
             self.drive(Instant::now());

@@ -57,6 +57,17 @@ async fn a_batch_that_was_given_up_is_fenced_by_the_epoch_of_the_next() {
 }
 
 #[tokio::test]
+async fn a_backoff_without_a_limit_ends_with_the_delivery_timeout() {
+    let [mock] = Mock::cluster().await;
+    mock.state().produce_errors.push_back(ErrorCode::NotEnoughReplicas);
+    let config = Config::for_brokers(&mock.address()).with_backoff_min(Duration::MAX);
+    let client = Client::connect(config.with_backoff_max(Duration::MAX)).await.unwrap();
+    let brief = ProducerConfig::default().with_delivery_timeout(Duration::from_secs(1));
+    let error = send(&client.producer(brief)).await.await.unwrap_err();
+    assert!(matches!(error, Error::Undelivered { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn a_request_that_is_too_large_fails_no_record_and_later_ones_are_smaller() {
     let [mock] = Mock::cluster().await;
     mock.state().topics.insert("t", 4);

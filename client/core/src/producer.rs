@@ -31,7 +31,6 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, TryAcquireError};
 
 use crate::batch::encoded_bytes_max;
 use crate::cluster::{CURRENT, Cluster, Scope, Topic};
-use crate::config::LONGEST;
 use crate::error::About;
 use crate::{Client, Error, Record, Result};
 
@@ -141,8 +140,6 @@ impl Producer {
         config.idempotent &= config.acks == Acks::All;
         config.in_flight_max = config.in_flight_max.clamp(1, 5);
         config.buffer_bytes = config.buffer_bytes.min(u32::MAX as usize);
-        config.linger = config.linger.min(LONGEST);
-        config.delivery_timeout = config.delivery_timeout.min(LONGEST);
         let budget = Semaphore::new(config.buffer_bytes);
         let mut queues = Queues::new(config.clone());
         queues.gate = gate;

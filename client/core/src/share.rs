@@ -35,8 +35,8 @@ pub use self::acquired::{Acknowledgement, Acquired};
 pub use self::report::{CommitReport, Unconfirmed};
 use self::state::State;
 use crate::cluster::Cluster;
-use crate::config::LONGEST;
 use crate::consumer::Coordinator;
+use crate::deadline::after;
 use crate::error::About;
 use crate::setters::setters;
 use crate::{Client, Error, Result, TopicPartition};
@@ -192,7 +192,7 @@ impl ShareConsumer {
     /// As [`ShareConsumer::poll`].
     pub async fn poll_at_most(&mut self, count: usize, timeout: Duration) -> Result<Vec<Acquired>> {
         let (shared, now) = (&*self.shared, Instant::now());
-        let deadline = now + timeout.min(LONGEST);
+        let deadline = after(now, timeout);
         shared.update(|state| state.begin_poll(count, now, deadline));
         let _polling = Polling { shared, begun: now };
         let count = count.min(shared.config.records_max);

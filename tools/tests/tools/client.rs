@@ -13,6 +13,7 @@ mod examples;
 mod failover;
 mod fixture;
 mod groups;
+mod no_limits;
 mod no_skips;
 mod processing;
 mod produce;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Connection, Shared};
+use crate::deadline::after;
 use crate::logging;
 
 /// The longest throttle that is honoured: Kafka's default `connections.max.idle.ms`.
@@ -48,10 +49,9 @@ impl Shared {
         timeout: Duration,
         mut response: F,
     ) -> Option<F::Output> {
-        let timeout = timeout.min(crate::config::LONGEST);
         let mut start = Instant::now();
         loop {
-            if let Ok(output) = timeout_at(start + timeout, &mut response).await {
+            if let Ok(output) = timeout_at(after(start, timeout), &mut response).await {
                 return Some(output);
             }
             start = self.lock().throttle_end.filter(|end| *end > start)?;

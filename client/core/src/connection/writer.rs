@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 use super::stream::WriteHalf;
 use super::{Outgoing, Pending, Shared, encode};
 use crate::Result;
-use crate::config::LONGEST;
 
 /// Bytes of waiting requests that are written with one call.
 const WRITE_BYTES: usize = 256 << 10;
@@ -49,7 +48,7 @@ impl Writer {
         #[cfg(feature = "sasl")]
         let mut session = self.session.take();
         // A re-authentication may wait behind a long poll. The requests behind it have timeouts.
-        self.timeout = LONGEST;
+        self.timeout = Duration::MAX;
         let (mut together, mut told) = (Vec::new(), Vec::new());
         while let Some(first) = self.requests.recv().await {
             self.shared.wait_out_throttle().await;

@@ -17,6 +17,7 @@ use jangbu_wire::key_search::{self, PATIENCE, Summary};
 
 use super::{KeyAnswer, KeyQuery, Reply, about};
 use crate::cluster::{BrokerId, Scope, Topic};
+use crate::deadline::after;
 use crate::partitioner::Partitioner;
 use crate::{Client, Error, ErrorCode, Received, Result};
 
@@ -178,13 +179,13 @@ impl Client {
         on_unavailable: OnUnavailable,
     ) -> Result<KeySearch> {
         let (cluster, begun) = (self.cluster(), Instant::now());
-        let deadline = begun + cluster.config.request_timeout;
+        let deadline = after(begun, cluster.config.request_timeout);
         let known = self.retry(|| about(topic, None), || cluster.topic(Scope::Existing(topic)));
         let mut search = Search::new(known.await?, query, on_unavailable, deadline);
         for failures in 1.. {
             self.ask_pending(&mut search).await?;
             let pause = cluster.config.backoff(failures);
-            let is_late = Instant::now() + pause >= deadline
+            let is_late = after(Instant::now(), pause) >= deadline
                 || (search.may_end_early() && begun.elapsed() >= PATIENCE);
             if is_late || search.pending().next().is_none() {
                 break;

@@ -16,6 +16,7 @@ use super::queue::Lease;
 use super::queues::Queues;
 use super::{Producer, ProducerConfig};
 use crate::batch::Identity;
+use crate::deadline::after;
 use crate::transaction::{Coordinator, backoff, is_transient};
 use crate::{Client, Error, Result, TopicPartition, TransactionProtocol, logging};
 
@@ -93,7 +94,7 @@ impl Gate {
                 logging::debug!(%error, "cannot add partitions to the transaction; retrying");
                 self.add_failures += 1;
                 let config = &self.session.coordinator.cluster.config;
-                self.add_not_before = Some(now + backoff(config, &error, self.add_failures));
+                self.add_not_before = Some(after(now, backoff(config, &error, self.add_failures)));
             }
             Err(error) => self.fail(error),
         }

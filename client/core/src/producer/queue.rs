@@ -29,6 +29,7 @@ use super::outgoing::{Batch, Outcome, Taken, sequence_after};
 use crate::Error;
 use crate::batch::{Identity, Sealed};
 use crate::cluster::BrokerId;
+use crate::deadline::after;
 
 /// What is queued for one partition.
 #[derive(Debug)]
@@ -380,13 +381,13 @@ impl Queue {
     fn try_again(&mut self, batch: Batch, error: &Error, limits: &Limits, outcome: &mut Outcome) {
         let mut batch = batch;
         batch.refused = Some(Arc::new(error.clone()));
-        if limits.now >= batch.created + limits.delivery_timeout {
+        if limits.now >= after(batch.created, limits.delivery_timeout) {
             let error = self.undelivered(&batch, batch.in_doubt, limits.delivery_timeout, error);
             self.give_up(batch, &error, outcome);
             return;
         }
         self.failures += 1;
-        self.retry_at = Some(limits.now + (limits.backoff)(self.failures));
+        self.retry_at = Some(after(limits.now, (limits.backoff)(self.failures)));
         self.failed.push(batch);
     }
 
@@ -412,7 +413,7 @@ impl Queue {
 
     /// Gives up what has waited longer than allowed.
     pub(super) fn expire(&mut self, limits: &Limits, outcome: &mut Outcome) {
-        let late = |batch: &Batch| limits.now >= batch.created + limits.delivery_timeout;
+        let late = |batch: &Batch| limits.now >= after(batch.created, limits.delivery_timeout);
         if self.open.as_ref().is_some_and(late) {
             self.seal();
         }

@@ -17,6 +17,7 @@ use super::queue::{Answer, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
 use crate::cluster::{BrokerId, Topic};
 use crate::config::random;
+use crate::deadline::after;
 use crate::record::now_ms;
 use crate::{Compression, Error, Partitioner, Record, Result, Stats};
 
@@ -342,7 +343,7 @@ impl Queues {
 
     /// Whether an open batch is not to wait for more records.
     fn is_ripe(&self, index: usize, open: &Batch, now: Instant) -> bool {
-        open.created + self.config.linger <= now
+        after(open.created, self.config.linger) <= now
             || open.id < self.flush_before
             || open.bytes() >= self.batch_bytes_max(index)
     }
@@ -363,7 +364,7 @@ impl Queues {
         }
         let Some(open) = &queue.open else { return Due::Never };
         if !self.is_ripe(index, open, now) {
-            return Due::At(open.created + self.config.linger);
+            return Due::At(after(open.created, self.config.linger));
         }
         Due::Now { bytes: open.bytes(), generation: queue.generation() }
     }
@@ -441,7 +442,7 @@ impl Queues {
             queue.expire(&limits, outcome);
             let in_flight = queue.in_flight.iter().filter(|batch| !batch.is_abandoned);
             let waiting = in_flight.chain(&queue.failed).chain(&queue.ready).chain(&queue.open);
-            let at = waiting.map(|batch| batch.created + self.config.delivery_timeout).min();
+            let at = waiting.map(|batch| after(batch.created, self.config.delivery_timeout)).min();
             next = [next, at].into_iter().flatten().min();
             self.finish(index, outcome);
         }

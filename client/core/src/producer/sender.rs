@@ -23,6 +23,7 @@ use super::request::{Load, Sent, failed, hints, is_too_large, read_answer};
 use crate::batch::{Identity, Sealed};
 use crate::client::millis;
 use crate::cluster::{BrokerId, Cluster, Dedicated, Hint, Scope};
+use crate::deadline::after;
 use crate::error::About;
 use crate::metrics::{self, Count, Subject};
 use crate::{Error, ErrorCode, Result, TopicPartition, logging};
@@ -102,7 +103,7 @@ impl Attempts {
     fn ended(&mut self, worked: bool, cluster: &Cluster) {
         self.running = false;
         self.failures = if worked { 0 } else { self.failures + 1 };
-        let pause = || Instant::now() + cluster.config.backoff(self.failures);
+        let pause = || after(Instant::now(), cluster.config.backoff(self.failures));
         self.not_before = (!worked).then(pause);
     }
 }
@@ -373,9 +374,7 @@ impl Sender {
         if now.duration_since(self.looked) >= age_max {
             return self.shared.queues().topics();
         }
-        if let Some(at) = self.looked.checked_add(age_max) {
-            sooner(wake, at);
-        }
+        sooner(wake, after(self.looked, age_max));
         Vec::new()
     }
 

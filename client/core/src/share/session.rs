@@ -17,6 +17,7 @@ use super::state::{Acks, Fetch, Step};
 use super::{Place, Shared, requests, routing};
 use crate::cluster::OVERDUE;
 use crate::connection::Connection;
+use crate::deadline::after;
 use crate::error::About;
 use crate::{BrokerId, Error, ErrorCode, Result, logging};
 
@@ -218,7 +219,7 @@ impl Session {
         wait: Duration,
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let (mut call, mut patience) = (pin!(call), wait + OVERDUE);
+        let (mut call, mut patience) = (pin!(call), wait.saturating_add(OVERDUE));
         loop {
             if let Ok(result) = timeout(patience, &mut call).await {
                 return result;
@@ -247,7 +248,7 @@ impl Session {
         } else {
             config.backoff(self.failures)
         };
-        self.shared.state().leader(self.broker).retry_at = Some(Instant::now() + pause);
+        self.shared.state().leader(self.broker).retry_at = Some(after(Instant::now(), pause));
     }
 
     /// Looks for a new leader, or passes the error to the application.

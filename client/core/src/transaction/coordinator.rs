@@ -14,6 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::error::is_transient;
 use crate::cluster::{Cluster, Coordinating, Route};
 use crate::connection::Api;
+use crate::deadline::after;
 use crate::error::About;
 use crate::{Config, Error, ErrorCode, Result, logging};
 
@@ -133,7 +134,7 @@ pub(super) struct Retries<'a> {
 
 impl<'a> Retries<'a> {
     pub(super) fn new(config: &'a Config) -> Self {
-        Self { config, deadline: Instant::now() + config.request_timeout, failures: 0 }
+        Self { config, deadline: after(Instant::now(), config.request_timeout), failures: 0 }
     }
 
     /// Waits until the next attempt.
@@ -143,7 +144,7 @@ impl<'a> Retries<'a> {
     pub(super) async fn pause(&mut self, error: Error) -> Result<()> {
         self.failures += 1;
         let pause = backoff(self.config, &error, self.failures);
-        if !is_transient(&error) || Instant::now() + pause >= self.deadline {
+        if !is_transient(&error) || after(Instant::now(), pause) >= self.deadline {
             return Err(error);
         }
         logging::debug!(%error, ?pause, "coordinator request failed; retrying");

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::Ticket;
 use crate::consumer::{Consumer, Event, OffsetReset, Reason, Start, TopicPartition};
+use crate::deadline::after;
 use crate::error::About;
 use crate::{CommitMode, Error, ErrorCode, Result};
 
@@ -131,14 +132,14 @@ impl Consumer {
         if group.is_reading() && now >= group.next_commit && self.settle_commit() {
             // The poll reports a fencing, and the committer logs other failures.
             let _ = self.start_commit();
-            self.group.iter_mut().for_each(|group| group.next_commit = now + interval);
+            self.group.iter_mut().for_each(|group| group.next_commit = after(now, interval));
         }
     }
 
     /// When a member that waits for records has to commit, or to show that the application is there.
     pub(in crate::consumer) fn next_turn(&self, now: Instant) -> Option<Instant> {
         let group = self.group.as_ref()?;
-        let seen = now + group.link.config.rebalance_timeout / 3;
+        let seen = after(now, group.link.config.rebalance_timeout / 3);
         let commits = group.is_reading() && group.link.config.auto_commit.is_some();
         Some(if commits { seen.min(group.next_commit.max(now + COMMIT_PAUSE)) } else { seen })
     }

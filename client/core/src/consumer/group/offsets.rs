@@ -17,6 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::committer::{Committer, Entries, Failures, Identity};
 use super::recreated::{of_recreated_topics, refresh_topics};
 use crate::client::topic_name;
+use crate::deadline::after;
 use crate::error::About;
 use crate::{Error, ErrorCode, Result, TopicPartition};
 
@@ -36,7 +37,7 @@ impl Committer {
         let (cluster, group) = (&self.coordinator.cluster, &self.coordinator.group);
         let mut failures = of_recreated_topics(cluster, group, read.collect()).await;
         entries.retain(|place, _| !failures.contains_key(place));
-        let deadline = Instant::now() + cluster.config.request_timeout;
+        let deadline = after(Instant::now(), cluster.config.request_timeout);
         for attempt in 1.. {
             let identity = self.admit(&mut entries, &mut failures);
             let errors = self.commit_once(&entries, identity).await;
@@ -158,7 +159,7 @@ impl Committer {
             if partitions.is_empty() {
                 return Ok(Commits::new());
             }
-            let deadline = Instant::now() + self.coordinator.cluster.config.request_timeout;
+            let deadline = after(Instant::now(), self.coordinator.cluster.config.request_timeout);
             let mut attempt = 0;
             loop {
                 attempt += 1;
@@ -214,7 +215,7 @@ impl Committer {
     async fn back_off(&self, error: &Error, attempt: u32, deadline: Instant) -> bool {
         self.coordinator.doubt(error);
         let pause = self.coordinator.cluster.config.backoff(attempt);
-        let has_time = Instant::now() + pause < deadline;
+        let has_time = after(Instant::now(), pause) < deadline;
         if has_time {
             tokio::time::sleep(pause).await;
         }

@@ -13,6 +13,7 @@ use tracing::Instrument;
 use super::member::{is_lost, start};
 use super::{Assignment, Joined, Phase, Says, Signal};
 use crate::consumer::{Consumer, Event, TopicPartition};
+use crate::deadline::after;
 use crate::{Result, logging};
 
 impl Consumer {
@@ -152,7 +153,7 @@ impl Consumer {
             let (link, says) = (group.link.clone(), group.says.subscribe());
             group.heartbeat = Some(start(|signals| link.stay(says, signals)));
             let pause = group.link.config.auto_commit.unwrap_or_default();
-            group.next_commit = Instant::now() + pause;
+            group.next_commit = after(Instant::now(), pause);
             return;
         }
         group.says.send_modify(|says| (says.topics, says.pattern) = (topics, pattern));

@@ -19,6 +19,7 @@ use super::listener::{Addition, Listener};
 use super::{Identity, Joined, NewAssignment, Phase, Revocation, Signal};
 use crate::consumer::position::{Target, resolve_seeks};
 use crate::consumer::{Assigned, Consumer, OffsetReset, Reason, TopicPartition};
+use crate::deadline::after;
 use crate::metrics::{Count, Event, Subject};
 use crate::{Client, Error, ErrorCode, Isolation, Position, Result, logging, task};
 
@@ -213,7 +214,7 @@ impl Consumer {
             });
         } else {
             group.last = Some((joined.assigned, group.link.committer.identity().generation));
-            group.next_commit = Instant::now() + config.auto_commit.unwrap_or_default();
+            group.next_commit = after(Instant::now(), config.auto_commit.unwrap_or_default());
             // The new owners get the revoked partitions in another rebalance (KIP-429).
             rejoins |= has_revoked && config.is_cooperative();
         }
