@@ -11,6 +11,7 @@ mod consume;
 mod consumer_groups;
 mod examples;
 mod failover;
+mod fetch_sessions;
 mod fixture;
 mod groups;
 mod no_limits;
