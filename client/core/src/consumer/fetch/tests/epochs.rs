@@ -201,7 +201,11 @@ async fn an_idle_consumer_leaves_a_deposed_leader_when_its_metadata_has_aged() {
     let mut consumer = consumer(&client, OffsetReset::Error);
     consumer.assign("t", 0, 100);
     poll_until(&mut consumer, |consumer, _| consumer.lag("t", 0).is_some()).await;
+    // An overdue request would start a search for the leader too.
+    consumer.pause("t", 0);
+    poll_until(&mut consumer, |consumer, _| consumer.tasks.is_empty()).await;
     let_the_wait_pass().await;
+    consumer.resume("t", 0);
     assert_eq!(poll_until(&mut consumer, |_, all| !all.is_empty()).await[0].offset, 100);
 }
 
