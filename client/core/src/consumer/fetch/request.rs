@@ -17,7 +17,7 @@ use crate::client::{gaps_in, list_request, millis};
 use crate::cluster::{BrokerId, Cluster, Dedicated, Hint};
 use crate::connection::{Connection, Pending};
 use crate::consumer::isolation::Aborted;
-use crate::{ErrorCode, Gaps, Isolation, Position, Result, TopicPartition};
+use crate::{Error, ErrorCode, Gaps, Isolation, Position, Result, TopicPartition};
 
 /// The newest version that is used. It is the first with the addresses of hinted leaders (KIP-951).
 const VERSION_MAX: i16 = 16;
@@ -93,16 +93,24 @@ pub(in crate::consumer) struct Fetched {
 }
 
 impl Fetch {
-    pub(super) async fn run(self, cluster: &Cluster, mut channel: Box<Channel>) -> Fetched {
+    pub(super) async fn run(mut self, cluster: &Cluster, mut channel: Box<Channel>) -> Fetched {
+        self.bytes_max = channel.limit(self.bytes_max);
         let sent = Instant::now();
         let (asked, result) = match self.exchange(cluster, &mut channel).await {
             Ok((response, dedicated)) => {
+                let is_quick = sent.elapsed() < cluster.config.request_timeout / 4;
                 let (asked, mut parts) = self.read(response, &mut channel.session, cluster);
+                if is_quick && parts.iter().any(|part| !part.batches.is_empty()) {
+                    channel.was_quick();
+                }
                 add_gaps(&dedicated.connection, &asked, &mut parts).await;
                 channel.connection = Some(dedicated);
                 (asked, Ok(parts))
             }
             Err(error) => {
+                if matches!(error, Error::Timeout { .. }) {
+                    channel.timed_out();
+                }
                 channel.session.reset();
                 (channel.session.partitions().cloned().collect(), Err(error))
             }
@@ -113,7 +121,7 @@ impl Fetch {
     async fn exchange(
         &self,
         cluster: &Cluster,
-        Channel { session, connection }: &mut Channel,
+        Channel { session, connection, .. }: &mut Channel,
     ) -> Result<(FetchResponse, Dedicated)> {
         let dedicated = match connection.take().filter(Dedicated::is_usable) {
             Some(open) => open,

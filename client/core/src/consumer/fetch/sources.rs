@@ -17,12 +17,31 @@ use crate::{Result, TopicPartition};
 
 /// How long the brokers have to close the sessions. They evict one that stays open when they need its slot.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// It makes 4 KiB of the default response limit.
+const HALVINGS_MAX: u32 = 12;
 
 /// What a request takes along and brings back.
 #[derive(Debug, Default)]
 pub(super) struct Channel {
     pub(super) session: Session,
     pub(super) connection: Option<Dedicated>,
+    /// How often the response limit is halved, so that a response arrives within the request timeout on a slow network.
+    halvings: u32,
+}
+
+impl Channel {
+    pub(super) fn limit(&self, bytes_max: i32) -> i32 {
+        (bytes_max >> self.halvings).max(bytes_max.min(1))
+    }
+
+    pub(super) fn timed_out(&mut self) {
+        self.halvings = (self.halvings + 2).min(HALVINGS_MAX);
+    }
+
+    /// Notes a response, of which one twice as large would have been in time too.
+    pub(super) fn was_quick(&mut self) {
+        self.halvings = self.halvings.saturating_sub(1);
+    }
 }
 
 #[derive(Debug)]

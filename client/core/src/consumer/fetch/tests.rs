@@ -261,3 +261,14 @@ fn what_stands_before_a_corrupt_batch_is_kept() {
     bytes[last] ^= 1;
     assert_eq!(ends(0, bytes), (vec![3], true));
 }
+
+#[tokio::test]
+async fn responses_shrink_until_they_arrive_in_time() {
+    let [broker] = broker::Broker::cluster(1).await;
+    broker.believe(0, 1, 1);
+    broker.state().timely_bytes_max = Some(4 << 20);
+    let config = broker.config().with_request_timeout(std::time::Duration::from_secs(1));
+    let mut consumer = Client::connect(config).await.unwrap().consumer(ConsumerConfig::default());
+    consumer.assign("t", 0, 0);
+    assert_eq!(broker::next(&mut consumer).await.unwrap(), (0, 0));
+}

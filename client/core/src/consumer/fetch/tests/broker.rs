@@ -48,6 +48,8 @@ pub(super) struct State {
     pub(super) has_sessions: bool,
     /// The partitions that fit into a response.
     pub(super) served_max: usize,
+    /// A Fetch with a higher limit gets no response.
+    pub(super) timely_bytes_max: Option<i32>,
     pub(super) session: Option<Session>,
     pub(super) fetches: Vec<FetchRequest>,
     pub(super) metadata_requests: usize,
@@ -115,6 +117,10 @@ impl Broker {
 
     async fn respond(self, asked: Asked) -> Option<Bytes> {
         if asked.header.request_api_key == FetchRequest::KEY {
+            let is_too_slow = |max| asked.read::<FetchRequest>().max_bytes > max;
+            if self.state().timely_bytes_max.is_some_and(is_too_slow) {
+                std::future::pending::<()>().await;
+            }
             // In place of a long poll.
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
