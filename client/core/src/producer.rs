@@ -419,7 +419,7 @@ impl Producer {
     /// fail once none has been acknowledged for [`Config::close_timeout`](crate::Config::close_timeout). Check
     /// [`Stats::failed`], or call [`Producer::flush`] afterwards for the error.
     pub async fn close(&self) -> Stats {
-        let timeout = self.shared.cluster.config.close_timeout.min(LONGEST);
+        let timeout = self.shared.cluster.config.close_timeout;
         let target = self.shared.queues().close_within(timeout);
         self.wait(target).await;
         self.stats()

@@ -236,10 +236,10 @@ impl ShareConsumer {
 
     async fn finish(mut self) -> CommitReport {
         self.shared.update(|state| state.is_closing = true);
-        let after = self.shared.cluster.config.close_timeout.min(LONGEST);
-        let deadline = Instant::now() + after;
+        let limit = self.shared.cluster.config.close_timeout;
+        let deadline = after(Instant::now(), limit);
         let Ok(report) = timeout_at(deadline, self.commit()).await else {
-            let error = Error::Timeout { about: None, what: "the last acknowledgements", after };
+            let error = Error::Timeout { about: None, what: "the last acknowledgements", after: limit };
             return self.shared.state().give_up(&error);
         };
         let step_end = || deadline.min(Instant::now() + CLOSE_TIMEOUT);

@@ -42,7 +42,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::{Consumer, GroupState, OffsetStore};
-use crate::config::LONGEST;
 use crate::{Client, Error, Result, TopicPartition, task};
 pub use assignors::Assignor;
 pub use committer::Committer;
@@ -140,7 +139,7 @@ impl Membership {
             polled: Arc::clone(polled),
         };
         Self {
-            drain_timeout: link.config.revocation_timeout.min(LONGEST),
+            drain_timeout: link.config.revocation_timeout,
             link,
             phase: Phase::Out,
             listener: Arc::new(Silent),
@@ -318,7 +317,7 @@ impl Consumer {
     }
 
     pub(super) fn close_timeout(&self) -> Duration {
-        self.client.cluster().config.close_timeout.min(LONGEST)
+        self.client.cluster().config.close_timeout
     }
 
     /// Sends the result of the last commit, and leaves the group.

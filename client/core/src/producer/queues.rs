@@ -431,10 +431,10 @@ impl Queues {
         let (mut limits, mut next) = (Limits { ..*limits }, None::<Instant>);
         match self.patience {
             // Every batch is older than the call of `close`, so all of them are late.
-            Some((since, timeout)) if limits.now >= since + timeout => {
+            Some((since, timeout)) if limits.now >= after(since, timeout) => {
                 limits.delivery_timeout = limits.delivery_timeout.min(timeout);
             }
-            Some((since, timeout)) => next = Some(since + timeout),
+            Some((since, timeout)) => next = Some(after(since, timeout)),
             None => {}
         }
         for index in 0..self.all.len() {

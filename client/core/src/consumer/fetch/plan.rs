@@ -65,6 +65,7 @@ impl Consumer {
         }
         let Some(broker) = source else {
             self.fetcher.stale.insert(Arc::clone(&place.topic));
+            assigned.tracker.lock().stalled_since.get_or_insert(now);
             assigned.failures = assigned.failures.saturating_add(1).min(LEADERLESS_FAILURES_MAX);
             let at = after(now, cluster.config.backoff(assigned.failures));
             self.fetcher.agenda.add_at(place, *assigned.not_before.insert(at));

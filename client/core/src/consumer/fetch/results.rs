@@ -112,6 +112,7 @@ impl Consumer {
             && part.code == 0
         {
             assigned.readable_end = Some(part.readable_end);
+            assigned.tracker.lock().end = Some((part.readable_end, assigned.gaps.clone()));
         }
     }
 
