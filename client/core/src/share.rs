@@ -239,7 +239,8 @@ impl ShareConsumer {
         let limit = self.shared.cluster.config.close_timeout;
         let deadline = after(Instant::now(), limit);
         let Ok(report) = timeout_at(deadline, self.commit()).await else {
-            let error = Error::Timeout { about: None, what: "the last acknowledgements", after: limit };
+            let error =
+                Error::Timeout { about: None, what: "the last acknowledgements", after: limit };
             return self.shared.state().give_up(&error);
         };
         let step_end = || deadline.min(Instant::now() + CLOSE_TIMEOUT);

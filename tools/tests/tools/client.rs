@@ -18,6 +18,7 @@ mod no_limits;
 mod no_skips;
 mod processing;
 mod produce;
+mod service;
 mod share;
 mod status;
 mod stream_transactions;
