@@ -138,7 +138,10 @@ impl Connection {
         security: &'a Security,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
-            let opened = Self::connect(address, config, security).await;
+            let mut opened = Self::connect(address, config, security).await;
+            if opened.as_ref().is_err_and(|error| security.should_log_in_again(error)) {
+                opened = Self::connect(address, config, security).await;
+            }
             let what = if opened.is_ok() { Count::Connections } else { Count::ConnectionsFailed };
             config.metrics.add(Subject::Broker(address), what, 1);
             opened

@@ -4,6 +4,8 @@
 //!
 //! Not here: the exchanges on a connection (`connection/tls.rs`, `connection/login.rs`).
 
+#[cfg(feature = "sasl")]
+pub(crate) mod moment;
 #[cfg(feature = "oauth")]
 pub(crate) mod oauth;
 #[cfg(feature = "sasl")]
@@ -79,16 +81,32 @@ impl Security {
         }
     }
 
+    /// Whether a login that failed with `error` should be repeated once, because another token can be obtained.
+    pub(crate) fn should_log_in_again(&self, error: &crate::Error) -> bool {
+        error.code() == Some(crate::ErrorCode::SaslAuthenticationFailed)
+            && cfg_select! {
+                feature = "sasl" => self.tokens().is_some_and(sasl::Tokens::has_untried),
+                _ => false,
+            }
+    }
+
+    #[cfg(feature = "sasl")]
+    pub(crate) fn tokens(&self) -> Option<&sasl::Tokens> {
+        match &self.sasl.as_ref()?.0 {
+            sasl::Mechanism::OAuthBearer(tokens) => Some(tokens),
+            _ => None,
+        }
+    }
+
     /// The SASL credentials as the value of an HTTP `Authorization` header: `Basic` for a password, `Bearer` for a token.
     ///
     /// # Errors
     /// [`crate::Error::Invalid`] if no token can be obtained, or the user name contains a colon.
     #[cfg(feature = "sasl")]
     pub async fn http_authorization(&self) -> crate::Result<Option<String>> {
-        match &self.sasl {
-            Some(sasl) => sasl.http_authorization().await.map(Some).map_err(crate::Error::Invalid),
-            None => Ok(None),
-        }
+        let Some(sasl) = &self.sasl else { return Ok(None) };
+        let value = sasl.http_authorization().await;
+        value.map(Some).map_err(|error| crate::Error::Invalid(error.to_string()))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no other mechanism than the configured one is tried, whatever the broker offers.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -12,6 +12,7 @@ use super::Connection;
 use super::refusal::{authentication_failed, mechanisms, printable};
 use super::writer::Writer;
 use crate::config::LONGEST;
+use crate::security::moment::Moment;
 use crate::security::sasl::{Mechanism, Password, TokenError, Tokens};
 use crate::security::scram::{Exchange, Hash};
 use crate::{Error, ErrorCode, Result, Sasl};
@@ -29,8 +30,8 @@ pub(super) struct Session {
     broker: String,
     /// Of SaslAuthenticate.
     version: i16,
-    /// `None` if the session does not expire.
-    renew_at: Option<Instant>,
+    /// When the session began, and its age at which it is renewed; `None` if it does not expire.
+    renewal: Option<(Moment, Duration)>,
 }
 
 impl Session {
@@ -41,18 +42,18 @@ impl Session {
     ) -> Result<Self> {
         let version = connection.version::<SaslAuthenticateRequest>()?;
         let broker = connection.shared.broker.clone();
-        let mut session = Self { sasl: sasl.clone(), broker, version, renew_at: None };
+        let mut session = Self { sasl: sasl.clone(), broker, version, renewal: None };
         session.log_in(writer).await?;
         Ok(session)
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.renew_at.is_some_and(|at| at <= Instant::now())
+        self.renewal.is_some_and(|(began, age)| began.elapsed() >= age)
     }
 
     pub(super) async fn renew(&mut self, writer: &mut Writer) -> Result<()> {
         self.log_in(writer).await?;
-        self.renew_at = self.renew_at.map(|at| at.max(Instant::now() + RENEW_INTERVAL_MIN));
+        self.renewal = self.renewal.map(|(began, age)| (began, age.max(RENEW_INTERVAL_MIN)));
         Ok(())
     }
 
@@ -90,7 +91,7 @@ impl Session {
         Error::check(response.error_code, message.as_deref(), || self.about())?;
         let lifetime_ms = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
         let lifetime = lifetime_ms.map(|ms| Duration::from_millis(ms).min(LONGEST));
-        self.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(RENEW_AFTER));
+        self.renewal = lifetime.map(|lifetime| (Moment::now(), lifetime.mul_f64(RENEW_AFTER)));
         Ok(response.auth_bytes)
     }
 

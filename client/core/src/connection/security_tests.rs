@@ -35,6 +35,7 @@ struct Broker {
     tls: Option<TlsAcceptor>,
     requires_login: bool,
     lifetime_ms: i64,
+    revoked: Arc<Mutex<Option<&'static str>>>,
     requests: Arc<Mutex<Vec<(i16, Bytes)>>>,
 }
 
@@ -96,7 +97,8 @@ impl Broker {
                     .encode(&mut body, 1)
             }
             AUTHENTICATE => {
-                *is_admitted = contains(frame, "good");
+                let is_revoked = self.revoked.lock().unwrap().is_some_and(|it| contains(frame, it));
+                *is_admitted = contains(frame, "good") && !is_revoked;
                 let response = SaslAuthenticateResponse::default();
                 let response = match *is_admitted {
                     true => response.with_session_lifetime_ms(self.lifetime_ms),
@@ -243,4 +245,48 @@ async fn an_expiring_session_is_renewed_with_a_new_token_until_one_is_rejected()
     assert!(error.to_string().contains("re-authentication failed"), "{error}");
     assert!(contains(&broker.received(AUTHENTICATE)[1], "n,,\x01auth=Bearer good-1\x01\x01"));
     assert_eq!((broker.received(API_VERSIONS).len(), broker.received(HANDSHAKE).len()), (1, 3));
+}
+
+fn issue(token: &str) -> (u16, String) {
+    (200, format!(r#"{{"access_token":"{token}"}}"#))
+}
+
+#[tokio::test]
+async fn a_rejected_token_is_replaced_once_before_a_login_fails() {
+    let broker = Broker { requires_login: true, ..Broker::default() };
+    let provider = Provider::start(|n| issue(["revoked", "good"][n])).await;
+    connect(&broker.start().await, login(provider.sasl())).await.unwrap();
+
+    let provider = Provider::start(|n| issue(&format!("bad-{n}"))).await;
+    let outcome = connect(&broker.start().await, login(provider.sasl())).await;
+    assert_rejected(outcome, SecurityFailure::Authentication, "with OAUTHBEARER");
+    assert_eq!(provider.requests().len(), 2);
+}
+
+#[tokio::test]
+async fn a_rejected_token_that_cannot_be_replaced_yet_is_retriable() {
+    let address = Broker { requires_login: true, ..Broker::default() }.start().await;
+    let provider =
+        Provider::start(|n| if n == 0 { issue("revoked") } else { (503, String::new()) }).await;
+    let error = connect(&address, login(provider.sasl())).await.unwrap_err();
+    assert!(error.is_retriable() && error.to_string().contains("HTTP 503"), "{error}");
+}
+
+#[tokio::test]
+async fn a_token_that_is_rejected_at_re_authentication_is_not_used_again() {
+    let provider = Provider::start(|n| issue(&format!("good-{n}"))).await;
+    let security = login(provider.sasl());
+    let broker = Broker { requires_login: true, lifetime_ms: 1, ..Broker::default() };
+    let (address, config) = (broker.start().await, Config::default());
+    let connection = Connection::open(&address, &config, &security).await.unwrap();
+    *broker.revoked.lock().unwrap() = Some("good-0");
+    let error = loop {
+        if let Err(error) = connection.call(&MetadataRequest::default()).await {
+            break error;
+        }
+    };
+    assert!(error.is_retriable(), "{error}");
+    broker.requests.lock().unwrap().clear();
+    Connection::open(&address, &config, &security).await.unwrap();
+    assert!(contains(&broker.received(AUTHENTICATE)[0], "good-1"));
 }

@@ -20,9 +20,11 @@ use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::endpoint::{self, Endpoint};
 use super::{Error, RegistryConfig, Result};
+use crate::security::sasl::TokenError;
 use crate::{Security, TlsConfig, http, logging};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -114,30 +116,48 @@ impl Http {
         body: &Option<Bytes>,
     ) -> Result<Bytes> {
         let url = &endpoint.url;
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("{url}{path}"))
-            .header(ACCEPT, ACCEPTED)
-            .header(USER_AGENT, http::AGENT);
-        if body.is_some() {
-            request = request.header(CONTENT_TYPE, MEDIA_TYPE);
-        }
         let after = self.config.request_timeout;
-        let authorization = tokio::time::timeout(after, self.authorization(endpoint)).await;
-        let late = || Error::Timeout { url: url.clone(), after };
-        if let Some(authorization) = authorization.map_err(|_| late())?? {
-            request = request.header(AUTHORIZATION, authorization);
+        let late = |_| Error::Timeout { url: url.clone(), after };
+        let mut is_repeated = false;
+        loop {
+            let mut request = Request::builder()
+                .method(method)
+                .uri(format!("{url}{path}"))
+                .header(ACCEPT, ACCEPTED)
+                .header(USER_AGENT, http::AGENT);
+            if body.is_some() {
+                request = request.header(CONTENT_TYPE, MEDIA_TYPE);
+            }
+            let authorization =
+                timeout(after, self.authorization(endpoint)).await.map_err(late)??;
+            if let Some(authorization) = &authorization {
+                request = request.header(AUTHORIZATION, authorization);
+            }
+            let request = request
+                .body(Full::new(body.clone().unwrap_or_default()))
+                .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
+            let (status, body) =
+                timeout(after, self.exchange(url, request)).await.map_err(late)??;
+            if status.is_success() {
+                return Ok(body);
+            }
+            if !self.replace_token(status, authorization.as_ref()) || is_repeated {
+                return Err(rejection(url, status, &body));
+            }
+            is_repeated = true;
         }
-        let request = request
-            .body(Full::new(body.clone().unwrap_or_default()))
-            .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
-        let (status, body) = tokio::time::timeout(after, self.exchange(url, request))
-            .await
-            .map_err(|_| late())??;
-        if !status.is_success() {
-            return Err(rejection(url, status, &body));
-        }
-        Ok(body)
+    }
+
+    /// Discards a bearer token that `status` rejects. Returns whether another can be tried.
+    fn replace_token(&self, status: StatusCode, sent: Option<&HeaderValue>) -> bool {
+        let token = sent.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        let (StatusCode::UNAUTHORIZED, Some(token), Some(tokens)) =
+            (status, token, self.security.tokens())
+        else {
+            return false;
+        };
+        tokens.report_rejected(token);
+        tokens.has_untried()
     }
 
     /// The URL's own credentials, or else those of the `Security`.
@@ -146,10 +166,15 @@ impl Http {
         if endpoint.authorization.is_some() || is_downgrade {
             return Ok(endpoint.authorization.clone());
         }
-        let failed = |error: &dyn std::error::Error| Error::InvalidArgument(error.to_string());
-        let value = self.security.http_authorization().await.map_err(|error| failed(&error))?;
-        let Some(value) = value else { return Ok(None) };
-        let mut value = HeaderValue::try_from(value).map_err(|error| failed(&error))?;
+        let Some(sasl) = &self.security.sasl else { return Ok(None) };
+        let value = sasl.http_authorization().await.map_err(|error| match error {
+            TokenError::Unavailable(reason) => {
+                Error::Unreachable { url: endpoint.url.clone(), reason }
+            }
+            error => Error::InvalidArgument(error.to_string()),
+        })?;
+        let mut value = HeaderValue::try_from(value)
+            .map_err(|error| Error::InvalidArgument(error.to_string()))?;
         value.set_sensitive(true);
         Ok(Some(value))
     }

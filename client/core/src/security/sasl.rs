@@ -110,7 +110,8 @@ impl Sasl {
     /// `OAUTHBEARER` with tokens from an OAuth 2.0 provider (the client credentials grant). Use it with TLS.
     ///
     /// The first login requests a token, which all connections and all clones of this value share. A login replaces it after
-    /// 75 % of its lifetime; if that fails, it is used until it expires.
+    /// 75 % of its lifetime; if that fails, it is used until it expires. The lifetime is the shorter of `expires_in` and a JWT's
+    /// `exp`. If a broker or the schema registry rejects the token, one new token is tried.
     ///
     /// Without a valid token, a login fails with [`SecurityFailure::Authentication`](crate::SecurityFailure) if the provider
     /// rejects the request, with `SecurityFailure::Tls` if its certificate is not trusted, and otherwise with a retriable error.
@@ -179,18 +180,19 @@ impl Sasl {
         }
     }
 
-    pub(crate) async fn http_authorization(&self) -> Result<String, String> {
+    pub(crate) async fn http_authorization(&self) -> Result<String, TokenError> {
         match &self.0 {
             Mechanism::Plain(password) | Mechanism::Scram(_, password) => {
                 let Password { user, password, .. } = &**password;
                 if user.contains(':') {
-                    return Err("HTTP basic authentication allows no colon in a user name".into());
+                    let reason = "HTTP basic authentication allows no colon in a user name";
+                    return Err(TokenError::Rejected(reason.into()));
                 }
                 let pair = Zeroizing::new(format!("{user}:{}", password.as_str()));
                 Ok(format!("Basic {}", STANDARD.encode(pair.as_bytes())))
             }
             Mechanism::OAuthBearer(tokens) => {
-                let token = tokens.get().await.map_err(|error| error.to_string())?;
+                let token = tokens.get().await?;
                 Ok(format!("Bearer {}", token.as_str()))
             }
         }
@@ -256,7 +258,16 @@ impl Tokens {
         message + "\x01"
     }
 
-    /// Notes that a broker rejected `token`, so that a cached one is replaced early.
+    /// Whether the next token may be one that has not been rejected. A callback does its own caching, so that is unknown.
+    pub(crate) fn has_untried(&self) -> bool {
+        match &self.source {
+            TokenSource::Callback(_) => false,
+            #[cfg(feature = "oauth")]
+            TokenSource::Provider(cache) => cache.has_untried(),
+        }
+    }
+
+    /// Notes that a broker or the registry rejected `token`, so that a cached one is replaced.
     #[cfg_attr(not(feature = "oauth"), expect(unused_variables, reason = "there is no cache"))]
     pub(crate) fn report_rejected(&self, token: &str) {
         #[cfg(feature = "oauth")]
@@ -316,7 +327,7 @@ mod tests {
         for bad in
             [Sasl::plain("a:b", "hunter2"), token(""), token("hunter2\r\nX: y"), token("a\x01")]
         {
-            assert!(!bad.http_authorization().await.unwrap_err().contains("hunter2"));
+            assert!(!bad.http_authorization().await.unwrap_err().to_string().contains("hunter2"));
         }
     }
 }

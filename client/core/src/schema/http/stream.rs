@@ -56,19 +56,27 @@ impl HttpPorts {
     ) -> Result<Streamed> {
         let endpoint = &self.0.endpoints[index % self.0.endpoints.len()];
         let url = endpoint.url.clone();
-        let mut request =
-            Request::get(format!("{url}{path}")).header(USER_AGENT, crate::http::AGENT);
-        if let Some(authorization) = self.0.authorization(endpoint).await? {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        if let Some(id) = last_event {
-            request = request.header("last-event-id", id);
-        }
-        let request = request
-            .body(Full::default())
-            .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
-        let response =
-            self.0.client.request(request).await.map_err(|error| unreachable(&url, &error))?;
+        let mut is_repeated = false;
+        let response = loop {
+            let mut request =
+                Request::get(format!("{url}{path}")).header(USER_AGENT, crate::http::AGENT);
+            let authorization = self.0.authorization(endpoint).await?;
+            if let Some(authorization) = &authorization {
+                request = request.header(AUTHORIZATION, authorization);
+            }
+            if let Some(id) = last_event {
+                request = request.header("last-event-id", id);
+            }
+            let request = request
+                .body(Full::default())
+                .map_err(|error| Error::InvalidArgument(format!("invalid request: {error}")))?;
+            let response =
+                self.0.client.request(request).await.map_err(|error| unreachable(&url, &error))?;
+            if !self.0.replace_token(response.status(), authorization.as_ref()) || is_repeated {
+                break response;
+            }
+            is_repeated = true;
+        };
         let (head, body) = response.into_parts();
         Ok(Streamed { url, status: head.status.as_u16(), headers: head.headers, body })
     }

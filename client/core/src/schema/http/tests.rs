@@ -7,6 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::schema::{Definition, Error, Registry, RegistryConfig, SchemaType, Tag};
+use crate::security::oauth::mock::Provider;
 use crate::{Sasl, Security, TlsConfig};
 
 type Requests = Arc<Mutex<Vec<String>>>;
@@ -134,4 +135,42 @@ async fn a_login_is_sent_unless_the_url_has_its_own_or_would_lose_tls() {
         let head = requests.lock().unwrap().pop().unwrap();
         assert_eq!(head.lines().find_map(|line| line.strip_prefix("authorization: ")), expected);
     }
+}
+
+#[tokio::test]
+async fn a_rejected_token_is_replaced_once() {
+    for (rejections, status) in [(1, None), (9, Some(401))] {
+        let provider = Provider::start(|n| (200, format!(r#"{{"access_token":"t{n}"}}"#))).await;
+        let (address, requests) =
+            serve(move |number| (if number < rejections { 401 } else { 200 }, "[]".into())).await;
+        let security = Security::default().with_sasl(provider.sasl());
+        let registry = Registry::with_security(RegistryConfig::for_urls(&address), security);
+        let outcome = registry.unwrap().subjects(false).await;
+        assert_eq!(outcome.err().and_then(|error| error.code()), status);
+        let heads = requests.lock().unwrap();
+        assert!(heads.len() == 2 && heads[1].contains("Bearer t1\r\n"), "{heads:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_outage_of_the_token_provider_is_retriable() {
+    let provider = Provider::start(|_| (503, String::new())).await;
+    let config = RegistryConfig::for_urls(&serve(|_| (200, "[]".into())).await.0);
+    let registry = Registry::with_security(config, Security::default().with_sasl(provider.sasl()));
+    let error = registry.unwrap().subjects(false).await.unwrap_err();
+    assert!(error.is_retriable(), "{error}");
+}
+
+#[tokio::test]
+async fn the_longest_duration_means_no_limit() {
+    let (address, _) = serve(|number| (if number == 0 { 503 } else { 200 }, "[]".into())).await;
+    let config = RegistryConfig::for_urls(&address)
+        .with_connect_timeout(Duration::MAX)
+        .with_request_timeout(Duration::MAX)
+        .with_retry_timeout(Duration::MAX)
+        .with_cache_age_max(Duration::MAX);
+    let provider = Provider::start(|_| (200, r#"{"access_token":"t"}"#.into())).await;
+    let sasl = Sasl::oauth_client_credentials(provider.config().with_timeout(Duration::MAX));
+    let registry = Registry::with_security(config, Security::default().with_sasl(sasl.unwrap()));
+    registry.unwrap().subjects(false).await.unwrap();
 }

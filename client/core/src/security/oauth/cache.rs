@@ -1,13 +1,14 @@
 //! Shares one token among all connections, and decides when to request the next.
 //!
 //! ```text
-//! requested            refresh_at (75 %)                  expires_at
+//! requested            refresh_after (75 %)               expires_after
 //!     ├── cached token ───┼── request; else cached token ────┼── request; else its error
 //! ```
 //!
 //! Invariants:
 //! - At most one request is in flight. It runs in its own task, so cancelling a caller does not affect it.
-//! - An expired token is never returned from the cache.
+//! - An expired token is never returned from the cache, also after the machine was suspended.
+//! - A rejected token counts as expired: at once, or after a pause if it had itself replaced a rejected one.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use super::OAuthConfig;
 use super::endpoint::Endpoint;
 use super::response::Issued;
 use crate::logging;
+use crate::security::moment::Moment;
 use crate::security::sasl::TokenError;
 
 /// Below the 85 % at which a connection re-authenticates, so that it does so with a new token.
@@ -53,9 +55,12 @@ struct State {
 
 struct Cached {
     token: Zeroizing<String>,
-    requested_at: Instant,
-    refresh_at: Instant,
-    expires_at: Instant,
+    requested_at: Moment,
+    refresh_after: Duration,
+    expires_after: Duration,
+    is_rejected: bool,
+    /// Whether the token before it was rejected.
+    is_replacement: bool,
 }
 
 #[derive(Clone)]
@@ -93,13 +98,26 @@ impl Cache {
     /// A token that a broker rejects may have been revoked, or signed with a retired key.
     pub(in crate::security) fn report_rejected(&self, token: &str) {
         if let Some(cached) = self.state().cached.as_mut().filter(|it| *it.token == token) {
-            cached.refresh_at = cached.refresh_at.min(cached.requested_at + REJECTED_AGE_MIN);
+            let age_max = if cached.is_replacement { REJECTED_AGE_MIN } else { Duration::ZERO };
+            cached.refresh_after = cached.refresh_after.min(age_max);
+            cached.expires_after = cached.expires_after.min(age_max);
+            cached.is_rejected = true;
         }
+    }
+
+    /// Whether, after a rejection, [`Self::get`] would not return the rejected token from the cache.
+    pub(in crate::security) fn has_untried(&self) -> bool {
+        self.state().cached.as_ref().is_some_and(|it| !it.is_rejected || !it.is_fresh())
+    }
+
+    #[cfg(test)]
+    pub(super) fn suspend(&self, duration: Duration) {
+        self.state().cached.iter_mut().for_each(|cached| cached.requested_at.suspend(duration));
     }
 
     fn next_step(self: &Arc<Self>) -> Step {
         let (mut state, now) = (self.state(), Instant::now());
-        if let Some(cached) = state.cached.as_ref().filter(|cached| now < cached.refresh_at) {
+        if let Some(cached) = state.cached.as_ref().filter(|cached| cached.is_fresh()) {
             return Step::Done(Ok(cached.token.clone()));
         }
         if let Some((error, _)) = state.failure.as_ref().filter(|(_, until)| now < *until) {
@@ -118,11 +136,12 @@ impl Cache {
     fn start(self: &Arc<Self>, started_at: Instant) -> InFlight {
         let (cache, (sender, outcome)) = (Arc::clone(self), watch::channel(None));
         tokio::spawn(async move {
+            let requested_at = Moment::now();
             let issued = cache.endpoint.request().await;
             if let Err(error) = &issued {
                 logging::warn!(%error, "OAuth token request failed");
             }
-            let outcome = cache.state().finish(started_at, issued);
+            let outcome = cache.state().finish(requested_at, issued);
             sender.send_replace(Some(outcome));
         });
         InFlight { started_at, outcome }
@@ -133,17 +152,23 @@ impl Cache {
     }
 }
 
+impl Cached {
+    fn is_fresh(&self) -> bool {
+        self.requested_at.elapsed() < self.refresh_after
+    }
+}
+
 impl State {
     fn valid_token(&self) -> Option<&Zeroizing<String>> {
         let cached = self.cached.as_ref()?;
-        (Instant::now() < cached.expires_at).then_some(&cached.token)
+        (cached.requested_at.elapsed() < cached.expires_after).then_some(&cached.token)
     }
 
     fn token_or(&self, error: TokenError) -> Outcome {
         self.valid_token().cloned().ok_or(error)
     }
 
-    fn finish(&mut self, requested_at: Instant, issued: Result<Issued, TokenError>) -> Outcome {
+    fn finish(&mut self, requested_at: Moment, issued: Result<Issued, TokenError>) -> Outcome {
         self.in_flight = None;
         self.failure =
             issued.as_ref().err().map(|error| (error.clone(), Instant::now() + FAILURE_PAUSE));
@@ -151,8 +176,10 @@ impl State {
         self.cached = Some(Cached {
             token: token.clone(),
             requested_at,
-            refresh_at: requested_at + lifetime.mul_f64(REFRESH_AFTER),
-            expires_at: requested_at + lifetime - EXPIRY_MARGIN.min(lifetime / 10),
+            refresh_after: lifetime.mul_f64(REFRESH_AFTER),
+            expires_after: lifetime - EXPIRY_MARGIN.min(lifetime / 10),
+            is_rejected: false,
+            is_replacement: self.cached.as_ref().is_some_and(|earlier| earlier.is_rejected),
         });
         Ok(token)
     }

@@ -57,7 +57,9 @@ fn issued(json: &Value) -> Result<Issued, String> {
     let token =
         json["access_token"].as_str().ok_or("the response is not JSON with an access_token")?;
     let token = checked_token(token)?;
-    let lifetime = seconds(&json["expires_in"]).or_else(|| jwt_lifetime(&token));
+    // A cache in front of the provider repeats `expires_in`, so only `exp` says what is left.
+    let left = jwt_expiry(&token).map(time_until).transpose()?;
+    let lifetime = seconds(&json["expires_in"]).into_iter().chain(left).min();
     Ok(Issued { token, lifetime: lifetime.unwrap_or(LIFETIME).min(LONGEST) })
 }
 
@@ -67,11 +69,19 @@ fn seconds(value: &Value) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
-/// The time until the `exp` claim. The token is not verified: the claim only schedules the next request.
-fn jwt_lifetime(token: &str) -> Option<Duration> {
+/// The `exp` claim, since 1970. The token is not verified: the claim only limits its use.
+fn jwt_expiry(token: &str) -> Option<Duration> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
     let claims: Value = serde_json::from_slice(&claims).ok()?;
-    Some(seconds(&claims["exp"])?.saturating_sub(UNIX_EPOCH.elapsed().ok()?))
+    seconds(&claims["exp"])
+}
+
+fn time_until(expiry: Duration) -> Result<Duration, String> {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    expiry.checked_sub(now).ok_or_else(|| {
+        let ago = (now - expiry).as_secs();
+        format!("the issued token expired {ago} s ago; check this machine's clock")
+    })
 }
 
 fn redacted(text: &str, secrets: &[Zeroizing<String>]) -> String {

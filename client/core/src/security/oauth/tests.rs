@@ -222,3 +222,35 @@ fn plain_http_needs_loopback_or_permission() {
         assert!(!build(url, true).unwrap_err().to_string().contains("hunter2"));
     }
 }
+
+/// A response from a cache in front of the provider: `expires_in` is the original lifetime.
+fn repeated(seconds_left: i64) -> (u16, String) {
+    let exp = UNIX_EPOCH.elapsed().unwrap().as_secs().strict_add_signed(seconds_left);
+    let claims = URL_SAFE_NO_PAD.encode(format!(r#"{{"exp":{exp}}}"#));
+    (200, format!(r#"{{"access_token":"e30.{claims}.c2ln","expires_in":3600}}"#))
+}
+
+#[tokio::test]
+async fn a_token_is_not_used_beyond_its_exp_claim() {
+    let provider = Provider::start(|n| if n == 0 { repeated(600) } else { numbered(n) }).await;
+    let cache = cache(&provider.config());
+    assert!(token(&cache).await.starts_with("e30."));
+    advance(601).await;
+    assert_eq!(token(&cache).await, "t1");
+}
+
+#[tokio::test]
+async fn a_token_that_arrives_expired_is_not_used() {
+    let provider = Provider::start(|_| repeated(-60)).await;
+    let error = cache(&provider.config()).get().await.unwrap_err();
+    assert!(matches!(&error, TokenError::Unavailable(why) if why.contains("clock")), "{error}");
+}
+
+#[tokio::test]
+async fn a_token_expires_while_the_machine_is_suspended() {
+    let provider = Provider::start(numbered).await;
+    let cache = cache(&provider.config());
+    assert_eq!(token(&cache).await, "t0");
+    cache.suspend(Duration::from_secs(1000));
+    assert_eq!(token(&cache).await, "t1");
+}
