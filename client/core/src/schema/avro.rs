@@ -1,35 +1,56 @@
 //! Serde values as Avro, with the id of their schema.
 //!
-//! `apache-avro` parses, encodes and decodes, and its mapping of serde types applies. Its limits on nesting and on
-//! allocation are process-wide (`apache_avro::util`). Not here: schema resolution (`avro/resolve.rs`).
+//! `apache-avro` parses schemas and decodes payloads. Its limits on nesting and on allocation are process-wide
+//! (`apache_avro::util`).
+//!
+//! Not here: the mapping of Rust types (`avro/write.rs`, `avro/read.rs`), and schema resolution (`avro/resolve.rs`).
 
+mod decimal;
+mod mismatch;
+mod read;
 mod resolve;
+mod temporal;
 #[cfg(test)]
 mod tests;
+mod types;
+mod write;
 
 use std::collections::HashSet;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::sync::Arc;
 
 use apache_avro::Schema;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::ResolvedSchema;
-use apache_avro::writer::datum::GenericDatumWriter;
+use apache_avro::schema::{NamesRef, ResolvedSchema};
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use self::read::Reader;
+use self::write::Output;
 use super::cache::Cache;
 use super::wire::{prefixed, shortened, undecodable};
 use super::{Definition, Error, Framed, Registry, Result, SchemaType, Source, Tag};
 
 /// A schema and those that it refers to.
-#[derive(Debug)]
+#[ouroboros::self_referencing]
 struct Parsed {
     dependencies: Vec<Schema>,
     root: Schema,
     text_bytes: usize,
+    #[borrows(dependencies, root)]
+    #[covariant]
+    names: ResolvedSchema<'this>,
+    #[borrows(root, names)]
+    #[covariant]
+    datum: GenericDatumReader<'this>,
+}
+
+impl fmt::Debug for Parsed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.borrow_root(), f)
+    }
 }
 
 impl Parsed {
@@ -38,12 +59,12 @@ impl Parsed {
         let mut ids = HashSet::new();
         let distinct = dependencies.iter().filter(|each| ids.insert(each.target.id));
         let texts: Vec<_> = distinct.map(|each| each.target.definition.schema.as_str()).collect();
-        Self::new(&definition.schema, &texts)
+        Self::parse(&definition.schema, &texts)
     }
 
     /// Parses the texts as the fields of one record, so that each sees every type that an earlier one defines.
     /// The library's own list parser accepts only named types, and resolves only their outermost names.
-    fn new(root: &str, dependencies: &[&str]) -> Result<Self> {
+    fn parse(root: &str, dependencies: &[&str]) -> Result<Self> {
         fn invalid(error: impl Display) -> Error {
             Error::InvalidSchema(shortened(error))
         }
@@ -60,21 +81,25 @@ impl Parsed {
             _ => Vec::new(),
         };
         let root = dependencies.pop().expect("a record parses to a record with its fields");
-        let parsed = Self { dependencies, root, text_bytes };
-        parsed.names().map_err(invalid)?;
-        Ok(parsed)
+        Self::try_new(
+            dependencies,
+            root,
+            text_bytes,
+            |others, root| ResolvedSchema::new_with_schemata(others.iter().chain([root]).collect()),
+            |root, names| {
+                GenericDatumReader::builder(root).resolved_writer_schemata(names.clone()).build()
+            },
+        )
+        .map_err(invalid)
     }
 
-    fn names(&self) -> apache_avro::AvroResult<ResolvedSchema<'_>> {
-        ResolvedSchema::new_with_schemata(self.dependencies.iter().chain([&self.root]).collect())
+    fn names(&self) -> &NamesRef<'_> {
+        self.borrow_names().get_names()
     }
 
-    fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
+    fn write<T: Serialize + ?Sized>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
         let start = out.len();
-        let written = self.names().and_then(|names| {
-            let writer = GenericDatumWriter::builder(&self.root).resolved_schemata(names);
-            writer.build()?.write_ser(out, value)
-        });
+        let written = Output::new(out, self.names()).write(value, self.borrow_root());
         written.map_err(|error| Error::Encode(shortened(error)))?;
         if self.is_raw() {
             let length_end = out[start..].iter().position(|byte| *byte < 0x80).unwrap_or(0);
@@ -85,32 +110,44 @@ impl Parsed {
 
     /// Whether the schema is `bytes`, for which Confluent's serializers write no length.
     fn is_raw(&self) -> bool {
-        matches!(self.root, Schema::Bytes)
+        matches!(self.borrow_root(), Schema::Bytes)
     }
 
     fn read<T: DeserializeOwned>(&self, mut payload: &[u8], reader: Option<&Self>) -> Result<T> {
-        let names = self.names().map_err(undecodable)?;
-        let datum = GenericDatumReader::builder(&self.root).resolved_writer_schemata(names.clone());
-        let datum = datum.build().map_err(undecodable)?;
         let mut value = if self.is_raw() {
             apache_avro::types::Value::Bytes(std::mem::take(&mut payload).to_vec())
         } else {
-            datum.read_value(&mut payload).map_err(undecodable)?
+            self.borrow_datum().read_value(&mut payload).map_err(undecodable)?
         };
         if !payload.is_empty() {
             return Err(undecodable(format!("{} bytes follow the value", payload.len())));
         }
         if let Some(reader) = reader {
-            let reader_names = reader.names().map_err(undecodable)?;
-            let both =
-                resolve::Names { writer: names.get_names(), reader: reader_names.get_names() };
-            value = both.resolve(value, &self.root, &reader.root).map_err(undecodable)?;
+            let both = resolve::Names { writer: self.names(), reader: reader.names() };
+            let resolved = both.resolve(value, self.borrow_root(), reader.borrow_root());
+            value = resolved.map_err(undecodable)?;
         }
-        apache_avro::from_value(&value).map_err(undecodable)
+        let schema = reader.unwrap_or(self);
+        T::deserialize(Reader::new(&value, schema.borrow_root(), schema.names()))
+            .map_err(undecodable)
     }
 }
 
-/// Encodes serde values with one Avro schema.
+/// Encodes serde values with one Avro schema. [`AvroDecoder`] reads the same types.
+///
+/// | Avro | Rust |
+/// |---|---|
+/// | `int`, `long`, `float`, `double` | Any number that fits. Only an `f64` in a `float` is rounded |
+/// | `bytes`, `fixed` | `Vec<u8>`, `[u8; N]`, `Bytes` |
+/// | `decimal`, `big-decimal` | Those of rust_decimal and bigdecimal, text and numbers. They are never rounded |
+/// | Dates, times and timestamps | Those of chrono, `time` and jiff, `SystemTime`, ISO 8601 text, or an integer in the schema's unit. Digits below that unit are dropped |
+/// | `uuid` | `Uuid` or text |
+/// | `enum` | An enum of unit variants, or text |
+/// | `record`, `map`, `array` | Structs, maps, sequences and tuples. A missing field gets its default |
+/// | A union | `Option`, a value that fits a branch, or an enum. A variant takes the branch of its name, or else of its position |
+///
+/// A newtype stands for its content, and `serde_json::Value` for any type. serde buffers the content of flattened fields and of
+/// untagged and internally tagged enums without its type, so a time in them decodes only as an integer.
 ///
 /// ```no_run
 /// use jangbu_client::schema::{AvroDecoder, AvroEncoder, Registry, RegistryConfig, Source};
@@ -153,7 +190,7 @@ impl AvroEncoder {
     ///
     /// # Errors
     /// [`Error::Encode`] if the value does not match the schema.
-    pub fn encode<T: Serialize>(&self, value: &T) -> Result<Bytes> {
+    pub fn encode<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes> {
         let mut bytes = prefixed(self.id);
         self.schema.write(value, &mut bytes)?;
         Ok(bytes.into())
@@ -202,7 +239,7 @@ impl AvroDecoder {
             None => {
                 let definition = framed.schema(&self.registry, SchemaType::Avro).await?;
                 let writer = Arc::new(Parsed::fetch(&self.registry, &definition).await?);
-                self.writers.insert(framed.tag, Arc::clone(&writer), writer.text_bytes);
+                self.writers.insert(framed.tag, Arc::clone(&writer), *writer.borrow_text_bytes());
                 writer
             }
         };

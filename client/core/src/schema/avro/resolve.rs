@@ -4,10 +4,10 @@
 //! This walk has both schemas. It recurses only as deep as the value, whose nesting the decoder has bounded.
 
 use apache_avro::Schema;
-use apache_avro::schema::{
-    DecimalSchema, InnerDecimalSchema, NamesRef, RecordField, RecordSchema, SchemaKind, UuidSchema,
-};
+use apache_avro::schema::{NamesRef, RecordField, RecordSchema, SchemaKind};
 use apache_avro::types::Value;
+
+use super::types::{defined, describe, encoding};
 
 type Result<T> = std::result::Result<T, String>;
 
@@ -102,35 +102,6 @@ impl Names<'_> {
     }
 }
 
-fn defined<'a>(schema: &'a Schema, names: &NamesRef<'a>) -> &'a Schema {
-    match schema {
-        Schema::Ref { name } => names.get(name).copied().unwrap_or(schema),
-        _ => schema,
-    }
-}
-
-/// The type under a logical type.
-fn encoding(schema: &Schema) -> SchemaKind {
-    match schema {
-        Schema::Date | Schema::TimeMillis => SchemaKind::Int,
-        Schema::TimeMicros
-        | Schema::TimestampMillis
-        | Schema::TimestampMicros
-        | Schema::TimestampNanos
-        | Schema::LocalTimestampMillis
-        | Schema::LocalTimestampMicros
-        | Schema::LocalTimestampNanos => SchemaKind::Long,
-        Schema::Uuid(UuidSchema::String) => SchemaKind::String,
-        Schema::Uuid(UuidSchema::Bytes)
-        | Schema::BigDecimal
-        | Schema::Decimal(DecimalSchema { inner: InnerDecimalSchema::Bytes, .. }) => {
-            SchemaKind::Bytes
-        }
-        Schema::Uuid(_) | Schema::Decimal(_) | Schema::Duration(_) => SchemaKind::Fixed,
-        other => other.into(),
-    }
-}
-
 /// Whether two types that are not unions match, without looking inside them.
 fn can_read(reader: &Schema, writer: &Schema) -> bool {
     use SchemaKind::{Bytes, Double, Float, Int, Long, String};
@@ -171,11 +142,4 @@ fn without_logical_type(value: Value, writer: &Schema) -> Result<Value> {
         Value::Duration(duration) => Value::Bytes(<[u8; 12]>::from(duration).to_vec()),
         other => other,
     })
-}
-
-fn describe(schema: &Schema) -> String {
-    match schema.name() {
-        Some(name) => name.to_string(),
-        None => format!("{:?}", SchemaKind::from(schema)).to_lowercase(),
-    }
 }

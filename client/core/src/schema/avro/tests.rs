@@ -1,5 +1,8 @@
 //! Parsing with references, schema resolution, and malformed payloads, without a registry.
 
+mod compatibility;
+mod conversions;
+
 use proptest::prelude::{any, proptest};
 use proptest::test_runner::{Config, RngSeed};
 use serde::Deserialize;
@@ -7,7 +10,7 @@ use serde::Deserialize;
 use super::*;
 
 fn parsed(schema: &Value) -> Parsed {
-    Parsed::new(&schema.to_string(), &[]).unwrap()
+    Parsed::parse(&schema.to_string(), &[]).unwrap()
 }
 
 fn record(name: &str, fields: &Value) -> Value {
@@ -28,13 +31,14 @@ fn a_schema_may_use_any_type_that_its_references_define() {
     let size = json!({ "type": "enum", "name": "Size", "symbols": ["Large", "Small"] });
     let airport = record("air.Airport", &json!([{ "name": "size", "type": size }]));
     let trip = record("air.Trip", &json!([{ "name": "size", "type": ["null", "Size"] }]));
-    let schema = Parsed::new(r#""air.Trip""#, &[&airport.to_string(), &trip.to_string()]).unwrap();
+    let schema =
+        Parsed::parse(r#""air.Trip""#, &[&airport.to_string(), &trip.to_string()]).unwrap();
     let (trip, mut bytes) = (Trip { size: Some(Size::Small) }, Vec::new());
     schema.write(&trip, &mut bytes).unwrap();
     assert_eq!(bytes, [2, 2]);
     assert_eq!(schema.read::<Trip>(&bytes, Some(&schema)).unwrap(), trip);
     assert!(matches!(schema.write(&7, &mut bytes), Err(Error::Encode(_))));
-    assert!(matches!(Parsed::new(r#""air.Trip""#, &[]), Err(Error::InvalidSchema(_))));
+    assert!(matches!(Parsed::parse(r#""air.Trip""#, &[]), Err(Error::InvalidSchema(_))));
 }
 
 #[test]
