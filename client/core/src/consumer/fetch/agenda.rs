@@ -9,7 +9,8 @@ use crate::TopicPartition;
 
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
-    due: BTreeSet<TopicPartition>,
+    /// It can have duplicates. Responses add partitions nearly in order, so sorting is cheaper than a set.
+    due: Vec<TopicPartition>,
     is_all_due: bool,
     timers: BTreeSet<(Instant, TopicPartition)>,
     /// The timer of each partition.
@@ -18,7 +19,12 @@ pub(super) struct Agenda {
 
 impl Agenda {
     pub(super) fn add(&mut self, place: &TopicPartition) {
-        self.due.insert(place.clone());
+        // Only distinct partitions make it grow, however often the application seeks between two polls.
+        if self.due.len() == self.due.capacity() {
+            sort_distinct(&mut self.due);
+            self.due.reserve(self.due.len());
+        }
+        self.due.push(place.clone());
     }
 
     pub(super) fn add_all(&mut self) {
@@ -43,13 +49,14 @@ impl Agenda {
         &mut self,
         now: Instant,
         all: impl Iterator<Item = &'a TopicPartition>,
-    ) -> BTreeSet<TopicPartition> {
+    ) -> Vec<TopicPartition> {
         let mut due = std::mem::take(&mut self.due);
         if std::mem::take(&mut self.is_all_due) {
-            due.append(&mut all.cloned().collect());
+            due.extend(all.cloned());
         }
         let expired = self.timers.iter().take_while(|(at, _)| *at <= now);
         due.extend(expired.map(|(_, place)| place.clone()));
+        sort_distinct(&mut due);
         due.iter().for_each(|place| self.cancel_timer(place));
         due
     }
@@ -61,4 +68,9 @@ impl Agenda {
             false => self.timers.first().map(|(at, _)| *at),
         }
     }
+}
+
+fn sort_distinct(places: &mut Vec<TopicPartition>) {
+    places.sort();
+    places.dedup();
 }

@@ -76,7 +76,11 @@ impl Consumer {
             self.out_of_range(place, asked.offset);
             return None;
         }
-        self.admit(place, broker, now).then_some((broker, asked))
+        if let Some((_, until)) = assigned.follower {
+            self.fetcher.agenda.add_at(place, until);
+        }
+        (!(self.is_split || self.is_tracking) || self.admit(place, broker, now))
+            .then_some((broker, asked))
     }
 
     /// Whether the application can take more of a partition.
@@ -92,9 +96,6 @@ impl Consumer {
             let at = after(now, self.client.cluster().config.backoff_max);
             self.fetcher.agenda.add_at(place, *assigned.not_before.insert(at));
             return false;
-        }
-        if let Some((_, until)) = assigned.follower {
-            self.fetcher.agenda.add_at(place, until);
         }
         true
     }

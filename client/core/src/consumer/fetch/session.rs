@@ -1,16 +1,14 @@
 //! The partitions that a consumer fetches from one broker, and its fetch session there (KIP-227). No I/O.
 //!
-//! ```text
-//! full request (id, 0) ── response with an id ──► incremental (id, 1), (id, 2), ... ── close (id, -1)
-//!      ▲      │ response without an id                     │ any failure
-//!      └──────┴────────────────────────────────────────────┘
-//! ```
+//! A full request has epoch 0. If its response has an id, the next ones list only changes, in epochs 1, 2 and so on.
+//! After any failure, the next request is a full one again.
 //!
 //! Invariants:
 //! - In an open session, the broker holds `wanted`, except for the partitions in `held`.
 //! - Nothing changes between [`Session::request`] and its outcome.
 //! - A partition that is new to the consumer gets a response, even if the broker has reported the same offsets before.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -85,64 +83,77 @@ impl Session {
 
     /// Adds, changes or removes a partition.
     pub(super) fn set(&mut self, place: TopicPartition, asked: Option<Asked>) {
-        let is_wanted = asked.is_some();
+        let new_id = asked.as_ref().map(|asked| asked.topic_id);
         let old = match asked {
-            Some(asked) => {
-                let new = || (Arc::clone(&place.topic), 0);
-                self.topics.entry(asked.topic_id).or_insert_with(new).1 += 1;
-                self.wanted.insert(place.clone(), asked)
-            }
+            Some(asked) => self.wanted.insert(place.clone(), asked),
             None => self.wanted.remove(&place),
         };
-        if let Some(old) = &old
-            && let Some((_, count)) = self.topics.get_mut(&old.topic_id)
+        let old_id = old.as_ref().map(|old| old.topic_id);
+        if old_id != new_id {
+            self.recount(&place.topic, old_id, new_id);
+        }
+        if self.is_incremental() {
+            let held = match self.held.entry(place) {
+                Entry::Occupied(held) => held,
+                Entry::Vacant(vacant) => vacant.insert_entry(old),
+            };
+            if held.get().is_none() && new_id.is_none() {
+                held.remove();
+            }
+        }
+    }
+
+    /// Moves a partition from one topic id to another.
+    fn recount(&mut self, name: &Arc<str>, old: Option<Uuid>, new: Option<Uuid>) {
+        if let Some(id) = new {
+            self.topics.entry(id).or_insert_with(|| (Arc::clone(name), 0)).1 += 1;
+        }
+        if let Some(id) = old
+            && let Some((_, count)) = self.topics.get_mut(&id)
         {
             *count -= 1;
             if *count == 0 {
-                self.topics.remove(&old.topic_id);
-            }
-        }
-        if self.is_incremental() {
-            let is_held = self.held.entry(place.clone()).or_insert(old).is_some();
-            if !is_held && !is_wanted {
-                self.held.remove(&place);
+                self.topics.remove(&id);
             }
         }
     }
 
     /// The partitions and the session fields of the next request.
     pub(super) fn request(&mut self, format: Format) -> FetchRequest {
-        let held = std::mem::take(&mut self.held);
-        let starts_over = |(place, held): (&TopicPartition, &Option<Asked>)| {
-            let both = held.as_ref().zip(self.wanted.get(place));
-            both.is_some_and(|(held, wanted)| wanted.is_new || wanted.topic_id != held.topic_id)
-        };
-        if !self.is_incremental() || format != self.format || held.iter().any(starts_over) {
+        let continues = self.is_incremental() && format == self.format;
+        self.format = format;
+        let request = continues.then(|| self.incremental()).flatten().unwrap_or_else(|| {
             let is_worthwhile = self.wanted.len() >= PARTITIONS_MIN;
             self.epoch = if is_worthwhile { EPOCH_INITIAL } else { EPOCH_FINAL };
-        }
-        self.format = format;
-        let request =
-            FetchRequest::default().with_session_id(self.id).with_session_epoch(self.epoch);
-        if !self.is_incremental() {
-            let is_before =
-                |it: &&Asked| self.first.as_ref().is_some_and(|first| it.place < *first);
-            let mut all: Vec<_> = self.wanted.values().collect();
-            let before = all.partition_point(is_before);
-            all.rotate_left(before);
-            return request.with_topics(topics(&all, format));
-        }
+            self.full()
+        });
+        self.held.clear();
+        request.with_session_id(self.id).with_session_epoch(self.epoch)
+    }
+
+    fn full(&self) -> FetchRequest {
+        let is_before = |it: &&Asked| self.first.as_ref().is_some_and(|first| it.place < *first);
+        let mut all: Vec<_> = self.wanted.values().collect();
+        let before = all.partition_point(is_before);
+        all.rotate_left(before);
+        FetchRequest::default().with_topics(topics(&all, self.format))
+    }
+
+    /// `None` if the broker holds an earlier assignment of a partition, which one request cannot both forget and add.
+    fn incremental(&self) -> Option<FetchRequest> {
         let (mut changed, mut removed) = (Vec::new(), Vec::new());
-        for (place, held) in &held {
+        for (place, held) in &self.held {
             match (self.wanted.get(place), held) {
-                (Some(wanted), Some(held)) if wanted.position() == held.position() => {}
-                (Some(wanted), _) => changed.push(wanted),
-                (None, held) => removed.extend(held),
+                (Some(new), Some(old)) if new.is_new || new.topic_id != old.topic_id => {
+                    return None;
+                }
+                (Some(new), Some(old)) if new.position() == old.position() => {}
+                (Some(new), _) => changed.push(new),
+                (None, old) => removed.extend(old),
             }
         }
-        request
-            .with_topics(topics(&changed, format))
-            .with_forgotten_topics_data(forgotten(&removed))
+        let request = FetchRequest::default().with_topics(topics(&changed, self.format));
+        Some(request.with_forgotten_topics_data(forgotten(&removed)))
     }
 
     /// Notes a response without a top-level error.
