@@ -66,10 +66,11 @@ impl TestCluster {
         self.brokers.iter().map(Broker::address).collect::<Vec<_>>().join(",")
     }
 
-    /// The URL of the schema registry on broker 1. Every broker serves it at `/registry` of its [HTTP
-    /// address](Self::http_address).
+    /// The comma-separated URLs of the schema registry, for `RegistryConfig::for_urls` and `schema.registry.url`. Every
+    /// broker serves it at `/registry` of its [HTTP address](Self::http_address).
     pub fn schema_registry_url(&self) -> String {
-        format!("http://{}/registry", self.brokers[0].http_address())
+        let url = |broker: &Broker| format!("http://{}/registry", broker.http_address());
+        self.brokers.iter().map(url).collect::<Vec<_>>().join(",")
     }
 
     /// The `host:port` of a broker's Kafka listener.

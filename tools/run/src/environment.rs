@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Context;
+use jangbu_client::BrokerId;
 use jangbu_client::testing::TestCluster;
 
 /// The one variable of the caller's that the command keeps, for tests that start further brokers.
@@ -26,7 +27,9 @@ impl Environment {
         let text = format!("default = \"run\"\n[clusters.run]\nbrokers = \"{brokers}\"\n");
         std::fs::write(&clusters_file, text)
             .with_context(|| format!("cannot write {}", clusters_file.display()))?;
-        Ok(Self { brokers, registry: cluster.schema_registry_url(), clusters_file })
+        // One URL, because scripts append paths to it.
+        let registry = format!("http://{}/registry", cluster.http_address(BrokerId(1)));
+        Ok(Self { brokers, registry, clusters_file })
     }
 
     pub(crate) fn set(&self, command: &mut Command) {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use crate::setters::setters;
 
-/// The settings of a [`super::Registry`].
+/// The settings of a [`super::Registry`]. `Duration::MAX` means no limit.
 #[derive(Clone)]
+#[non_exhaustive]
 pub struct RegistryConfig {
     /// Comma-separated base URLs of one registry, each `http[s]://[USER:PASSWORD@]HOST[:PORT][/PATH]`. Credentials are
     /// percent-encoded, and are sent with basic authentication. Default: `http://127.0.0.1:9600/registry`.
@@ -40,11 +41,12 @@ impl Default for RegistryConfig {
 }
 
 setters! { RegistryConfig:
+    field with_urls urls: String,
     field with_connect_timeout connect_timeout: Duration,
     field with_request_timeout request_timeout: Duration,
     field with_retry_timeout retry_timeout: Duration,
-    field with_response_bytes_max response_bytes_max: usize,
-    field with_cache_bytes_max cache_bytes_max: usize,
+    size with_response_bytes_max response_bytes_max: usize,
+    size with_cache_bytes_max cache_bytes_max: usize,
     field with_cache_age_max cache_age_max: Duration,
 }
 

@@ -78,14 +78,8 @@ impl TestClusterBuilder {
         self
     }
 
-    /// Adds an argument to every broker's `jangbu serve`. The cluster itself sets `--data`, `--http`, `--node`, `--cluster`,
+    /// Adds arguments to every broker's `jangbu serve`. The cluster itself sets `--data`, `--http`, `--node`, `--cluster`,
     /// `--json` and a plaintext `--listen`.
-    pub fn with_arg(mut self, arg: impl Into<OsString>) -> Self {
-        self.args.push(arg.into());
-        self
-    }
-
-    /// Adds several arguments, as [`TestClusterBuilder::with_arg`] does.
     pub fn with_args(mut self, args: impl IntoIterator<Item = impl Into<OsString>>) -> Self {
         self.args.extend(args.into_iter().map(Into::into));
         self

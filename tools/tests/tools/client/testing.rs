@@ -113,7 +113,7 @@ async fn flags_override_the_defaults_and_an_unrequested_exit_is_reported() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("cluster.toml");
     fs::write(&file, "broker_configs = { 'group.initial.rebalance.delay.ms' = 7 }").unwrap();
-    let builder = builder().with_args(["--memory", "48MiB", "--apply"]).with_arg(&file);
+    let builder = builder().with_args(["--memory", "48MiB", "--apply"]).with_args([&file]);
     let cluster = builder.start().await.unwrap();
     assert!(cluster.log(FIRST).contains("48 MiB"));
     assert_eq!(broker_config(&cluster, "group.initial.rebalance.delay.ms").await, "7");
@@ -126,7 +126,7 @@ async fn flags_override_the_defaults_and_an_unrequested_exit_is_reported() {
 #[tokio::test]
 async fn a_failed_start_says_why() {
     let error = async |builder: TestClusterBuilder| builder.start().await.unwrap_err().to_string();
-    let bad_flag = error(builder().with_brokers(3).with_arg("--no-such-flag")).await;
+    let bad_flag = error(builder().with_brokers(3).with_args(["--no-such-flag"])).await;
     assert!(bad_flag.contains("unexpected argument '--no-such-flag'"), "{bad_flag}");
     let missing = error(builder().with_binary("/nonexistent/jangbu")).await;
     assert!(missing.contains("/nonexistent/jangbu") && missing.contains("JANGBU_BINARY"));

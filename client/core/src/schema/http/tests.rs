@@ -87,7 +87,7 @@ async fn responses_of_other_servers_and_oversized_ones_are_refused() {
     for (status, body) in [(200, "<html>"), (404, "not found"), (302, ""), (200, &oversized)] {
         let body = body.to_owned();
         let (address, _) = serve(move |_| (status, body.clone())).await;
-        let config = RegistryConfig::for_urls(&address).with_response_bytes_max(100_usize);
+        let config = RegistryConfig::for_urls(&address).with_response_bytes_max(100);
         let error = Registry::new(config).unwrap().subjects(false).await.unwrap_err();
         assert!(matches!(error, Error::BadResponse { .. }), "{error}");
     }
