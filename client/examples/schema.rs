@@ -7,29 +7,34 @@
 #![allow(dead_code, reason = "the test that runs every example calls `run`, not `main`")]
 
 use jangbu_client::schema::{
-    AvroDecoder, AvroEncoder, Definition, Framed, Registry, RegistryConfig, SchemaType, Source,
+    AvroDecoder, AvroEncoder, Definition, Registry, RegistryConfig, SchemaType, Source,
 };
-use jangbu_client::{Client, Config, ConsumerConfig, ProducerConfig, Record};
+use jangbu_client::typed::{self, Decoder, Encoder, Text, TypedConsumer};
+use jangbu_client::{Client, Config, ConsumerConfig, ProducerConfig};
 use serde::{Deserialize, Serialize};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const OLD: &str = r#"{"type": "record", "name": "Flight", "fields": [
-    {"name": "origin", "type": "string"}
+    {"name": "origin", "type": "string"},
+    {"name": "seats", "type": "int"}
 ]}"#;
 const NEW: &str = r#"{"type": "record", "name": "Flight", "fields": [
     {"name": "origin", "type": "string"},
+    {"name": "seats", "type": "int"},
     {"name": "gate", "type": "string", "default": "unknown"}
 ]}"#;
 
 #[derive(Serialize)]
 struct OldFlight {
     origin: String,
+    seats: usize,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Flight {
     origin: String,
+    seats: usize,
     gate: String,
 }
 
@@ -50,27 +55,36 @@ pub(crate) async fn run(brokers: &str, urls: &str, topic: &str) -> Result<Vec<St
 
     // The registry accepts the second version because its new field has a default.
     let [old, new] = [OLD, NEW].map(|text| Definition::new(SchemaType::Avro, text));
-    let old_encoder = AvroEncoder::new(&registry, &subject, Source::Register(old)).await?;
-    let new_encoder = AvroEncoder::new(&registry, &subject, Source::Register(new.clone())).await?;
-    let values = [
-        old_encoder.encode(&OldFlight { origin: "ICN".into() })?,
-        new_encoder.encode(&Flight { origin: "JFK".into(), gate: "B22".into() })?,
+    let old = AvroEncoder::new(&registry, &subject, Source::Register(old)).await?;
+    let current = AvroEncoder::new(&registry, &subject, Source::Register(new.clone())).await?;
+    let (old_flights, flights) = (Encoder::new(Text, old), Encoder::new(Text, current));
+    let records = [
+        old_flights.record("KE81", &OldFlight { origin: "ICN".into(), seats: 368 })?,
+        flights.record("KE81", &Flight { origin: "JFK".into(), seats: 407, gate: "B22".into() })?,
+        flights.tombstone("KE81")?,
     ];
-
     let producer = client.producer(ProducerConfig::default());
-    let mut consumer = client.consumer(ConsumerConfig::default());
-    let decoder = AvroDecoder::with_reader(&registry, &new).await?;
+    let delivered = producer.send_batch(topic, None, &records).await?.await?;
+    let first = delivered.first().ok_or("no record was sent")?;
+
+    let values = AvroDecoder::with_reader(&registry, &new).await?;
+    let decoder = Decoder::<String, Flight>::new(Text, values);
+    let mut consumer = TypedConsumer::new(client.consumer(ConsumerConfig::default()), decoder);
+    consumer.assign(topic, first.partition, first.first_offset.ok_or("the offset is unknown")?);
     let mut gates = Vec::new();
-    for value in values {
-        let written = producer.send(topic, Record::new(Some("KE81"), value)).await?.await?;
-        let offset = written.offset.ok_or("the broker reported no offset")?;
-        consumer.assign(topic, written.partition, offset);
-        // A tombstone has no value to decode.
-        if let Some(framed) = Framed::value(&consumer.next_record().await?.record)? {
-            let flight: Flight = decoder.decode_framed(&framed).await?;
-            println!("written with schema {}: {flight:?}", framed.tag);
-            gates.push(flight.gate);
+    loop {
+        match consumer.next_record().await {
+            Ok(record) => {
+                println!("{:?}: {:?}", record.key, record.value);
+                // The tombstone has no value.
+                let Some(flight) = record.value else { return Ok(gates) };
+                gates.push(flight.gate);
+            }
+            // The error has the record, for example for a dead-letter topic.
+            Err(typed::Error::Undecodable(error)) => println!("skipping: {error}"),
+            // The next call tries the same record again.
+            Err(typed::Error::Unavailable(error)) => println!("retrying: {error}"),
+            Err(error) => return Err(error.into()),
         }
     }
-    Ok(gates)
 }

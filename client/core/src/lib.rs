@@ -15,7 +15,9 @@
 //! | `key-lookup` | `Client::get`, `look_up` and `search` |
 //! | `admin` | Admin calls other than listing, creating and deleting a topic. Users also need `sasl`, and share offsets `share` |
 //! | `health` | `admin` and `ClusterHealth` |
-//! | `schema` | `tls`, `sasl` and the module `schema` |
+//! | `typed` | The module `typed`, with codecs for text, bytes and JSON |
+//! | `schema` | `tls`, `sasl`, `typed` and the module `schema` |
+//! | `opentelemetry` | W3C trace context in the headers of sent records, `Received::span` and `Record::trace_context` |
 //! | `metrics` | Labelled metrics for the recorder of the `metrics` crate |
 //! | `regex` | `Consumer::subscribe_pattern` in classic groups |
 //! | `testing` | `admin` and the module `testing`, on Unix |
@@ -83,7 +85,11 @@ mod sizes;
 mod task;
 #[cfg(all(feature = "testing", unix))]
 pub mod testing;
+#[cfg(feature = "opentelemetry")]
+mod trace;
 mod transaction;
+#[cfg(feature = "typed")]
+pub mod typed;
 
 #[cfg(feature = "admin")]
 pub use admin::acls::model::{Acl, AclFilter, AclResource};

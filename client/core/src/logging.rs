@@ -33,6 +33,11 @@ macro_rules! debug_span {
     ($($rest:tt)*) => { tracing::debug_span!(target: $crate::logging::target!(), $($rest)*) };
 }
 
+#[cfg(feature = "opentelemetry")]
+macro_rules! info_span {
+    ($($rest:tt)*) => { tracing::info_span!(target: $crate::logging::target!(), $($rest)*) };
+}
+
 macro_rules! debug {
     ($($rest:tt)*) => { tracing::debug!(target: $crate::logging::target!(), $($rest)*) };
 }
@@ -46,6 +51,8 @@ macro_rules! error {
     ($($rest:tt)*) => { tracing::error!(target: $crate::logging::target!(), $($rest)*) };
 }
 
+#[cfg(feature = "opentelemetry")]
+pub(crate) use info_span;
 pub(crate) use {debug, debug_span, error, target, warning as warn};
 
 #[cfg(test)]

@@ -186,6 +186,8 @@ impl Producer {
         partition: Option<i32>,
         record: &Record,
     ) -> Result<Delivery> {
+        #[cfg(feature = "opentelemetry")]
+        let record = &crate::trace::inject(std::slice::from_ref(record))[0];
         let bytes = self.judge(topic, partition, record)?;
         // The usual case takes the lock once: the topic is known, and the buffer has room.
         if self.shared.config.custom_partitioner.is_none()
@@ -280,6 +282,8 @@ impl Producer {
         partition: Option<i32>,
         records: &[Record],
     ) -> Result<BatchDelivery> {
+        #[cfg(feature = "opentelemetry")]
+        let records = &*crate::trace::inject(records);
         let mut total = 0_usize;
         for record in records {
             total = total.saturating_add(self.judge(topic, partition, record)?);

@@ -2,11 +2,13 @@
 //!
 //! [`Registry`] speaks Confluent's REST API, which jangbu serves at `/registry` on its HTTP port. An encoder is bound to
 //! one schema when it is created, and then needs no I/O. A decoder fetches each writer's schema on first use.
+//! All of them are codecs of [`crate::typed`].
 //! `examples/schema.rs` evolves an Avro schema; [`AvroEncoder`] shows the shortest use.
 
 mod admin;
 mod avro;
 mod cache;
+mod codecs;
 mod config;
 mod endpoint;
 mod error;

@@ -27,6 +27,7 @@ mod testing;
 mod topics;
 mod transactional_producer;
 mod transactions;
+mod typed;
 
 use fixture::{acknowledged, committed, fill, number, numbers, read, reader, seek_to_end};
 

@@ -153,6 +153,11 @@ impl Definition {
         Self { schema_type, schema, references: Vec::new(), metadata: None, rule_set: None }
     }
 
+    /// The Avro schema of a Rust type. To derive it, depend on `apache-avro` with its `derive` feature.
+    pub fn avro<T: apache_avro::AvroSchema>() -> Self {
+        Self::new(SchemaType::Avro, serde_json::json!(T::get_schema()).to_string())
+    }
+
     /// The same with one more reference.
     #[must_use]
     pub fn with_reference(mut self, name: &str, subject: &str, version: i32) -> Self {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::{Definition, Error, Registry, Result, SchemaType, Tag};
 use crate::Record;
+use crate::typed::Part;
 
 /// The characters of a library's error that are kept. Some quote the whole value.
 const REASON_CHARS_MAX: usize = 500;
@@ -86,7 +87,7 @@ impl<'a> Framed<'a> {
     /// # Errors
     /// [`Error::Decode`] if it has no valid tag.
     pub fn key(record: &'a Record) -> Result<Option<Self>> {
-        record.key.as_deref().map(|key| Self::part(record, "__key_schema_id", key)).transpose()
+        record.key.as_deref().map(|key| Self::part(record, Part::Key, key)).transpose()
     }
 
     /// A record's value, tagged by its prefix or by the header `__value_schema_id`; `None` for a tombstone.
@@ -95,10 +96,11 @@ impl<'a> Framed<'a> {
     /// [`Error::Decode`] if it has no valid tag.
     pub fn value(record: &'a Record) -> Result<Option<Self>> {
         let value = record.value.as_deref();
-        value.map(|value| Self::part(record, "__value_schema_id", value)).transpose()
+        value.map(|value| Self::part(record, Part::Value, value)).transpose()
     }
 
-    fn part(record: &Record, name: &str, bytes: &'a [u8]) -> Result<Self> {
+    pub(super) fn part(record: &Record, part: Part, bytes: &'a [u8]) -> Result<Self> {
+        let name = if part == Part::Key { "__key_schema_id" } else { "__value_schema_id" };
         let header = record.headers.iter().rfind(|header| header.name == name);
         let Some(header) = header.and_then(|header| header.value.as_deref()) else {
             return Self::parse(bytes);

@@ -160,10 +160,13 @@ fn values_that_the_library_maps_keep_their_bytes() {
     agree!('é', "text".to_owned(), uuid::Uuid::from_u128(7), uuid::Uuid::nil().to_string());
     agree!(None::<i32>, Some(1_i32), Some(Size::Small), Some(Point { x: 1, y: 2 }), Size::Large);
     agree!(Id(5), Empty, Point { x: 1, y: 2 }, (1, 2), Either::Nothing, Either::Number(4));
-    agree!(Shape::Empty, Shape::Point { x: 1, y: 2 }, vec![1, 2], BTreeSet::<i32>::new());
+    agree!(Shape::Point { x: 1, y: 2 }, vec![1, 2], BTreeSet::<i32>::new());
     agree!(BTreeMap::from([("x".to_owned(), 1), ("y".to_owned(), 2)]), json!(-1), json!("x"));
     agree!(Adapted::Bytes(vec![1; 4]), Adapted::Fixed([1; 4]), Big("-1.50".parse().unwrap()));
     all.writes(&(1,));
+    // Beside `null`, a variant's name would decide here and its position in the library.
+    let point = record("Point", &json!([]));
+    Comparison(vec![parsed(&json!([record("Empty", &json!([])), point]))]).agrees(&Shape::Empty);
     for length in [0, 5, 3000] {
         all.writes(&Uncounted(length));
     }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Parsed, parsed, record};
+use super::{Definition, Parsed, parsed, record};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Holder<T> {
@@ -298,7 +298,7 @@ fn json_values_fit_any_schema_and_missing_fields_get_defaults() {
 #[test]
 fn types_make_a_round_trip_with_the_schemas_that_the_library_gives_them() {
     fn derived<T: AvroSchema + Serialize + DeserializeOwned + PartialEq + Debug>(value: T) {
-        round_trip(&json!(T::get_schema()), value);
+        round_trip(&of(&Definition::avro::<T>().schema), value);
     }
     derived((u64::MAX, i128::MIN, u128::MAX));
     derived(([1_u8, 2], Duration::new(1, 2), Uuid::from_u128(7)));
