@@ -51,7 +51,7 @@ fn gated<C>(consumer: C, first_gated: u32) -> (TypedConsumer<C, Bytes, u32>, Fet
 }
 
 /// Runs `call` with a fetch that fails.
-async fn fail<T>(call: impl Future<Output = Result<T, Error>>, fetches: &mut Fetches) {
+async fn fail<T>(call: impl Future<Output = Result<T, Error>> + Send, fetches: &mut Fetches) {
     let both = async { tokio::join!(call, async { drop(fetches.recv().await) }).0 };
     assert!(matches!(timeout(PATIENCE, both).await, Ok(Err(Error::Unavailable(_)))));
 }
