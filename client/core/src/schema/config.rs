@@ -3,11 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::setters::setters;
+use crate::setters::{Reserved, setters};
 
 /// The settings of a [`super::Registry`]. `Duration::MAX` means no limit.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct RegistryConfig {
     /// Comma-separated base URLs of one registry, each `http[s]://[USER:PASSWORD@]HOST[:PORT][/PATH]`. Credentials are
     /// percent-encoded, and are sent with basic authentication. Default: `http://127.0.0.1:9600/registry`.
@@ -24,6 +23,8 @@ pub struct RegistryConfig {
     pub cache_bytes_max: usize,
     /// How long a subject's versions are cached. Schemas by id do not expire. Default: 60 s.
     pub cache_age_max: Duration,
+    #[doc(hidden)]
+    pub reserved: Reserved,
 }
 
 impl Default for RegistryConfig {
@@ -36,6 +37,7 @@ impl Default for RegistryConfig {
             response_bytes_max: 64 << 20,
             cache_bytes_max: 32 << 20,
             cache_age_max: Duration::from_secs(60),
+            reserved: Reserved(()),
         }
     }
 }

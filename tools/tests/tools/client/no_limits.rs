@@ -18,7 +18,8 @@ fn producer_config() -> ProducerConfig {
 }
 
 fn member(group: GroupConfig) -> ConsumerConfig {
-    let group = group.with_rebalance_timeout(MAX).with_heartbeat_interval(MAX);
+    let group =
+        group.with_rebalance_timeout(MAX).with_heartbeat_interval(MAX).with_revocation_timeout(MAX);
     ConsumerConfig::default()
         .with_wait_max(MAX)
         .with_offset_reset(OffsetReset::Earliest)
@@ -31,7 +32,7 @@ async fn consume(client: &Client, topic: &str) {
     for group in [classic, modern.with_session_timeout(MAX)] {
         let (id, is_classic) = (group.id.clone(), group.protocol == GroupProtocol::Classic);
         let mut consumer = client.consumer(member(group));
-        consumer.subscribe(&[topic]).unwrap();
+        consumer.subscribe([topic]).unwrap();
         match is_classic {
             true => assert_eq!(consumer.poll(MAX).await.unwrap().len(), 1),
             false => assert!(consumer.poll_batch(MAX).await.unwrap().is_some()),
@@ -53,7 +54,7 @@ async fn share(client: &Client, topic: &str) {
 /// Brokers limit these two, and say so.
 async fn exceed_the_limits_of_the_broker(client: &Client, topic: &str) {
     let mut consumer = client.consumer(member(GroupConfig::new(topic).with_session_timeout(MAX)));
-    consumer.subscribe(&[topic]).unwrap();
+    consumer.subscribe([topic]).unwrap();
     let error = consumer.poll(MAX).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::InvalidSessionTimeout), "{error}");
 
@@ -69,6 +70,7 @@ async fn every_duration_can_be_the_longest() {
     let config = Config::for_brokers(&broker.address)
         .with_connect_timeout(MAX)
         .with_request_timeout(MAX)
+        .with_close_timeout(MAX)
         .with_metadata_age_max(MAX)
         .with_backoff_max(MAX);
     let work = async {

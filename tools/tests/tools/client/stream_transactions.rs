@@ -87,6 +87,9 @@ async fn an_abort_and_a_dropped_stream_repeat_only_what_is_not_committed() {
     timeout(PATIENCE, copy(&mut stream, &mut third, &output, 20)).await.unwrap().unwrap();
     third.commit().await.unwrap();
     assert_eq!(streams.monitor().status().partitions[0].committed, Some(40));
+    // As a typed stream does when its call is cancelled. The transaction's earlier records still need their offset.
+    stream.seek(39);
+    assert_eq!(Vec::from_iter(stream.positions().into_values()), [39]);
     assert_output(&client, &output, 40).await;
 }
 

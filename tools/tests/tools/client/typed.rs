@@ -12,7 +12,7 @@ use jangbu_client::typed::{
 };
 use jangbu_client::{
     Acknowledgement, BrokerId, Bytes, Client, ConfigChange, ConfigResource, Consumer, Isolation,
-    ProducerConfig, Received, Record, ShareConfig, TopicPartition, TransactionConfig,
+    Received, Record, ShareConfig, TopicPartition, TransactionConfig,
 };
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;

@@ -173,7 +173,7 @@ pub struct PartitionStream {
     /// Asking for the next record marks the previous one as processed.
     marks: bool,
     pub(super) transactional: Option<Transactional>,
-    /// The offset after what was returned since the last seek.
+    /// The next offset to return, once a record or a seek has shown it.
     pub(super) position: Option<i64>,
     /// The batch that is being decoded, and the inbox's generation when it was taken.
     current: Option<RecordBatch>,
@@ -201,6 +201,7 @@ impl PartitionStream {
         // A record that is to be repeated has not been processed.
         self.returned.take_if(|returned| *returned >= offset);
         self.move_to(Target::Offset(offset));
+        self.position = Some(offset);
     }
 
     /// Continues at the beginning, the end, or the first record of a time.

@@ -45,7 +45,7 @@ fn not_transactional() -> Error {
 
 impl PartitionStream {
     /// The offset after the records that it has returned, for
-    /// [`TransactionalProducer::send_offsets`](crate::TransactionalProducer::send_offsets). Empty after a seek or a rewind.
+    /// [`TransactionalProducer::send_offsets`](crate::TransactionalProducer::send_offsets). Empty while it is unknown, as after a rewind.
     pub fn positions(&self) -> BTreeMap<TopicPartition, i64> {
         self.position.map(|offset| (self.place.clone(), offset)).into_iter().collect()
     }
