@@ -284,6 +284,10 @@ impl OffsetStore {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.lock().current.len()
+    }
+
     /// The assigned partitions, in no order.
     pub(super) fn all(&self) -> Vec<(TopicPartition, Tracker)> {
         self.lock().current.iter().map(|(place, it)| (place.clone(), it.clone())).collect()

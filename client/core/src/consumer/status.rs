@@ -15,6 +15,8 @@ use crate::{Client, ConnectionState, Error, logging};
 
 /// How often topics, held commits and gauges are checked.
 const TICK: Duration = Duration::from_secs(1);
+/// With more partitions the checks are rarer, so that they cost no more.
+const PARTITIONS_PER_TICK: usize = 1000;
 /// How long a commit is held up before that is logged.
 const HELD_WARNING: Duration = Duration::from_secs(10);
 
@@ -243,7 +245,8 @@ impl Drop for Publisher {
 }
 
 async fn next_tick(shared: &Weak<Shared>) -> Option<Monitor> {
-    tokio::time::sleep(TICK).await;
+    let ticks = shared.upgrade()?.store.len().div_ceil(PARTITIONS_PER_TICK).max(1);
+    tokio::time::sleep(TICK * u32::try_from(ticks).unwrap_or(u32::MAX)).await;
     shared.upgrade().map(Monitor)
 }
 
