@@ -3,7 +3,7 @@
 //! `jangbu-client` re-exports this crate with its features turned on, and has the guide. The examples here use its name;
 //! write `jangbu_client_core` instead. Log targets start with `jangbu_client` in both.
 //!
-//! No feature is on by default:
+//! Only `properties`, for `Properties::from_file`, is on by default. The other features are:
 //!
 //! | Feature | Adds |
 //! |---|---|

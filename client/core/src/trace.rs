@@ -58,8 +58,7 @@ fn current() -> Option<SpanContext> {
 
 /// The last header of this name, if it is text.
 fn text<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
-    let header = record.headers.iter().rfind(|header| header.name == name)?;
-    str::from_utf8(header.value.as_ref()?).ok()
+    str::from_utf8(record.header(name)?).ok()
 }
 
 /// `VERSION-TRACE-SPAN-FLAGS` in lower-case hexadecimal. Versions after 0 may append fields.
