@@ -1,6 +1,6 @@
 //! Copies a running engine as a crash between two write groups would leave it, so that the usual recovery opens the copy.
 //!
-//! Writers pause only while the journal starts a new segment and the MANIFEST is read. The copy has the earlier segments, the SST files
+//! After a checkpoint, writers pause only while the journal starts a new segment and the MANIFEST is read. The copy has the earlier segments, the SST files
 //! of that MANIFEST, and the payload files up to their sizes then.
 //!
 //! Invariants:
@@ -23,7 +23,7 @@ use crate::store::db::manifest::Manifest;
 use crate::store::db::{Db, failed};
 use crate::store::payload::{self, Payloads};
 use crate::store::{format, watermark};
-use crate::write::checkpoint;
+use crate::write::checkpoint::{self, Purpose};
 
 /// What is copied between two checks for an interruption.
 const CHUNK_BYTES: u64 = 8 << 20;
@@ -100,6 +100,8 @@ impl Engine {
     ) -> Result<(), Failure> {
         let core = &self.handle.core;
         let _reclamation = core.reclamation.lock();
+        // Leaves little to copy and to replay, and releases the segment that the last backup has started.
+        checkpoint::take(core, Purpose::NewFiles)?;
         let (checkpoints, db) = (core.checkpoints.suspend(), core.read()?);
         let _kept = KeptFiles::of(&db)?;
         let (boundary, moment) = checkpoint::cut(core, &db, || Moment::of(&db))?;

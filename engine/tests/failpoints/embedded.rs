@@ -148,14 +148,14 @@ fn a_backup_that_fails_or_is_cut_off_at_any_file_does_not_open() {
     let log = store.log("events").unwrap();
     log.append("flushed").and_then(|_| store.flush()).and_then(|()| log.append("logged")).unwrap();
     let is_refused = |dir: &std::path::Path| matches!(Store::open(dir), Err(Error::Damaged(text)) if text.contains("incomplete backup"));
-    let failures = (0..).take_while(|files| {
+    let failures = (0..50).take_while(|files| {
         fail::cfg("engine-backup-before-file", &format!("{files}*off->return")).unwrap();
         let Err(error) = store.backup(&backup) else { return false };
         assert!(matches!(error, Error::Io(_)) && is_refused(&backup), "{error}");
         assert_eq!(std::fs::read_dir(&backup).unwrap().count(), 1, "the space is free again");
         true
     });
-    assert!(failures.count() >= 5);
+    assert!((5..50).contains(&failures.count()));
     assert_eq!(Store::open(&backup).unwrap().log("events").unwrap().end(), 2);
 
     let (running, (sender, seen)) = (home.path().join("running"), std::sync::mpsc::channel());
@@ -170,6 +170,25 @@ fn a_backup_that_fails_or_is_cut_off_at_any_file_does_not_open() {
 }
 
 #[test]
+fn a_backup_has_what_is_only_in_the_journal_and_does_not_open_without_it() {
+    let _scenario = FailScenario::setup();
+    let home = tempfile::tempdir().unwrap();
+    let store = Store::open(home.path().join("store")).unwrap();
+    let log = store.log("events").unwrap();
+    let append = move || _ = log.append("<last>").unwrap();
+    fail::cfg_callback("engine-checkpoint-before-release", append).unwrap();
+    let [intact, cut] = ["intact", "cut"].map(|name| home.path().join(name));
+    store.backup(&intact).and_then(|()| store.backup(&cut)).unwrap();
+    fail::remove("engine-checkpoint-before-release");
+    assert_eq!(Store::open(&intact).unwrap().log("events").unwrap().end(), 1);
+    let segment = crate::fixture::segments(&cut).pop().unwrap();
+    let bytes = std::fs::read(&segment).unwrap();
+    let end = bytes.windows(6).position(|found| found == b"<last>").unwrap();
+    std::fs::write(segment, &bytes[..end]).unwrap();
+    assert!(matches!(Store::open(&cut), Err(Error::Damaged(_))));
+}
+
+#[test]
 fn a_backup_keeps_the_files_that_the_store_replaces_meanwhile() {
     let _scenario = FailScenario::setup();
     let home = tempfile::tempdir().unwrap();
@@ -181,10 +200,9 @@ fn a_backup_keeps_the_files_that_the_store_replaces_meanwhile() {
     };
     write();
     let files = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let segments = crate::fixture::segments(&home.path().join("store")).len();
-    // Once the journal is copied, enough flushes for RocksDB to compact the files that are not.
+    // Once the journal's one segment is copied, enough flushes for RocksDB to compact the files that are not.
     let churn = move || {
-        if files.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == segments {
+        if files.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 1 {
             (0..20).for_each(|_| write());
         }
     };

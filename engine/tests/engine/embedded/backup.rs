@@ -64,16 +64,11 @@ fn a_backup_under_load_has_every_acknowledged_append_and_no_half_of_one() {
 }
 
 #[test]
-fn a_backup_that_has_lost_the_end_of_its_journal_does_not_open() {
+fn repeated_backups_do_not_lengthen_the_journal() {
     let home = tempfile::tempdir().unwrap();
-    let (store, backup) = (small_store(&home.path().join("store")), home.path().join("backup"));
-    store.log("events").unwrap().append("<last>").unwrap();
-    store.backup(&backup).unwrap();
-    let segment = crate::fixture::segments(&backup).pop().unwrap();
-    let bytes = std::fs::read(&segment).unwrap();
-    let end = bytes.windows(6).position(|found| found == b"<last>").unwrap();
-    std::fs::write(segment, &bytes[..end]).unwrap();
-    assert!(matches!(Store::open(&backup), Err(Error::Damaged(_))));
+    let store = small_store(&home.path().join("store"));
+    (0..10).for_each(|number| store.backup(home.path().join(number.to_string())).unwrap());
+    assert!(crate::fixture::segments(&home.path().join("store")).len() <= 2);
 }
 
 #[test]
