@@ -16,7 +16,8 @@ use super::record::Record;
 /// The iterator of [`Log::read`] and [`Log::range`]. Use [`Iterator::rev`] to read the newest records first.
 ///
 /// It returns `None` at the end that the log had at the first call, so a loop may append to the log that it reads. That of
-/// [`Log::read`] then goes on if it is called again, up to the end at that time, unless it was read backwards.
+/// [`Log::read`] then goes on if it is called again, up to the end at that time, unless it was read backwards. So after
+/// [`Log::wait`], a pass that has begun earlier still returns its `None` before the awaited record.
 ///
 /// After an error it only returns `None`, so a loop that follows the log must end or start a new one. It holds about 1 MiB for each
 /// direction, or one append if that is larger.

@@ -178,8 +178,9 @@ fn a_backup_has_what_is_only_in_the_journal_and_does_not_open_without_it() {
     let append = move || _ = log.append("<last>").unwrap();
     fail::cfg_callback("engine-checkpoint-before-release", append).unwrap();
     let [intact, cut] = ["intact", "cut"].map(|name| home.path().join(name));
-    store.backup(&intact).and_then(|()| store.backup(&cut)).unwrap();
+    let backed_up = store.backup(&intact).and_then(|()| store.backup(&cut));
     fail::remove("engine-checkpoint-before-release");
+    backed_up.unwrap();
     assert_eq!(Store::open(&intact).unwrap().log("events").unwrap().end(), 1);
     let segment = crate::fixture::segments(&cut).pop().unwrap();
     let bytes = std::fs::read(&segment).unwrap();
@@ -207,8 +208,10 @@ fn a_backup_keeps_the_files_that_the_store_replaces_meanwhile() {
         }
     };
     fail::cfg_callback("engine-backup-before-file", churn).unwrap();
-    store.backup(home.path().join("backup")).unwrap();
+    let backed_up = store.backup(home.path().join("backup"));
+    // First, or a failure would close the store under the lock of the fail points.
     fail::remove("engine-backup-before-file");
+    backed_up.unwrap();
     let copy = Store::open(home.path().join("backup")).unwrap().log("table").unwrap();
     assert_eq!((log.end(), copy.end(), copy.get("key").unwrap().unwrap().version()), (21, 1, 0));
 }

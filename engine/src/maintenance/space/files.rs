@@ -14,7 +14,7 @@ const MANIFEST_ROUNDS_MAX: usize = 256;
 
 impl Engine {
     /// Keeps the number of files in proportion to the data: merges small tables outside the buckets.
-    /// Buckets are merged by [`Engine::relocate`]. Blocks.
+    /// Buckets are merged by [`Engine::reclaim`]. Blocks.
     ///
     /// # Errors
     /// [`crate::Error::Storage`], [`crate::Error::Directory`], [`crate::Error::Closed`].

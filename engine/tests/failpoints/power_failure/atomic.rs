@@ -105,9 +105,10 @@ fn run(seed: u8, count: u64, value_bytes: usize) {
     let commits: Vec<_> = (0..count).map(|_| append()).collect();
     let are_queued = accepts(&logs[2], (count + 1) * bytes);
     fail::remove("engine-write-before");
-    assert!(are_queued && commits.into_iter().all(|commit| commit.wait().is_ok()));
+    let are_stored = commits.into_iter().all(|commit| commit.wait().is_ok());
     let left = std::mem::take(&mut cuts.lock().unwrap().left);
     fail::list().into_iter().for_each(|(name, _)| fail::remove(name));
+    assert!(are_queued && are_stored);
     store.close().unwrap();
     let ends: Vec<_> =
         left.iter().map(|(copy, acked)| check(copy.path(), *acked, &value)).collect();
