@@ -35,6 +35,7 @@ mod park;
 mod read;
 mod reclaim;
 mod record;
+mod restored;
 mod scrub;
 mod store;
 mod tail;

@@ -157,7 +157,11 @@ impl Service {
         // This fences the previous run and ends its transaction, so the cursor is final.
         let mut producer = self.client.transactional_producer(TransactionConfig::new(&id)).await?;
         let cursor = self.committed_cursor(&id).await?.unwrap_or(self.outbox.start());
-        ensure!(cursor <= self.outbox.end(), "the store is older than what it has published");
+        // A restored backup has an earlier end. Its new events follow a gap, so they are all beyond the cursor.
+        if cursor > self.outbox.end() {
+            *self.relay_error() = None;
+            self.outbox.wait_async(cursor).await?;
+        }
         let mut events = self.outbox.follow(cursor);
         *self.relay_error() = None;
         loop {

@@ -22,6 +22,8 @@ use super::completion::{Abandoned, Completion, Outcome, Placed, Starts, starts};
 use super::condition::{Checker, Condition};
 use super::error::{Error, Result};
 use super::record::Encoded;
+use super::restored::Restored;
+use super::tail::Tail;
 use crate::encoding::entry::{EntryKind, LogState, NewEntry};
 use crate::ids::{Index, Term};
 use crate::log::logs::Engine;
@@ -154,9 +156,9 @@ impl Queue {
     }
 
     /// Runs until it is closed and empty.
-    pub(super) fn run(&self, engine: &Engine, budget: &Budget) {
+    pub(super) fn run(&self, engine: &Engine, budget: &Budget, restored: Restored) {
         let (_closing, mut taken) = (FailOnDrop(self), VecDeque::new());
-        let mut appender = Appender { engine, budget, last: Weak::new() };
+        let mut appender = Appender { engine, budget, restored, last: Weak::new() };
         loop {
             let mut jobs = self.jobs.lock();
             self.changed.wait_while(&mut jobs, |jobs| jobs.waiting.is_empty() && !jobs.is_closed);
@@ -192,6 +194,7 @@ pub(super) fn next_entry(log: &LogState, batch: Bytes) -> NewEntry {
 struct Appender<'a> {
     engine: &'a Engine,
     budget: &'a Budget,
+    restored: Restored,
     /// Of the last job that the engine has accepted. It is gone once that is complete.
     last: Weak<Completion>,
 }
@@ -207,10 +210,26 @@ impl Appender<'_> {
             return completion.complete_after(earlier.as_deref(), result);
         }
         completion.leave_queue();
-        match self.submit(write, queued, &completion) {
+        let mut skipped = Vec::new();
+        let skips = self.skip_restored(&write, &mut skipped);
+        match skips.and_then(|()| self.submit(write, queued, &completion)) {
             Ok(()) => self.last = Arc::downgrade(&completion),
-            Err(error) => completion.complete(|| Err(error)),
+            Err(error) => {
+                // The gaps are synced, and no record will move the ends past them.
+                Tail::advance(skipped.iter().map(|log| (&*log.tail, log.accepted_end())));
+                completion.complete(|| Err(error));
+            }
         }
+    }
+
+    /// Appends a gap to each restored log that gets its first records, and adds it to `skipped`.
+    fn skip_restored(&self, write: &Write, skipped: &mut Vec<Arc<OpenLog>>) -> Result<()> {
+        for (log, _) in write.parts.iter().filter(|(_, records)| records.count() > 0) {
+            if self.restored.skip(log).map_err(|error| log.error(error))? {
+                skipped.push(Arc::clone(log));
+            }
+        }
+        Ok(())
     }
 
     fn submit(&self, write: Write, queued: Instant, completion: &Arc<Completion>) -> Result<()> {

@@ -24,7 +24,8 @@ impl Store {
     /// Copies the store into `dir` while it stays in use. The copy is a store of its own, and durable on return. Blocks.
     ///
     /// It holds the store as of one moment during the call: every append that had completed before, and all or nothing of each other
-    /// one. Logs keep their [ids](super::Log::id). To restore it, open it, or move it to where the store was.
+    /// one. Logs keep their [ids](super::Log::id). To restore it, open it, or move it to where the store was. The first
+    /// append to each of its logs then follows a gap, so that no offset of the original gets another record.
     ///
     /// `dir` must be empty or missing, or hold a backup that has failed, which does not open. Until the call returns, no disk space is
     /// reclaimed, and retention and compaction wait.
@@ -53,6 +54,7 @@ impl Store {
                 )),
             }
         })?;
+        format::set_marker(dir, format::BACKUP, true).map_err(Error::of)?;
         format::set_marker(dir, INCOMPLETE, false).map_err(Error::of)
     }
 }

@@ -16,6 +16,7 @@ use super::error::{Error, RECOVERY, Result};
 use super::identity::LogId;
 use super::losses;
 use super::options::LogOptions;
+use super::restored::Restored;
 use super::tail::Tail;
 use crate::encoding::keys::Tag;
 use crate::encoding::table::KeyIndex;
@@ -158,6 +159,7 @@ pub(super) struct Catalog {
     logs: Mutex<BTreeMap<String, Listed>>,
     /// The id of the next log. Held while a log is opened, created, changed or deleted.
     changing: Mutex<u32>,
+    pub(super) restored: Restored,
 }
 
 /// The stored options and name of a log.
@@ -214,9 +216,12 @@ impl Catalog {
             }
         }
         // A broker's metadata has the id 0.
-        let next = ids.last().copied().max(reported).map_or(1, |last| last.0 + 1);
+        let restored = Restored::load(engine).map_err(Error::of)?;
+        let next =
+            ids.last().copied().max(reported).map_or(0, |last| last.0).max(restored.last_log().0)
+                + 1;
         let (logs, changing) = (Mutex::new(logs), Mutex::new(next));
-        let catalog = Self { engine: engine.clone(), logs, changing };
+        let catalog = Self { engine: engine.clone(), logs, changing, restored };
         losses::raise_first_offset(engine).map_err(Error::of)?;
         if losses::may_lack_changes(engine).map_err(Error::of)? {
             catalog.lift_limits()?;

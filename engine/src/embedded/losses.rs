@@ -25,19 +25,24 @@ pub(super) fn settle(engine: &Engine, accepts_loss: bool) -> Result<Option<Parti
     for loss in losses.iter().filter(|loss| loss.end.is_none()) {
         let log = live(engine.open_log(loss.partition))?;
         if let Some(log) = log.filter(|log| log.state().end_offset == loss.start) {
-            let (state, reached) = (log.state(), loss.start.max(first_offset(engine)?));
-            let gap = gap_batches(loss.start, offset_after(reached, now_ms())).zip(0..);
-            let entries = gap.map(|(batch, number)| {
-                let first = next_entry(&state, batch);
-                NewEntry { index: Index(first.index.0 + number), ..first }
-            });
-            live(log::wait(|done| log.append(entries.collect(), done)))?;
+            let reached = loss.start.max(first_offset(engine)?);
+            live(skip_to(&log, offset_after(reached, now_ms())))?;
         }
     }
     if accepts_loss {
         engine.open_logs()?.iter().try_for_each(|log| live(give_up(log)).map(drop))?;
     }
     Ok(losses.iter().map(|loss| loss.partition).max())
+}
+
+/// Appends a gap up to `next`, durably.
+pub(super) fn skip_to(log: &PartitionLog, next: Offset) -> Result<()> {
+    let state = log.state();
+    let entries = gap_batches(state.end_offset, next).zip(0..).map(|(batch, number)| {
+        let first = next_entry(&state, batch);
+        NewEntry { index: Index(first.index.0 + number), ..first }
+    });
+    log::wait(|done| log.append(entries.collect(), done)).map(drop)
 }
 
 /// Whether any synced change may have been lost since this was last dealt with.

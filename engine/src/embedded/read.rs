@@ -1,6 +1,7 @@
 //! Iterates over a range of a log's records, from either end.
 //!
-//! Invariant: a pass over the records ends at the synced end that the log had when the pass began.
+//! Invariant: a pass over the records ends at the synced end that the log had when the pass began, unless its
+//! thread has waited for a later record.
 
 mod backward;
 pub(super) mod forward;
@@ -16,8 +17,8 @@ use super::record::Record;
 /// The iterator of [`Log::read`] and [`Log::range`]. Use [`Iterator::rev`] to read the newest records first.
 ///
 /// It returns `None` at the end that the log had at the first call, so a loop may append to the log that it reads. That of
-/// [`Log::read`] then goes on if it is called again, up to the end at that time, unless it was read backwards. So after
-/// [`Log::wait`], a pass that has begun earlier still returns its `None` before the awaited record.
+/// [`Log::read`] then goes on if it is called again, up to the end at that time, unless it was read backwards. It also
+/// goes on to a record for which the thread has just waited with [`Log::wait`].
 ///
 /// After an error it only returns `None`, so a loop that follows the log must end or start a new one. It holds about 1 MiB for each
 /// direction, or one append if that is larger.
@@ -85,6 +86,9 @@ impl Records {
             *self.end.get_or_insert_with(|| log.tail.end().min(self.bound.unwrap_or(u64::MAX)));
         if position < end {
             return Ok(Some(position..end));
+        }
+        if self.bound.is_none() && position < log.tail.awaited() {
+            return Ok(Some(position..*self.end.insert(log.tail.end())));
         }
         log.check_live()?;
         if position > log.tail.end() { Err(log.out_of_range(position)) } else { Ok(None) }

@@ -246,7 +246,9 @@ impl Store {
 
 impl Running {
     fn start_threads(&mut self) -> std::io::Result<()> {
-        self.spawn("store-append", |shared| shared.appends.run(&shared.engine, &shared.budget))?;
+        self.spawn("store-append", |shared| {
+            shared.appends.run(&shared.engine, &shared.budget, shared.catalog.restored)
+        })?;
         self.spawn("store-upkeep", upkeep::run)?;
         self.spawn("store-reclaim", reclaim::run)?;
         self.spawn("store-scrub", scrub::run)?;

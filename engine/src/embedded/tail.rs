@@ -4,6 +4,7 @@
 //!
 //! Bound: one waker for each [`Wait`] that exists.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,6 +15,11 @@ use jangbu_panics::sync::Mutex;
 use smallvec::SmallVec;
 
 use super::error::{Error, Result};
+
+thread_local! {
+    /// The address of the tail for which this thread has last waited, and the end that it has waited for.
+    static AWAITED: Cell<(usize, u64)> = const { Cell::new((0, 0)) };
+}
 
 #[derive(Debug)]
 pub(super) struct Tail {
@@ -37,6 +43,13 @@ impl Tail {
 
     pub(super) fn end(&self) -> u64 {
         self.state.lock().end
+    }
+
+    /// The end that this thread's last wait has promised it, if that was for this log. Another thread's wait does not count: it
+    /// would keep a loop going that appends to the log which it reads.
+    pub(super) fn awaited(&self) -> u64 {
+        let (address, end) = AWAITED.get();
+        if address == std::ptr::from_ref(self).addr() { end.min(self.end()) } else { 0 }
     }
 
     /// Moves each of the tails to its synced end, all in one step. They must be in the order of their logs' ids.
@@ -83,6 +96,7 @@ impl Future for Wait {
         let waker = context.waker().clone();
         let mut state = self.tail.state.lock();
         if state.end > self.key.0 {
+            AWAITED.set((Arc::as_ptr(&self.tail).addr(), self.key.0 + 1));
             return Poll::Ready(Ok(()));
         }
         if let Some(error) = &state.error {

@@ -29,13 +29,16 @@ pub(crate) const GAPS: &str = "jangbu-gaps";
 pub(crate) const DAMAGED: &str = "jangbu-damaged";
 /// Marks an embedded store before it has a format file, and if that is lost.
 pub(crate) const EMBEDDED: &str = "jangbu-embedded";
+/// Marks the backup of an embedded store until it is first opened.
+pub(crate) const BACKUP: &str = "jangbu-backup";
 
 /// Exists from before the first other file of a new store until it has a watermark. Without it, any other file shows that there was a store.
 pub(crate) const CREATING: &str = "jangbu-creating";
 /// The names in a data directory that only a store which has been created has; see `engine/FORMAT.md`.
-pub(crate) const NAMES: [&str; 15] = [
+pub(crate) const NAMES: [&str; 16] = [
     FILE,
     EMBEDDED,
+    BACKUP,
     GAPS,
     DAMAGED,
     "jangbu-applied",

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use jangbu_engine::embedded::{Error, Log, LogOptions, NewRecord, Store, StoreOptions};
+use jangbu_engine::embedded::{Condition, Error, Log, LogOptions, NewRecord, Store, StoreOptions};
 use proptest::prelude::Rng;
 
 use super::{assert_verifies, small_store};
@@ -89,4 +89,35 @@ fn a_backup_overwrites_nothing_and_keeps_out_of_the_reserve() {
     assert_eq!(store.backup(home.path().join("closed")), Err(Error::Closed));
     let full = Store::open_with(&dir, StoreOptions::new().disk_reserve_bytes(1 << 60)).unwrap();
     assert!(matches!(full.backup(home.path().join("full")), Err(Error::DiskFull(_))));
+}
+
+#[test]
+fn a_restored_log_assigns_no_offset_of_its_original_again() {
+    let home = tempfile::tempdir().unwrap();
+    let (store, backup) = (small_store(&home.path().join("store")), home.path().join("backup"));
+    let append = |log: &Log, value: &str| log.append(NewRecord::keyed("k", value)).unwrap();
+    let originals = logs(&store);
+    assert_eq!(originals.each_ref().map(|log| append(log, "kept")), [0; 3]);
+    store.backup(&backup).unwrap();
+    assert_eq!(originals.each_ref().map(|log| append(log, "lost")), [1; 3]);
+    let saved = originals[0].end();
+    // Each opening appends to one more log, so the others must remember that they are restored.
+    for number in 0..3 {
+        let copy = small_store(&backup);
+        let log = &logs(&copy)[number];
+        assert!(matches!(log.read(saved).next(), Some(Err(Error::OutOfRange { .. }))));
+        let first = log.append_if(Condition::end(1), [NewRecord::keyed("k", "new")]).unwrap().start;
+        assert!(first > saved && append(log, "newer") == first + 1 && log.end() == first + 2);
+        assert_eq!(log.read(saved).map(|it| it.unwrap().offset()).last(), Some(first + 1));
+        assert_eq!(log.get("k").unwrap().unwrap().value(), b"newer");
+        if number > 0 {
+            let backwards: Vec<_> = log.range(..).rev().map(|it| it.unwrap().offset()).collect();
+            assert_eq!(backwards, [first + 1, first, 0]);
+            let earlier = &logs(&copy)[number - 1];
+            assert_eq!(earlier.end(), append(earlier, "no second gap"));
+        }
+        assert_eq!(append(&copy.log(&format!("new-{number}")).unwrap(), "first"), 0);
+        copy.close().unwrap();
+    }
+    assert_verifies(&backup);
 }

@@ -219,3 +219,15 @@ fn a_log_is_opened_without_being_created_and_states_its_size_and_options() {
     log.trim(1).unwrap();
     assert_eq!(log.size_bytes(), Ok(0));
 }
+
+#[test]
+fn a_reader_returns_the_record_that_its_thread_has_waited_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = super::small_store(dir.path()).log("events").unwrap();
+    let mut records = log.read(0);
+    for offset in 0..3 {
+        log.append("x").unwrap();
+        assert!(log.wait(records.position(), super::FOREVER).unwrap());
+        assert_eq!(records.next().unwrap().unwrap().offset(), offset);
+    }
+}
