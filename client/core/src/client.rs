@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::deadline::after;
 use crate::error::About;
 use crate::{
-    ConnectionState, Consumer, ConsumerConfig, Error, ErrorCode, Isolation, Producer,
+    ConnectionState, Consumer, ConsumerConfig, Error, ErrorCode, GroupConfig, Isolation, Producer,
     ProducerConfig, Result, Security, Settings, TopicPartition, logging,
 };
 
@@ -139,6 +139,11 @@ impl Client {
     pub fn consumer(&self, mut config: ConsumerConfig) -> Consumer {
         let inherited = self.settings.as_ref().and_then(|it| it.consumer.commit_mode);
         config.commit_mode = config.commit_mode.or(inherited);
+        if let Some(group) = &mut config.group
+            && self.settings.as_ref().is_some_and(|it| it.is_auto_commit_off)
+        {
+            group.auto_commit.take_if(|it| Some(*it) == GroupConfig::new("").auto_commit);
+        }
         Consumer::new(self.clone(), config)
     }
 

@@ -42,6 +42,7 @@ use crate::deadline::after;
 use crate::frame::Frames;
 use crate::in_process::InProcess;
 use crate::metrics::{Count, Event, Metrics, Subject};
+use crate::task::Home;
 use crate::{Error, Result, Security, logging};
 
 /// A request this client sends, with the versions it was written for.
@@ -73,6 +74,8 @@ pub(crate) struct Connection {
     transaction_version: i16,
     request_timeout: Duration,
     tasks: Vec<tokio::task::AbortHandle>,
+    /// Where those tasks run.
+    home: Home,
 }
 
 #[derive(Debug)]
@@ -269,6 +272,7 @@ impl Connection {
             versions: HashMap::new(),
             transaction_version: 0,
             request_timeout: timeout,
+            home: Home::current(),
             tasks: vec![tokio::spawn(reading).abort_handle()],
         };
         (connection, writer)
@@ -381,9 +385,9 @@ impl Connection {
         self.request_timeout
     }
 
-    /// Whether requests can still be sent.
+    /// Whether requests can still be sent from the caller's runtime.
     pub(crate) fn is_alive(&self) -> bool {
-        self.shared.lock().death.is_none()
+        self.home.is_running() && self.shared.lock().death.is_none()
     }
 
     /// Whether it is alive, and has neither a pending request nor a throttle.

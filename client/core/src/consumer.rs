@@ -133,7 +133,7 @@ impl Consumer {
         });
         let committer = group.as_ref().map(Membership::committer);
         Self {
-            publisher: Publisher::new(&client, &store, committer, &polled),
+            publisher: Publisher::new(&client, &store, committer, &polled, config.isolation),
             mode,
             refusal: None,
             polled,
@@ -305,7 +305,7 @@ impl Consumer {
         while let Some(done) = self.tasks.try_join_next() {
             self.handle(done)?;
         }
-        self.rebalance().await?;
+        self.rebalance().await.inspect_err(|error| self.publisher.rebalance_failed(error))?;
         // A listener's seeks have been applied by now.
         self.check_calls()
     }
@@ -344,7 +344,9 @@ impl Consumer {
                 self.start_committed(&place, offset, result)
             }
             Event::Refreshed { topic, result } => self.refreshed(&topic, result),
-            Event::Joined { turn, result } => self.joined(turn, result)?,
+            Event::Joined { turn, result } => self
+                .joined(turn, result)
+                .inspect_err(|error| self.publisher.rebalance_failed(error))?,
         }
         Ok(())
     }

@@ -76,11 +76,14 @@ pub struct Settings {
     pub consumer: ConsumerConfig,
     /// For [`Client::transactional_producer`], if `transactional.id` is set. It has its own copy of `producer`.
     pub transaction: Option<TransactionConfig>,
+    /// `enable.auto.commit=false` without `group.id`, for the group that the program names.
+    pub(crate) is_auto_commit_off: bool,
 }
 
 impl Settings {
     /// Connects with `config` and `security`. A producer or consumer of that client whose own config has no partitioner or
-    /// commit mode uses the one here, because losing those would misplace or skip records.
+    /// commit mode uses the one here, because losing those would misplace or skip records. Without `group.id`, the same holds
+    /// for `enable.auto.commit=false`, unless the group has another interval than the default.
     ///
     /// # Errors
     /// Those of [`Client::connect_with`].
@@ -220,6 +223,7 @@ impl Properties {
             producer: ProducerConfig::default(),
             consumer: ConsumerConfig::default(),
             transaction: None,
+            is_auto_commit_off: false,
         };
         let protocol = connection::read(reader, &mut settings.config);
         tls::read(reader, protocol, &mut settings.security);

@@ -11,6 +11,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{Cluster, Scope};
+use crate::task::Home;
 use crate::{Error, logging};
 
 /// The silence after which a watched cluster is probed.
@@ -63,7 +64,7 @@ pub(crate) struct Reach(Mutex<State>);
 struct State {
     responded: Option<Instant>,
     outage: Option<(Instant, Error)>,
-    watcher: Option<AbortHandle>,
+    watcher: Option<(Home, AbortHandle)>,
 }
 
 impl Reach {
@@ -108,12 +109,14 @@ impl Cluster {
     /// Starts to probe the cluster whenever it is silent, unless that is running or there is no runtime.
     pub(crate) fn watch(self: &Arc<Self>) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        if self.reach.lock().watcher.as_ref().is_some_and(|task| !task.is_finished()) {
+        let is_running =
+            |(home, task): &(Home, AbortHandle)| home.is_running() && !task.is_finished();
+        if self.reach.lock().watcher.as_ref().is_some_and(is_running) {
             return;
         }
         let task = runtime.spawn(probe_while_used(Arc::downgrade(self))).abort_handle();
-        let raced = self.reach.lock().watcher.replace(task);
-        raced.inspect(AbortHandle::abort);
+        let replaced = self.reach.lock().watcher.replace((Home::current(), task));
+        replaced.inspect(|(_, task)| task.abort());
     }
 }
 

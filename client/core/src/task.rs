@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::FutureExt;
 use futures_util::future::Shared;
+use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
@@ -62,9 +63,30 @@ pub(crate) fn stopped() -> Error {
     Error::Invalid("a background task of the client stopped before it finished".into())
 }
 
-type Running<K, T> = HashMap<K, Shared<oneshot::Receiver<Result<T>>>>;
+/// The runtime on which a task runs, as far as that matters. One with a single thread runs its tasks only within `block_on`, so
+/// a caller on another runtime cannot rely on them. Worker threads always run, so all such runtimes are alike.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Home(Option<runtime::Id>);
 
-/// Runs at most one task for each key. Concurrent callers share its result.
+impl Home {
+    pub(crate) fn current() -> Self {
+        let runtime = Handle::try_current().ok();
+        Self(
+            runtime
+                .filter(|it| it.runtime_flavor() == RuntimeFlavor::CurrentThread)
+                .map(|it| it.id()),
+        )
+    }
+
+    /// Whether its tasks run while the caller waits.
+    pub(crate) fn is_running(self) -> bool {
+        self.0.is_none() || self == Self::current()
+    }
+}
+
+type Running<K, T> = HashMap<(Home, K), Shared<oneshot::Receiver<Result<T>>>>;
+
+/// Runs at most one task for each key and [`Home`]. Concurrent callers share its result.
 #[derive(Debug)]
 pub(crate) struct SingleFlight<K, T>(Arc<Mutex<Running<K, T>>>);
 
@@ -106,14 +128,14 @@ where
     where
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let (sender, result) = oneshot::channel();
+        let ((sender, result), key) = (oneshot::channel(), (Home::current(), key.clone()));
         let mut running = self.lock();
-        let work = work.take_if(|_| !running.contains_key(key));
+        let work = work.take_if(|_| !running.contains_key(&key));
         let result = running.entry(key.clone()).or_insert_with(|| result.shared()).clone();
         drop(running);
         if let Some(work) = work {
             // Fields drop in order, so the key is gone before a waiter learns that the task was dropped.
-            let ending = (Entry(Arc::clone(&self.0), key.clone()), sender);
+            let ending = (Entry(Arc::clone(&self.0), key), sender);
             let work = async move {
                 let result = work.await;
                 let (entry, sender) = { ending };
@@ -127,7 +149,7 @@ where
 }
 
 /// Removes a key when its task ends, also if the runtime drops the task.
-struct Entry<K: Eq + Hash, T>(Arc<Mutex<Running<K, T>>>, K);
+struct Entry<K: Eq + Hash, T>(Arc<Mutex<Running<K, T>>>, (Home, K));
 
 impl<K: Eq + Hash, T> Drop for Entry<K, T> {
     fn drop(&mut self) {

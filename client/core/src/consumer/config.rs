@@ -8,7 +8,8 @@ use crate::setters::{Reserved, setters};
 /// How a consumer fetches and commits.
 #[derive(Debug, Clone)]
 pub struct ConsumerConfig {
-    /// `fetch.max.wait.ms`: how long a broker may wait for new records before it responds. Default: 500 ms.
+    /// `fetch.max.wait.ms`: how long a broker may wait for new records before it responds. A seek waits for that, so one
+    /// fetch waits at most 1 s, or 30 s with a `bytes_min` above 1. Default: 500 ms.
     pub wait_max: Duration,
     /// `fetch.min.bytes`: the bytes for which a broker waits. Default: 1.
     pub bytes_min: i32,

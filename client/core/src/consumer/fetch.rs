@@ -35,6 +35,10 @@ use crate::{Client, Isolation, Position, Result, logging};
 
 /// How long a broker may hold a Fetch that leaves out a partition whose stream is full, and may soon need more.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
+/// A seek or a new partition waits for the Fetch in flight. Repeating one that waits for any record changes no result.
+const EMPTY_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The same if it waits for `bytes_min`.
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The state of a consumer's fetches.
 #[derive(Debug, Default)]
@@ -157,12 +161,17 @@ impl Consumer {
     fn ask(&mut self, broker: BrokerId, channel: Box<Channel>) {
         let config = &self.config;
         let is_backlogged = self.fetcher.backlogged.values().any(|source| *source == Some(broker));
+        let wait_limit = match config.bytes_min {
+            _ if is_backlogged => CATCH_UP_WAIT,
+            ..=1 => EMPTY_WAIT_MAX,
+            _ => WAIT_MAX,
+        };
         let room = config.prefetch_bytes_max.saturating_sub(self.buffer.ready_bytes).max(1);
         let partitions = channel.session.len();
         let span = logging::debug_span!("fetch", broker = broker.0, partitions);
         let fetch = Fetch {
             broker,
-            wait: if is_backlogged { config.wait_max.min(CATCH_UP_WAIT) } else { config.wait_max },
+            wait: config.wait_max.min(wait_limit),
             bytes_min: config.bytes_min,
             bytes_max: config.bytes_max.min(i32::try_from(room).unwrap_or(i32::MAX)),
             partition_bytes_max: config.partition_bytes_max,

@@ -82,6 +82,7 @@ pub(super) struct Membership {
     link: Link,
     phase: Phase,
     listener: Arc<dyn Listener>,
+    has_listener: bool,
     heartbeat: Option<Heartbeat>,
     /// What was signalled and not dealt with yet.
     pending: Option<Signal>,
@@ -143,6 +144,7 @@ impl Membership {
             link,
             phase: Phase::Out,
             listener: Arc::new(Silent),
+            has_listener: false,
             heartbeat: None,
             pending: None,
             says: watch::Sender::default(),
@@ -288,8 +290,16 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::subscribe`].
     pub fn listen(&mut self, listener: Arc<impl RebalanceListener + 'static>) -> Result<()> {
-        self.group.as_mut().ok_or_else(no_group)?.listener = listener;
+        let group = self.group.as_mut().ok_or_else(no_group)?;
+        (group.listener, group.has_listener) = (listener, true);
         Ok(())
+    }
+
+    /// Lets each new stream wait for its partition's pending transaction, which the producer of its task may be the one to abort.
+    /// A listener must see stable offsets, so with one the whole assignment waits.
+    pub(super) fn defer_stability(&self) {
+        let group = self.group.as_ref().filter(|group| !group.has_listener);
+        group.inspect(|group| group.link.committer.defer_stability());
     }
 
     /// A handle that commits and reads the group's offsets from any task.

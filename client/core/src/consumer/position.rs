@@ -13,6 +13,10 @@ use crate::cluster::{BrokerId, Topic};
 use crate::error::About;
 use crate::{Client, Consumer, Error, ErrorCode, Gaps, Isolation, Position, Result};
 
+const UNASSIGNED: &str = "it is not assigned; a group assigns partitions during a poll, so use `RebalanceListener::on_assign`";
+const SUBSCRIBED: &str = "the consumer is subscribed, so its group assigns the partitions";
+const NEGATIVE: &str = "the offset is negative; for the start or the end, use `Position`";
+
 /// Whether the offset to fetch is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
@@ -88,7 +92,8 @@ pub(super) struct Assigned {
     pub(super) tracker: Tracker,
     /// The way into its partition stream.
     pub(super) inlet: Option<Inlet>,
-    pub(super) has_had_stream: bool,
+    /// Its next transactional stream must begin by looking up the stable offset.
+    pub(super) may_have_pending_commit: bool,
 }
 
 impl Assigned {
@@ -121,7 +126,7 @@ impl Assigned {
             not_before: None,
             tracker: Tracker::default(),
             inlet: None,
-            has_had_stream: false,
+            may_have_pending_commit: false,
         }
     }
 
@@ -252,9 +257,17 @@ pub(super) fn is_deleted(error: &Error) -> bool {
 }
 
 impl Consumer {
-    /// Adds a partition, to be read from `offset`; one that is assigned already starts again there.
+    /// Adds a partition, to be read from `offset`; one that is assigned already starts again there. With a subscription or
+    /// a negative offset, the next poll, commit or close fails instead.
     pub fn assign(&mut self, topic: &str, partition: i32, offset: i64) {
-        self.add(TopicPartition::new(topic, partition), Assigned::new(Target::Offset(offset)));
+        let place = TopicPartition::new(topic, partition);
+        if self.is_subscribed() {
+            self.refuse("assign", &place, SUBSCRIBED);
+        } else if offset < 0 {
+            self.refuse("assign", &place, NEGATIVE);
+        } else {
+            self.add(place, Assigned::new(Target::Offset(offset)));
+        }
     }
 
     /// Adds a partition, to be read from a position that the broker looks up. Returns the offset.
@@ -268,9 +281,15 @@ impl Consumer {
         Ok(offset)
     }
 
-    /// Removes a partition.
+    /// Removes a partition, and starts to commit it if commits are automatic. With a subscription, the next poll, commit or
+    /// close fails instead.
     pub fn unassign(&mut self, topic: &str, partition: i32) {
-        self.remove(&TopicPartition::new(topic, partition));
+        let place = TopicPartition::new(topic, partition);
+        if self.is_subscribed() {
+            return self.refuse("unassign", &place, SUBSCRIBED);
+        }
+        self.commit_released(&place);
+        self.remove(&place);
     }
 
     pub(super) fn add(&mut self, place: TopicPartition, assigned: Assigned) {
@@ -324,9 +343,12 @@ impl Consumer {
     }
 
     pub(super) fn move_to(&mut self, place: &TopicPartition, target: Target) {
+        if matches!(target, Target::Offset(..0)) {
+            return self.refuse("seek in", place, NEGATIVE);
+        }
         self.forget(place);
         let Some(assigned) = self.assigned.get_mut(place) else {
-            return self.refuse("seek in", place);
+            return self.refuse("seek in", place, UNASSIGNED);
         };
         if assigned.is_id_refused {
             // The target is meant for the topic that has the name now.
@@ -353,24 +375,20 @@ impl Consumer {
     }
 
     /// Stops returning and fetching a partition's records. Those that are buffered are kept for [`Consumer::resume`]. The
-    /// partition stays assigned; a rebalance that revokes it ends the pause. If it is not assigned, the next poll, commit or
+    /// partition stays assigned; a rebalance that revokes it ends the pause, as every eager one does. If it is not assigned, the next poll, commit or
     /// close fails.
     pub fn pause(&mut self, topic: &str, partition: i32) {
         let place = TopicPartition::new(topic, partition);
         if !self.assigned.contains_key(&place) {
-            self.refuse("pause", &place);
+            self.refuse("pause", &place, UNASSIGNED);
         }
         self.set_paused(&place, true);
     }
 
     /// Keeps the error of a call that has no result of its own, for the next one that has.
-    fn refuse(&mut self, action: &str, place: &TopicPartition) {
-        self.refusal.get_or_insert_with(|| {
-            Error::Invalid(format!(
-                "cannot {action} {place}, which is not assigned; a group assigns partitions during a poll, \
-                 so use `RebalanceListener::on_assign`"
-            ))
-        });
+    fn refuse(&mut self, action: &str, place: &TopicPartition, reason: &str) {
+        self.refusal
+            .get_or_insert_with(|| Error::Invalid(format!("cannot {action} {place}: {reason}")));
     }
 
     /// Continues with a partition that was paused.

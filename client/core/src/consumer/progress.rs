@@ -31,7 +31,11 @@ pub(super) struct Progress {
     /// The topic that the offsets belong to.
     pub(super) topic: Option<SeenTopic>,
     /// The end of what may be read, and the gaps before it.
-    pub(super) end: Option<(i64, Gaps)>,
+    end: Option<(i64, Gaps)>,
+    /// When that was reported.
+    end_seen: Option<Instant>,
+    /// The error that a poll has reported of it since its last successful fetch.
+    pub(super) error: Option<Error>,
     pub(super) is_paused: bool,
     pub(super) stalled_since: Option<Instant>,
     /// The offset after the last record that the application has marked.
@@ -91,6 +95,17 @@ impl Progress {
     /// Whether records after the first unprocessed one have been marked, and are repeated all the same.
     pub(super) fn repeats_marked(&self) -> bool {
         self.unprocessed.keys().next().is_some_and(|first| *first < self.marked_end)
+    }
+
+    /// Notes the end of what may be read. Without `gaps`, the known ones stay.
+    pub(super) fn ends_at(&mut self, end: i64, gaps: Option<&Gaps>) {
+        let known = self.end.take().map_or(Gaps::NONE, |(_, gaps)| gaps);
+        self.end = Some((end, gaps.cloned().unwrap_or(known)));
+        self.end_seen = Some(Instant::now());
+    }
+
+    pub(super) fn end_seen(&self) -> Option<Instant> {
+        self.end_seen
     }
 
     pub(super) fn begin_commit(&mut self) {
@@ -192,6 +207,7 @@ impl Tracker {
             is_paused: progress.is_paused,
             commit_held_for: held_for.max(age(progress.committing_since)),
             stalled_for: age(progress.stalled_since),
+            error: progress.error.clone(),
         }
     }
 }

@@ -7,16 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use tokio::task::AbortHandle;
 
 use super::{Committer, Consumer, OffsetStore, TopicPartition};
 use crate::cluster::Scope;
-use crate::{Client, ConnectionState, Error, logging};
+use crate::{Client, ConnectionState, Error, Isolation, Position, logging};
 
 /// How often topics, held commits and gauges are checked.
 const TICK: Duration = Duration::from_secs(1);
 /// With more partitions the checks are rarer, so that they cost no more.
 const PARTITIONS_PER_TICK: usize = 1000;
+/// The age at which the end of a partition that is not fetched is looked up, and for how many in one tick.
+const END_AGE_MAX: Duration = Duration::from_secs(3);
+const LOOKUPS_MAX: usize = 100;
 /// How long a commit is held up before that is logged.
 const HELD_WARNING: Duration = Duration::from_secs(10);
 
@@ -42,11 +46,15 @@ pub struct ConsumerStatus {
     pub connection: ConnectionState,
     /// Its membership.
     pub group: GroupState,
+    /// Why it is evicted or fenced, or why its last attempt to join has failed.
+    pub group_error: Option<Error>,
+    /// How long it has been [`GroupState::Rebalancing`]. Otherwise zero.
+    pub rebalancing_for: Duration,
     /// The assignment, in order.
     pub partitions: Vec<PartitionStatus>,
     /// The subscribed or assigned topics that do not exist, or that the user may not describe.
     pub topic_errors: BTreeMap<String, Error>,
-    /// The time since the consumer was last polling. Ends of partitions, and so the lag, are only updated while it polls.
+    /// The time since the consumer was last polling.
     pub idle_for: Duration,
 }
 
@@ -81,7 +89,7 @@ pub struct PartitionStatus {
     pub processed: Option<i64>,
     /// The group's offset, as far as this consumer knows.
     pub committed: Option<i64>,
-    /// The offsets from `processed` to the end of the partition, as of the last fetch.
+    /// The offsets from `processed` to the end of the partition. While it is not fetched, the end is looked up every few seconds.
     pub lag: Option<i64>,
     /// Whether the application has paused it.
     pub is_paused: bool,
@@ -89,15 +97,23 @@ pub struct PartitionStatus {
     pub commit_held_for: Duration,
     /// How long its fetches have been failing, for example without a leader. Otherwise zero.
     pub stalled_for: Duration,
+    /// The error that retries do not resolve, such as [`Error::OffsetOutOfRange`], until a fetch succeeds.
+    pub error: Option<Error>,
 }
 
 impl ConsumerStatus {
-    /// Why records cannot arrive: an outage, or else the first of `topic_errors`.
+    /// The first of these: an outage, `group_error`, one of `topic_errors`, and a partition's `error`.
     pub fn error(&self) -> Option<&Error> {
-        match &self.connection {
-            ConnectionState::Disconnected { error, .. } => Some(error),
-            _ => self.topic_errors.values().next(),
+        if let ConnectionState::Disconnected { error, .. } = &self.connection {
+            return Some(error);
         }
+        let of_partitions = self.partitions.iter().filter_map(|it| it.error.as_ref());
+        self.group_error.iter().chain(self.topic_errors.values()).chain(of_partitions).next()
+    }
+
+    /// How long it has been waiting for a rebalance or for some partition's leader: the longest of those times.
+    pub fn stalled_for(&self) -> Duration {
+        self.partitions.iter().map(|it| it.stalled_for).fold(self.rebalancing_for, Duration::max)
     }
 
     /// The sum of the known lags.
@@ -125,12 +141,17 @@ struct Shared {
     store: OffsetStore,
     committer: Option<Committer>,
     polled: Arc<Mutex<Instant>>,
+    isolation: Isolation,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     group: GroupState,
+    group_error: Option<Error>,
+    rebalancing_since: Option<Instant>,
+    /// Whether the application has taken a monitor.
+    is_watched: bool,
     subscribed: Arc<BTreeSet<String>>,
     topic_errors: BTreeMap<String, Error>,
 }
@@ -149,31 +170,73 @@ impl Monitor {
     /// A clone for the application, which from now on learns of outages also while the consumer is idle.
     pub(super) fn watched(&self) -> Self {
         self.0.client.cluster().watch();
+        self.state().is_watched = true;
         self.clone()
     }
 
     fn read(&self) -> ConsumerStatus {
         let Shared { client, store, committer, polled, .. } = &*self.0;
-        let (group, topic_errors) = {
-            let state = self.state();
-            (state.group, state.topic_errors.clone())
+        let idle_for = polled.lock().expect("no code panics while it holds this lock").elapsed();
+        let (mut group, mut group_error, rebalancing_since, topic_errors) = {
+            let it = self.state();
+            (it.group, it.group_error.clone(), it.rebalancing_since, it.topic_errors.clone())
         };
-        let group = match committer {
-            _ if group == GroupState::Closed => group,
-            Some(committer) if committer.coordinator.fenced().is_some() => GroupState::Fenced,
-            Some(committer) if group == GroupState::Stable && committer.is_evicted() => {
-                GroupState::Evicted
-            }
-            _ => group,
-        };
+        if group == GroupState::Closed {
+            group_error = Some(Error::Invalid("the consumer is closed".into()));
+        } else if let Some(error) = committer.as_ref().and_then(|it| it.coordinator.fenced()) {
+            (group, group_error) = (GroupState::Fenced, Some(error.clone()));
+        } else if group == GroupState::Stable
+            && committer.as_ref().is_some_and(Committer::is_evicted)
+        {
+            let what = "the next poll; the member left its group";
+            (group, group_error) =
+                (GroupState::Evicted, Some(Error::Timeout { about: None, what, after: idle_for }));
+        }
         let (now, mut partitions) = (Instant::now(), Vec::new());
         if group != GroupState::Closed {
             partitions.extend(store.all().into_iter().map(|(place, it)| it.status(place, now)));
             partitions.sort_unstable_by(|a, b| a.partition.cmp(&b.partition));
         }
-        let idle_for = polled.lock().expect("no code panics while it holds this lock").elapsed();
         let connection = client.cluster().reach.state();
-        ConsumerStatus { connection, group, partitions, topic_errors, idle_for }
+        let rebalancing_for = rebalancing_since.map_or(Duration::ZERO, |since| now - since);
+        ConsumerStatus {
+            connection,
+            group,
+            group_error,
+            rebalancing_for,
+            partitions,
+            topic_errors,
+            idle_for,
+        }
+    }
+
+    /// Looks up the ends that no fetch reports, oldest first, if anyone can see the lag.
+    async fn check_ends(&self) {
+        if !self.state().is_watched && !cfg!(feature = "metrics") {
+            return;
+        }
+        let (Shared { client, store, isolation, .. }, status) = (&*self.0, self.read());
+        let is_unfetched = |it: &&PartitionStatus| {
+            it.is_paused || it.lag > Some(0) || status.idle_for >= END_AGE_MAX
+        };
+        let stale = |it: &PartitionStatus| {
+            let tracker = store.get(&it.partition)?;
+            let seen = tracker.lock().end_seen();
+            seen.is_none_or(|at| at.elapsed() >= END_AGE_MAX)
+                .then(|| (seen, it.partition.clone(), tracker))
+        };
+        let mut stale: Vec<_> =
+            status.partitions.iter().filter(is_unfetched).filter_map(stale).collect();
+        stale.sort_by_key(|(seen, ..)| *seen);
+        let lookups = stale.iter().take(LOOKUPS_MAX).map(|(seen, place, tracker)| async move {
+            let end = client.offset_for(place, Position::Latest, *isolation).await;
+            let mut progress = tracker.lock();
+            if let Some(end) = end.ok().filter(|_| progress.end_seen() == *seen) {
+                progress.ends_at(end, None);
+            }
+        });
+        // A partition without a leader must not hold up the next round.
+        let _ = tokio::time::timeout(END_AGE_MAX, join_all(Vec::from_iter(lookups))).await;
     }
 
     /// Looks up the wanted topics that the metadata lacks, and logs each missing one once.
@@ -213,9 +276,11 @@ impl Publisher {
         store: &OffsetStore,
         committer: Option<Committer>,
         polled: &Arc<Mutex<Instant>>,
+        isolation: Isolation,
     ) -> Self {
         let (client, store, polled) = (client.clone(), store.clone(), Arc::clone(polled));
-        let shared = Shared { client, store, committer, polled, state: Mutex::default() };
+        let shared =
+            Shared { client, store, committer, polled, isolation, state: Mutex::default() };
         Self { monitor: Monitor(Arc::new(shared)), watcher: None }
     }
 
@@ -223,6 +288,16 @@ impl Publisher {
         let mut state = self.monitor.state();
         state.group = group;
         state.subscribed.clone_from(subscribed);
+        if group == GroupState::Rebalancing {
+            state.rebalancing_since.get_or_insert_with(Instant::now);
+        } else {
+            (state.rebalancing_since, state.group_error) = (None, None);
+        }
+    }
+
+    /// Shows why a rebalance has failed, until one succeeds.
+    pub(super) fn rebalance_failed(&self, error: &Error) {
+        self.monitor.state().group_error = Some(error.clone());
     }
 
     /// Starts the periodic checks, unless they are running.
@@ -230,7 +305,7 @@ impl Publisher {
         if self.watcher.as_ref().is_none_or(AbortHandle::is_finished) {
             let shared = Arc::downgrade(&self.monitor.0);
             let checks = async move {
-                tokio::join!(watch_topics(&shared), watch_partitions(&shared));
+                tokio::join!(watch_brokers(&shared), watch_partitions(&shared));
             };
             self.watcher = Some(tokio::spawn(checks).abort_handle());
         }
@@ -250,9 +325,10 @@ async fn next_tick(shared: &Weak<Shared>) -> Option<Monitor> {
     shared.upgrade().map(Monitor)
 }
 
-async fn watch_topics(shared: &Weak<Shared>) {
+async fn watch_brokers(shared: &Weak<Shared>) {
     while let Some(monitor) = next_tick(shared).await {
         monitor.check_topics().await;
+        monitor.check_ends().await;
     }
 }
 

@@ -75,6 +75,9 @@ impl Consumer {
         // What is buffered has not been tracked.
         self.assignment().iter().for_each(|place| self.forget(place));
         (self.is_tracking, self.is_split) = (true, true);
+        if self.mode == CommitMode::Transactional {
+            self.defer_stability();
+        }
         let ((sender, new), (commands, received)) = (mpsc::channel(NEW_MAX), mpsc::channel(1));
         let (wake, store) = (Arc::new(Notify::new()), self.offset_store());
         let (monitor, close_timeout) = (self.publisher.monitor.clone(), self.close_timeout());
@@ -274,13 +277,13 @@ impl Driver {
             } else if !self.dropped.contains_key(place)
                 && let Ok(permit) = self.new.try_reserve()
             {
-                let transactional = committer.clone().map(|committer| {
-                    // An earlier stream may have been dropped while its transaction was committing.
-                    Transactional::new(committer, is_subscribed, assigned.has_had_stream)
+                let transactional = committer.clone().map(|it| {
+                    Transactional::new(it, is_subscribed, assigned.may_have_pending_commit)
                 });
                 let (inlet, stream) =
                     partition::new(place, &assigned.tracker, &self.wake, mode, transactional);
-                (assigned.inlet, assigned.has_had_stream) = (Some(inlet), true);
+                // This stream may be dropped while its transaction is committing.
+                (assigned.inlet, assigned.may_have_pending_commit) = (Some(inlet), true);
                 permit.send(Ok(stream));
             }
         }

@@ -24,7 +24,9 @@ const SESSION: &str = "session.timeout.ms";
 pub(super) fn read(reader: &mut Reader<'_>, is_librdkafka: bool, settings: &mut Settings) {
     fetching(reader, settings);
     let consumer = &mut settings.consumer;
-    consumer.group = group(reader, is_librdkafka);
+    let group = group(reader, is_librdkafka);
+    settings.is_auto_commit_off = group.id.is_empty() && group.auto_commit.is_none();
+    consumer.group = Some(group).filter(|group| !group.id.is_empty());
     consumer.rack = reader.text(&["client.rack"]).map(|rack| rack.value.to_owned());
 
     let levels =
@@ -105,7 +107,8 @@ fn topic_creation(text: &str, has_group: bool) -> Parsed<()> {
     }
 }
 
-fn group(reader: &mut Reader<'_>, is_librdkafka: bool) -> Option<GroupConfig> {
+/// Its id is empty without `group.id`.
+fn group(reader: &mut Reader<'_>, is_librdkafka: bool) -> GroupConfig {
     let id = reader.text(&["group.id"]);
     let mut default = GroupConfig::new(id.map_or("", |id| id.value));
     if is_librdkafka {
@@ -130,10 +133,10 @@ fn group(reader: &mut Reader<'_>, is_librdkafka: bool) -> Option<GroupConfig> {
     group.auto_commit = group.auto_commit.filter(|_| is_automatic);
     if id.is_none() {
         report_changes(reader, &group, &default);
-        return None;
+    } else {
+        check_protocol(reader, &mut group, default);
     }
-    check_protocol(reader, &mut group, default);
-    Some(group)
+    group
 }
 
 /// Reports the properties that ask for more than a consumer without a group does.

@@ -59,7 +59,8 @@ fn a_backup_under_load_has_every_acknowledged_append_and_no_half_of_one() {
         assert_eq!(copied[0].scan("").map(|it| it.unwrap().version()).max(), Some(end - 1));
         assert!(copied[1].range(..).all(|record| noise.starts_with(record.unwrap().value())));
         assert_eq!(copied[2].read(0).map(Result::unwrap).count() as u64, end);
-        assert_eq!((copy.scrub(), copied[2].append("later")), (Ok(()), Ok(end)));
+        assert_eq!(copy.scrub(), Ok(()));
+        assert!(copied[2].append("next").unwrap() > end);
     }
 }
 

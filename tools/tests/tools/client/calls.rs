@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_client::{
-    CommitMode, ConsumerConfig, Error, GroupConfig, ListenerError, NewAssignment, NewTopic,
-    OffsetReset, Partitioner, Position, ProducerConfig, Properties, RebalanceListener, Record,
-    TopicPartition, TransactionConfig,
+    Client, CommitMode, Config, ConsumerConfig, Error, GroupConfig, ListenerError, NewAssignment,
+    NewTopic, OffsetReset, Partitioner, Position, ProducerConfig, Properties, RebalanceListener,
+    Record, Security, TopicPartition, TransactionConfig,
 };
 
 use super::{Broker, PATIENCE, committed, fill, read};
@@ -146,4 +146,69 @@ async fn each_clone_of_a_producer_reports_a_failure_in_one_flush() {
     assert!(producer.flush().await.is_err());
     assert!(producer.flush().await.is_ok() && producer.clone().flush().await.is_ok());
     assert_eq!((producer.stats().records, producer.stats().failed), (2, 1));
+}
+
+#[tokio::test]
+async fn automatic_commits_stay_off_for_a_group_that_the_program_names() {
+    let broker = Broker::get();
+    let (admin, topic) = broker.with_topic(1).await;
+    fill(&admin, &topic, 0, 0..3).await;
+    let properties = Properties::new().set("bootstrap.servers", &broker.address);
+    let settings = properties.set("enable.auto.commit", "false").build().unwrap();
+    let mut consumer = settings.lazy().consumer(broker.member(|_| {}));
+    consumer.subscribe([&topic]).unwrap();
+    read(&mut consumer, 3).await;
+    consumer.close().await.unwrap();
+    assert_eq!(committed(&admin, &topic).await, 0);
+}
+
+#[tokio::test]
+async fn unassigning_commits_and_is_refused_with_a_subscription() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..3).await;
+    let mut consumer = client.consumer(broker.member(|_| {}));
+    consumer.assign(&topic, 0, 0);
+    read(&mut consumer, 3).await;
+    consumer.seek(&topic, 0, -1);
+    assert!(consumer.poll(PATIENCE).await.unwrap_err().to_string().contains("negative"));
+    consumer.unassign(&topic, 0);
+    consumer.close().await.unwrap();
+    assert_eq!(committed(&client, &topic).await, 3);
+    let mut consumer = client.consumer(broker.member(|_| {}));
+    consumer.subscribe([&topic]).unwrap();
+    consumer.assign(&topic, 0, 0);
+    assert!(consumer.poll(PATIENCE).await.unwrap_err().to_string().contains("subscribed"));
+}
+
+#[tokio::test]
+async fn a_seek_takes_effect_although_fetches_may_wait_without_a_limit() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..3).await;
+    let mut consumer = client.consumer(ConsumerConfig::default().with_wait_max(Duration::MAX));
+    consumer.assign(&topic, 0, 0);
+    read(&mut consumer, 3).await;
+    consumer.seek(&topic, 0, 1);
+    assert_eq!(read(&mut consumer, 2).await, [1, 2]);
+}
+
+#[test]
+fn a_runtime_that_is_alive_but_idle_holds_up_no_other() {
+    let broker = Broker::get();
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtimes = [runtime(), runtime()];
+    let (_, topic) = runtimes[0].block_on(broker.with_topic(1));
+    let config = Config::for_brokers(&broker.address).with_request_timeout(Duration::MAX);
+    let client = runtimes[0].block_on(async { Client::lazy(config, Security::default()) });
+    for (round, runtime) in (0..4).zip(runtimes.iter().cycle()) {
+        let work = async {
+            fill(&client, &topic, 0, 0..1).await;
+            client.offset(&topic, 0, Position::Latest).await.unwrap()
+        };
+        assert_eq!(
+            runtime.block_on(async { tokio::time::timeout(PATIENCE, work).await }),
+            Ok(round + 1)
+        );
+    }
 }

@@ -164,3 +164,48 @@ async fn every_close_ends_with_an_error_while_the_broker_is_frozen() {
     assert!(matches!(delivery.await, Err(Error::Undelivered { in_doubt: true, .. })));
     assert!(producer.flush().await.is_err());
 }
+
+#[tokio::test]
+async fn the_lag_grows_while_a_partition_is_paused_or_the_consumer_is_idle() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..1).await;
+    let mut monitors = Vec::new();
+    let mut consumers = Vec::new();
+    for _ in 0..2 {
+        let mut consumer = client.consumer(ConsumerConfig::default());
+        consumer.assign(&topic, 0, 0);
+        read(&mut consumer, 1).await;
+        monitors.push(consumer.monitor());
+        consumers.push(consumer);
+    }
+    let mut paused = consumers.pop().unwrap();
+    paused.pause(&topic, 0);
+    tokio::spawn(async move { paused.next_record().await });
+    // The fetch that was in flight can report the first.
+    for lag in [10, 20] {
+        fill(&client, &topic, 0, 0..10).await;
+        until_async(PATIENCE, "the lag", async || {
+            monitors.iter().all(|it| it.status().lag() == lag)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_refused_join_and_an_offset_out_of_range_are_errors_of_the_status() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    let mut refused = client.consumer(broker.member(|it| it.session_timeout = Duration::MAX));
+    refused.subscribe([&topic]).unwrap();
+    let error = refused.poll(PATIENCE).await.unwrap_err();
+    assert_eq!(refused.monitor().status().error().map(Error::code), Some(error.code()));
+    let mut beyond = client.consumer(ConsumerConfig::default());
+    beyond.assign(&topic, 0, 100);
+    beyond.poll(PATIENCE).await.unwrap_err();
+    assert!(matches!(beyond.monitor().status().error(), Some(Error::OffsetOutOfRange { .. })));
+    fill(&client, &topic, 0, 0..1).await;
+    beyond.seek(&topic, 0, 0);
+    read(&mut beyond, 1).await;
+    assert!(beyond.monitor().status().error().is_none());
+}

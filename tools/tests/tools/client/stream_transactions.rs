@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use jangbu_client::{
-    Assignor, Client, CommitMode, ConsumerConfig, GroupProtocol, Isolation, PartitionStream,
-    PartitionStreams, TransactionConfig, TransactionError, TransactionResult,
-    TransactionalProducer,
+    Assignor, Client, CommitMode, ConsumerConfig, GroupMetadata, GroupProtocol, Isolation,
+    PartitionStream, PartitionStreams, TopicPartition, TransactionConfig, TransactionError,
+    TransactionResult, TransactionalProducer,
 };
 use tokio::time::timeout;
 
@@ -194,4 +194,29 @@ async fn a_paused_stream_returns_nothing_and_loses_nothing() {
     assert!(streams.pause(&topic, 2).await.is_err());
     streams.resume(&topic, 0).await.unwrap();
     assert_eq!(number(&paused.next_record().await.unwrap().unwrap().record), 1);
+}
+
+#[tokio::test]
+async fn a_pending_transaction_holds_up_only_its_stream_and_its_outcome_counts() {
+    let broker = Broker::get();
+    for (commits, expected) in [(false, 0), (true, 7)] {
+        let (client, topic) = broker.with_named_topic(&commits.to_string(), 1).await;
+        fill(&client, &topic, 0, 0..10).await;
+        let config = TransactionConfig::new(&topic).with_timeout(PATIENCE * 10);
+        let mut earlier = client.transactional_producer(config).await.unwrap();
+        earlier.begin().await.unwrap();
+        let offsets = [(TopicPartition::new(&*topic, 0), 7)].into();
+        earlier.send_offsets(&offsets, &GroupMetadata::new(&topic)).await.unwrap();
+        let mut streams = streams(&client, broker.member(|it| it.id = topic.clone()), &topic);
+        let mut stream = timeout(PATIENCE, streams.next_stream()).await.unwrap().unwrap();
+        let monitor = streams.monitor();
+        until_async(PATIENCE, "a fetch", async || monitor.status().lag() == 10).await;
+        assert!(stream.next_record().now_or_never().is_none());
+        if commits {
+            earlier.commit().await.unwrap();
+        } else {
+            producer(&client, &topic).await;
+        }
+        assert_eq!(stream.next_record().await.unwrap().unwrap().offset, expected);
+    }
 }

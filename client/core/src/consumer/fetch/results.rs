@@ -112,7 +112,7 @@ impl Consumer {
             && part.code == 0
         {
             assigned.readable_end = Some(part.readable_end);
-            assigned.tracker.lock().end = Some((part.readable_end, assigned.gaps.clone()));
+            assigned.tracker.lock().ends_at(part.readable_end, None);
         }
     }
 
@@ -148,8 +148,8 @@ impl Consumer {
         }
         count(&*self.client.cluster().config.metrics, Subject::Topic(&place.topic), &part);
         let mut progress = assigned.tracker.lock();
-        (progress.end, progress.stalled_since) =
-            (Some((part.readable_end, assigned.gaps.clone())), None);
+        progress.ends_at(part.readable_end, Some(&assigned.gaps));
+        (progress.stalled_since, progress.error) = (None, None);
         if !asked.topic_id.is_nil() {
             (assigned.topic_id, assigned.is_id_refused) = (asked.topic_id, false);
             progress.topic = Some(SeenTopic { id: asked.topic_id, at: sent });
@@ -278,6 +278,7 @@ impl Consumer {
     /// Reports an error of a partition, and fetches it again later.
     fn fail(&mut self, place: &TopicPartition, error: Error) {
         self.try_later(place);
+        self.assigned.get(place).inspect(|it| it.tracker.lock().error = Some(error.clone()));
         self.errors.insert(place.clone(), error);
     }
 

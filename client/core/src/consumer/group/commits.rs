@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Ticket;
-use crate::consumer::{Consumer, Event, OffsetReset, Reason, Start, TopicPartition};
+use crate::consumer::{Assigned, Consumer, Event, OffsetReset, Reason, Start, TopicPartition};
 use crate::deadline::after;
 use crate::error::About;
 use crate::{CommitMode, Error, ErrorCode, Result};
@@ -79,6 +79,18 @@ impl Consumer {
         });
     }
 
+    /// Starts the automatic commit of a partition that the application releases. `close` waits for it, and a failure is logged.
+    pub(in crate::consumer) fn commit_released(&self, place: &TopicPartition) {
+        if let (Some(group), Some(assigned)) = (&self.group, self.assigned.get(place))
+            && group.link.config.auto_commit.is_some()
+            && !self.store.is_misused()
+            && let Some(offset) = self.moved_to(place, assigned)
+            && tokio::runtime::Handle::try_current().is_ok()
+        {
+            group.link.committer.start(BTreeMap::from([(place.clone(), offset)]));
+        }
+    }
+
     /// Fails once after an eviction has dropped offsets that were not committed.
     pub(in crate::consumer) fn report_loss(&mut self) -> Result<()> {
         let Some(group) = &mut self.group else { return Ok(()) };
@@ -102,12 +114,14 @@ impl Consumer {
 
     /// The offsets to commit that differ from what is known to be committed.
     pub(super) fn moved(&self) -> BTreeMap<TopicPartition, i64> {
-        let moved = self.assigned.iter().filter_map(|(place, assigned)| {
-            let offset = assigned.tracker.lock().committable(self.position_of(place, assigned));
-            let has_moved = assigned.start == Start::At && Some(offset) != assigned.committed;
-            has_moved.then(|| (place.clone(), offset))
-        });
-        moved.collect()
+        let moved =
+            |(place, it): (&TopicPartition, _)| Some((place.clone(), self.moved_to(place, it)?));
+        self.assigned.iter().filter_map(moved).collect()
+    }
+
+    fn moved_to(&self, place: &TopicPartition, assigned: &Assigned) -> Option<i64> {
+        let offset = assigned.tracker.lock().committable(self.position_of(place, assigned));
+        (assigned.start == Start::At && Some(offset) != assigned.committed).then_some(offset)
     }
 
     /// Notes what the last commit has achieved. False while it is running.

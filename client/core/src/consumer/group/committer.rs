@@ -61,6 +61,8 @@ struct State {
     /// How many memberships have ended.
     ended: u64,
     is_evicted: bool,
+    /// Partition streams wait for pending transactions themselves, so an assignment need not.
+    defers_stability: bool,
     /// The partitions that were lost in an eviction, and not assigned since.
     lost: BTreeSet<TopicPartition>,
     running: Option<Commit>,
@@ -122,6 +124,7 @@ impl Committer {
             identity: Identity::nobody(config.instance_id.clone()),
             ended: 0,
             is_evicted: false,
+            defers_stability: false,
             lost: BTreeSet::new(),
             running: None,
             waiting: None,
@@ -159,6 +162,14 @@ impl Committer {
 
     pub(in crate::consumer) fn is_evicted(&self) -> bool {
         self.state().is_evicted
+    }
+
+    pub(super) fn defer_stability(&self) {
+        self.state().defers_stability = true;
+    }
+
+    pub(super) fn defers_stability(&self) -> bool {
+        self.state().defers_stability
     }
 
     pub(super) fn regain(&self, partition: &TopicPartition) {

@@ -42,7 +42,7 @@ pub struct GroupConfig {
     pub server_assignor: Option<String>,
     /// `auto.commit.interval.ms`, or `None` for `enable.auto.commit=false`. A poll commits what earlier polls returned. So do a
     /// revocation and [`crate::Consumer::close`], but not dropping the consumer. Partitions that the application assigned are
-    /// committed only by `close`. Default: 5 s.
+    /// committed only by `unassign` and `close`. Default: 5 s.
     pub auto_commit: Option<Duration>,
     /// How long a revocation waits for the tasks of [`PartitionStream`](crate::PartitionStream)s to finish their current
     /// records. Default: 10 s.

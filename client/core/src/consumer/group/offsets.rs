@@ -137,16 +137,16 @@ impl Committer {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>> {
-        let commits = self.commits(partitions).await?;
+        let commits = self.fetch_commits(partitions, true).await?;
         Ok(commits.into_iter().map(|(place, (offset, _))| (place, offset)).collect())
     }
 
-    /// The same with the leader epochs.
+    /// Those at which a new assignment starts, with their leader epochs.
     pub(super) fn commits<'a>(
         &'a self,
         partitions: &'a [TopicPartition],
     ) -> BoxFuture<'a, Result<Commits>> {
-        self.fetch_commits(partitions, true)
+        self.fetch_commits(partitions, !self.defers_stability())
     }
 
     /// Only with `is_stable` does it wait for offsets that are pending in a transaction.

@@ -183,9 +183,13 @@ impl Consumer {
 
     /// Starts to read the added partitions, and completes the rebalance.
     fn adopted(&mut self, joined: Joined, added: NewAssignment) {
+        let may_have_pending_commit = self.committer().is_ok_and(|it| it.defers_stability());
         for (place, addition) in added.new {
-            let assigned =
-                Assigned { paused: addition.is_paused, ..self.begin_at(&place, &addition) };
+            let assigned = Assigned {
+                paused: addition.is_paused,
+                may_have_pending_commit,
+                ..self.begin_at(&place, &addition)
+            };
             self.add(place, assigned);
         }
         for (place, change) in added.others {

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A record is unprocessed until a transaction has committed an offset beyond it.
-//! - A stream that is rewound, or replaces a dropped one, returns nothing until the coordinator has told it the committed offset,
+//! - A stream that is new or rewound returns nothing until the coordinator has told it the committed offset,
 //!   which it does only once the partition's pending transactions have ended.
 
 use std::collections::BTreeMap;
@@ -81,11 +81,12 @@ impl PartitionStream {
         own.lookup = None;
         let committed = committed?;
         own.is_rewinding = false;
-        let first = self.tracker.position().map(|at| self.tracker.lock().committable(at));
+        let position = self.tracker.position();
+        let first = position.map(|at| self.tracker.lock().committable(at));
         // A commit beyond the first record is one whose outcome this consumer has not seen.
         let unseen = committed.filter(|offset| first.is_none_or(|first| first < *offset));
         unseen.inspect(|offset| self.tracker.transaction_committed(*offset));
-        if let Some(offset) = unseen.or(first) {
+        if let Some(offset) = unseen.or(first).filter(|offset| Some(*offset) != position) {
             self.seek(offset);
         }
         Poll::Ready(Ok(()))
