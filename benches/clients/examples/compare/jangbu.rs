@@ -25,7 +25,7 @@ pub async fn produce(job: &Job) -> Result<Sample> {
         .with_linger(load::LINGER)
         .with_batch_size(load::BATCH_BYTES)
         .with_buffer_bytes(load::BUFFER_BYTES)
-        .with_in_flight_max(job.settings.in_flight);
+        .with_in_flight_max(job.settings.in_flight.into());
     let client = connect(&job.brokers).await?;
     let producer = client.producer(config);
     let window = job.window();
