@@ -109,9 +109,9 @@ async fn metrics(State(service): State<Arc<Service>>) -> String {
 }
 
 impl Service {
-    fn backlog(&self) -> u64 {
-        let start = self.outbox.start();
-        self.outbox.end().saturating_sub(start)
+    /// The events that are not published, up to one transaction's. Offsets do not count them: a restored log has a gap.
+    fn backlog(&self) -> usize {
+        tokio::task::block_in_place(|| self.outbox.range(..).take(TRANSACTION_RECORDS_MAX).count())
     }
 
     fn relay_error(&self) -> std::sync::MutexGuard<'_, Option<String>> {

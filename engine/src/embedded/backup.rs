@@ -87,6 +87,9 @@ fn begin(source: &Path, dir: &Path) -> Result<File> {
     fs::create_dir_all(dir).map_err(failed(dir))?;
     let path = dir.join(INCOMPLETE);
     let is_repeated = path.exists();
+    if !is_repeated && super::is_store(dir) {
+        return Err(refused("it already holds a store; use a new or empty directory"));
+    }
     if !is_repeated && let Some(name) = other_file(dir, INCOMPLETE).map_err(failed(dir))? {
         return Err(refused(&format!("it holds {name:?}; use a new or empty directory")));
     }

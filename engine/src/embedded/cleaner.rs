@@ -13,7 +13,7 @@ use super::error::{Error, Result};
 use super::options::LogOptions;
 use super::store::Shared;
 use super::upkeep::report;
-use crate::clock::now_ms;
+use crate::clock::{millis, now_ms};
 use crate::encoding::table::{CleanRules, KeyIndex};
 use crate::ids::{Offset, PartitionId};
 use crate::maintenance::disk::cost::{CLEANING_FACTOR, INDEXING_FACTOR};
@@ -128,7 +128,7 @@ impl Cleaner {
             let tracked =
                 *self.tracked.entry(id).or_insert(earlier.get(&id).copied().unwrap_or_default());
             if tracked.failed_at.is_none_or(|at| at.elapsed() >= FAILURE_PAUSE) {
-                match Job::if_due(&log, tracked.pass, shared.budget.is_refusing()) {
+                match Job::if_due(&log, tracked.pass, shared) {
                     Ok(job) => self.due.extend(job),
                     Err(error) => self.fail(&log, &log.error(error)),
                 }
@@ -168,7 +168,7 @@ impl Job {
     fn if_due(
         log: &Arc<OpenLog>,
         last: Option<Pass>,
-        is_full: bool,
+        shared: &Shared,
     ) -> crate::error::Result<Option<Self>> {
         let (options, seen) =
             (*log.options.lock(), Pass { high_watermark: log.end(), now_ms: now_ms() });
@@ -183,10 +183,16 @@ impl Job {
         let last = last.filter(|last| last.now_ms <= now_ms);
         let (dirt, last_ms) =
             (cleaning::without_held_tombstone(dirt, last, end), last.map(|it| it.now_ms));
-        let is_resting = dirt.dirty_bytes < SMALL_BYTES
-            && last_ms.is_some_and(|at| at.abs_diff(now_ms) < BACKOFF_MS);
-        let is_due = (is_full && cleaning::may_free_space(&dirt))
-            || (!is_resting && cleaning::is_due(&dirt, &options.policy(), now_ms, last_ms));
+        // A superseded value is compacted away within two of these, which leaves its erasure the rest of the deadline.
+        let lag_ms = millis(shared.options.get_erase_deadline() / 8);
+        let is_within = |ms: u64| last_ms.is_some_and(|at| at.abs_diff(now_ms) < ms);
+        let (mut policy, is_recent) = (options.policy(), is_within(lag_ms.unsigned_abs()));
+        if !is_recent {
+            policy.max_compaction_lag_ms = lag_ms;
+        }
+        let is_resting = dirt.dirty_bytes < SMALL_BYTES && is_recent && is_within(BACKOFF_MS);
+        let is_due = (shared.budget.is_refusing() && cleaning::may_free_space(&dirt))
+            || (!is_resting && cleaning::is_due(&dirt, &policy, now_ms, last_ms));
         Ok(is_due.then(|| job(until, cleaning::ratio(&dirt))))
     }
 }

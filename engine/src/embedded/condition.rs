@@ -24,7 +24,8 @@ enum Expected {
 }
 
 impl Condition {
-    /// The log ends at `offset`, so that its next record gets this offset.
+    /// The log ends at `offset`, so that nothing was appended since. The next record gets that offset, except the first one
+    /// in a [restored](super::Store::backup) log.
     pub fn end(offset: u64) -> Self {
         Self(Expected::End(offset))
     }

@@ -50,7 +50,8 @@ impl Log {
 
     /// What [`Log::get`] returns for each key that begins with `prefix`, in the byte order of the keys' first 1,024 bytes.
     ///
-    /// It is no snapshot: a key that changes meanwhile appears with either value. It may block on the disk, and fails as [`Log::get`] does.
+    /// It is no snapshot: a key that changes meanwhile appears with either value, and new keys can appear. So collect the keys
+    /// first if the loop appends others. It may block on the disk, and fails as [`Log::get`] does.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> Scan {
         Scan { pages: Pages::new(self), prefix: prefix.as_ref().to_vec(), after: None }
     }

@@ -85,8 +85,9 @@ impl StoreOptions {
         Self { accept_loss, ..self }
     }
 
-    /// The time after which records that were trimmed, deleted, expired or compacted away are in no file of the store, provided that
-    /// it is open meanwhile. A shorter one rewrites retained data more often. Default 7 days; from 1 s to 3,650 days.
+    /// The time after which records that were trimmed, deleted or expired are in no file of the store, provided that it is open
+    /// meanwhile. In a compacted log, so are values that a tombstone or a newer record has superseded.
+    /// A shorter one rewrites retained data more often. Default 7 days; from 1 s to 3,650 days.
     ///
     /// Once the deadline has passed, [`Store::close`](super::Store::close) waits for the erasure.
     pub fn erase_deadline(self, erase_deadline: Duration) -> Self {
@@ -224,7 +225,8 @@ impl LogOptions {
     }
 
     /// Whether records are removed once a newer one has the same key. The others keep their offsets. Compaction runs when over half of
-    /// the log is new since the last time. Every record then needs a key, and earlier ones without a key are removed. Default false.
+    /// the log is new since the last time, and as the [erase deadline](StoreOptions::erase_deadline) requires.
+    /// Every record then needs a key, and earlier ones without a key are removed. Default false.
     pub fn compacted(self, is_compacted: bool) -> Self {
         Self { is_compacted, ..self }
     }

@@ -78,7 +78,9 @@ impl Schedule {
         pressed: bool,
     ) -> bool {
         let has_changed = stats.changes != self.reclamation.count || usage.compressible_bytes > 0;
-        self.reclamation.is_next_due(RECLAIM_PERIOD_MAX, pressed, has_changed)
+        // A cycle of erasure begins only in a pass.
+        let period = RECLAIM_PERIOD_MAX.min(self.erase_deadline / 8);
+        self.reclamation.is_next_due(period, pressed, has_changed)
     }
 
     /// Notes a step of reclamation that began with these `stats`.

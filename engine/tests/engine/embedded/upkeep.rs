@@ -73,3 +73,31 @@ fn an_erase_deadline_has_the_bounds_of_a_broker() {
         assert!(matches!(opened, Err(Error::Invalid(text)) if text.contains("erase_deadline")));
     }
 }
+
+#[test]
+fn a_value_that_a_tombstone_has_deleted_is_erased_although_the_log_is_idle_and_clean() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || {
+        let options = StoreOptions::new().erase_deadline(Duration::from_secs(1));
+        let store = Store::open_with(&dir, options).unwrap();
+        let options = LogOptions::new().compacted(true).compressed(false);
+        (store.log_with("users", options).unwrap(), store)
+    };
+    let is_stored = || {
+        // The store removes files meanwhile.
+        let read = |entry: std::fs::DirEntry| std::fs::read(entry.path()).unwrap_or_default();
+        let entries = [dir.path().join("store"), dir.path().join("store/copies")];
+        let mut all = entries.iter().flat_map(std::fs::read_dir).flatten().flatten().map(read);
+        all.any(|bytes| bytes.windows(9).any(|found| found == b"<private>"))
+    };
+    let (log, store) = open();
+    log.append(NewRecord::keyed("ada", "<private>")).unwrap();
+    log.append_batch((0..100).map(|key| NewRecord::keyed(key.to_string(), "other"))).unwrap();
+    store.close().unwrap();
+    drop(log);
+    assert!(is_stored());
+    let (log, _store) = open();
+    log.append(NewRecord::tombstone("ada")).unwrap();
+    eventually("the value is erased", || !is_stored());
+    assert_eq!(log.scan("").count(), 100);
+}
