@@ -140,7 +140,8 @@ impl Client {
         let inherited = self.settings.as_ref().and_then(|it| it.consumer.commit_mode);
         config.commit_mode = config.commit_mode.or(inherited);
         if let Some(group) = &mut config.group
-            && self.settings.as_ref().is_some_and(|it| it.is_auto_commit_off)
+            && let Some(settings) = self.settings.as_ref().filter(|it| it.is_auto_commit_off)
+            && settings.consumer.group.as_ref().is_none_or(|own| own.id == group.id)
         {
             group.auto_commit.take_if(|it| Some(*it) == GroupConfig::new("").auto_commit);
         }

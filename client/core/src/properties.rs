@@ -76,14 +76,14 @@ pub struct Settings {
     pub consumer: ConsumerConfig,
     /// For [`Client::transactional_producer`], if `transactional.id` is set. It has its own copy of `producer`.
     pub transaction: Option<TransactionConfig>,
-    /// `enable.auto.commit=false` without `group.id`, for the group that the program names.
+    /// `enable.auto.commit=false`, for a group config that the program makes.
     pub(crate) is_auto_commit_off: bool,
 }
 
 impl Settings {
     /// Connects with `config` and `security`. A producer or consumer of that client whose own config has no partitioner or
-    /// commit mode uses the one here, because losing those would misplace or skip records. Without `group.id`, the same holds
-    /// for `enable.auto.commit=false`, unless the group has another interval than the default.
+    /// commit mode uses the one here, because losing those would misplace or skip records. The same holds for
+    /// `enable.auto.commit=false`, unless the group has another id than `group.id`, or another interval than the default.
     ///
     /// # Errors
     /// Those of [`Client::connect_with`].

@@ -330,7 +330,9 @@ impl Consumer {
         Some(jangbu_wire::lag::remaining(Some(position), &log, &assigned.gaps))
     }
 
-    /// Continues at `offset`. If the partition is not assigned, the next poll, commit or close fails. To seek when a group
+    /// Continues at `offset`. An earlier record that awaits its mark still holds the commit back.
+    ///
+    /// If the partition is not assigned, the next poll, commit or close fails. To seek when a group
     /// assigns it, use [`RebalanceListener::on_assign`](crate::RebalanceListener::on_assign).
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) {
         self.move_to(&TopicPartition::new(topic, partition), Target::Offset(offset));

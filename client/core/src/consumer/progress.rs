@@ -45,6 +45,8 @@ pub(super) struct Progress {
     committing_since: Option<Instant>,
     /// The first unprocessed record, and when a status first showed it.
     held: Option<(i64, Instant)>,
+    /// The same for one that has records after it, whether or not it was returned.
+    waiting: Option<(i64, Instant)>,
 }
 
 /// A topic's id, and when its leader last accepted that. Only the id is compared.
@@ -106,6 +108,11 @@ impl Progress {
 
     pub(super) fn end_seen(&self) -> Option<Instant> {
         self.end_seen
+    }
+
+    /// Notes that the record at `offset` was returned and is not processed. That lasts while it is returned again and again.
+    pub(super) fn hold(&mut self, offset: i64, now: Instant) {
+        self.held = self.held.filter(|(held, _)| *held == offset).or(Some((offset, now)));
     }
 
     pub(super) fn begin_commit(&mut self) {
@@ -190,20 +197,27 @@ impl Tracker {
         let position = self.position();
         let mut progress = self.lock();
         let processed = position.map(|position| progress.committable(position));
-        progress.held = processed.filter(|_| processed < position).map(|first| {
-            progress.held.filter(|(offset, _)| *offset == first).unwrap_or((first, now))
-        });
+        progress.held.take_if(|(held, _)| Some(*held) != processed);
+        if let Some(first) = processed.filter(|_| processed < position) {
+            progress.hold(first, now);
+        }
         let age = |since: Option<Instant>| since.map_or(Duration::ZERO, |since| now - since);
         let lag = |(first, (end, gaps)): (i64, &(i64, Gaps))| {
             jangbu_wire::lag::remaining(Some(first), &(0..*end), gaps)
         };
+        let lag = processed.zip(progress.end.as_ref()).map(lag);
+        progress.waiting =
+            processed.filter(|_| lag > Some(0) && !progress.is_paused).map(|first| {
+                progress.waiting.filter(|(offset, _)| *offset == first).unwrap_or((first, now))
+            });
         let held_for = age(progress.held.map(|(_, since)| since));
         PartitionStatus {
             partition,
             position,
             processed,
             committed: progress.committed,
-            lag: processed.zip(progress.end.as_ref()).map(lag),
+            lag,
+            unprocessed_for: age(progress.waiting.map(|(_, since)| since)),
             is_paused: progress.is_paused,
             commit_held_for: held_for.max(age(progress.committing_since)),
             stalled_for: age(progress.stalled_since),

@@ -46,7 +46,7 @@ pub struct ConsumerStatus {
     pub connection: ConnectionState,
     /// Its membership.
     pub group: GroupState,
-    /// Why it is evicted or fenced, or why its last attempt to join has failed.
+    /// Why it is closed, evicted, fenced or may not commit, or why its last attempt to join has failed.
     pub group_error: Option<Error>,
     /// How long it has been [`GroupState::Rebalancing`]. Otherwise zero.
     pub rebalancing_for: Duration,
@@ -95,6 +95,9 @@ pub struct PartitionStatus {
     pub is_paused: bool,
     /// How long the record at `processed` has awaited its mark, or a commit its success, to about a second. Otherwise zero.
     pub commit_held_for: Duration,
+    /// How long `processed` has not moved although there is lag, unless it is paused. That includes waiting for its turn in a busy
+    /// consumer.
+    pub unprocessed_for: Duration,
     /// How long its fetches have been failing, for example without a leader. Otherwise zero.
     pub stalled_for: Duration,
     /// The error that retries do not resolve, such as [`Error::OffsetOutOfRange`], until a fetch succeeds.
@@ -111,9 +114,13 @@ impl ConsumerStatus {
         self.group_error.iter().chain(self.topic_errors.values()).chain(of_partitions).next()
     }
 
-    /// How long it has been waiting for a rebalance or for some partition's leader: the longest of those times.
+    /// How long it has been waiting for a rebalance or for some partition's leader, or has processed nothing of any partition
+    /// that has lag: the longest of those times.
     pub fn stalled_for(&self) -> Duration {
-        self.partitions.iter().map(|it| it.stalled_for).fold(self.rebalancing_for, Duration::max)
+        let behind = self.partitions.iter().filter(|it| it.lag > Some(0) && !it.is_paused);
+        let stuck = behind.map(|it| it.unprocessed_for).min().unwrap_or_default();
+        let stalls = self.partitions.iter().map(|it| it.stalled_for);
+        stalls.fold(self.rebalancing_for.max(stuck), Duration::max)
     }
 
     /// The sum of the known lags.
@@ -183,6 +190,8 @@ impl Monitor {
         };
         if group == GroupState::Closed {
             group_error = Some(Error::Invalid("the consumer is closed".into()));
+        } else if let Err(error) = store.check_use() {
+            group_error = Some(error);
         } else if let Some(error) = committer.as_ref().and_then(|it| it.coordinator.fenced()) {
             (group, group_error) = (GroupState::Fenced, Some(error.clone()));
         } else if group == GroupState::Stable
@@ -293,6 +302,14 @@ impl Publisher {
         } else {
             (state.rebalancing_since, state.group_error) = (None, None);
         }
+    }
+
+    /// Counts the stall of the partitions that are about to be lost towards the rebalance that follows.
+    pub(super) fn keep_stall(&self) {
+        let trackers = self.monitor.0.store.all();
+        let since = trackers.iter().filter_map(|(_, tracker)| tracker.lock().stalled_since).min();
+        let mut state = self.monitor.state();
+        state.rebalancing_since = state.rebalancing_since.or(since);
     }
 
     /// Shows why a rebalance has failed, until one succeeds.

@@ -6,6 +6,7 @@ mod partition;
 mod transactional;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ const TICK: Duration = Duration::from_secs(1);
 enum Command {
     Commit(oneshot::Sender<Result<Ticket>>),
     Pause(TopicPartition, bool, oneshot::Sender<Result<()>>),
+    TakeSkipped(oneshot::Sender<Result<BTreeMap<TopicPartition, Range<i64>>>>),
     Close(oneshot::Sender<Result<()>>),
 }
 
@@ -128,6 +130,14 @@ impl PartitionStreams {
         self.ask(|done| Command::Pause(TopicPartition::new(topic, partition), false, done)).await
     }
 
+    /// As [`Consumer::take_skipped`].
+    ///
+    /// # Errors
+    /// Only if the runtime is shutting down.
+    pub async fn take_skipped(&self) -> Result<BTreeMap<TopicPartition, Range<i64>>> {
+        self.ask(Command::TakeSkipped).await
+    }
+
     async fn ask<T>(
         &self,
         command: impl FnOnce(oneshot::Sender<Result<T>>) -> Command,
@@ -188,6 +198,7 @@ impl Driver {
                 command = commands.recv() => match command {
                     Some(Command::Commit(started)) => drop(started.send(self.start_commit().await)),
                     Some(Command::Pause(place, paused, done)) => drop(done.send(self.pause(&place, paused))),
+                    Some(Command::TakeSkipped(done)) => drop(done.send(Ok(self.consumer.take_skipped()))),
                     Some(Command::Close(done)) => {
                         self.tend(Instant::now());
                         self.consumer.finish(done).await;
@@ -308,6 +319,7 @@ impl Consumer {
         assigned.inlet = None;
         let first = assigned.tracker.lock().committable(assigned.position);
         if first < assigned.position && assigned.start == Start::At {
+            assigned.tracker.lock().hold(first, Instant::now());
             self.move_to(place, Target::Offset(first));
         }
     }

@@ -25,7 +25,7 @@ pub(super) fn read(reader: &mut Reader<'_>, is_librdkafka: bool, settings: &mut 
     fetching(reader, settings);
     let consumer = &mut settings.consumer;
     let group = group(reader, is_librdkafka);
-    settings.is_auto_commit_off = group.id.is_empty() && group.auto_commit.is_none();
+    settings.is_auto_commit_off = group.auto_commit.is_none();
     consumer.group = Some(group).filter(|group| !group.id.is_empty());
     consumer.rack = reader.text(&["client.rack"]).map(|rack| rack.value.to_owned());
 

@@ -98,6 +98,6 @@ fn a_value_that_a_tombstone_has_deleted_is_erased_although_the_log_is_idle_and_c
     assert!(is_stored());
     let (log, _store) = open();
     log.append(NewRecord::tombstone("ada")).unwrap();
-    eventually("the value is erased", || !is_stored());
+    eventually("the value is erased", || log.history("ada").count() == 1 && !is_stored());
     assert_eq!(log.scan("").count(), 100);
 }

@@ -154,12 +154,14 @@ async fn automatic_commits_stay_off_for_a_group_that_the_program_names() {
     let (admin, topic) = broker.with_topic(1).await;
     fill(&admin, &topic, 0, 0..3).await;
     let properties = Properties::new().set("bootstrap.servers", &broker.address);
-    let settings = properties.set("enable.auto.commit", "false").build().unwrap();
-    let mut consumer = settings.lazy().consumer(broker.member(|_| {}));
-    consumer.subscribe([&topic]).unwrap();
-    read(&mut consumer, 3).await;
-    consumer.close().await.unwrap();
-    assert_eq!(committed(&admin, &topic).await, 0);
+    let properties = properties.set("enable.auto.commit", "false");
+    for properties in [properties.clone(), properties.set("group.id", &topic)] {
+        let mut consumer = properties.build().unwrap().lazy().consumer(broker.member(|_| {}));
+        consumer.subscribe([&topic]).unwrap();
+        read(&mut consumer, 3).await;
+        consumer.close().await.unwrap();
+        assert_eq!(committed(&admin, &topic).await, 0);
+    }
 }
 
 #[tokio::test]

@@ -209,3 +209,44 @@ async fn a_refused_join_and_an_offset_out_of_range_are_errors_of_the_status() {
     read(&mut beyond, 1).await;
     assert!(beyond.monitor().status().error().is_none());
 }
+
+#[tokio::test]
+async fn a_record_that_ends_each_of_its_streams_shows_as_a_held_commit_and_a_stall() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..5).await;
+    let mut consumer = client.consumer(broker.member(|_| {}));
+    consumer.subscribe([&topic]).unwrap();
+    let mut streams = consumer.into_partition_streams();
+    let monitor = streams.monitor();
+    tokio::spawn(async move {
+        loop {
+            let mut stream = streams.next_stream().await.unwrap();
+            while stream.next_record().await.unwrap().is_some_and(|it| it.offset < 3) {}
+        }
+    });
+    // Longer than one stream lasts.
+    let long = Duration::from_secs(3);
+    until_async(PATIENCE, "the timers", async || {
+        let status = monitor.status();
+        status.commit_held_for() > long && status.stalled_for() > long
+    })
+    .await;
+    assert_eq!(monitor.status().partitions[0].processed, Some(3));
+}
+
+#[tokio::test]
+async fn partition_streams_report_the_records_that_were_deleted_before_they_were_read() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    let place = jangbu_client::TopicPartition::new(&*topic, 0);
+    fill(&client, &topic, 0, 0..5).await;
+    client.commit_offsets(&topic, &[(place.clone(), 1)].into()).await.unwrap();
+    client.delete_records(&[(place.clone(), Some(3))].into()).await.unwrap();
+    let mut consumer = client.consumer(broker.member(|_| {}));
+    consumer.subscribe([&topic]).unwrap();
+    let mut streams = consumer.into_partition_streams();
+    let mut stream = streams.next_stream().await.unwrap();
+    assert_eq!(stream.next_record().await.unwrap().unwrap().offset, 3);
+    assert_eq!(streams.take_skipped().await.unwrap(), [(place, 1..3)].into());
+}

@@ -244,6 +244,7 @@ impl Consumer {
     /// Drops all partitions after the group has evicted this member, and tells the listener. Then the poll returns `result`.
     pub(super) fn lose(&mut self, result: Result<()>) {
         self.settle_commit();
+        self.publisher.keep_stall();
         let (all, uncommitted) = (self.assignment(), self.moved());
         all.iter().for_each(|place| self.remove(place));
         let Some(group) = &mut self.group else { return };

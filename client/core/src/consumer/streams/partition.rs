@@ -196,7 +196,7 @@ impl PartitionStream {
         std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await.transpose()
     }
 
-    /// Continues at `offset`.
+    /// Continues at `offset`. An earlier record that is not processed still holds the commit back, and a replacement starts there.
     pub fn seek(&mut self, offset: i64) {
         // A record that is to be repeated has not been processed.
         self.returned.take_if(|returned| *returned >= offset);

@@ -87,6 +87,9 @@ impl PartitionStream {
         let unseen = committed.filter(|offset| first.is_none_or(|first| first < *offset));
         unseen.inspect(|offset| self.tracker.transaction_committed(*offset));
         if let Some(offset) = unseen.or(first).filter(|offset| Some(*offset) != position) {
+            if unseen.is_none() {
+                self.tracker.lock().hold(offset, std::time::Instant::now());
+            }
             self.seek(offset);
         }
         Poll::Ready(Ok(()))

@@ -7,6 +7,7 @@ use apache_avro::Schema;
 use apache_avro::schema::{NamesRef, RecordField, RecordSchema, SchemaKind};
 use apache_avro::types::Value;
 
+use super::temporal::Temporal;
 use super::types::{defined, describe, encoding};
 
 type Result<T> = std::result::Result<T, String>;
@@ -29,7 +30,11 @@ impl Names<'_> {
                 let branches =
                     || (0..).zip(union.variants().iter().map(|it| defined(it, self.reader)));
                 let (index, branch) = branches()
-                    .find(|(_, it)| encoding(it) == encoding(writer) && it.name() == writer.name())
+                    .find(|(_, it)| {
+                        encoding(it) == encoding(writer)
+                            && it.name() == writer.name()
+                            && can_read(it, writer)
+                    })
                     .or_else(|| branches().find(|(_, it)| can_read(it, writer)))
                     .ok_or_else(|| format!("the reader's union has no {}", describe(writer)))?;
                 Ok(Value::Union(index, Box::new(self.resolve(value, writer, branch)?)))
@@ -51,6 +56,7 @@ impl Names<'_> {
             (value, ..) => {
                 let is_same = SchemaKind::from(writer) == SchemaKind::from(reader);
                 let value = if is_same { value } else { without_logical_type(value, writer)? };
+                let value = if is_same { value } else { in_unit(value, writer, reader)? };
                 value.resolve_with_names(reader, self.reader).map_err(|error| error.to_string())
             }
         }
@@ -110,6 +116,14 @@ fn can_read(reader: &Schema, writer: &Schema) -> bool {
     {
         return false;
     }
+    if let (Some(reader), Some(writer)) = (Temporal::of(reader), Temporal::of(writer)) {
+        return reader.is_like(writer);
+    }
+    if let (Schema::Decimal(_), Schema::BigDecimal) | (Schema::BigDecimal, Schema::Decimal(_)) =
+        (reader, writer)
+    {
+        return false;
+    }
     if let (Some(own), Some(other)) = (reader.name(), writer.name())
         && own.name() != other.name()
         && !reader.aliases().into_iter().flatten().any(|alias| alias.name() == other.name())
@@ -120,6 +134,20 @@ fn can_read(reader: &Schema, writer: &Schema) -> bool {
     from == to
         || matches!((from, to), (Int, Long) | (Int | Long, Float) | (Int | Long | Float, Double))
         || matches!((from, to), (String, Bytes) | (Bytes, String))
+}
+
+/// Converts the count of a time to the reader's unit. The specification compares only the underlying types.
+fn in_unit(value: Value, writer: &Schema, reader: &Schema) -> Result<Value> {
+    let (count, from, to) = match (&value, Temporal::of(writer), Temporal::of(reader)) {
+        (Value::Int(count), Some(from), Some(to)) => (i64::from(*count), from, to),
+        (Value::Long(count), Some(from), Some(to)) => (*count, from, to),
+        _ => return Ok(value),
+    };
+    let converted = to.convert(count, from).and_then(|count| match encoding(reader) {
+        SchemaKind::Int => count.try_into().ok().map(Value::Int),
+        _ => count.try_into().ok().map(Value::Long),
+    });
+    converted.ok_or_else(|| format!("{count} does not fit {}", describe(reader)))
 }
 
 fn without_logical_type(value: Value, writer: &Schema) -> Result<Value> {

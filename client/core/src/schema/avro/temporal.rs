@@ -46,6 +46,16 @@ impl Temporal {
         Some(Self { kind, unit_ns })
     }
 
+    /// Whether both count the same thing, perhaps in different units.
+    pub(super) fn is_like(self, other: Self) -> bool {
+        self.kind == other.kind
+    }
+
+    /// A count of the units of `from`, in its own.
+    pub(super) fn convert(self, count: i64, from: Self) -> Option<i128> {
+        self.count(i128::from(count) * from.unit_ns)
+    }
+
     pub(super) fn parse(self, text: &str) -> Option<i128> {
         let at: NaiveDateTime = match self.kind {
             Kind::Date => text.parse::<NaiveDate>().ok()?.into(),

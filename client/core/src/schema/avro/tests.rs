@@ -80,6 +80,22 @@ fn a_value_that_cannot_be_resolved_names_its_field() {
     assert!(error(with("y", "long")).contains("field y: the writer lacks it"));
 }
 
+#[test]
+fn a_time_is_converted_to_the_readers_unit_or_refused() {
+    let of = |name: &str| {
+        let kind = if name == "time-millis" { "int" } else { "long" };
+        parsed(&json!({ "type": kind, "logicalType": name }))
+    };
+    // 2,000 units.
+    let read = |writer, reader| of(writer).read::<i64>(&[0xa0, 0x1f], Some(&of(reader))).ok();
+    assert_eq!(read("timestamp-millis", "timestamp-micros"), Some(2_000_000));
+    assert_eq!(read("timestamp-micros", "timestamp-millis"), Some(2));
+    assert_eq!(read("time-millis", "time-micros"), Some(2_000_000));
+    assert_eq!(read("time-micros", "time-millis"), Some(2));
+    assert_eq!(read("time-micros", "timestamp-millis"), None);
+    assert_eq!(read("local-timestamp-millis", "timestamp-millis"), None);
+}
+
 fn linked_list() -> Parsed {
     parsed(&record(
         "Node",
