@@ -15,7 +15,13 @@ use crate::{Client, Consumer, Error, ErrorCode, Gaps, Isolation, Position, Resul
 
 const UNASSIGNED: &str = "it is not assigned; a group assigns partitions during a poll, so use `RebalanceListener::on_assign`";
 const SUBSCRIBED: &str = "the consumer is subscribed, so its group assigns the partitions";
-const NEGATIVE: &str = "the offset is negative; for the start or the end, use `Position`";
+pub(super) const NEGATIVE: &str =
+    "the offset is negative; for the start or the end, use `Position`";
+
+/// The error of a call that is refused for one of the reasons above.
+pub(super) fn refusal(action: &str, place: &TopicPartition, reason: &str) -> Error {
+    Error::Invalid(format!("cannot {action} {place}: {reason}"))
+}
 
 /// Whether the offset to fetch is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -389,8 +395,7 @@ impl Consumer {
 
     /// Keeps the error of a call that has no result of its own, for the next one that has.
     fn refuse(&mut self, action: &str, place: &TopicPartition, reason: &str) {
-        self.refusal
-            .get_or_insert_with(|| Error::Invalid(format!("cannot {action} {place}: {reason}")));
+        self.refusal.get_or_insert_with(|| refusal(action, place, reason));
     }
 
     /// Continues with a partition that was paused.

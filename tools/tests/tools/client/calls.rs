@@ -214,3 +214,19 @@ fn a_runtime_that_is_alive_but_idle_holds_up_no_other() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_refused_seek_of_a_stream_skips_no_buffered_record() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..3).await;
+    let mut consumer = client.consumer(ConsumerConfig::default());
+    consumer.assign(&topic, 0, 0);
+    let mut streams = consumer.into_partition_streams();
+    let mut stream = streams.next_stream().await.unwrap();
+    assert_eq!(stream.next_record().await.unwrap().unwrap().offset, 0);
+    stream.seek(-1);
+    assert_eq!(Vec::from_iter(stream.positions().into_values()), [1]);
+    assert!(stream.next_record().await.unwrap_err().to_string().contains("negative"));
+    assert_eq!(stream.next_record().await.unwrap().unwrap().offset, 1);
+}

@@ -13,7 +13,7 @@ use futures_util::Stream;
 use tokio::sync::Notify;
 
 use super::transactional::Transactional;
-use crate::consumer::position::Target;
+use crate::consumer::position::{NEGATIVE, Target, refusal};
 use crate::consumer::progress::Tracker;
 use crate::{CommitMode, Error, Position, Received, RecordBatch, Result, TopicPartition};
 
@@ -88,6 +88,7 @@ pub(super) fn new(
         marks: mode == CommitMode::Returned,
         transactional,
         position: None,
+        refusal: None,
         current: None,
         generation: 0,
         returned: None,
@@ -175,6 +176,8 @@ pub struct PartitionStream {
     pub(super) transactional: Option<Transactional>,
     /// The next offset to return, once a record or a seek has shown it.
     pub(super) position: Option<i64>,
+    /// The error of a seek, until it is returned.
+    refusal: Option<Error>,
     /// The batch that is being decoded, and the inbox's generation when it was taken.
     current: Option<RecordBatch>,
     generation: u64,
@@ -197,7 +200,12 @@ impl PartitionStream {
     }
 
     /// Continues at `offset`. An earlier record that is not processed still holds the commit back, and a replacement starts there.
+    /// A negative offset moves nothing, and the stream's next call fails.
     pub fn seek(&mut self, offset: i64) {
+        if offset < 0 {
+            self.refusal = Some(refusal("seek in", &self.place, NEGATIVE));
+            return;
+        }
         // A record that is to be repeated has not been processed.
         self.returned.take_if(|returned| *returned >= offset);
         self.move_to(Target::Offset(offset));
@@ -231,6 +239,9 @@ impl Stream for PartitionStream {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
+        if let Some(error) = this.refusal.take() {
+            return Poll::Ready(Some(Err(error)));
+        }
         this.mark_returned();
         if this.transactional.as_ref().is_some_and(Transactional::is_rewinding) {
             // Waiting for the committed offset counts as polling, and ends with the stream.
