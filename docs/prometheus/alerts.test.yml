@@ -261,10 +261,9 @@ tests:
   - name: JangbuConsumerGroupStalled
     interval: 1m
     input_series:
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="ok"}', values: '5+0x60' }
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="bad"}', values: '5+0x60' }
-      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="ok"}', values: '0+9x60' }
-      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="bad"}', values: '7+0x60' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", group="ok"}', values: '90000+10x60' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", group="backfill"}', values: '0+0x22 9000000-600x37' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", group="bad"}', values: '0+60x60' }
     promql_expr_test:
       - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupStalled", alertstate="firing"})
         eval_time: 30m
@@ -272,10 +271,20 @@ tests:
   - name: JangbuConsumerGroupFallingBehind
     interval: 1m
     input_series:
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="ok"}', values: '90000-100x60' }
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="bad"}', values: '20000+100x60' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", group="ok"}', values: '9000-100x60' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", group="close"}', values: '1+1x60' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", group="bad"}', values: '400+10x60' }
     promql_expr_test:
       - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupFallingBehind", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{group="bad"}', value: 1 }]
+  - name: JangbuConsumerGroupExpiring
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_consumer_group_expiring_partitions{job="jangbu", group="ok"}', values: '0+0x27 1+0x3 0+0x28' }
+      - { series: 'jangbu_consumer_group_expiring_partitions{job="jangbu", group="bad"}', values: '2+0x60' }
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupExpiring", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{group="bad"}', value: 1 }]
   - name: JangbuQueueStalled
@@ -443,31 +452,16 @@ tests:
       - expr: count_over_time(ALERTS{alertstate="firing"}[5m])
         eval_time: 4m
         exp_samples: []
-  - name: a trailing marker in each partition is not a stalled group
-    interval: 1m
-    input_series:
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="ok", topic="t"}', values: '12+0x60' }
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", group="bad", topic="t"}', values: '2+0x60' }
-      - { series: 'jangbu_consumer_group_max_lag_records{job="jangbu", group="ok", topic="t"}', values: '1+0x60' }
-      - { series: 'jangbu_consumer_group_max_lag_records{job="jangbu", group="bad", topic="t"}', values: '2+0x60' }
-      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="ok", topic="t"}', values: '7+0x60' }
-      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", group="bad", topic="t"}', values: '7+0x60' }
-    promql_expr_test:
-      - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupStalled", alertstate="firing"})
-        eval_time: 30m
-        exp_samples: [{ labels: '{group="bad"}', value: 1 }]
   - name: a change of coordinator does not reset the alert of a stalled group
     interval: 1m
     input_series:
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", instance="a", group="g", topic="t"}', values: '5+0x10 stale' }
-      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", instance="a", group="g", topic="t"}', values: '7+0x10 stale' }
-      - { series: 'jangbu_consumer_group_lag_records{job="jangbu", instance="b", group="g", topic="t"}', values: '_x11 5+0x10' }
-      - { series: 'jangbu_consumer_group_committed_offsets{job="jangbu", instance="b", group="g", topic="t"}', values: '_x11 7+0x10' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", instance="a", group="g", topic="t"}', values: '60+60x10 stale' }
+      - { series: 'jangbu_consumer_group_lag_seconds{job="jangbu", instance="b", group="g", topic="t"}', values: '_x11 720+60x10' }
     alert_rule_test:
       - alertname: JangbuConsumerGroupStalled
         eval_time: 16m
         exp_alerts:
           - exp_labels: { severity: warning, job: jangbu, group: g, topic: t }
             exp_annotations:
-              summary: Group g has stopped consuming t, 5 records behind.
-              description: Check its consumers, or delete the group if it is no longer used.
+              summary: Group g is stuck in t, 17m 0s behind.
+              description: jangbu group describe names the partition and the record. Delete the group if it is no longer used.

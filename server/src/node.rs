@@ -190,7 +190,6 @@ impl Node {
             RemoteReads::new(store.clone(), opened.sizes.remote_cache),
             &opened.sizes,
         );
-        let replicas = Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?);
         let validators =
             Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
         let broker = Arc::new(Broker {
@@ -208,7 +207,7 @@ impl Node {
             views: opened.views.clone(),
             engine: opened.engine.clone(),
             controller: Arc::clone(&controller),
-            replicas,
+            replicas: Arc::new(replicas.map_err(|error| Error::Start(error.to_string()))?),
             supervisor: Arc::clone(opened.cluster.supervisor(&controller)),
             peers: opened.cluster.peers.clone(),
             in_sync: Default::default(),
@@ -227,6 +226,7 @@ impl Node {
             validators: validators.map_err(|error| Error::Start(error.to_string()))?,
             surveys: Default::default(),
             sizer: Default::default(),
+            load: Default::default(),
             balance: Default::default(),
             quotas: jangbu_base::resources::quotas::Quotas::default(),
             departed: jangbu_panics::sync::Mutex::default(),

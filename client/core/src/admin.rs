@@ -8,6 +8,7 @@ pub(crate) mod acls;
 pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod configs;
+mod diagnose;
 pub(crate) mod groups;
 mod login;
 pub(crate) mod offsets;

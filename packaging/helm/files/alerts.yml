@@ -198,29 +198,35 @@ groups:
           summary: "{{ $labels.instance }} refuses client connections."
           description: "Raise connections_max or the open files limit, or find the client that leaks connections."
       - alert: JangbuConsumerGroupStalled
-        # A transaction marker after the last record leaves a lag of 1 in its partition.
+        # The next unread record ages as fast as the clock. A jump from 0 is only a record with an old timestamp.
         expr: |
-          max by (job, group, topic) (jangbu_consumer_group_lag_records) > 0
-          and max by (job, group, topic) (jangbu_consumer_group_committed_offsets)
-            == max by (job, group, topic) (jangbu_consumer_group_committed_offsets offset 5m)
-          unless max by (job, group, topic) (jangbu_consumer_group_max_lag_records) <= 1
-        for: 10m
+          max by (job, group, topic) (jangbu_consumer_group_lag_seconds)
+            > (max by (job, group, topic) (jangbu_consumer_group_lag_seconds offset 10m) > 0) + 540
+        for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.group }} has stopped consuming {{ $labels.topic }}, {{ $value }} records behind."
-          description: "Check its consumers, or delete the group if it is no longer used."
+          summary: "Group {{ $labels.group }} is stuck in {{ $labels.topic }}, {{ $value | humanizeDuration }} behind."
+          description: "jangbu group describe names the partition and the record. Delete the group if it is no longer used."
       - alert: JangbuConsumerGroupFallingBehind
         expr: |
-          max by (job, group, topic) (jangbu_consumer_group_lag_records) > 10000
-          and max by (job, group, topic) (jangbu_consumer_group_lag_records)
-            > max by (job, group, topic) (jangbu_consumer_group_lag_records offset 10m)
+          max by (job, group, topic) (jangbu_consumer_group_lag_seconds) > 300
+          and max by (job, group, topic) (jangbu_consumer_group_lag_seconds)
+            > max by (job, group, topic) (jangbu_consumer_group_lag_seconds offset 10m)
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag is growing."
-          description: "Add consumers or speed them up before retention deletes unread records."
+          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}, and the lag is growing."
+          description: "jangbu topic hot shows the producers and keys of a partition. Add consumers, or slow the producer."
+      - alert: JangbuConsumerGroupExpiring
+        expr: max by (job, group, topic) (jangbu_consumer_group_expiring_partitions) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Retention is about to delete records of {{ $labels.topic }} that group {{ $labels.group }} has not read."
+          description: "Raise the topic's retention, or delete the group if it is no longer used."
       - alert: JangbuQueueStalled
         expr: |
           max by (job, group, topic) (jangbu_share_group_oldest_age_seconds)

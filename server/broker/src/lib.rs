@@ -21,6 +21,7 @@ pub mod fetch_sessions;
 pub mod ignored_configs;
 pub mod isolation;
 pub mod leadership;
+pub mod load;
 pub mod logins;
 pub mod lookup;
 pub mod offsets;
@@ -137,6 +138,7 @@ pub struct Broker {
     pub validators: Pool,
     pub surveys: survey::Surveys,
     pub sizer: sizer::Sizer,
+    pub load: load::Samplers,
     pub balance: balance::Balance,
     /// When a client was first not told a dead broker's death.
     pub departed: Mutex<BTreeMap<i32, Instant>>,

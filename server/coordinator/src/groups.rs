@@ -47,6 +47,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod trend;
+mod waits;
 
 pub use admin::listable;
 pub use commit::Commit;
@@ -69,6 +70,7 @@ pub use share::{
 };
 pub use sync::{Caller, Sync};
 pub use table::Table;
+pub use waits::Place;
 
 pub use super::runtime::{Now, Token};
 

@@ -12,6 +12,7 @@
 
 pub mod auto_create;
 pub mod configs;
+pub mod delays;
 pub mod groups;
 mod outbox;
 pub mod restore;

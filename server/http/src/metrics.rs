@@ -70,10 +70,9 @@ pub(crate) async fn scrape(
     let series_max = broker.controller.image().own_configs().series_max();
     let ongoing = coordinators.as_ref().map_or((0, None), |all| all.transactions.ongoing());
     let (lag, shares) = match coordinators {
-        Some(all) => tokio::join!(
-            all.groups.lag(&broker, series_max),
-            Shares::read(&broker, &all, series_max)
-        ),
+        Some(all) => {
+            tokio::join!(all.lag(&broker, series_max), Shares::read(&broker, &all, series_max))
+        }
         None => (LagReport::default(), Shares::default()),
     };
     spawn_blocking(move || render(&broker, series_max, lag, shares, ongoing)).await

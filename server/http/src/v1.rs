@@ -12,6 +12,7 @@ mod coordinators;
 pub mod error;
 pub(crate) mod extract;
 pub mod groups;
+pub(crate) mod load;
 mod openapi;
 pub(crate) mod page;
 pub(crate) mod parameters;
@@ -42,6 +43,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .merge(cluster::routes())
         .merge(configs::routes())
         .merge(groups::routes())
+        .merge(load::routes())
         .merge(produce::routes())
         .merge(records::routes())
         .merge(security::routes())

@@ -125,6 +125,11 @@ impl Response {
         (self.chunks, self.room)
     }
 
+    /// The size of its frame.
+    pub(crate) fn bytes(&self) -> usize {
+        self.chunks.iter().map(Bytes::len).sum()
+    }
+
     /// The same, holding `room` until it is written.
     #[must_use]
     pub(crate) fn holding(self, room: Reserved) -> Self {
@@ -266,6 +271,10 @@ impl Call {
         &self.services.links
     }
 
+    pub(crate) fn coordinators(&self) -> &Coordinators {
+        &self.services.coordinators
+    }
+
     /// The group coordinator of this node.
     pub fn groups(&self) -> &groups::Coordinator {
         &self.services.coordinators.groups
@@ -299,7 +308,7 @@ impl Call {
 
     /// Whether it may take long to be answered although nothing is wrong.
     pub(crate) fn may_wait(&self) -> bool {
-        matches!(self.key, Key::Kafka(ApiKey::Fetch | ApiKey::ShareFetch))
+        matches!(self.key, Key::Kafka(ApiKey::Fetch | ApiKey::ShareFetch) | Key::Diagnose)
             || self.waits_for_members()
     }
 

@@ -48,6 +48,7 @@ use jangbu_base::resources::metrics::Failure;
 use jangbu_base::security::logins::{Ending, Registration};
 use jangbu_base::security::stream::ReadHalf;
 use jangbu_broker::Broker;
+use jangbu_broker::load::ConnectionStats;
 use jangbu_produce::order::ProduceOrder;
 use metered::Metered;
 use output::Output;
@@ -148,6 +149,7 @@ struct Responses {
     /// Whether a response with an error code was queued since this was last reset.
     has_errors: bool,
     quick_ack: QuickAck,
+    stats: Arc<ConnectionStats>,
 }
 
 impl Connection {
@@ -280,6 +282,7 @@ impl Connection {
         };
         let mut call = self.parse(body)?;
         let (key, begun) = (call.key, Instant::now());
+        self.responses.stats.requested(key, call.client(), bytes);
         if self.session.as_ref().is_some_and(|session| session.intercepts(key, begun)) {
             drop(permit);
             return Box::pin(self.renew_session(call, clients)).await;
@@ -370,9 +373,15 @@ impl Responses {
         let Some(response) = response else { return };
         self.quick_ack.responded();
         self.has_errors |= !response.error_codes().is_empty();
+        let mut throttled = Duration::ZERO;
         if !response.pause().is_zero() {
-            self.rests_until = self.rests_until.max(Some(Instant::now() + response.pause()));
+            let now = Instant::now();
+            let (before, until) =
+                (self.rests_until.unwrap_or(now).max(now), now + response.pause());
+            throttled = until.saturating_duration_since(before);
+            self.rests_until = Some(before.max(until));
         }
+        self.stats.responded(response.bytes(), response.error_codes(), throttled);
         self.output.push(response, permit);
     }
 

@@ -224,6 +224,8 @@ pub static APIS: &[Api] = &[
         => raw handlers::manage_links::handle),
     api!(own RequeueRecords, 0..=0, Handler("Read on the group and on the topic")
         => raw handlers::requeue_records::handle),
+    api!(own Diagnose, 0..=0, Handler("Describe on each group and topic; for the load, on the cluster, and Read for keys")
+        => raw handlers::diagnose::handle),
 ];
 
 /// Looks up the API and version that a request frame names.

@@ -33,6 +33,7 @@ pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
+pub(crate) mod diagnose;
 pub(crate) mod discard_lost;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;

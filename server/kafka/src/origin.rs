@@ -12,6 +12,7 @@ use crate::share_sessions::Lease;
 use jangbu_base::resources::metrics::bounded_label;
 use jangbu_base::security::Listener;
 use jangbu_base::security::principal::Principal;
+use jangbu_broker::load::{ConnectionStats, Identity};
 
 /// Kafka's name and version for a client that has not sent them.
 const UNKNOWN: &str = "unknown";
@@ -29,6 +30,7 @@ pub(crate) struct Origin {
     pub(crate) refused_fetches: AtomicU32,
     /// Ends the share sessions of the connection together with it.
     pub(crate) share_lease: OnceLock<Arc<Lease>>,
+    pub(crate) stats: Arc<ConnectionStats>,
     software: OnceLock<(String, String)>,
     /// The group and the time of its last commit from outside a group.
     last_commit: Mutex<Option<(String, Instant)>>,
@@ -42,6 +44,7 @@ impl Origin {
             principal,
             refused_fetches: AtomicU32::new(0),
             share_lease: OnceLock::new(),
+            stats: Arc::default(),
             software: OnceLock::new(),
             last_commit: Mutex::default(),
         }
@@ -56,6 +59,7 @@ impl Origin {
             principal,
             refused_fetches: AtomicU32::new(0),
             share_lease: self.share_lease.clone(),
+            stats: Arc::clone(&self.stats),
             software,
             last_commit: Mutex::default(),
         }
@@ -71,6 +75,13 @@ impl Origin {
     /// Records the software of the first ApiVersions request that names one (KIP-511).
     pub(crate) fn set_software(&self, name: &str, version: &str) {
         self.software.get_or_init(|| (bounded_label(name), bounded_label(version)));
+        self.stats.set_software(name, version);
+    }
+
+    /// The client as the list of connections names it.
+    pub(crate) fn identity(&self) -> Identity {
+        let (listener, principal) = (self.listener.name.clone(), self.principal.to_string());
+        Identity { address: self.address, listener, principal }
     }
 
     /// The name and version of the client's software.

@@ -42,6 +42,7 @@ ELSEWHERE = {
     10004: "`jangbu cluster conflicts`",
     10005: "`jangbu link`",
     10006: "`jangbu group redrive`",
+    10007: "`jangbu group describe`, `cluster connections`, `topic hot`",
     88: "Streams (three-node suite)",
     89: "`kafka-streams-groups`",
 }

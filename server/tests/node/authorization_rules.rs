@@ -26,6 +26,7 @@ const MANAGE_CONFLICT: i16 = 10_004;
 const MANAGE_LINKS: i16 = 10_005;
 const MANAGE_BACKUP: i16 = 10_003;
 const REQUEUE_RECORDS: i16 = 10_006;
+const DIAGNOSE: i16 = 10_007;
 const ALL: RangeInclusive<i16> = 0..=i16::MAX;
 
 /// A default request, but for `field = value;` and `list { .. }`, which adds one item to a list.
@@ -235,7 +236,12 @@ async fn a_user_without_acls_is_denied_every_api_that_is_not_open() {
         ask_raw(&mut node.alice, REQUEUE_RECORDS, 0, b"\x02t\x02t\0\0\0\0\x01\0").await[..2],
         [0, 30]
     );
-    covered.extend([88, 89, REQUEUE_RECORDS]);
+    let load = r#"{"load":{"subject":{"connections":{}},"duration_ms":100,"limit":1}}"#;
+    for (request, code) in [(r#"{"group":"t"}"#, 30), (load, 31)] {
+        let response = ask_raw(&mut node.alice, DIAGNOSE, 0, request.as_bytes()).await;
+        assert!(response.starts_with(format!(r#"{{"Err":{{"code":{code},"#).as_bytes()));
+    }
+    covered.extend([88, 89, REQUEUE_RECORDS, DIAGNOSE]);
     covered.extend([
         GET_KEYS,
         DESCRIBE_HEALTH,

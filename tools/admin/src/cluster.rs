@@ -33,6 +33,7 @@ async fn execute(command: &ClusterCommand, json: bool) -> anyhow::Result<()> {
     match command {
         ClusterCommand::Status(brokers) => status::run(brokers, json).await,
         ClusterCommand::Health(args) => health::run(args, json).await,
+        ClusterCommand::Connections(args) => crate::load::connections(args, json).await,
         ClusterCommand::Add(args) => moves::add(args, json).await,
         ClusterCommand::Drain(args) if args.cancel => moves::cancel(args, json).await,
         ClusterCommand::Drain(args) => moves::drain(args, json).await,

@@ -3,7 +3,9 @@
 //! Not here: the arguments (`tools/cli/src/group.rs`); where a reset goes (`group/aim.rs`, which asks nobody).
 
 mod aim;
+mod delay;
 mod describe;
+mod list;
 mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +14,6 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use futures_util::future::LocalBoxFuture;
-use jangbu_cli::Brokers;
 use jangbu_cli::group::{DeleteArgs, GroupCommand, Partitions};
 use jangbu_client::{
     Client, ErrorCode, Gaps, GroupDescription, GroupMember, TopicPartition, links,
@@ -29,7 +30,7 @@ pub fn run(command: &GroupCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Res
 
 async fn execute(command: &GroupCommand, json: bool) -> anyhow::Result<()> {
     match command {
-        GroupCommand::List(brokers) => list(brokers, json).await,
+        GroupCommand::List(brokers) => list::run(brokers, json).await,
         GroupCommand::Describe(args) => describe::run(args, json).await,
         GroupCommand::Reset(args) => reset::run(args, json).await,
         GroupCommand::Redrive(_) => unreachable!("the binary runs it with `jangbu-records`"),
@@ -115,33 +116,6 @@ pub(crate) fn readers(group: &GroupDescription) -> BTreeMap<&TopicPartition, Vec
 /// A text that may be missing or empty, as a cell of a table.
 fn cell(text: Option<&str>) -> String {
     text.filter(|text| !text.is_empty()).unwrap_or("-").to_owned()
-}
-
-async fn list(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
-    let groups = connect(brokers).await?.list_groups().await?;
-    if json {
-        for group in groups {
-            output::json_line(&json!({
-                "group": group.id,
-                "type": group.kind,
-                "state": group.state,
-                "protocol": group.protocol_type,
-                "coordinator": group.coordinator.0,
-            }))?;
-        }
-        return Ok(());
-    }
-    if groups.is_empty() {
-        output::note("no groups found; a group is created when a consumer with a group.id starts");
-        return Ok(());
-    }
-    let row = |group: &jangbu_client::GroupListing| {
-        let cells = [Some(&*group.id), group.kind.as_deref(), group.state.as_deref()].map(cell);
-        [cells.to_vec(), vec![group.coordinator.0.to_string()]].concat()
-    };
-    let rows: Vec<_> = groups.iter().map(row).collect();
-    output::table(&["GROUP", "TYPE", "STATE", "COORDINATOR"], &rows)?;
-    Ok(())
 }
 
 async fn delete(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {

@@ -5,10 +5,12 @@
 pub mod acl;
 pub mod cluster;
 pub mod config;
+mod diagnose;
 pub mod group;
 pub mod guard;
 pub mod init;
 pub mod link;
+mod load;
 pub mod quota;
 #[cfg(feature = "dashboard")]
 pub mod top;

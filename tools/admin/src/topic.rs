@@ -28,6 +28,7 @@ async fn execute(command: &TopicCommand, json: bool) -> anyhow::Result<()> {
         TopicCommand::Create(args) => lifecycle::create(args, json).await,
         TopicCommand::List(args) => list(args, json).await,
         TopicCommand::Sizes(brokers) => sizes(brokers, json).await,
+        TopicCommand::Hot(args) => crate::load::hot(args, json).await,
         TopicCommand::Describe(args) => {
             describe(&connect(&args.brokers).await?, &args.name, json).await
         }

@@ -13,6 +13,7 @@ use super::health::HealthArgs;
 Examples:
   jangbu cluster status
   jangbu cluster health
+  jangbu cluster connections
   jangbu cluster add 4          (assign replicas to a new broker)
   jangbu cluster drain 2        (move all replicas off a broker)
   jangbu cluster remove 2       (permanently remove a stopped broker)
@@ -24,6 +25,8 @@ pub enum ClusterCommand {
     Status(Brokers),
     /// Check whether the cluster is healthy, or whether a broker can be stopped; exit with 0 only if so.
     Health(HealthArgs),
+    /// List the busiest client connections with their principal, client id, software, traffic, errors and throttling.
+    Connections(super::load::ConnectionsArgs),
     /// Reassign a share of every topic to brokers that have joined, cancelling any drain of them.
     #[command(after_help = "\
 Examples:

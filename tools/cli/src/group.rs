@@ -16,12 +16,16 @@ Examples:
   jangbu group reset billing --topic flights --to-earliest --dry-run
   jangbu group delete billing")]
 pub enum GroupCommand {
-    /// List all groups.
+    /// List all groups with their lag.
     #[command(after_help = "Examples:\n  jangbu group list\n  jangbu group list --json")]
     #[command(visible_alias = "ls")]
     List(Brokers),
     /// Show committed offsets (a share group's start offsets), lag and partition assignments.
     #[command(after_help = "\
+LAG-TIME is the age of the next unread record, by its timestamp, and COMMIT-AGE the time since the last commit. A
+partition is stuck once a record has waited there for a minute, and expiring once that record has used four fifths of
+retention.ms or retention.bytes. These need a jangbu broker.
+
 Examples:
   jangbu group describe billing
   jangbu group describe billing --watch        (every 2 seconds, until Ctrl-C)

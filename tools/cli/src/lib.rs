@@ -21,6 +21,7 @@ mod inspect;
 pub mod key;
 pub mod kubernetes;
 pub mod link;
+pub mod load;
 mod overwrite;
 pub mod pages;
 pub mod probe;

@@ -15,6 +15,7 @@ Examples:
   jangbu topic create flights --partitions 4
   jangbu topic describe flights
   jangbu topic sizes
+  jangbu topic hot
   jangbu topic alter flights --replication-factor 3
   jangbu topic trim flights --before-time 2026-01-31T12:00:00Z
   jangbu topic delete flights")]
@@ -42,6 +43,8 @@ Examples:
     /// Show each topic's size and how much disk space is waiting to be reclaimed.
     #[command(after_help = "Examples:\n  jangbu topic sizes\n  jangbu topic sizes --json")]
     Sizes(Brokers),
+    /// List the busiest partitions, or the top producers and keys of one.
+    Hot(super::load::HotArgs),
     /// Change a topic's replication factor, and wait until its partitions are reassigned.
     #[command(after_help = "\
 Examples:

@@ -29,6 +29,7 @@ mod everyday;
 mod fail_closed;
 mod gaps;
 mod healing;
+mod incident;
 mod init;
 mod link;
 mod link_schemas;

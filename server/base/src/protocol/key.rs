@@ -17,6 +17,7 @@ const MANAGE_CONFLICT: i16 = 10_004;
 /// The number of [`Key::ManageLinks`].
 const MANAGE_LINKS: i16 = 10_005;
 const REQUEUE_RECORDS: i16 = 10_006;
+const DIAGNOSE: i16 = 10_007;
 
 /// An API.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub enum Key {
     ManageLinks,
     /// Has a share group receive finished records again; every version is flexible.
     RequeueRecords,
+    /// Reports on lag and load; every version is flexible.
+    Diagnose,
     /// Kafka's, with the types of `jangbu_wire::messages`; every version is flexible.
     StreamsGroupHeartbeat,
     /// Likewise.
@@ -54,6 +57,7 @@ impl Key {
             MANAGE_CONFLICT => Some(Self::ManageConflict),
             MANAGE_LINKS => Some(Self::ManageLinks),
             REQUEUE_RECORDS => Some(Self::RequeueRecords),
+            DIAGNOSE => Some(Self::Diagnose),
             number => ApiKey::try_from(number).ok().map(Self::from),
         }
     }
@@ -69,6 +73,7 @@ impl Key {
             Self::ManageConflict => MANAGE_CONFLICT,
             Self::ManageLinks => MANAGE_LINKS,
             Self::RequeueRecords => REQUEUE_RECORDS,
+            Self::Diagnose => DIAGNOSE,
             Self::StreamsGroupHeartbeat => ApiKey::StreamsGroupHeartbeat as i16,
             Self::StreamsGroupDescribe => ApiKey::StreamsGroupDescribe as i16,
         }
@@ -112,6 +117,7 @@ impl fmt::Debug for Key {
             Self::ManageConflict => f.write_str("ManageConflict"),
             Self::ManageLinks => f.write_str("ManageLinks"),
             Self::RequeueRecords => f.write_str("RequeueRecords"),
+            Self::Diagnose => f.write_str("Diagnose"),
             Self::StreamsGroupHeartbeat => f.write_str("StreamsGroupHeartbeat"),
             Self::StreamsGroupDescribe => f.write_str("StreamsGroupDescribe"),
         }

@@ -219,6 +219,7 @@ pub fn index(key: Key) -> usize {
         Key::StreamsGroupHeartbeat | Key::StreamsGroupDescribe => {
             key.number().unsigned_abs().into()
         }
+        Key::Diagnose => 248,
         Key::RequeueRecords => 249,
         Key::ManageLinks => 250,
         Key::ManageConflict => 251,

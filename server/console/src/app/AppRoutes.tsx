@@ -10,6 +10,8 @@ import { GroupConfigsPage } from '../pages/groups/GroupConfigsPage';
 import { GroupPage } from '../pages/groups/GroupPage';
 import { GroupsPage } from '../pages/groups/GroupsPage';
 import { LinksPage } from '../pages/links/LinksPage';
+import { LoadPage } from '../pages/load/LoadPage';
+import { PartitionLoadPage } from '../pages/load/PartitionLoadPage';
 import { OverviewPage } from '../pages/overview/OverviewPage';
 import { QuotasPage } from '../pages/quotas/QuotasPage';
 import { ReassignmentsPage } from '../pages/reassignments/ReassignmentsPage';
@@ -55,6 +57,8 @@ export function AppRoutes() {
         <Route path="groups" element={<GroupsPage />} />
         <Route path="groups/:id" element={<GroupPage />} />
         <Route path="groups/:id/configs" element={<GroupConfigsPage />} />
+        <Route path="load" element={<LoadPage />} />
+        <Route path="load/:topic/:partition" element={<PartitionLoadPage />} />
         <Route path="schemas" element={<SubjectsPage />} />
         <Route path="schemas/:subject" element={<SubjectPage />} />
         <Route path="transactions" element={<TransactionsPage />} />

@@ -22,6 +22,7 @@ const SECTIONS: SectionProps['section'][] = [
   ['Brokers', links.brokers, 'broker'],
   ['Topics', links.topics, 'topic'],
   ['Consumer groups', links.groups, 'group'],
+  ['Load', links.load, 'monitor', 'describe'],
   ['Schemas', links.schemas, 'schema'],
   ['Transactions', links.transactions, 'transaction'],
   ['Cluster links', links.clusterLinks, 'copy', 'describe'],

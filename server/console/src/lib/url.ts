@@ -15,6 +15,8 @@ export const links = {
   groups: '/ui/groups',
   group: (id: string) => path`/ui/groups/${id}`,
   groupConfigs: (id: string) => path`/ui/groups/${id}/configs`,
+  load: '/ui/load',
+  partitionLoad: (topic: string, partition: number) => path`/ui/load/${topic}/${partition}`,
   schemas: '/ui/schemas',
   subject: (name: string) => path`/ui/schemas/${name}`,
   transactions: '/ui/transactions',

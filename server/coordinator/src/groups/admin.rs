@@ -52,6 +52,7 @@ impl Coordinator {
         let waits = shard.ask(|ask| ask.machine.delete(group, ask.table, ask.token, ask.fx))?;
         stored(self.broker(), waits).await?;
         self.trends.forget(group);
+        self.waits.forget(group);
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::driver::Shared;
 use super::streams::Creations;
 use super::trend::Trends;
+use super::waits::Waits;
 use super::{Kept, Limits, Machine, Shard, check_interval};
 use crate::runtime::{Shards, WriteLimit};
 use jangbu_base::protocol::STRING_BYTES_MAX;
@@ -33,6 +34,7 @@ pub struct Coordinator {
     shared: Arc<Shared>,
     pub kept: Kept,
     pub trends: Trends,
+    pub(crate) waits: Waits,
     pub(super) creations: Arc<Creations>,
     /// When the log last named each mirrored group that a client has tried to use.
     pub(super) refusals: Mutex<BTreeMap<String, Instant>>,
@@ -44,10 +46,18 @@ impl Coordinator {
         let shared = Arc::new(Shared::new(Arc::clone(&broker)));
         let shards = Shards::new(broker, Arc::clone(&shared));
         let (kept, trends) = (Kept::new(kept_bytes_max), Trends::default());
-        Self { shards, shared, kept, trends, creations: Arc::default(), refusals: Mutex::default() }
+        Self {
+            shards,
+            shared,
+            kept,
+            trends,
+            waits: Waits::default(),
+            creations: Arc::default(),
+            refusals: Mutex::default(),
+        }
     }
 
-    pub(super) fn broker(&self) -> &Arc<Broker> {
+    pub(crate) fn broker(&self) -> &Arc<Broker> {
         &self.shared.broker
     }
 

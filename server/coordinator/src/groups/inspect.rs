@@ -19,7 +19,7 @@ use super::embedded::Assigned;
 use super::group::{CONSUMER, Group};
 use super::shard::Ask;
 use super::streams::{self, Role, Streams};
-use super::{Committed, Coordinator, Member};
+use super::{Committed, Coordinator, Member, Place};
 use jangbu_broker::Broker;
 use jangbu_controller::Topic;
 
@@ -79,6 +79,16 @@ pub struct PartitionOffset {
     pub index: i32,
     pub id: PartitionId,
     pub offset: i64,
+    /// `None` in a share group.
+    pub committed_ms: Option<i64>,
+}
+
+impl Overview {
+    /// The offsets of each of `groups` in each of its topics, with the group's id.
+    pub fn offsets(groups: &[Self]) -> Vec<(&str, &TopicOffsets)> {
+        let all = groups.iter().flat_map(|group| group.topics.iter().map(|it| (&*group.id, it)));
+        all.collect()
+    }
 }
 
 impl TopicOffsets {
@@ -92,12 +102,14 @@ impl TopicOffsets {
         &self,
         broker: &Broker,
         logs: &HashMap<PartitionId, Range<i64>>,
-    ) -> impl Iterator<Item = (PartitionId, Option<i64>)> {
+    ) -> impl Iterator<Item = (Place, Option<i64>)> {
         (0_i32..).zip(&self.topic.partitions).map(move |(index, placed)| {
             let found = self.committed.binary_search_by_key(&index, |one| one.index);
-            let position = found.ok().map(|at| self.committed[at].offset);
-            let lag = |log| jangbu_wire::lag::remaining(position, log, &broker.gaps(placed));
-            (placed.group, logs.get(&placed.group).map(lag))
+            let found = found.ok().map(|at| self.committed[at]);
+            let (offset, committed_ms) = found.map(|it| (it.offset, it.committed_ms)).unzip();
+            let place = Place { id: placed.group, offset, committed_ms: committed_ms.flatten() };
+            let lag = |log| jangbu_wire::lag::remaining(offset, log, &broker.gaps(placed));
+            (place, logs.get(&placed.group).map(lag))
         })
     }
 
@@ -226,7 +238,8 @@ fn current(topic: &Topic, index: i32, committed: &Committed) -> Option<Partition
     let placed = topic.partition(index)?;
     let offset = committed.offset;
     let is_current = committed.is_of(topic.id) && offset >= 0;
-    is_current.then_some(PartitionOffset { index, id: placed.group, offset })
+    let committed_ms = Some(committed.committed_ms).filter(|ms| *ms > 0);
+    is_current.then_some(PartitionOffset { index, id: placed.group, offset, committed_ms })
 }
 
 fn classic_member(group: &Group, member: &Member) -> MemberDescription {

@@ -14,10 +14,13 @@ use jangbu_engine::PartitionId;
 use super::inspect::{consumed, topics};
 use super::table::Stored;
 use super::{Coordinator, TopicOffsets};
+use crate::Coordinators;
 use jangbu_base::resources::metrics::bounded_label;
 use jangbu_broker::Broker;
+use jangbu_diagnostics::lag::Delay;
 
-/// A group has a series for its members, and these for each topic: lag, largest lag and committed offsets.
+/// A group has a series for its members, and these for each topic: lag, largest lag and committed offsets. The series of its delay
+/// are as many, and so stay within a limit of their own.
 const SERIES_PER_TOPIC: usize = 3;
 
 /// The groups of this node.
@@ -49,26 +52,37 @@ pub struct TopicLag {
     pub lag: Option<i64>,
     /// The largest lag of one partition.
     pub lag_max: Option<i64>,
+    pub delay: Delay,
 }
 
-impl Coordinator {
+impl Coordinators {
     /// Computes the lag of as many groups as fit into `series_max` series.
     #[boxed]
     pub async fn lag(&self, broker: &Broker, series_max: usize) -> LagReport {
-        let (copies, omitted) = self.copy_groups(broker, series_max);
-        let distinct: HashMap<_, _> =
-            copies.iter().flat_map(|(_, offsets)| offsets).map(|it| (it.topic.id, it)).collect();
+        let (copies, omitted) = self.groups.copy_groups(broker, series_max);
+        let mut offsets = Vec::new();
+        for (group, topics) in &copies {
+            offsets.extend(topics.iter().map(|it| (&*group.name, it)));
+        }
+        let distinct: HashMap<_, _> = offsets.iter().map(|(_, it)| (it.topic.id, *it)).collect();
         let partitions: BTreeSet<_> =
             distinct.into_values().flat_map(TopicOffsets::partitions).collect();
         let found = broker.known_ranges(&partitions).await;
-        let groups = copies.into_iter().map(|(group, offsets)| GroupLag {
-            topics: offsets.iter().map(|it| TopicLag::new(broker, it, &found.logs)).collect(),
-            ..group
+        let measured = self.measure(offsets, &found.logs).await;
+        let groups = copies.iter().map(|(GroupLag { name, members, .. }, offsets)| {
+            let topic = |it| {
+                let delay = Delay::worst(measured.delays(name, *members, it));
+                TopicLag::new(broker, it, &found.logs, delay)
+            };
+            let topics = offsets.iter().map(topic).collect();
+            GroupLag { name: bounded_label(name), members: *members, topics }
         });
         LagReport { groups: groups.collect(), omitted, stale_partitions: found.stale }
     }
+}
 
-    /// The groups that fit, each with its offsets instead of its lag, and the number of series of the others.
+impl Coordinator {
+    /// The groups that fit, each with its whole id, and its offsets instead of its lag, and the number of series of the others.
     fn copy_groups(
         &self,
         broker: &Broker,
@@ -109,7 +123,7 @@ impl GroupLag {
             (_, Some(streams)) => streams.member_count(),
             _ => stored.group.as_ref().map_or(0, |group| group.members.len()),
         };
-        Self { name: bounded_label(name), members, topics: Vec::new() }
+        Self { name: name.to_owned(), members, topics: Vec::new() }
     }
 }
 
@@ -118,6 +132,7 @@ impl TopicLag {
         broker: &Broker,
         offsets: &TopicOffsets,
         logs: &HashMap<PartitionId, Range<i64>>,
+        delay: Delay,
     ) -> Self {
         let lags: Vec<i64> = offsets.lags(broker, logs).filter_map(|(_, lag)| lag).collect();
         let passed = offsets.committed.iter().filter_map(|one| {
@@ -128,6 +143,7 @@ impl TopicLag {
             committed: passed.fold(0, i64::saturating_add),
             lag: lags.iter().copied().reduce(i64::saturating_add),
             lag_max: lags.iter().copied().max(),
+            delay,
         }
     }
 }

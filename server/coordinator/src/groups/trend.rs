@@ -16,7 +16,7 @@ use jangbu_engine::PartitionId;
 use jangbu_panics::sync::Mutex;
 use uuid::Uuid;
 
-use super::{Coordinator, TopicOffsets};
+use super::{Coordinator, Place, TopicOffsets};
 use crate::share::backlog::{Backlog, by_topic};
 use crate::share::store::Store;
 use jangbu_broker::{Broker, now_ms};
@@ -42,6 +42,9 @@ struct Lag {
 type Series = VecDeque<(i64, Lag)>;
 /// A group id, and its lag by topic id.
 type Sample = (String, Vec<(Uuid, Lag)>);
+
+/// A group id, and where it has lag or may have.
+type Waiting = (String, Vec<Place>);
 
 /// The series of each group, by topic id.
 #[derive(Debug, Default)]
@@ -119,7 +122,7 @@ impl Lag {
         offsets: &TopicOffsets,
         logs: &HashMap<PartitionId, Range<i64>>,
     ) -> Self {
-        let known = offsets.lags(broker, logs).filter_map(|(id, lag)| Some((id, lag?)));
+        let known = offsets.lags(broker, logs).filter_map(|(at, lag)| Some((at.id, lag?)));
         // One more than the limit is enough for `record` to drop them all.
         Self {
             total: offsets.lag(broker, logs),
@@ -142,34 +145,40 @@ impl Coordinator {
         let sampling = async {
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                let mut samples = self.samples().await;
-                samples.extend(self.share_samples(shares).await);
+                let (mut samples, mut waits) = self.samples().await;
+                let (share_samples, share_waits) = self.share_samples(shares).await;
+                samples.extend(share_samples);
+                waits.extend(share_waits);
                 self.trends.record(now_ms(), samples);
+                self.waits.record(now_ms(), waits);
             }
         };
         self.broker().draining.run_until_cancelled(sampling).await;
     }
 
-    async fn share_samples(&self, shares: &Store) -> Vec<Sample> {
+    async fn share_samples(&self, shares: &Store) -> (Vec<Sample>, Vec<Waiting>) {
         let ids = self.share_groups(|_| true).into_iter().map(|group| group.id).collect();
         let samples = shares.backlogs(ids).await.into_iter().map(|(id, backlogs)| {
-            (id, by_topic(&backlogs).map(|(topic, some)| (topic.id, Lag::of_share(some))).collect())
+            let lags = by_topic(&backlogs).map(|(topic, some)| (topic.id, Lag::of_share(some)));
+            let waits = backlogs.iter().filter(|one| one.lag != Some(0)).map(Backlog::place);
+            ((id.clone(), lags.collect()), (id, waits.collect()))
         });
-        samples.collect()
+        samples.unzip()
     }
 
-    async fn samples(&self) -> Vec<Sample> {
-        let (mut groups, _) = self.overviews(|_| true);
+    async fn samples(&self) -> (Vec<Sample>, Vec<Waiting>) {
+        let (broker, (mut groups, _)) = (self.broker(), self.overviews(|_| true));
         groups.retain(|group| !group.topics.is_empty());
         let topics = groups.iter().flat_map(|group| &group.topics);
         let partitions = topics.flat_map(TopicOffsets::partitions).collect();
-        let logs = self.broker().reported_ranges(&partitions).await;
+        let logs = broker.reported_ranges(&partitions).await;
         let samples = groups.into_iter().map(|group| {
-            let lags =
-                group.topics.iter().map(|one| (one.topic.id, Lag::new(self.broker(), one, &logs)));
-            (group.id, lags.collect())
+            let lags = group.topics.iter().map(|one| (one.topic.id, Lag::new(broker, one, &logs)));
+            let places = group.topics.iter().flat_map(|one| one.lags(broker, &logs));
+            let waits = places.filter(|(_, lag)| *lag != Some(0)).map(|(place, _)| place);
+            ((group.id.clone(), lags.collect()), (group.id, waits.collect()))
         });
-        samples.collect()
+        samples.unzip()
     }
 }
 

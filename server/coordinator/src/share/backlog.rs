@@ -19,10 +19,12 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::store::{Store, key_of, source_of};
+use crate::groups::Place;
 use crate::groups::share::Parked;
 use crate::outbox::Route;
 use jangbu_base::protocol::proto::share::{self as proto, Measure, Range, State};
 use jangbu_controller::Topic;
+use jangbu_diagnostics::lag::Next;
 
 /// How long a leader may take to respond.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(1500);
@@ -38,8 +40,8 @@ pub struct Backlog {
     pub leader_epoch: i32,
     /// Unfinished records, and the offsets from the first undelivered record on. `None` if the leader did not respond.
     pub lag: Option<i64>,
-    /// The timestamp of the first unfinished record; `None` if there is none or it could not be read in time.
-    pub oldest_ms: Option<i64>,
+    /// The first unfinished record.
+    pub next: Next,
     /// Records that wait to be written to the dead-letter topic.
     pub dead_letters: i64,
     /// Offsets that were deleted before the group finished them.
@@ -51,8 +53,24 @@ pub struct Backlog {
 impl Backlog {
     /// The age of the first unfinished record: 0 if there is none, `None` if it is unknown.
     pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
-        let age = self.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));
-        age.or(self.lag.filter(|lag| *lag == 0))
+        match self.next {
+            Next::Unknown => None,
+            Next::None => Some(0),
+            Next::Record { timestamp_ms, .. } => Some(now_ms.saturating_sub(timestamp_ms?).max(0)),
+        }
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        Place { id: self.id, offset: Some(self.start), committed_ms: None }
+    }
+}
+
+fn next_of(found: &proto::Backlog) -> Next {
+    let &proto::Backlog { oldest_ms: timestamp_ms, is_unstable, is_near_size_limit, .. } = found;
+    match found.oldest_offset.or(timestamp_ms.and(Some(found.start))) {
+        Some(offset) => Next::Record { offset, timestamp_ms, is_unstable, is_near_size_limit },
+        None if found.lag == 0 => Next::None,
+        None => Next::Unknown,
     }
 }
 
@@ -125,26 +143,40 @@ impl Store {
             start: state.unfinished.first().map_or(state.next, |range| range.first),
             leader_epoch: state.leader_epoch.max(0),
             lag: None,
-            oldest_ms: None,
+            next: Next::Unknown,
             dead_letters: archiving.map(length).fold(0, i64::saturating_add),
             overtaken: state.overtaken,
             parked: Parked::count_in(&state.parked, 0),
         };
-        let measure = Measure { key: Some(key), state: known };
+        let measure = Measure { key: Some(key), state: known, is_consumer_group: false };
         Some(match self.ask_leader(stored.id, measure).await {
-            Some(proto::Backlog { error_code: 0, start, lag, oldest_ms, parked }) => {
-                Backlog { start, lag: Some(lag), oldest_ms, parked, ..stored }
+            Some(found @ proto::Backlog { start, lag, parked, .. }) => {
+                Backlog { start, lag: Some(lag), next: next_of(&found), parked, ..stored }
             }
-            _ => stored,
+            None => stored,
         })
+    }
+
+    /// The first record that a consumer at `offset` of a topic's partition gets.
+    pub(crate) async fn next_record(
+        &self,
+        (topic, index): (Uuid, i32),
+        id: PartitionId,
+        offset: i64,
+    ) -> Next {
+        let (key, state) = (key_of("", topic, index), State { next: offset, ..State::default() });
+        let measure = Measure { key: Some(key), state: Some(state), is_consumer_group: true };
+        self.ask_leader(id, measure).await.map_or(Next::Unknown, |found| next_of(&found))
     }
 
     async fn ask_leader(&self, id: PartitionId, measure: Measure) -> Option<proto::Backlog> {
         let leader = self.broker.leader_of(id)?.broker;
-        if leader == self.broker.id() {
-            return Some(self.measurer.run(measure).await);
-        }
-        timeout(TIMEOUT, self.measures.send(Route::to(leader), measure)).await.ok()?
+        let found = if leader == self.broker.id() {
+            Box::pin(self.measurer.run(measure)).await
+        } else {
+            timeout(TIMEOUT, self.measures.send(Route::to(leader), measure)).await.ok()??
+        };
+        (found.error_code == 0).then_some(found)
     }
 }
 

@@ -2,10 +2,13 @@
 //!
 //! Not here: computing the lag (`server/coordinator/src/groups/lag.rs`).
 
+use std::fmt::Display;
+
 use super::Sources;
 use super::families::{Family, gauge};
 use super::page::Page;
 use jangbu_coordinator::groups::TopicLag;
+use jangbu_diagnostics::lag::LagCause;
 
 pub(super) static FAMILIES: &[Family] = &[
     gauge(
@@ -28,6 +31,26 @@ pub(super) static FAMILIES: &[Family] = &[
     )
     .labels(&["group", "topic"]),
     gauge(
+        "jangbu_consumer_group_lag_seconds",
+        "Age of the next unread record by its timestamp, the largest of all partitions, by group \
+         and topic; 0 without one.",
+        |from, page| each(from, page, |topic| topic.delay.lag_seconds),
+    )
+    .labels(&["group", "topic"]),
+    gauge(
+        "jangbu_consumer_group_commit_age_seconds",
+        "Time since the last offset commit, by group and topic.",
+        |from, page| each(from, page, |topic| topic.delay.commit_age_seconds),
+    )
+    .labels(&["group", "topic"]),
+    gauge(
+        "jangbu_consumer_group_expiring_partitions",
+        "Partitions whose next unread record has used four fifths of retention.ms or \
+         retention.bytes, by group and topic.",
+        |from, page| each(from, page, |topic| Some(topic.delay.count(LagCause::Expiring))),
+    )
+    .labels(&["group", "topic"]),
+    gauge(
         "jangbu_consumer_group_members",
         "Members as of the last stored group state, by group.",
         |from, page| {
@@ -45,7 +68,7 @@ pub(super) static FAMILIES: &[Family] = &[
     ),
 ];
 
-fn each(from: &Sources<'_>, page: &mut Page, value: fn(&TopicLag) -> Option<i64>) {
+fn each<T: Display>(from: &Sources<'_>, page: &mut Page, value: fn(&TopicLag) -> Option<T>) {
     for group in &from.lag.groups {
         for topic in &group.topics {
             if let Some(value) = value(topic) {

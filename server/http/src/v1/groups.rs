@@ -144,8 +144,3 @@ fn failure(code: ResponseError, group: &str) -> ApiError {
 fn may_describe(access: &Access, topic: &str) -> bool {
     access.allows(acl::Operation::Describe, Resource::Topic(topic))
 }
-
-/// The sum of some lags; `None` if there is none, or if one is unknown.
-fn total(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
-    lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?))).flatten()
-}

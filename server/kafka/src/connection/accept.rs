@@ -59,7 +59,7 @@ pub(crate) async fn serve(
     let is_sasl = listener.protocol.is_sasl();
     let principal = certified.unwrap_or_else(Principal::anonymous);
     let origin = Origin::new(peer, listener, principal);
-    let mut connection = Connection::new(broker, services, stream, origin, &close);
+    let mut connection = Connection::new(Arc::clone(&broker), services, stream, origin, &close);
     if is_sasl {
         let logging_in = Box::pin(connection.login_until(deadline));
         if close.run_until_cancelled(logging_in).await != Some(true) {
@@ -67,6 +67,8 @@ pub(crate) async fn serve(
         }
     }
     authenticated();
+    let (identity, stats) = (connection.origin.identity(), Arc::clone(&connection.origin.stats));
+    let _listed = broker.load.connections.register(identity, stats);
     let close = connection.ending.close.clone();
     let doorbell = connection.broker.peers.doorbell().clone();
     let ended = doorbell.around(pin!(plug::around(pin!(connection.run(&close))))).await;
@@ -129,6 +131,7 @@ impl Connection {
             rests_until: None,
             has_errors: false,
             quick_ack: QuickAck::default(),
+            stats: Arc::clone(&origin.stats),
         };
         Self {
             frames: FrameReader::new(input, broker.config.request_bytes_max),

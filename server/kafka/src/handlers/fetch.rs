@@ -137,6 +137,11 @@ fn count(broker: &Broker, read: &Read, sources: &[Source<'_>]) {
             topic.traffic.fetched_bytes.add(bytes as u64);
         }
     }
+    if let Some(tap) = broker.load.tap() {
+        for (position, records) in read.records.iter().filter(|(_, records)| records.bytes > 0) {
+            sources[*position].id().inspect(|id| tap.fetched(*id, records.bytes));
+        }
+    }
     broker
         .metrics
         .fetched(read.records.iter().map(|(_, records)| records.batches.len()).sum(), total);

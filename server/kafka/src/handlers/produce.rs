@@ -32,6 +32,7 @@ use jangbu_base::resources::quotas::{Kind, as_number};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
+use jangbu_broker::load::{Tap, Writer};
 use jangbu_broker::topics::Refusal;
 use jangbu_controller::Topic;
 use jangbu_produce::append::Context;
@@ -201,11 +202,12 @@ async fn finish(context: Context<'_>, call: &Call, begun: Begun) -> ProduceRespo
     let (broker, mut outcomes) = (context.broker, begun.outcomes.into_iter());
     let mut responses = Vec::with_capacity(begun.topics.len());
     let mut leaders = Leaders::default();
+    let tap = broker.load.tap().map(|tap| (tap, Writer::Client(call.caller(), call.client())));
     for (topic, data) in begun.topics {
         let topic = topic.as_deref().ok();
         let mut partitions = Vec::with_capacity(data.partition_data.len());
         for (part, outcome) in data.partition_data.iter().zip(&mut outcomes) {
-            let result = finish_partition(context, topic, outcome).await;
+            let result = finish_partition(context, topic, outcome, tap).await;
             let mut response = partition_response(part.index, result);
             if let Some(leader) = leaders.find(broker, topic, part.index, response.error_code) {
                 response.current_leader = LeaderIdAndEpoch::default()
@@ -233,10 +235,14 @@ async fn finish_partition(
     context: Context<'_>,
     topic: Option<&Topic>,
     outcome: Result<Proposed, Rejection>,
+    tap: Option<(&Tap, Writer<'_>)>,
 ) -> Result<Stored, Rejection> {
     let proposed = outcome?;
     let appended = context.commit(&proposed.batch, proposed.proposal).await?;
     context.broker.metrics.produced(&proposed.batch.header, topic.map(|topic| &*topic.traffic));
+    if let Some((tap, writer)) = tap {
+        tap.produced(proposed.batch.partition.id(), &proposed.batch.header, writer);
+    }
     Ok(Stored {
         offset: appended.offset.0,
         // A batch sent again has the time it was first stamped with.

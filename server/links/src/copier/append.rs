@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jangbu_base::resources::disk::{Grant, RETRY};
+use jangbu_broker::load::Writer;
 use jangbu_broker::now_ms;
 use jangbu_controller::Topic;
 use jangbu_engine::Offset;
@@ -128,6 +129,9 @@ impl Copier {
         let _grant = self.admit(topic, &bytes).await?;
         tail.append(bytes, header).await?;
         broker.metrics.produced(header, Some(&topic.traffic));
+        if let Some(tap) = broker.load.tap() {
+            tap.produced(self.partition.id(), header, Writer::Link);
+        }
         Ok(())
     }
 

@@ -8,10 +8,12 @@ use jangbu_client::{
     Client, GroupDescription, GroupMember, Isolation, Position, TopicPartition, links,
 };
 use jangbu_connection::connect;
+use jangbu_diagnostics::lag::{Delay, LagCause};
 use jangbu_terminal::{explain, incomplete, output};
 use serde_json::{Value, json};
 
-use super::{Offsets, cell, missing, readers};
+use super::{Offsets, cell, delay, missing, readers};
+use crate::diagnose::duration;
 
 /// A partition of a topic that a group consumes or has committed offsets for.
 struct Row<'a> {
@@ -24,6 +26,7 @@ struct Row<'a> {
     /// The last stable offset.
     stable: Option<i64>,
     lag: Option<i64>,
+    delay: Delay,
     /// Only in a share group.
     parked: Option<u64>,
     /// Several only in a share group.
@@ -69,7 +72,7 @@ async fn show_all(client: &Client, named: &[String], json: bool) -> anyhow::Resu
 }
 
 async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::Result<()> {
-    let rows = rows(client, group).await?;
+    let rows = rows(client, group, delay::of_group(client, group, json).await).await?;
     let mut unknown = rows.iter().filter(|row| row.is_unknown);
     if let Some(first) = unknown.next() {
         let text = format!(
@@ -86,7 +89,11 @@ async fn show(client: &Client, group: &GroupDescription, json: bool) -> anyhow::
     show(group, &rows, lag, link.as_deref())
 }
 
-async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Result<Vec<Row<'a>>> {
+async fn rows<'a>(
+    client: &Client,
+    group: &'a GroupDescription,
+    mut delays: BTreeMap<TopicPartition, Delay>,
+) -> anyhow::Result<Vec<Row<'a>>> {
     let offsets = Offsets::of(client, group).await?;
     let readers = readers(group);
     let topics = client.list_topics().await?;
@@ -105,6 +112,7 @@ async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Resul
         stable: stables.get(&at).zip(ends.get(&at)).map(|(stable, end)| *stable.min(end)),
         committed: offsets.committed.get(&at).copied(),
         lag: offsets.lag(group, &at, log(&at), gaps.of(&at)),
+        delay: delays.remove(&at).unwrap_or_default(),
         end: ends.get(&at).copied(),
         members: readers.get(&at).cloned().unwrap_or_default(),
         parked: offsets.parked.get(&at).copied(),
@@ -115,6 +123,12 @@ async fn rows<'a>(client: &Client, group: &'a GroupDescription) -> anyhow::Resul
 
 fn parked(rows: &[Row<'_>]) -> u64 {
     rows.iter().filter_map(|row| row.parked).fold(0, u64::saturating_add)
+}
+
+fn worst(rows: &[Row<'_>]) -> Delay {
+    Delay::worst(
+        rows.iter().filter(|row| row.lag.is_some() || row.is_unknown).map(|row| row.delay.clone()),
+    )
 }
 
 fn show_json(
@@ -146,12 +160,16 @@ fn show_json(
                 "end": row.end,
                 "last_stable": row.stable,
                 "lag": row.lag,
+                "lag_seconds": row.delay.lag_seconds,
+                "commit_age_seconds": row.delay.commit_age_seconds,
+                "findings": row.delay.findings,
                 "parked": row.parked,
                 "member": row.members.last().map(|member| &member.id),
                 "members": Vec::from_iter(row.members.iter().map(|member| &member.id)),
             })
         })
         .collect();
+    let worst = worst(rows);
     output::json_line(&json!({
         "group": group.id,
         "type": group.kind,
@@ -161,6 +179,9 @@ fn show_json(
         "coordinator": group.coordinator.0,
         "link": link,
         "lag": lag,
+        "lag_seconds": worst.lag_seconds,
+        "commit_age_seconds": worst.commit_age_seconds,
+        "findings": worst.findings,
         "parked": group.is_share().then(|| parked(rows)),
         "members": members,
         "partitions": partitions,
@@ -174,13 +195,17 @@ fn show_text(
     lag: i64,
     link: Option<&str>,
 ) -> anyhow::Result<()> {
-    let lag = output::grouped(u64::try_from(lag).unwrap_or(0));
+    let (lag, worst) = (output::grouped(u64::try_from(lag).unwrap_or(0)), worst(rows));
+    let behind = match worst.lag_seconds.filter(|seconds| *seconds > 0.0) {
+        Some(seconds) => format!(", {} behind", duration(Some(seconds))),
+        None => String::new(),
+    };
     let assignor = match &*group.assignor {
         "" => String::new(),
         assignor => format!(", {assignor}"),
     };
     output::line(&format!(
-        "{}: {} ({}{assignor}), {}, coordinator {}, lag {lag}",
+        "{}: {} ({}{assignor}), {}, coordinator {}, lag {lag}{behind}",
         output::visible(&group.id),
         group.state,
         group.kind,
@@ -192,36 +217,18 @@ fn show_text(
             "mirrored by link {link}, and read-only until a promotion or failover"
         ))?;
     }
-    let number = |number: Option<i64>| number.map_or("-".into(), |number| number.to_string());
-    let table: Vec<_> = rows
-        .iter()
-        .map(|row| {
-            let mut cells = vec![
-                row.at.topic.to_string(),
-                row.at.partition.to_string(),
-                number(row.committed),
-                number(row.end),
-                number(row.lag),
-            ];
-            if group.is_share() {
-                cells.push(row.members.len().to_string());
-                cells.push(row.parked.unwrap_or(0).to_string());
-            } else {
-                cells.push(cell(row.members.last().map(|member| &*member.id)));
-                cells.push(cell(row.members.last().map(|member| &*member.host)));
-            }
-            cells
-        })
-        .collect();
-    if !table.is_empty() {
-        let header: &[&str] = if group.is_share() {
-            &["TOPIC", "PARTITION", "START", "END", "LAG", "MEMBERS", "PARKED"]
-        } else {
-            &["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"]
+    if !rows.is_empty() {
+        let (position, own) = match group.is_share() {
+            true => ("START", &["MEMBERS", "PARKED"][..]),
+            false => ("COMMITTED", &["COMMIT-AGE", "MEMBER", "HOST"][..]),
         };
-        output::table(header, &table)?;
+        let common = ["TOPIC", "PARTITION", position, "END", "LAG", "LAG-TIME"];
+        let table: Vec<_> = rows.iter().map(|row| cells(row, group.is_share())).collect();
+        output::table(&[&common, own, &["STATUS"]].concat(), &table)?;
     }
-    for row in rows {
+    delay::explain(&worst)?;
+    // Also where the group has yet to reach the transaction, and against Kafka.
+    for row in rows.iter().filter(|row| row.delay.count(LagCause::OpenTransaction) == 0) {
         if let Some(stable) = row.stable.filter(|stable| Some(*stable) < row.end) {
             let place = output::visible(&row.at.to_string());
             output::line(&format!(
@@ -235,6 +242,28 @@ fn show_text(
         output::line(&format!("{records}; `jangbu group redrive {id}` delivers them again"))?;
     }
     show_members(group)
+}
+
+fn cells(row: &Row<'_>, is_share: bool) -> Vec<String> {
+    let number = |number: Option<i64>| number.map_or("-".into(), |number| number.to_string());
+    let mut cells = vec![
+        row.at.topic.to_string(),
+        row.at.partition.to_string(),
+        number(row.committed),
+        number(row.end),
+        number(row.lag),
+        duration(row.delay.lag_seconds),
+    ];
+    if is_share {
+        cells.push(row.members.len().to_string());
+        cells.push(row.parked.unwrap_or(0).to_string());
+    } else {
+        cells.push(duration(row.delay.commit_age_seconds));
+        cells.push(cell(row.members.last().map(|member| &*member.id)));
+        cells.push(cell(row.members.last().map(|member| &*member.host)));
+    }
+    cells.push(delay::status(&row.delay));
+    cells
 }
 
 /// The members that the table of partitions does not name.

@@ -20,9 +20,10 @@ import {
   Visible,
   Warnings,
 } from '../../components';
-import { formatCompact, formatDuration, formatLabel, formatNumber, plural } from '../../lib/format';
+import { formatCompact, formatLabel, formatNumber, plural } from '../../lib/format';
 import { links, useName } from '../../lib/url';
 import { DeadLettersCard } from './DeadLettersCard';
+import { Findings, formatSeconds } from './Findings';
 import { GroupState } from './GroupTable';
 import { MembersCard } from './MembersCard';
 import { OffsetsCard } from './OffsetsCard';
@@ -30,19 +31,14 @@ import { ResetDialog } from './ResetDialog';
 import { describeTrend } from './trend';
 import './groups.css';
 
-function ShareStats({ offsets }: Pick<Group, 'offsets'>) {
-  const ages = offsets.flatMap((row) => (row.lag ? (row.oldest_age_ms ?? []) : []));
-  const oldest = ages.length > 0 ? ages.reduce((a, b) => Math.max(a, b)) : null;
+function WaitingLetters({ offsets }: Pick<Group, 'offsets'>) {
   const waiting = offsets.reduce((sum, row) => sum + (row.waiting_dead_letters ?? 0), 0);
   return (
-    <>
-      <Stat label="Oldest record" value={formatDuration(oldest)} />
       <Stat
         label="Waiting dead letters"
         value={formatNumber(waiting)}
         tone={waiting > 0 ? 'warning' : undefined}
       />
-    </>
   );
 }
 
@@ -63,9 +59,15 @@ function GroupDetails({ group }: { group: Group }) {
         </Alert>
       )}
       <Warnings warnings={group.warnings} />
+      <Findings findings={group.findings} />
       <Stats>
         <Stat label={total} value={formatNumber(group.lag)} hint={describeTrend(trend)} />
-        {isShare && <ShareStats offsets={offsets} />}
+        <Stat
+          label={isShare ? 'Oldest record' : 'Lag in time'}
+          value={formatSeconds(group.lag_seconds)}
+          hint={group.commit_age_seconds !== null && `Last commit ${formatSeconds(group.commit_age_seconds)} ago`}
+        />
+        {isShare && <WaitingLetters offsets={offsets} />}
         <Stat label="Members" value={formatNumber(members.length)} />
         {!isShare && (
           <Stat

@@ -5,9 +5,10 @@ import type { Params } from '../../api/client';
 import { usePaged } from '../../api/hooks';
 import type { GroupSummary } from '../../api/types';
 import { Badge, Card, PagedTable, Visible, type Column, type Tone } from '../../components';
-import { formatLabel, formatNumber } from '../../lib/format';
+import { formatLabel, formatNumber, NONE } from '../../lib/format';
 import { links } from '../../lib/url';
 import { TopicLinks } from '../topics/TopicLinks';
+import { FindingBadges, formatSeconds } from './Findings';
 
 const TONES: Record<string, Tone> = { Stable: 'ok', Empty: 'neutral', Dead: 'danger' };
 
@@ -26,7 +27,14 @@ const COLUMNS: Column<GroupSummary>[] = [
       </Link>
     ),
   },
-  { header: 'State', cell: ({ state }) => <GroupState state={state} /> },
+  {
+    header: 'State',
+    cell: ({ state, findings }) => (
+      <>
+        <GroupState state={state} /> <FindingBadges findings={findings} />
+      </>
+    ),
+  },
   { header: 'Topics', optional: true, cell: ({ topics }) => <TopicLinks topics={topics} /> },
   { header: 'Protocol', optional: true, cell: ({ protocol }) => formatLabel(protocol) },
   {
@@ -35,6 +43,18 @@ const COLUMNS: Column<GroupSummary>[] = [
     numeric: true,
     optional: true,
     cell: ({ members }) => formatNumber(members),
+  },
+  {
+    header: 'Last commit',
+    numeric: true,
+    optional: true,
+    cell: ({ commit_age_seconds: age }) => (age === null ? NONE : `${formatSeconds(age)} ago`),
+  },
+  {
+    header: 'Lag in time',
+    sort: 'lag_seconds',
+    numeric: true,
+    cell: ({ lag_seconds }) => formatSeconds(lag_seconds),
   },
   { header: 'Lag', sort: 'lag', numeric: true, cell: ({ lag }) => formatNumber(lag) },
 ];
@@ -46,7 +66,7 @@ interface Props {
 }
 
 export function GroupTable({ title, params, empty }: Props) {
-  const paged = usePaged<GroupSummary>('/groups', params, { sorts: ['name', 'lag', 'members'] });
+  const paged = usePaged<GroupSummary>('/groups', params, { sorts: ['name', 'lag', 'lag_seconds', 'members'] });
   return (
     <Card title={title} flush>
       <PagedTable

@@ -11,19 +11,21 @@ import {
   Visible,
   type Column,
 } from '../../components';
-import { formatDuration, formatNumber, NONE } from '../../lib/format';
+import { formatNumber, NONE } from '../../lib/format';
 import { escapeHidden } from '../../lib/hidden';
 import { links, useListView, useUrlState } from '../../lib/url';
+import { FindingBadges, formatSeconds } from './Findings';
+
+const COMMIT_AGE: Column<GroupOffset> = {
+  header: 'Last commit',
+  sort: 'commit',
+  numeric: true,
+  optional: true,
+  value: (row) => row.commit_age_seconds,
+  cell: ({ commit_age_seconds: age }) => (age === null ? NONE : `${formatSeconds(age)} ago`),
+};
 
 const SHARE_COLUMNS: Column<GroupOffset>[] = [
-  {
-    header: 'Oldest record',
-    sort: 'age',
-    numeric: true,
-    optional: true,
-    value: (row) => row.oldest_age_ms ?? null,
-    cell: (row) => (row.lag ? formatDuration(row.oldest_age_ms) : NONE),
-  },
   {
     header: 'Waiting dead letters',
     sort: 'letters',
@@ -83,7 +85,11 @@ function offsetColumns({ offsets, members, trend, protocol }: Group): Column<Gro
       sort: 'partition',
       numeric: true,
       value: (row) => row.partition,
-      cell: (row) => row.partition,
+      cell: ({ topic, partition }) => (
+        <Link title="Show its producers and keys" to={links.partitionLoad(topic, partition)}>
+          {partition}
+        </Link>
+      ),
     },
     ...(isShare ? [] : [consumer]),
     {
@@ -126,7 +132,18 @@ function offsetColumns({ offsets, members, trend, protocol }: Group): Column<Gro
         </span>
       ),
     },
-    ...(isShare ? SHARE_COLUMNS : []),
+    {
+      header: isShare ? 'Oldest record' : 'Lag in time',
+      sort: 'age',
+      numeric: true,
+      value: (row) => row.lag_seconds,
+      cell: (row) => (
+        <>
+          <FindingBadges findings={row.findings} /> {formatSeconds(row.lag_seconds)}
+        </>
+      ),
+    },
+    ...(isShare ? SHARE_COLUMNS : [COMMIT_AGE]),
     {
       header: 'Trend',
       className: 'lag-trend',

@@ -1,7 +1,8 @@
-//! Compares a share group's stored state with the log, on the partition leader.
+//! Compares a share group's stored state, or a consumer group's position, with the log, on the partition leader.
 //!
-//! Markers, compacted offsets and, under `read_committed`, aborted batches before the first undelivered record are no
-//! backlog. After it they count, as in consumer lag, because finding them would mean reading the whole backlog. Gaps never count.
+//! Markers, compacted offsets and, under `read_committed`, aborted batches before the first undelivered record are no backlog.
+//! If that record is transactional, neither are those in the next [`COUNTED_BYTES`]. Later ones count, as in consumer lag, because
+//! finding them would mean reading the whole backlog. Gaps never count.
 //!
 //! Invariant: the log is read for at most [`READ_TIME`]. An unfinished search continues with the next measurement.
 
@@ -26,11 +27,15 @@ use crate::share::persist::start_offset;
 use crate::share::store::source_of;
 use jangbu_base::config::kafka::share::{OffsetReset, ShareSettings};
 use jangbu_base::protocol::proto::share::{Backlog, Measure, Range, State};
-use jangbu_broker::Broker;
+use jangbu_broker::{Broker, now_ms};
+use jangbu_diagnostics::lag::expiry_threshold;
 use jangbu_replication::partition::{Error, Partition};
+use jangbu_replication::retention::{self, Limits};
 
 const READ_TIME: Duration = Duration::from_millis(700);
 const READ_BYTES: usize = 16 << 10;
+/// How much of a transactional backlog is read to count its records.
+const COUNTED_BYTES: usize = 1 << 20;
 /// Reads at the same time. Each holds at least one batch.
 const READS_MAX: usize = 8;
 /// The pause while the object store is read.
@@ -54,6 +59,13 @@ struct Position {
     offset: i64,
     /// Set if there is a record at `offset`.
     timestamp: Option<i64>,
+    is_transactional: bool,
+}
+
+impl Position {
+    fn before(offset: i64) -> Self {
+        Self { offset, timestamp: None, is_transactional: false }
+    }
 }
 
 /// Measures backlogs in the partitions that this node leads.
@@ -83,6 +95,7 @@ impl Measurer {
         };
         let ShareSettings { read_committed, offset_reset, .. } =
             self.broker.controller.image().share_settings(&key.group);
+        let read_committed = read_committed || measure.is_consumer_group;
         let (bounds, deadline) = (partition.bounds(), Instant::now() + READ_TIME);
         let (log_start, end) = (bounds.log_start.0, bounds.high_watermark.0);
         let state = match measure.state {
@@ -108,13 +121,52 @@ impl Measurer {
             Some(first) => find(first).await,
             None => undelivered,
         };
+        let mut lag = count.saturating_add(gaps.count(undelivered.offset..end));
+        if undelivered.is_transactional && !measure.is_consumer_group {
+            let counting = self.undeliverable(&partition, undelivered.offset..end, read_committed);
+            lag -= timeout_at(deadline, Box::pin(counting)).await.ok().flatten().unwrap_or(0);
+        }
+        let oldest_offset = oldest.timestamp.map(|_| oldest.offset);
+        let size_limit = timeout_at(deadline, self.size_limit(&partition, oldest_offset)).await;
         Backlog {
             error_code: 0,
             start: first.unwrap_or(state.next.max(log_start)),
-            lag: count.saturating_add(gaps.count(undelivered.offset..end)),
+            lag,
             oldest_ms: oldest.timestamp.filter(|timestamp| *timestamp >= 0),
             parked: Parked::count_in(&state.parked, log_start),
+            oldest_offset,
+            is_unstable: read_committed && oldest.offset >= partition.last_stable().0,
+            is_near_size_limit: size_limit.ok().flatten().is_some_and(|it| oldest.offset < it.0),
         }
+    }
+
+    /// If there is a record to lose: the offset below which `retention.bytes` will soon delete records.
+    async fn size_limit(&self, partition: &Partition, record: Option<i64>) -> Option<Offset> {
+        let now_ms = record.map(|_| now_ms())?;
+        let settings =
+            self.broker.controller.image().partition(partition.id())?.0.retention_at(now_ms);
+        let kept_bytes = retention::limits(&settings, now_ms)?.kept_bytes?;
+        let kept_bytes = Some(expiry_threshold(kept_bytes));
+        let (limits, gaps) =
+            (Limits { expired_before_ms: None, kept_bytes }, self.broker.gaps_of(partition.id()));
+        let _turn = self.reads.acquire().await;
+        partition.expired_records(limits, 0, &gaps).await.ok()?
+    }
+
+    /// The number of `offsets` that hold a marker or an aborted record, as far as one read reaches.
+    async fn undeliverable(
+        &self,
+        partition: &Partition,
+        offsets: std::ops::Range<i64>,
+        skips_aborted: bool,
+    ) -> Option<i64> {
+        let read = self.read(partition, Offset(offsets.start), COUNTED_BYTES, skips_aborted);
+        let (batches, aborted) = read.await.ok()?;
+        let headers = batches.iter().filter_map(|it| Header::parse_stored(&it.payload).ok());
+        let skipped = headers.filter(|header| {
+            offsets.contains(&header.base_offset.0) && !is_deliverable(header, &aborted)
+        });
+        Some(skipped.map(|header| i64::from(header.offset_count())).sum())
     }
 
     async fn find(
@@ -127,8 +179,8 @@ impl Measurer {
         let known = self.searches.lock().get(&search).copied();
         let mut position = match known {
             Some((position, at)) if at.elapsed() < FOUND_FOR => position,
-            Some((position, _)) => Position { timestamp: None, ..position },
-            None => Position { offset: search.from, timestamp: None },
+            Some((position, _)) => Position::before(position.offset),
+            None => Position::before(search.from),
         };
         while position.timestamp.is_none() && position.offset < end && Instant::now() < deadline {
             let from = Offset(position.offset);
@@ -156,26 +208,33 @@ impl Measurer {
         from: Offset,
         skips_aborted: bool,
     ) -> Result<Option<Position>, Error> {
+        let (batches, aborted) = self.read(partition, from, READ_BYTES, skips_aborted).await?;
+        let record = batches.iter().find_map(|batch| first_record(batch, from, &aborted));
+        let next = batches.last().map(Entry::next_offset).filter(|next| *next > from);
+        Ok(record.or(next.map(|next| Position::before(next.0))))
+    }
+
+    /// Batches, and the transactions among them that are to be skipped.
+    async fn read(
+        &self,
+        partition: &Partition,
+        from: Offset,
+        bytes: usize,
+        skips_aborted: bool,
+    ) -> Result<(Vec<Entry>, Vec<Aborted>), Error> {
         let _turn = self.reads.acquire().await;
         let (batches, mut aborted) = if skips_aborted {
-            partition.read_committed(from, READ_BYTES).await?
+            partition.read_committed(from, bytes).await?
         } else {
-            (partition.read(from, READ_BYTES).await?, Vec::new())
+            (partition.read(from, bytes).await?, Vec::new())
         };
         aborted.sort_unstable_by_key(|txn| (txn.producer_id, txn.marker));
-        if let Some(record) = batches.iter().find_map(|batch| first_record(batch, from, &aborted)) {
-            return Ok(Some(Position {
-                offset: record.offset.0,
-                timestamp: Some(record.timestamp),
-            }));
-        }
-        let next = batches.last().map(Entry::next_offset).filter(|next| *next > from);
-        Ok(next.map(|next| Position { offset: next.0, timestamp: None }))
+        Ok((batches, aborted))
     }
 }
 
 /// The first record of `batch` at or after `from` that a consumer would get.
-fn first_record(batch: &Entry, from: Offset, aborted: &[Aborted]) -> Option<RecordAt> {
+fn first_record(batch: &Entry, from: Offset, aborted: &[Aborted]) -> Option<Position> {
     let header = Header::parse_stored(&batch.payload).ok()?;
     if !is_deliverable(&header, aborted) {
         return None;
@@ -183,7 +242,9 @@ fn first_record(batch: &Entry, from: Offset, aborted: &[Aborted]) -> Option<Reco
     // A batch that is too large to scan still counts, unless compaction may have removed its last records.
     let is_whole = i64::from(header.record_count) == i64::from(header.offset_count());
     let estimate = RecordAt { offset: from.max(batch.base_offset), timestamp: batch.max_timestamp };
-    first_at(&batch.payload, i64::MIN, from).or(is_whole.then_some(estimate))
+    let record = first_at(&batch.payload, i64::MIN, from).or(is_whole.then_some(estimate))?;
+    let (offset, timestamp) = (record.offset.0, Some(record.timestamp));
+    Some(Position { offset, timestamp, is_transactional: header.is_transactional() })
 }
 
 /// The first unfinished offset and the number of them. Of those outside the log, only dead letters count.

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
+use std::slice;
 
 use bytes::Bytes;
 use jangbu_engine::{Gaps, PartitionId};
@@ -13,7 +14,6 @@ use utoipa::ToSchema;
 
 use super::{
     GroupProtocol, UNKNOWN_LAG, authorize, failure, may_describe, require_coordinators, share,
-    total,
 };
 use crate::relay::Operation;
 use crate::v1::context::Context;
@@ -24,8 +24,12 @@ use jangbu_base::security::acl;
 use jangbu_broker::access::Access;
 use jangbu_broker::now_ms;
 use jangbu_broker::topics::OFFSETS_TOPIC;
-use jangbu_coordinator::groups::{Description, GroupType, MemberDescription, TopicOffsets};
+use jangbu_coordinator::delays::total;
+use jangbu_coordinator::groups::{
+    Description, GroupType, MemberDescription, Overview, TopicOffsets,
+};
 use jangbu_coordinator::share::backlog::Backlog;
+use jangbu_diagnostics::lag::Delay;
 
 const MEMBERS_WITHHELD: &str =
     "members are not shown: that needs Describe on every topic that is assigned to them";
@@ -47,6 +51,9 @@ pub(crate) struct Group {
     /// The sum over `offsets`; null if there is none, or if a leader did not respond.
     #[schema(required)]
     lag: Option<i64>,
+    /// That of the worst partition, with the latest commit.
+    #[serde(flatten)]
+    delay: Delay,
     members: Vec<Member>,
     /// All partitions of the topics that it consumes or has committed offsets for, by topic and number. In a share group, only
     /// those that are assigned or have a start offset.
@@ -98,6 +105,8 @@ pub(crate) struct GroupOffset {
     /// In a share group the backlog: records that are undelivered, unacknowledged or waiting for the dead-letter topic.
     #[schema(required)]
     lag: Option<i64>,
+    #[serde(flatten)]
+    delay: Delay,
     /// Only in a share group: the age of the first record of the backlog, by its timestamp. 0 without one, absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_age_ms: Option<i64>,
@@ -193,12 +202,17 @@ impl Operation for DescribeGroup {
         if partitions.iter().any(is_unknown) {
             warnings.push(UNKNOWN_LAG.to_owned());
         }
+        let mut delays = delays(&context, &overview, &logs, &backlogs).await;
         let topics = overview.topics.iter().map(|offsets| offsets.topic.id);
         let mut trend = groups.trends.of(&id, topics);
         let complete = |(id, row): (PartitionId, GroupOffset)| {
             let trend = trend.partitions.remove(&id).unwrap_or_default();
-            let row =
-                GroupOffset { trend, ..row.with_log(logs.get(&id), &context.broker.gaps_of(id)) };
+            let delay = delays.remove(&id).unwrap_or_default();
+            let row = GroupOffset {
+                trend,
+                delay,
+                ..row.with_log(logs.get(&id), &context.broker.gaps_of(id))
+            };
             match protocol {
                 GroupProtocol::Share => row.with_backlog(backlogs.get(&id)),
                 _ => row,
@@ -206,7 +220,8 @@ impl Operation for DescribeGroup {
         };
         let offsets: Vec<_> = rows.into_iter().map(complete).collect();
         let counted = offsets.iter().filter(|row| !is_share || row.committed.is_some());
-        let lag = total(counted.map(|row| row.lag));
+        let lag = total(counted.clone().map(|row| row.lag));
+        let delay = Delay::worst(counted.map(|row| row.delay.clone()));
         let samples = trend.totals.into_iter().map(|(time_ms, lag)| LagSample { time_ms, lag });
         let group = Group {
             link: context.broker.controller.image().group_link(&id).map(str::to_owned),
@@ -216,6 +231,7 @@ impl Operation for DescribeGroup {
             assignor,
             coordinator: context.broker.id(),
             lag,
+            delay,
             members: members.into_iter().map(Member::from).collect(),
             offsets,
             trend: samples.collect(),
@@ -223,6 +239,23 @@ impl Operation for DescribeGroup {
         };
         Ok((group, Bytes::new()))
     }
+}
+
+/// The delay of a group in each partition.
+async fn delays(
+    context: &Context,
+    group: &Overview,
+    logs: &HashMap<PartitionId, Range<i64>>,
+    backlogs: &HashMap<PartitionId, Backlog>,
+) -> HashMap<PartitionId, Delay> {
+    let (coordinators, Overview { id, members, .. }) = (&context.coordinators, group);
+    if group.kind == GroupType::Share {
+        let delay = |one: &Backlog| (one.id, coordinators.share_delay(id, *members, one));
+        return backlogs.values().map(delay).collect();
+    }
+    let measured = coordinators.measure(Overview::offsets(slice::from_ref(group)), logs).await;
+    let topics = group.topics.iter();
+    topics.flat_map(|it| it.partitions().zip(measured.delays(id, *members, it))).collect()
 }
 
 /// Removes the topics that the caller may not describe. Returns a warning if the members had to go too, because
@@ -263,6 +296,7 @@ fn rows(topics: &[TopicOffsets], members: &[MemberDescription]) -> Vec<(Partitio
                 committed,
                 end_offset: None,
                 lag: None,
+                delay: Delay::default(),
                 oldest_age_ms: None,
                 waiting_dead_letters: None,
                 parked_records: None,

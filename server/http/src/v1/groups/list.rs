@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{GroupProtocol, UNKNOWN_LAG, may_describe, share, total};
+use super::{GroupProtocol, UNKNOWN_LAG, may_describe, share};
 use crate::relay::Operation;
 use crate::v1::context::Context;
 use crate::v1::coordinators::{self, Share};
@@ -17,10 +17,14 @@ use crate::v1::page::{Page, Paging, matches};
 use jangbu_base::security::acl::{self, Resource};
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::OFFSETS_TOPIC;
+use jangbu_coordinator::delays::total;
 use jangbu_coordinator::groups::{Overview, ShareDescription, TopicOffsets, listable};
+use jangbu_diagnostics::lag::Delay;
 
-/// The JSON of a summary without its id and topics.
-const SUMMARY_BYTES: usize = 128;
+/// The JSON of a summary without its id, topics and findings.
+const SUMMARY_BYTES: usize = 200;
+/// The JSON of a finding without its topic.
+const FINDING_BYTES: usize = 250;
 
 /// A consumer group or share group in a list.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -35,6 +39,9 @@ pub(crate) struct GroupSummary {
     /// Over all partitions of those topics; null if there is none, or if a leader did not respond.
     #[schema(required)]
     lag: Option<i64>,
+    /// That of the worst of those partitions, with the latest commit.
+    #[serde(flatten)]
+    delay: Delay,
     /// The id of the coordinating broker.
     coordinator: i32,
 }
@@ -60,6 +67,7 @@ enum GroupSort {
     #[default]
     Name,
     Lag,
+    LagSeconds,
     Members,
 }
 
@@ -102,7 +110,9 @@ impl GroupSummary {
     }
 
     fn bytes(&self) -> usize {
-        SUMMARY_BYTES + self.id.len() + self.topics.iter().map(|name| name.len() + 3).sum::<usize>()
+        let topics = self.topics.iter().map(|name| name.len() + 3);
+        let findings = self.delay.findings.iter().map(|it| FINDING_BYTES + it.topic.len());
+        SUMMARY_BYTES + self.id.len() + topics.chain(findings).sum::<usize>()
     }
 }
 
@@ -114,6 +124,10 @@ fn compare(a: &GroupSummary, b: &GroupSummary, sort: GroupSort, order: GroupOrde
     match sort {
         GroupSort::Name => directed(a.id.cmp(&b.id)),
         GroupSort::Lag => a.lag.is_none().cmp(&b.lag.is_none()).then(directed(a.lag.cmp(&b.lag))),
+        GroupSort::LagSeconds => match (a.delay.lag_seconds, b.delay.lag_seconds) {
+            (Some(a), Some(b)) => directed(a.total_cmp(&b)),
+            (a, b) => a.is_none().cmp(&b.is_none()),
+        },
         GroupSort::Members => directed(a.members.cmp(&b.members)),
     }
 }
@@ -170,12 +184,16 @@ impl Operation for ListGroups {
             context.broker.reported_ranges(&partitions),
             context.coordinators.shares.store.backlogs(ids)
         );
-        let summary = |group: Overview, protocol, lag| GroupSummary {
+        let mut offsets = Overview::offsets(&groups);
+        offsets.retain(|(_, offsets)| self.covers(offsets));
+        let measured = context.coordinators.measure(offsets, &logs).await;
+        let summary = |group: Overview, protocol, lag, delay| GroupSummary {
             state: group.state.to_owned(),
             protocol,
             members: group.members,
             topics: group.topics.iter().map(|offsets| offsets.topic.name.clone()).collect(),
             lag,
+            delay,
             coordinator: context.broker.id(),
             id: group.id,
         };
@@ -184,7 +202,10 @@ impl Operation for ListGroups {
             let lag =
                 total(self.counted(&group).map(|offsets| offsets.lag(&context.broker, &logs)));
             let protocol = GroupProtocol::of(&group);
-            summaries.push(summary(group, protocol, lag));
+            let delays =
+                self.counted(&group).flat_map(|it| measured.delays(&group.id, group.members, it));
+            let delay = Delay::worst(delays);
+            summaries.push(summary(group, protocol, lag, delay));
         }
         for group in shared {
             let mut backlogs = backlogs.remove(&group.id).unwrap_or_default();
@@ -195,7 +216,9 @@ impl Operation for ListGroups {
                 backlogs.retain(|one| counted.contains(&one.topic.id));
                 is_partial |= backlogs.iter().any(|one| one.lag.is_none());
                 let lag = total(backlogs.iter().map(|one| one.lag));
-                summaries.push(summary(group, GroupProtocol::Share, lag));
+                let delay = |one| context.coordinators.share_delay(&group.id, group.members, one);
+                let delay = Delay::worst(backlogs.iter().map(delay));
+                summaries.push(summary(group, GroupProtocol::Share, lag, delay));
             }
         }
         summaries.sort_unstable_by(|a, b| a.id.cmp(&b.id));

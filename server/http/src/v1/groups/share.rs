@@ -26,8 +26,12 @@ pub(super) fn overview(
     let mut topics = Vec::new();
     for (topic, backlogs) in by_topic(backlogs) {
         subscribed.remove(&topic.name);
-        let start =
-            |one: &Backlog| PartitionOffset { index: one.index, id: one.id, offset: one.start };
+        let start = |one: &Backlog| PartitionOffset {
+            index: one.index,
+            id: one.id,
+            offset: one.start,
+            committed_ms: None,
+        };
         let committed = backlogs.iter().filter(|one| one.start >= 0).map(start).collect();
         topics.push(TopicOffsets { topic: topic.clone(), committed });
     }

@@ -20,6 +20,7 @@ use crate::v1::context::Context;
 use crate::v1::error::{ApiError, Kind};
 use jangbu_base::protocol::Key;
 use jangbu_base::security::acl;
+use jangbu_broker::load;
 use jangbu_controller::Topic;
 use jangbu_panics::contained;
 use jangbu_produce::check::Rejection;
@@ -272,6 +273,11 @@ impl Writer<'_> {
     async fn commit(self, Proposed { batch, proposal, .. }: Proposed) -> Outcome {
         let appended = self.shared.commit(&batch, proposal).await?;
         self.shared.broker.metrics.produced(&batch.header, Some(&*self.topic.traffic));
+        if let Some(tap) = self.shared.broker.load.tap() {
+            let writer =
+                load::Writer::Client(self.context.access.caller(), self.context.client().id);
+            tap.produced(batch.partition.id(), &batch.header, writer);
+        }
         Ok(appended.offset.0)
     }
 }

@@ -84,6 +84,11 @@ enum Role {
 }
 
 impl<'a> Source<'a> {
+    /// The partition, if it is served here.
+    pub(super) fn id(&self) -> Option<jangbu_engine::PartitionId> {
+        self.replica.as_ref().ok().map(|(replica, _)| replica.id())
+    }
+
     pub(super) fn find(
         broker: &Broker,
         topic: Result<&Topic, ResponseError>,

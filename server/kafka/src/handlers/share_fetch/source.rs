@@ -96,6 +96,11 @@ impl Source {
         broker.metrics.fetched(batches.len(), bytes);
         if let Some(topic) = broker.topic_by_id(partition.0) {
             topic.traffic.fetched_bytes.add(bytes as u64);
+            if let Some(tap) = broker.load.tap()
+                && let Some(placed) = topic.partition(partition.1)
+            {
+                tap.fetched(placed.group, bytes);
+            }
         }
         row.batches = batches.into_iter().map(|batch| batch.payload).collect();
         let acquired = ranges.into_iter().map(|range| {
