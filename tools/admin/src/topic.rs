@@ -73,28 +73,31 @@ async fn list(args: &ListArgs, json: bool) -> anyhow::Result<()> {
 }
 
 async fn sizes(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
-    let sizes = connect(brokers).await?.storage_of_topics().await?;
+    let client = connect(brokers).await?;
+    let (topics, storage) = (client.list_topics().await?, client.storage_of_topics().await?);
+    // The storage counts replicas, and only those of the brokers that are up.
+    let sizes = topics.iter().filter_map(|topic| Some((topic, storage.get(&topic.name)?)));
     let waiting = |size: &TopicStorage| {
         size.compressed.stored_bytes.saturating_sub(size.compressed.live_bytes)
     };
     if json {
         for (topic, size) in sizes {
             output::json_line(&json!({
-                "topic": topic,
-                "partitions": size.logical.partitions,
+                "topic": topic.name,
+                "partitions": topic.partitions.len(),
                 "logical_bytes": size.logical.live_bytes,
                 "disk_bytes": size.compressed.stored_bytes,
-                "waiting_bytes": waiting(&size),
+                "waiting_bytes": waiting(size),
             }))?;
         }
         return Ok(());
     }
-    let row = |(topic, size): (&String, &TopicStorage)| {
+    let rows = sizes.map(|(topic, size)| {
         let bytes = [size.logical.live_bytes, size.compressed.stored_bytes, waiting(size)];
-        let names = vec![topic.clone(), size.logical.partitions.to_string()];
+        let names = vec![topic.name.clone(), topic.partitions.len().to_string()];
         [names, bytes.map(output::human_bytes).to_vec()].concat()
-    };
-    let rows: Vec<_> = sizes.iter().map(row).collect();
+    });
+    let rows: Vec<_> = rows.collect();
     output::table(&["TOPIC", "PARTITIONS", "LOGICAL", "ON DISK", "RECLAIMABLE"], &rows)?;
     Ok(())
 }
