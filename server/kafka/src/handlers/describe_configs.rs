@@ -93,5 +93,5 @@ fn describe(
         }
         other => return Err(no_configs(other)),
     };
-    Ok(rows.into_iter().map(Into::into).collect())
+    Ok(rows.into_iter().filter_map(configs::Row::listed).map(Into::into).collect())
 }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use jangbu_admin::config::ignored::is_jangbu;
 use jangbu_admin::guard;
 use jangbu_base::config::kafka::fate::{self, Fate};
-use jangbu_base::config::kafka::{DRAINING, Scope, ignored_warning, is_dynamic};
+use jangbu_base::config::kafka::{
+    DRAINING, FOLLOWER_RATE, LEADER_RATE, Scope, ignored_warning, is_dynamic,
+};
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, ConfigResource, Error, ErrorCode, Execution, NewTopic};
 use jangbu_wire::loss::CONFIGS;
@@ -342,8 +344,8 @@ async fn defaults(
             }
             return false;
         }
-        // Kafka stores any name.
-        if !current.0.contains_key(name) {
+        // Kafka stores any name, and lists the throttles only once they are set.
+        if !current.0.contains_key(name) && ![FOLLOWER_RATE, LEADER_RATE].contains(&name.as_str()) {
             review.refuse(line, format!("unknown broker config {name}"));
             return false;
         }

@@ -13,7 +13,9 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::broker::{BrokerConfigs, broker_config, broker_configs, is_dynamic};
+use super::broker::{
+    BrokerConfigs, FOLLOWER_RATE, LEADER_RATE, broker_config, broker_configs, is_dynamic,
+};
 use super::ignored::documentation;
 use super::settings::effective;
 use super::topic::topic_configs;
@@ -103,6 +105,15 @@ impl Row {
     /// Whether nobody set it (version 0 has this instead of a source).
     pub fn is_default(&self) -> bool {
         self.source == Source::Default
+    }
+
+    /// The row as Kafka lists it. Its throttle rates have no default, and Cruise Control waits for a removed one to disappear.
+    pub fn listed(mut self) -> Option<Self> {
+        if ![FOLLOWER_RATE, LEADER_RATE].contains(&self.name) {
+            return Some(self);
+        }
+        self.synonyms.retain(|synonym| synonym.source != Source::Default);
+        (!self.is_default()).then_some(self)
     }
 }
 
