@@ -43,6 +43,8 @@ mod configs;
 mod connection_limits;
 #[path = "node/consumer_groups.rs"]
 mod consumer_groups;
+#[path = "node/cordon.rs"]
+mod cordon;
 #[path = "node/damage.rs"]
 mod damage;
 #[path = "node/fairness.rs"]

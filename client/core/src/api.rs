@@ -42,7 +42,7 @@ apis! {
     CreatePartitionsRequest, "CreatePartitions", 3, CREATE_PARTITIONS;
     DeleteRecordsRequest, "DeleteRecords", 2, DELETE_RECORDS;
     DescribeConfigsRequest, "DescribeConfigs", 4, DESCRIBE_CONFIGS;
-    DescribeLogDirsRequest, "DescribeLogDirs", 4, DESCRIBE_LOG_DIRS;
+    DescribeLogDirsRequest, "DescribeLogDirs", 5, DESCRIBE_LOG_DIRS;
     DescribeClusterRequest, "DescribeCluster", 2, DESCRIBE_CLUSTER;
     DescribeQuorumRequest, "DescribeQuorum", 1, DESCRIBE_QUORUM;
     AlterPartitionReassignmentsRequest, "AlterPartitionReassignments", 1, ALTER_PARTITION_REASSIGNMENTS;

@@ -83,6 +83,8 @@ pub struct BrokerStorage {
     pub total_bytes: Option<u64>,
     /// The free space on them; `None` likewise.
     pub free_bytes: Option<u64>,
+    /// Whether all its log directories are cordoned, so that it takes no new replicas; false from brokers before Kafka 4.3.
+    pub is_cordoned: bool,
     /// Each replica, before and after compression at rest.
     pub partitions: BTreeMap<TopicPartition, TopicStorage>,
 }
@@ -208,7 +210,8 @@ impl Client {
             }
         }
         let (total_bytes, free_bytes) = (sum(|dir| dir.total_bytes), sum(|dir| dir.usable_bytes));
-        Ok(BrokerStorage { total_bytes, free_bytes, partitions })
+        let is_cordoned = online().next().is_some() && online().all(|dir| dir.is_cordoned);
+        Ok(BrokerStorage { total_bytes, free_bytes, is_cordoned, partitions })
     }
 
     /// What a broker has of each partition of these topics.

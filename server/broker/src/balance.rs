@@ -57,6 +57,8 @@ pub(crate) struct Step {
     pub(crate) group: PartitionId,
     pub(crate) from: Vec<i32>,
     pub(crate) to: Vec<i32>,
+    /// The space that each new replica takes.
+    pub(crate) stored_bytes: u64,
 }
 
 impl Survey {
@@ -150,6 +152,7 @@ impl Broker {
                 group: groups[moved.topic][moved.partition],
                 from: cluster.topics[moved.topic].partitions[moved.partition].replicas.clone(),
                 to: moved.replicas.clone(),
+                stored_bytes: moved.stored_bytes,
             });
             let steps = steps.collect();
             (plan, steps)

@@ -41,6 +41,17 @@ impl NoSpace {
 }
 
 impl Broker {
+    /// The path of the broker's only log directory, as clients see it.
+    pub fn log_dir(&self) -> String {
+        let dir = std::path::absolute(&self.config.data).unwrap_or(self.config.data.clone());
+        dir.display().to_string()
+    }
+
+    /// The bytes that a broker, this one or another, can write before it refuses records.
+    pub(crate) fn room_of(&self, node: i32) -> u64 {
+        if node == self.id() { self.reported_room() } else { self.peers.room(node).bytes }
+    }
+
     /// Whether a broker, this one or another, refuses records.
     pub fn is_full(&self, node: i32) -> bool {
         if node == self.id() {

@@ -124,6 +124,7 @@ pub fn assign(
     count: usize,
 ) -> Result<Vec<Vec<i32>>, Refusal> {
     let mut candidates = candidates(&broker.controller.image());
+    candidates.retain(|candidate| !candidate.closed);
     check_factor(&candidates, replication_factor)?;
     narrow(&mut candidates, &suspects(broker), replication_factor);
     let existing: Vec<Vec<i32>> = existing.iter().map(|p| p.brokers.clone()).collect();
@@ -141,12 +142,9 @@ fn suspects(broker: &Broker) -> BTreeSet<i32> {
     peers.map(|(id, _)| *id).chain(own).collect()
 }
 
-/// Leaves out draining brokers and makes suspects the last resort, as far as the others suffice. A partition whose first
-/// replica is unreachable takes seconds to elect its first leader.
-fn narrow(candidates: &mut Vec<Candidate>, suspects: &BTreeSet<i32>, replication_factor: usize) {
-    if candidates.iter().filter(|candidate| !candidate.draining).count() >= replication_factor {
-        candidates.retain(|candidate| !candidate.draining);
-    }
+/// Makes suspects the last resort, as far as the others suffice. A partition whose first replica is unreachable takes seconds
+/// to elect its first leader.
+fn narrow(candidates: &mut [Candidate], suspects: &BTreeSet<i32>, replication_factor: usize) {
     let is_sound = |candidate: &Candidate| candidate.usable && !suspects.contains(&candidate.id);
     if candidates.iter().filter(|candidate| is_sound(candidate)).count() > replication_factor / 2 {
         for candidate in candidates {
@@ -162,26 +160,29 @@ fn check_factor(candidates: &[Candidate], replication_factor: usize) -> Result<(
     };
     let usable = candidates.iter().filter(|candidate| candidate.usable).count();
     if usable == 0 {
-        return Err(refuse("All brokers are currently fenced.".to_owned()));
+        return Err(refuse(
+            "All brokers are currently fenced, or have all their log directories cordoned."
+                .to_owned(),
+        ));
     }
     if replication_factor > candidates.len() {
         return Err(refuse(format!(
             "The target replication factor of {replication_factor} cannot be reached because only {} broker(s) are \
-             registered.",
+             registered or some brokers have all their log directories cordoned.",
             candidates.len()
         )));
     }
     // Unlike Kafka's, a partition needs a majority of its replicas to begin.
     if usable <= replication_factor / 2 {
         return Err(refuse(format!(
-            "a majority of its replicas must be on live brokers, and only {usable} broker(s) are alive and not draining."
+            "a majority of its replicas must be on live brokers, and only {usable} broker(s) are alive and take new replicas."
         )));
     }
     Ok(())
 }
 
 /// Checks lists of brokers that a client has chosen, one a partition; `replication_factor` is that of partitions
-/// that exist.
+/// that exist. The `holders` have the partition already, so they may keep it even if they take no new replicas.
 ///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT with Kafka's text.
@@ -189,8 +190,12 @@ pub fn check_assignments(
     broker: &Broker,
     lists: &[Vec<i32>],
     replication_factor: Option<usize>,
+    holders: &[i32],
 ) -> Result<(), Refusal> {
-    let candidates = candidates(&broker.controller.image());
+    let mut candidates = candidates(&broker.controller.image());
+    candidates
+        .iter_mut()
+        .for_each(|candidate| candidate.closed &= !holders.contains(&candidate.id));
     check_lists(&candidates, lists, replication_factor)
         .map_err(|text| Refusal::new(ResponseError::InvalidReplicaAssignment, text))
 }
@@ -213,6 +218,9 @@ fn check_lists(
         if let Some(missing) = sorted.iter().find(|id| known(id).is_none()) {
             return Err(format!("{of} broker {missing}, but no such broker is registered."));
         }
+        if let Some(closed) = sorted.iter().find(|id| known(id).is_some_and(|it| it.closed)) {
+            return Err(format!("{of} broker {closed}, but all its log directories are cordoned."));
+        }
         match expected {
             Some(expected) if expected != list.len() => {
                 return Err(format!(
@@ -227,7 +235,7 @@ fn check_lists(
         if usable <= list.len() / 2 {
             return Err(format!(
                 "{of} the brokers {list:?} for a partition with preferred leader {first}, but \
-                 only {usable} of them are alive and not draining; a majority is required."
+                 only {usable} of them are alive; a majority is required."
             ));
         }
     }
@@ -322,14 +330,14 @@ mod tests {
         assert_eq!(
             refused(&[true], 3).unwrap(),
             "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because \
-             only 1 broker(s) are registered."
+             only 1 broker(s) are registered or some brokers have all their log directories cordoned."
         );
         assert!(refused(&[true, false, false], 3).unwrap().contains("only 1 broker(s) are alive"));
-        assert!(refused(&[false], 1).unwrap().contains("All brokers are currently fenced."));
+        assert!(refused(&[false], 1).unwrap().contains("All brokers are currently fenced"));
     }
 
     #[test]
-    fn a_suspect_leads_nothing_and_a_dead_broker_is_chosen_before_a_draining_one() {
+    fn a_suspect_leads_nothing_and_a_dead_broker_is_chosen_but_no_closed_one() {
         let placed = |mut candidates: Vec<Candidate>, suspects: &[i32]| {
             narrow(&mut candidates, &suspects.iter().copied().collect(), 3);
             place(&candidates, &[], 3, 2)
@@ -337,8 +345,8 @@ mod tests {
         assert_eq!(placed(brokers(&[true; 3]), &[1]), [[2, 3, 1], [3, 2, 1]]);
         let needed = placed(brokers(&[false, false, true, true]), &[4]);
         assert!(needed.iter().all(|replicas| replicas.contains(&4)), "{needed:?}");
-        let mut four = brokers(&[false, true, true, false]);
-        four[0].draining = true;
+        let mut four = brokers(&[true, true, true, false]);
+        four[0].closed = true;
         assert_eq!(placed(four, &[]), [[2, 3, 4], [3, 2, 4]]);
     }
 

@@ -4,7 +4,7 @@
 //! it waits for its brokers.
 //!
 //! Invariants:
-//! - Only replicas on lost brokers are replaced, by brokers that are alive, neither draining nor short of disk, and hold none
+//! - Only replicas on lost brokers are replaced, by brokers that are alive, neither closed nor short of disk, and hold none
 //!   of the partition.
 //! - Each broker sends and receives a limited number of repairs (`healing/slots.rs`). What is not begun when its broker
 //!   comes back is not begun.

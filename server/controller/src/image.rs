@@ -19,7 +19,8 @@ use super::Endpoint;
 pub use super::partition::TopicPartition;
 use jangbu_base::config::kafka::share::ShareSettings;
 use jangbu_base::config::kafka::{
-    BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, says_draining,
+    BrokerConfigs, BrokerValues, ExtraSettings, FOLLOWER_RATE, TopicSettings, cordoned_dirs,
+    says_draining,
 };
 use jangbu_base::platform::hash::FastMap;
 use jangbu_base::protocol::proto::metadata as proto;
@@ -286,6 +287,17 @@ impl Data {
     /// What is set at run time on a broker, or for `None` on every broker.
     pub fn set_on(&self, broker: Option<i32>) -> BTreeMap<String, String> {
         self.broker_configs.get(&broker).cloned().unwrap_or_default()
+    }
+
+    /// Whether a broker's config `cordoned.log.dirs` covers its directory.
+    pub fn is_cordoned(&self, broker: i32) -> bool {
+        let set = self.broker_configs.get(&Some(broker));
+        set.is_some_and(|set| cordoned_dirs(set).next().is_some())
+    }
+
+    /// Whether a broker gets no new replicas, because it is draining or cordoned. Every placement asks this.
+    pub fn is_closed(&self, broker: &Broker) -> bool {
+        broker.draining || self.is_cordoned(broker.id)
     }
 
     /// Replaces what is set on a broker or on every broker. If that concerns this node, every topic's settings are resolved again.

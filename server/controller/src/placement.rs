@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jangbu_base::config::kafka::is_internal;
 use jangbu_base::platform::hash::FastMap;
 use jangbu_engine::PartitionId;
 use jangbu_planner::{self as planner, Cluster, Disk, Load, Partition, Scope, Size, State, plan};
@@ -20,9 +21,10 @@ pub struct Candidate {
     pub id: i32,
     /// Empty when it has none: then it is one by itself.
     pub rack: String,
-    /// It is alive and not draining.
+    /// It is alive.
     pub usable: bool,
-    pub draining: bool,
+    /// It gets no new replicas: it is draining or cordoned.
+    pub closed: bool,
     /// Partitions over all topics that prefer it as leader.
     pub leaders: usize,
     /// Replicas over all topics.
@@ -35,7 +37,11 @@ impl Candidate {
         planner::Broker {
             id: self.id,
             rack: self.rack.clone(),
-            state: if self.usable { State::Active } else { otherwise },
+            state: match (self.closed, self.usable) {
+                (true, _) => State::Closed,
+                (false, true) => State::Active,
+                (false, false) => otherwise,
+            },
             unlisted: Load { replicas: self.replicas, leaders: self.leaders, ..Load::default() },
             ..planner::Broker::default()
         }
@@ -64,8 +70,8 @@ pub fn candidates(data: &Data) -> Vec<Candidate> {
         Candidate {
             id: broker.id,
             rack: broker.rack.clone(),
-            usable: !broker.dead && !broker.draining,
-            draining: broker.draining,
+            usable: !broker.dead,
+            closed: data.is_closed(broker),
             leaders,
             replicas,
         }
@@ -85,7 +91,7 @@ pub fn place(
     existing.iter().for_each(|replicas| tally(&mut brokers, replicas, Size::default(), false));
     let mut partitions: Vec<_> = existing.iter().cloned().map(Partition::on).collect();
     partitions.resize(existing.len() + count, Partition::new(replication_factor));
-    let topics = vec![planner::Topic { partitions, unlisted: Vec::new() }];
+    let topics = vec![planner::Topic { partitions, ..planner::Topic::default() }];
     let mut cluster = Cluster { brokers, topics };
     cluster.apply(&plan(&cluster, Scope::Required));
     cluster.topics[0].partitions.drain(existing.len()..).map(|placed| placed.replicas).collect()
@@ -126,7 +132,8 @@ pub fn describe(
     let topics = data.topics().map(|topic| {
         let partitions = topic.partitions.iter().map(partition).collect();
         let groups = topic.partitions.iter().map(|placed| placed.group).collect();
-        (planner::Topic { partitions, unlisted: Vec::new() }, groups)
+        let is_internal = is_internal(&topic.name);
+        (planner::Topic { partitions, unlisted: Vec::new(), is_internal }, groups)
     });
     let (topics, groups) = topics.unzip();
     (Cluster { brokers: candidates(data).iter().map(broker).collect(), topics }, groups)
@@ -189,7 +196,8 @@ impl<'a> Refill<'a> {
         let partitions = vec![Partition { factor, size, ..Partition::on(replicas.to_vec()) }];
         let mut brokers = self.brokers.clone();
         tally(&mut brokers, replicas, size, false);
-        let cluster = Cluster { brokers, topics: vec![planner::Topic { partitions, unlisted }] };
+        let topic = planner::Topic { partitions, unlisted, ..planner::Topic::default() };
+        let cluster = Cluster { brokers, topics: vec![topic] };
         plan(&cluster, Scope::Required).moves.pop().map(|moved| moved.replicas)
     }
 

@@ -23,7 +23,7 @@ pub fn plan(
 ) -> Vec<Heal> {
     let Some(topic) = data.topic(topic) else { return Vec::new() };
     let usable =
-        data.brokers.values().filter(|b| !b.dead && !b.draining && !spared.contains(&b.id));
+        data.brokers.values().filter(|b| !b.dead && !data.is_closed(b) && !spared.contains(&b.id));
     let usable: BTreeSet<i32> = usable.map(|broker| broker.id).collect();
     let in_progress =
         |p: &&TopicPartition| p.is_moving() && p.target.iter().all(|id| data.lives(*id));

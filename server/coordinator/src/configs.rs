@@ -15,10 +15,10 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use jangbu_base::config::kafka::{
-    AUTO_BALANCE, Change, DRAINING, Invalid, InvalidSubscription, Rejected, Scope,
-    change_subscription, check_group, group_contradictions,
+    AUTO_BALANCE, CORDONED, Change, DRAINING, Invalid, InvalidSubscription, Rejected, Scope,
+    change_subscription, check_group, cordoned_dirs, group_contradictions,
 };
-use jangbu_base::protocol::STRING_BYTES_MAX;
+use jangbu_base::protocol::{STRING_BYTES_MAX, version};
 use jangbu_base::security::acl::Operation;
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
@@ -140,6 +140,9 @@ async fn change_broker(
         configs.insert(DRAINING.to_owned(), draining.clone());
     }
     check_limits(broker, id, &configs)?;
+    if configs.contains_key(CORDONED) && wish.names(CORDONED) {
+        check_cordon(broker, id, &configs)?;
+    }
     if validate_only {
         return Ok(Ok(()));
     }
@@ -149,6 +152,33 @@ async fn change_broker(
         warn_of_existing_topics(broker, wish, &configs);
     }
     Ok(changed)
+}
+
+/// Kafka's checks of [`CORDONED`], in its words. The request is at the broker that it names.
+fn check_cordon(
+    broker: &Broker,
+    id: Option<i32>,
+    configs: &BTreeMap<String, String>,
+) -> Result<(), Refusal> {
+    let dirs: Vec<&str> = cordoned_dirs(configs).collect();
+    let is_own = |dir: &str| dir == broker.log_dir() || broker.config.data.as_os_str() == dir;
+    let text = if id.is_none() {
+        format!(
+            "Cannot update these configs at default cluster level, broker id must be specified: [{CORDONED}]"
+        )
+    } else if broker.controller.image().metadata_version < version::CURRENT {
+        let text = format!("{CORDONED} cannot be set until the upgrade is finalized");
+        return Err(Refusal::new(ResponseError::InvalidConfig, text));
+    } else if dirs.contains(&"*") && dirs.len() > 1 {
+        format!("When {CORDONED} is set to *, it must not contain other values")
+    } else if let Some(dir) = dirs.iter().find(|dir| **dir != "*" && !is_own(dir)) {
+        format!(
+            "Invalid entry in {CORDONED}: {dir:.200}. All cordoned log dirs must be entries of log.dirs or log.dir."
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(ResponseError::InvalidRequest, text))
 }
 
 /// The partition count of a coordinator's topic is fixed at its creation.

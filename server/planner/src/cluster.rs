@@ -126,6 +126,8 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// By broker, the number of replicas of this topic's partitions that are not listed.
     pub unlisted: Vec<(i32, usize)>,
+    /// Whether it belongs to a coordinator. Its moves come after those of user data.
+    pub is_internal: bool,
 }
 
 /// One partition.

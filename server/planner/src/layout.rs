@@ -24,6 +24,8 @@ pub(crate) struct Node {
     pub(crate) is_wanted: bool,
     pub(crate) unlisted: Load,
     pub(crate) load: Load,
+    /// The stored bytes of the replicas that the plan takes off it.
+    pub(crate) vacated_bytes: u64,
     pub(crate) share_bytes: u64,
     pub(crate) parts: BTreeSet<usize>,
 }
@@ -66,6 +68,8 @@ pub(crate) struct Part<'a> {
     pub(crate) nodes: Vec<usize>,
     /// Whether it had a required change.
     pub(crate) is_filled: bool,
+    /// Whether a shortcut has brought one of its replicas back.
+    pub(crate) is_cut_short: bool,
 }
 
 /// Counts by broker, without those that have none.
@@ -106,6 +110,8 @@ pub(crate) struct Group {
 #[derive(Debug)]
 pub(crate) struct Layout<'a> {
     pub(crate) scope: Scope<'a>,
+    /// Whether a replica may take the space of one that the plan moves away.
+    pub(crate) reuses_space: bool,
     pub(crate) nodes: Vec<Node>,
     /// The active brokers.
     pub(crate) active: Vec<usize>,
@@ -123,10 +129,11 @@ pub(crate) struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, scope: Scope<'a>) -> Self {
+    pub(crate) fn new(cluster: &'a Cluster, scope: Scope<'a>, reuses_space: bool) -> Self {
         let (nodes, index) = nodes(cluster, scope);
         let mut layout = Self {
             scope,
+            reuses_space,
             active: (0..nodes.len()).filter(|node| nodes[*node].is_active()).collect(),
             racks: Racks::of(&nodes),
             shared: vec![0; nodes.len() * nodes.len()],
@@ -168,6 +175,9 @@ impl<'a> Layout<'a> {
         host.load.replicas += 1;
         host.load.leaders += usize::from(of.nodes.is_empty());
         host.load.size += of.size;
+        if of.home.contains(&node) {
+            host.vacated_bytes = host.vacated_bytes.saturating_sub(of.size.stored_bytes);
+        }
         self.topics[of.topic].replicas.add(node, 1);
         for other in &of.nodes {
             self.shared[node * count + other] += 1;
@@ -192,6 +202,9 @@ impl<'a> Layout<'a> {
         host.load.replicas -= 1;
         host.load.leaders -= usize::from(at == 0);
         host.load.size -= of.size;
+        if of.home.contains(&node) {
+            host.vacated_bytes = host.vacated_bytes.saturating_add(of.size.stored_bytes);
+        }
         self.topics[of.topic].replicas.remove_one(node);
         for other in &of.nodes {
             self.shared[node * count + other] -= 1;
@@ -351,6 +364,7 @@ fn part<'a>(
         nodes: Vec::with_capacity(home.len()),
         home,
         is_filled: false,
+        is_cut_short: false,
     }
 }
 
@@ -379,6 +393,7 @@ fn nodes(cluster: &Cluster, scope: Scope<'_>) -> (Vec<Node>, BTreeMap<i32, usize
             is_wanted,
             unlisted: broker.unlisted,
             load: broker.unlisted,
+            vacated_bytes: 0,
             share_bytes: 0,
             parts: BTreeSet::new(),
         });

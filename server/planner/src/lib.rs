@@ -6,20 +6,27 @@
 //! Invariants:
 //! - A partition's replicas are on different brokers.
 //! - Every step of the search, which may be several exchanges, improves a goal and worsens no higher one, so the search ends.
-//! - It ends only where no step is left, so a plan for the planned cluster is empty.
+//!   The only exception, a shortcut (`search/thrift.rs`), happens once for a partition at most.
+//! - A step that evens out bytes or relieves a disk copies at most [`COPIES_PER_GAIN_MAX`] times what it gains.
+//! - It ends only where no step is left, so a plan for the planned cluster is empty, unless the first [is partial](Plan::is_partial).
+//! - The moves are in an order in which every disk has room for them (`schedule.rs`).
 
 mod cluster;
 mod fill;
 mod layout;
 mod leaders;
+mod obstacle;
 mod outcome;
 mod premise;
+mod schedule;
 mod search;
 mod shares;
 
 pub use cluster::{Broker, Cluster, Disk, Load, Partition, Size, State, Topic};
+pub use obstacle::Obstacle;
 pub use outcome::{Move, Outcome, Plan};
 pub use premise::{Placement, Premise};
+pub use schedule::{Schedule, Space};
 
 use layout::Layout;
 
@@ -77,6 +84,10 @@ impl Goal {
     }
 }
 
+/// The most bytes that are copied for each byte that the fuller of two brokers then holds less. So two replicas are swapped
+/// only if one is half as large again as the other.
+pub const COPIES_PER_GAIN_MAX: u32 = 5;
+
 /// How far a broker's bytes may be from its share and still count as even: 10%, or 64 MiB if that is more.
 pub fn tolerance_bytes(share_bytes: u64) -> u64 {
     (share_bytes / 10).max(64 << 20)
@@ -84,7 +95,18 @@ pub fn tolerance_bytes(share_bytes: u64) -> u64 {
 
 /// The moves that bring `cluster` closest to the goals. Among equally good placements it prefers the one that copies the fewest bytes.
 pub fn plan(cluster: &Cluster, scope: Scope<'_>) -> Plan {
-    let mut layout = Layout::new(cluster, scope);
+    let mut whole = place(cluster, scope, true);
+    if schedule::sort(&mut whole, cluster) {
+        return whole;
+    }
+    // Its moves wait for each other's space. Those that need only the space that is free now fit in any order.
+    let mut first = Plan { is_partial: true, ..place(cluster, scope, false) };
+    schedule::sort(&mut first, cluster);
+    first
+}
+
+fn place(cluster: &Cluster, scope: Scope<'_>, reuses_space: bool) -> Plan {
+    let mut layout = Layout::new(cluster, scope, reuses_space);
     let before = layout.loads();
     fill::run(&mut layout);
     layout.share_out();

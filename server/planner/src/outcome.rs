@@ -1,12 +1,12 @@
-//! The planner's output: the moves, and each broker's load before and after them.
+//! The planner's output: the moves, each broker's load before and after them, and why it is not better.
 
 use crate::layout::{Layout, Node, Part};
-use crate::{Cluster, Disk, Goal, Load, State, tolerance_bytes};
+use crate::{Cluster, Disk, Goal, Load, Obstacle, State, obstacle, tolerance_bytes};
 
 /// What is to change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// At most one for each partition, in the order of the input.
+    /// At most one for each partition, in the order in which they are to run.
     pub moves: Vec<Move>,
     /// The given brokers, in their order.
     pub brokers: Vec<Outcome>,
@@ -14,6 +14,8 @@ pub struct Plan {
     pub incomplete: Vec<(usize, usize)>,
     /// The highest goal that the plan improves, beyond its required changes.
     pub goal: Option<Goal>,
+    /// Whether further moves need the space that these free, and so another plan.
+    pub is_partial: bool,
 }
 
 /// New replicas for one partition, or a new preferred leader.
@@ -25,10 +27,12 @@ pub struct Move {
     pub partition: usize,
     /// The preferred leader first.
     pub replicas: Vec<i32>,
-    /// How many of them are new.
-    pub copies: usize,
-    /// The bytes that those receive.
+    /// Those of them that are new.
+    pub receivers: Vec<i32>,
+    /// The bytes that those receive in all.
     pub bytes: u64,
+    /// The space that one replica takes.
+    pub stored_bytes: u64,
     /// Whether only the preferred leader changes.
     pub is_reordering: bool,
 }
@@ -42,6 +46,10 @@ pub struct Outcome {
     pub before: Load,
     /// Its load once every move is complete.
     pub after: Load,
+    /// The most that it stores on receiving data, while the moves run in their order; 0 if it receives none.
+    pub peak_stored_bytes: u64,
+    /// Why it is over its limit or far from its share afterwards; `None` if it is neither.
+    pub obstacle: Option<Obstacle>,
     /// Its bytes in a perfectly even cluster; `None` unless it is active.
     pub share_bytes: Option<u64>,
     /// As given.
@@ -67,24 +75,42 @@ impl Outcome {
         self.disk.is_some_and(|disk| load.size.stored_bytes > disk.limit_bytes())
     }
 
-    /// Whether the plan gives the broker more than its disk can hold.
+    /// Whether the plan at some point gives the broker more than its disk can hold.
     pub fn overflows(&self) -> bool {
-        let (before, after) = (self.before.size.stored_bytes, self.after.size.stored_bytes);
-        self.disk.is_some_and(|disk| after > before.max(disk.usable_bytes))
+        let before = self.before.size.stored_bytes;
+        self.disk.is_some_and(|disk| self.peak_stored_bytes > before.max(disk.usable_bytes))
+    }
+
+    /// Says what the plan does not reach for an active broker, and why.
+    pub fn shortfall(&self) -> Option<String> {
+        let (id, after) = (self.id, &self.after);
+        let Some(why) = self.obstacle.map(Obstacle::explanation) else {
+            let disk = self.share_bytes.and(self.disk)?;
+            return (after.size.stored_bytes >= disk.fill_bytes())
+                .then(|| format!("the disk of broker {id} has no room for more replicas"));
+        };
+        Some(match self.imbalance_percent(after).filter(|_| !self.is_over_limit(after)) {
+            Some(percent) => {
+                format!("broker {id} stays at {percent:+}% of its share, because {why}")
+            }
+            None => format!("the disk of broker {id} stays over its limit, because {why}"),
+        })
     }
 }
 
 impl Plan {
     pub(crate) fn of(cluster: &Cluster, layout: &Layout<'_>, before: &[Load]) -> Self {
         let to_move = |part: &Part<'_>| {
-            let copies = part.nodes.iter().filter(|node| !part.home.contains(node)).count();
+            let added = part.nodes.iter().filter(|node| !part.home.contains(node));
+            let receivers: Vec<_> = added.map(|node| layout.nodes[*node].id).collect();
             Move {
                 topic: part.topic,
                 partition: part.number,
                 replicas: part.nodes.iter().map(|node| layout.nodes[*node].id).collect(),
-                copies,
-                is_reordering: copies == 0 && part.nodes.len() == part.home.len(),
-                bytes: part.size.bytes * copies as u64,
+                is_reordering: receivers.is_empty() && part.nodes.len() == part.home.len(),
+                bytes: part.size.bytes * receivers.len() as u64,
+                stored_bytes: part.size.stored_bytes,
+                receivers,
             }
         };
         let mut moves: Vec<_> =
@@ -97,16 +123,34 @@ impl Plan {
         let mut incomplete: Vec<_> =
             layout.parts.iter().filter(is_incomplete).map(|it| (it.topic, it.number)).collect();
         incomplete.sort_unstable();
-        let outcome = |(node, before): (&Node, &Load)| Outcome {
+        let outcome = |(at, (node, before)): (usize, (&Node, &Load))| Outcome {
             id: node.id,
             before: *before,
             after: node.load,
+            peak_stored_bytes: 0,
+            obstacle: obstacle::of(layout, at),
             share_bytes: node.is_active().then_some(node.share_bytes),
             disk: node.disk,
         };
-        let brokers =
-            layout.nodes.iter().zip(before).take(cluster.brokers.len()).map(outcome).collect();
-        Self { goal: layout.improved.filter(|_| !moves.is_empty()), moves, brokers, incomplete }
+        let given = layout.nodes.iter().zip(before).take(cluster.brokers.len());
+        let brokers = given.enumerate().map(outcome).collect();
+        let goal = layout.improved.filter(|_| !moves.is_empty());
+        Self { goal, moves, brokers, incomplete, is_partial: false }
+    }
+
+    /// Whether no move would improve the cluster, and no broker is over its limit or far from its share.
+    pub fn is_balanced(&self) -> bool {
+        self.goal.is_none() && self.brokers.iter().all(|broker| broker.obstacle.is_none())
+    }
+
+    /// The [shortfall](Outcome::shortfall) of the broker that is worst off afterwards.
+    pub fn shortfall(&self) -> Option<String> {
+        let all = self.brokers.iter().filter_map(|it| Some((it, it.shortfall()?)));
+        let worst = all.max_by_key(|(it, _)| {
+            let is_over = it.is_over_limit(&it.after);
+            (it.obstacle.is_some(), is_over, it.imbalance_percent(&it.after).map(i64::abs))
+        });
+        worst.map(|(_, text)| text)
     }
 
     /// Whether the plan is worth carrying out unasked. Its bounds are wider than the goals', so that a balanced cluster stays
@@ -139,7 +183,7 @@ impl Plan {
 
     /// The number of replicas that the plan copies.
     pub fn copies(&self) -> usize {
-        self.moves.iter().map(|it| it.copies).sum()
+        self.moves.iter().map(|it| it.receivers.len()).sum()
     }
 
     /// The bytes that it copies.

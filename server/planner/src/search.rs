@@ -1,13 +1,15 @@
 //! Improves the placement, one exchange between two brokers at a time.
 //!
-//! The files of this folder propose exchanges. Only [`Layout::cost`] decides whether one is allowed and what it is worth.
+//! The files of this folder propose exchanges. Only [`Layout::cost`] decides whether one is allowed, and
+//! [`Layout::pays`] whether it is worth its copy.
 //!
-//! Invariant: whether a phase finds an improvement depends on the placement alone, never on where replicas came from.
+//! Invariant: a phase finds an improvement whenever it would if every replica had begun where it is now.
 
 mod bytes;
 mod counts;
 mod safety;
 mod thrift;
+pub(crate) mod worth;
 
 use crate::layout::Layout;
 use crate::{Disk, Goal};
@@ -99,7 +101,7 @@ impl Layout<'_> {
     }
 
     /// How many more pairs of a partition's replicas share a rack after a move.
-    fn crowding(&self, part: usize, from: usize, to: usize) -> i128 {
+    pub(crate) fn crowding(&self, part: usize, from: usize, to: usize) -> i128 {
         signed(self.rack_mates(part, to, Some(from)))
             - signed(self.rack_mates(part, from, Some(from)))
     }
@@ -112,10 +114,12 @@ impl Layout<'_> {
     }
 
     /// Whether a broker's disk can take a replica of `part`. A replica that leaves in exchange may leave later, and frees nothing.
-    fn has_room(&self, part: usize, node: usize, is_for_racks: bool) -> bool {
+    pub(crate) fn has_room(&self, part: usize, node: usize, is_for_racks: bool) -> bool {
         let (of, taker) = (&self.parts[part], &self.nodes[node]);
         let mark = if is_for_racks { |disk: &Disk| disk.usable_bytes } else { Disk::fill_bytes };
-        of.home.contains(&node) || taker.above(mark, of.size.stored_bytes.into()) < 0
+        let vacated = if self.reuses_space { 0 } else { taker.vacated_bytes };
+        let needed = i128::from(of.size.stored_bytes) + i128::from(vacated);
+        of.home.contains(&node) || taker.above(mark, needed) < 0
     }
 
     /// `None` if the exchange is not allowed.
@@ -156,18 +160,21 @@ impl Layout<'_> {
         Some(cost)
     }
 
-    /// Whether an exchange improves `goal` or a higher one.
-    fn serves(&self, exchange: Exchange, goal: Goal) -> bool {
-        self.cost(exchange).and_then(|cost| cost.improves()).is_some_and(|found| found <= goal)
+    /// The cost of an exchange that improves `goal` or a higher one, and is worth its copy.
+    fn serving(&self, exchange: Exchange, goal: Goal) -> Option<Cost> {
+        let cost = self.cost(exchange)?;
+        (self.pays(exchange, &cost, cost.copied.0)? <= goal).then_some(cost)
     }
 
     fn apply(&mut self, exchange: Exchange) {
         let cost = self.cost(exchange).expect("only an allowed exchange is applied");
         assert!(cost < Cost::default(), "every exchange is an improvement, so the search ends");
         self.improved = self.improved.into_iter().chain(cost.improves()).min();
-        for (part, from, to) in exchange.steps() {
-            self.shift(part, from, to);
-        }
+        self.make(exchange);
+    }
+
+    fn make(&mut self, exchange: Exchange) {
+        exchange.steps().for_each(|(part, from, to)| self.shift(part, from, to));
     }
 
     /// The active brokers that can receive anything.

@@ -8,6 +8,7 @@ mod mover;
 mod moves;
 mod plan;
 mod report;
+mod sizes;
 mod status;
 mod view;
 

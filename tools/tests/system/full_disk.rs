@@ -3,6 +3,7 @@
 //! Each node has a small tmpfs in a private mount namespace, which needs a user namespace, root or sudo. Only the mount is
 //! privileged: the node runs as the calling user.
 
+mod balance;
 mod budget;
 mod recovery;
 mod run;

@@ -1,6 +1,7 @@
 //! Three processes that are one cluster, and what is left when some of them are killed: everything acknowledged.
 
 mod balance;
+mod cordon;
 mod health;
 mod premise;
 mod share;

@@ -257,6 +257,7 @@ pub(crate) static DESCRIBE_LOG_DIRS: Response = Response { flexible: 2, tagged_h
         ])))),
         field("total_bytes", INT64).since(4),
         field("usable_bytes", INT64).since(4),
+        field("is_cordoned", BOOLEAN).since(5),
     ])))),
 ]) };
 pub(crate) static DESCRIBE_CLUSTER: Response = Response { flexible: 0, tagged_header: true, body: layout(&[

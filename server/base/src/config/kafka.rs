@@ -29,8 +29,8 @@ mod topic;
 mod value;
 
 pub use broker::{
-    AUTO_BALANCE, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
-    says_draining,
+    AUTO_BALANCE, CORDONED, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL,
+    SCRUB_RATE, cordoned_dirs, says_draining,
 };
 pub use broker::{BrokerConfigs, BrokerValues, broker_config, broker_configs, is_dynamic};
 pub use change::normal;

@@ -1,7 +1,7 @@
 //! The controller balances the cluster by itself, if `jangbu.auto.balance.enable` is set.
 //!
 //! ```text
-//! healthy and unchanged for a while → survey the sizes → plan → start a few reassignments at a time → wait again
+//! healthy and unchanged for a while → survey the sizes → plan → start a few reassignments at a time, as the disks allow → wait again
 //! ```
 //! Invariants:
 //! - No reassignment starts while the cluster is unhealthy or upgrading, or beside one that someone else has started.
@@ -12,14 +12,14 @@
 
 mod rests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
 use jangbu_controller::{Data, TopicPartition};
 use jangbu_engine::PartitionId;
-use jangbu_planner::{Placement, Premise};
+use jangbu_planner::{Placement, Premise, Schedule, Space};
 use tokio::time::Instant;
 
 use self::rests::Rests;
@@ -65,12 +65,14 @@ pub async fn run(broker: Arc<Broker>) {
 }
 
 struct Balancer {
-    /// Each broker with its rack, and whether it drains.
+    /// Each broker with its rack, and whether it takes no new replicas.
     brokers: Vec<(i32, String, bool)>,
     plan_at: Instant,
-    queue: VecDeque<Step>,
-    /// The targets of its own reassignments in progress.
-    moving: BTreeMap<PartitionId, Vec<i32>>,
+    /// The last plan's steps, and those of them that have not started.
+    steps: Vec<Step>,
+    schedule: Schedule,
+    /// Its own reassignments in progress.
+    moving: BTreeMap<PartitionId, Step>,
     rests: Rests,
     /// What it last said that it waits for.
     obstacle: Option<String>,
@@ -81,7 +83,8 @@ impl Balancer {
         Self {
             brokers: Vec::new(),
             plan_at: Instant::now(),
-            queue: VecDeque::new(),
+            steps: Vec::new(),
+            schedule: Schedule::default(),
             moving: BTreeMap::new(),
             rests: Rests::default(),
             obstacle: None,
@@ -99,8 +102,9 @@ impl Balancer {
         let is_hasty = mutation::is_on(Mutation::HastyBalancer);
         if let Some(obstacle) = obstacle.filter(|_| !is_hasty) {
             self.wait_for(obstacle);
-        } else if !self.queue.is_empty() || !self.moving.is_empty() {
+        } else if !self.schedule.is_empty() || !self.moving.is_empty() {
             self.cancel_blocked(broker, &full).await;
+            self.measure(broker);
             self.start_some(broker, &full).await;
             self.plan_at = Instant::now() + QUIET;
         } else if self.plan_at <= Instant::now() {
@@ -109,19 +113,21 @@ impl Balancer {
     }
 
     fn observe(&mut self, image: &Data) {
-        self.moving.retain(|group, to| image.placement(*group).is_some_and(|it| it.target == *to));
-        let brokers = image.brokers.values().map(|it| (it.id, it.rack.clone(), it.draining));
+        self.moving
+            .retain(|group, step| image.placement(*group).is_some_and(|it| it.target == step.to));
+        let brokers =
+            image.brokers.values().map(|it| (it.id, it.rack.clone(), image.is_closed(it)));
         let brokers: Vec<_> = brokers.collect();
         if brokers != self.brokers {
             self.brokers = brokers;
             self.rests = Rests::default();
-            self.queue.clear();
+            self.schedule = Schedule::default();
             self.plan_at = Instant::now() + QUIET;
         }
     }
 
     fn wait_for(&mut self, obstacle: String) {
-        self.queue.clear();
+        self.schedule = Schedule::default();
         self.plan_at = Instant::now() + QUIET;
         if self.obstacle.as_ref() != Some(&obstacle) {
             jangbu_log::info!("automatic balancing is waiting: {obstacle}");
@@ -150,20 +156,32 @@ impl Balancer {
             self.rests.is_resting(placed.group, now) && !placed.brokers.iter().any(is_over_limit)
         };
         let planned = broker.plan_rebalance(&survey.sizes, is_pinned).await;
-        let Some((plan, mut steps)) = planned else { return };
+        let Some((plan, steps)) = planned else { return };
         self.plan_at = Instant::now() + QUIET + planning_pause(&plan);
         if let Some(goal) = plan.goal.filter(|_| plan.is_significant()) {
             let (partitions, bytes) = (steps.len(), plan.bytes());
             jangbu_log::info!(partitions, bytes, "balancing the cluster: {}", goal.violation());
-            steps.sort_by_key(|step| !step.leaving().any(|id| is_over_limit(&id)));
-            self.queue = steps.into();
+            (self.steps, self.schedule) = (steps, Schedule::new(&plan));
+        }
+    }
+
+    /// Tells the schedule the room that the brokers report with their heartbeats.
+    fn measure(&mut self, broker: &Broker) {
+        let free_bytes = self.brokers.iter().map(|(id, ..)| (*id, broker.room_of(*id))).collect();
+        let mut space = Space { free_bytes, ..Space::default() };
+        for step in self.moving.values() {
+            space.expect(added(&step.from, &step.to), step.stored_bytes);
+        }
+        self.schedule.measure(&space, self.moving.is_empty().then_some(TICK));
+        if let Some(id) = self.schedule.blocker() {
+            self.wait_for(format!("broker {id} has no room for the planned replicas"));
         }
     }
 
     /// Gives up the moves onto `full` brokers, so that the next plan can relieve those.
     async fn cancel_blocked(&mut self, broker: &Broker, full: &BTreeSet<i32>) {
-        self.queue.retain(|step| !is_blocked(&step.from, &step.to, full));
-        for (group, to) in &mut self.moving {
+        self.schedule.retain(|at| !is_blocked(&self.steps[at].from, &self.steps[at].to, full));
+        for (group, Step { to, .. }) in &mut self.moving {
             let from = broker.controller.image().placement(*group).map(|it| it.brokers.clone());
             let Some(from) = from.filter(|from| is_blocked(from, to, full)) else { continue };
             // After a failure, the next tick tries again.
@@ -175,7 +193,7 @@ impl Balancer {
     }
 
     async fn start_some(&mut self, broker: &Broker, full: &BTreeSet<i32>) {
-        let due = due(&broker.controller.image(), &mut self.queue, full);
+        let due = self.take_due(&broker.controller.image(), full);
         for step in due {
             let (from, to) = (step.from.clone(), step.to.clone());
             let started = broker.controller.reassign_keeping_factor(step.group, from, to);
@@ -191,8 +209,29 @@ impl Balancer {
                 jangbu_log::info!(partition = name.unwrap_or_default(), to = ?step.to, "reassigning for balance");
                 self.rests.moved(step.group, Instant::now());
             }
-            self.moving.insert(step.group, step.to);
+            self.moving.insert(step.group, step);
         }
+    }
+
+    /// Takes the steps that may start now, and drops those whose partition has changed since the plan.
+    fn take_due(&mut self, image: &Data, full: &BTreeSet<i32>) -> Vec<Step> {
+        self.schedule.retain(|at| self.steps[at].premise(image) == Premise::Holds);
+        let mut receiving: Vec<i32> =
+            image.moving().flat_map(|it| added(&it.brokers, &it.target)).collect();
+        let running = image.moving().filter(|it| !is_blocked(&it.brokers, &it.target, full));
+        let mut slots = MOVING_MAX.saturating_sub(running.count());
+        let due = self.schedule.due(|at| {
+            let receivers = || added(&self.steps[at].from, &self.steps[at].to);
+            let is_busy = |id| receiving.iter().filter(|it| **it == id).count() >= RECEIVING_MAX;
+            let starts = slots > 0 && !receivers().any(is_busy);
+            if starts {
+                slots -= 1;
+                receiving.extend(receivers());
+            }
+            starts
+        });
+        self.schedule.start(&due);
+        due.into_iter().map(|at| self.steps[at].clone()).collect()
     }
 }
 
@@ -213,36 +252,13 @@ impl Step {
     }
 }
 
-/// Takes the steps that may start now out of `queue`, and drops those whose partition has changed since the plan.
-fn due(image: &Data, queue: &mut VecDeque<Step>, full: &BTreeSet<i32>) -> Vec<Step> {
-    let added = |from: &[i32], to: &[i32]| -> Vec<i32> {
-        to.iter().copied().filter(|id| !from.contains(id)).collect()
-    };
-    let mut receiving: Vec<i32> =
-        image.moving().flat_map(|it| added(&it.brokers, &it.target)).collect();
-    let running = image.moving().filter(|it| !is_blocked(&it.brokers, &it.target, full));
-    let (room, mut due) = (MOVING_MAX.saturating_sub(running.count()), Vec::new());
-    queue.retain(|step| {
-        if due.len() >= room {
-            return true;
-        }
-        let receivers = added(&step.from, &step.to);
-        let is_busy = |id: &i32| receiving.iter().filter(|it| *it == id).count() >= RECEIVING_MAX;
-        if receivers.iter().any(is_busy) {
-            return true;
-        }
-        if step.premise(image) == Premise::Holds {
-            receiving.extend(receivers);
-            due.push(step.clone());
-        }
-        false
-    });
-    due
+fn added(from: &[i32], to: &[i32]) -> impl Iterator<Item = i32> {
+    to.iter().copied().filter(|id| !from.contains(id))
 }
 
 /// Whether a move adds a replica to a `full` broker.
 fn is_blocked(from: &[i32], to: &[i32], full: &BTreeSet<i32>) -> bool {
-    to.iter().any(|id| full.contains(id) && !from.contains(id))
+    added(from, to).any(|id| full.contains(&id))
 }
 
 fn full_brokers(broker: &Broker) -> BTreeSet<i32> {
@@ -269,7 +285,7 @@ fn unfit_broker(broker: &Broker) -> Option<String> {
 /// What in the metadata forbids a reassignment. Replicas on `full` brokers lag until they are moved away.
 fn obstacle(
     image: &Data,
-    own: &BTreeMap<PartitionId, Vec<i32>>,
+    own: &BTreeMap<PartitionId, Step>,
     full: &BTreeSet<i32>,
 ) -> Option<String> {
     let mut lagging = image.lagging().filter(|(group, _)| !own.contains_key(group));

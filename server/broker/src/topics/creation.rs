@@ -178,7 +178,7 @@ fn manual_assignments(broker: &Broker, topic: &Spec<'_>) -> Result<Vec<Vec<i32>>
     }
     let consecutive = by_index.keys().copied().eq(0..i32::try_from(by_index.len()).unwrap_or(0));
     let lists: Vec<Vec<i32>> = by_index.into_values().collect();
-    topics::check_assignments(broker, &lists, None)?;
+    topics::check_assignments(broker, &lists, None, &[])?;
     if !consecutive {
         let text = "partitions should be a consecutive 0-based integer sequence";
         return Err(invalid(text.to_owned()));

@@ -48,7 +48,7 @@ pub fn configured(config: &Config) -> usize {
 }
 
 /// The factor of a topic that is created without one: as configured, capped at the number of registered brokers that are
-/// not draining. Brokers that are down count.
+/// neither draining nor cordoned. Brokers that are down count.
 ///
 /// # Errors
 /// INVALID_REPLICATION_FACTOR while the factor would be capped only because brokers have not registered yet.
@@ -56,13 +56,15 @@ pub fn resolve_default(broker: &Broker) -> Result<usize, Refusal> {
     let wanted = configured(&broker.config);
     check_registered(broker, wanted)?;
     let brokers = staying_brokers(broker);
-    let live = broker.live_brokers().iter().filter(|b| !b.draining).count();
+    let live = broker.live_brokers();
+    let live = live.iter().filter(|it| !broker.controller.image().is_closed(it)).count();
     Ok(wanted.clamp(1, if brokers <= 2 { live } else { brokers }.max(1)))
 }
 
-/// The number of brokers that are not draining, dead or alive.
+/// The number of brokers that take new replicas, dead or alive.
 pub fn staying_brokers(broker: &Broker) -> usize {
-    broker.controller.image().brokers.values().filter(|it| !it.draining).count()
+    let image = broker.controller.image();
+    image.brokers.values().filter(|it| !image.is_closed(it)).count()
 }
 
 /// Checks that `wanted` replicas do not depend on brokers that are part of the cluster but have not registered yet.

@@ -98,6 +98,6 @@ fn new_partitions(
         );
         return Err(Refusal::new(ResponseError::InvalidReplicaAssignment, text));
     }
-    topics::check_assignments(broker, &lists, Some(factor))?;
+    topics::check_assignments(broker, &lists, Some(factor), &[])?;
     Ok(lists)
 }

@@ -120,7 +120,8 @@ fn target(
     if placed.stays_on(&target) {
         return Ok(target);
     }
-    topics::check_assignments(broker, std::slice::from_ref(&target), None)?;
+    let holders = [placed.brokers.as_slice(), placed.heading()].concat();
+    topics::check_assignments(broker, std::slice::from_ref(&target), None, &holders)?;
     let headed = placed.heading();
     if !may_change_factor && target.len() != headed.len() {
         let (from, to) = (headed.len(), target.len());

@@ -79,7 +79,9 @@ fn without_a_broker_that_is_free_nothing_is_begun() {
     data.brokers.get_mut(&4).unwrap().draining = true;
     let stuck = plan(&data, &lost(&[3]), &NOBODY, 8);
     assert_eq!((stuck.begin.len(), stuck.without_room), (0, 1));
-    data.brokers.get_mut(&4).unwrap().draining = false;
+    data.set_broker_configs(Some(4), [("cordoned.log.dirs".into(), "*".into())].into());
+    assert!(!data.brokers[&4].draining && plan(&data, &lost(&[3]), &NOBODY, 8).begin.is_empty());
+    data.set_broker_configs(Some(4), [].into());
     let stuck = plan(&data, &lost(&[3]), &lost(&[4]), 8);
     assert_eq!((stuck.begin.len(), stuck.without_room), (0, 1), "4 is short of disk");
     assert_eq!(targets(&plan(&data, &lost(&[3]), &NOBODY, 8)), [(1, vec![1, 2, 4])]);

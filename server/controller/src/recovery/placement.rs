@@ -172,10 +172,10 @@ fn place(
     }
 }
 
-/// A survivor for a partition that has none, spread by group and preferring those that are not draining.
+/// A survivor for a partition that has none, spread by group and preferring those that take new replicas.
 fn any(data: &Data, placed: &TopicPartition) -> i32 {
-    let all_drain = data.brokers.values().all(|broker| broker.draining);
-    let able: Vec<_> = data.brokers.values().filter(|b| all_drain || !b.draining).collect();
+    let all_closed = data.brokers.values().all(|broker| data.is_closed(broker));
+    let able: Vec<_> = data.brokers.values().filter(|b| all_closed || !data.is_closed(b)).collect();
     able[placed.group.0 as usize % able.len()].id
 }
 

@@ -30,7 +30,8 @@ const IGNORED: [&str; 6] = [
 ];
 
 /// Configs without a typed form, and the file under `server/` that tests their effect.
-const TESTED_ELSEWHERE: [(&str, &str); 11] = [
+const TESTED_ELSEWHERE: [(&str, &str); 12] = [
+    ("cordoned.log.dirs", "tests/node/cordon.rs"),
     ("jangbu.auto.balance.enable", "../tools/tests/tools/cluster/balance.rs"),
     ("follower.replication.throttled.rate", "tests/node/healing.rs"),
     ("follower.replication.throttled.replicas", "tests/node/healing.rs"),

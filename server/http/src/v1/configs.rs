@@ -21,8 +21,8 @@ use super::topics::{existing, guard, require_quorum};
 use crate::Shared;
 use crate::relay::Operation;
 use jangbu_base::config::kafka::{
-    Ask, BrokerConfigs, Change, DRAINING, Edit, Kind, Row, Source, describe_broker, describe_group,
-    describe_topic,
+    Ask, BrokerConfigs, CORDONED, Change, DRAINING, Edit, Kind, Row, Source, describe_broker,
+    describe_group, describe_topic,
 };
 use jangbu_base::security::acl::Operation::{AlterConfigs, DescribeConfigs};
 use jangbu_base::security::acl::Resource;
@@ -334,7 +334,9 @@ fn cluster_configs(mut broker: BrokerConfigs) -> Configs {
     let rows = describe_broker(&broker, &ALL);
     broker.every.clear();
     let mut configs = Configs::new(rows, describe_broker(&broker, &ALL));
-    configs.configs.retain(|entry| !entry.read_only && entry.name != DRAINING);
+    configs
+        .configs
+        .retain(|entry| !entry.read_only && ![CORDONED, DRAINING].contains(&&*entry.name));
     configs
 }
 

@@ -13,7 +13,6 @@ use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
 };
 
-use super::describe_log_dirs::log_dir;
 use crate::call::Call;
 use jangbu_broker::{Broker, Lookup, topics};
 
@@ -24,7 +23,8 @@ pub(crate) async fn handle(
 ) -> AlterReplicaLogDirsResponse {
     // The topic or the reassignment may have been acknowledged by another broker a moment ago.
     topics::catch_up(broker).await;
-    let own = log_dir(broker);
+    let own = broker.log_dir();
+    let is_cordoned = broker.controller.image().is_cordoned(broker.id());
     // As in Kafka, paths are compared as text, and the last entry for a partition counts.
     let mut codes: BTreeMap<TopicName, BTreeMap<i32, i16>> = BTreeMap::new();
     for dir in request.dirs {
@@ -33,6 +33,7 @@ pub(crate) async fn handle(
             let of_topic = codes.entry(topic.name.clone()).or_default();
             for index in topic.partitions {
                 let error = match is_own {
+                    true if is_cordoned => Some(ResponseError::InvalidReplicaAssignment),
                     true => replica_error(broker, &topic.name, index),
                     false => Some(ResponseError::LogDirNotFound),
                 };

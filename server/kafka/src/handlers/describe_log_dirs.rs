@@ -75,17 +75,12 @@ async fn describe(
     let signed =
         |bytes: u64| if is_limited { i64::try_from(bytes).unwrap_or(i64::MAX) } else { -1 };
     let result = DescribeLogDirsResult::default()
-        .with_log_dir(StrBytes::from_string(log_dir(broker)))
+        .with_log_dir(StrBytes::from_string(broker.log_dir()))
+        .with_is_cordoned(broker.controller.image().is_cordoned(broker.id()))
         .with_topics(found)
         .with_total_bytes(signed(broker.disk.total_bytes()))
         .with_usable_bytes(signed(broker.disk.free_bytes()));
     DescribeLogDirsResponse::default().with_results(vec![result])
-}
-
-/// The path of the broker's only log directory, as clients see it.
-pub(super) fn log_dir(broker: &Broker) -> String {
-    let dir = std::path::absolute(&broker.config.data).unwrap_or(broker.config.data.clone());
-    dir.display().to_string()
 }
 
 async fn measure(

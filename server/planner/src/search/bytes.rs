@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::worth::is_worth;
 use super::{Exchange, signed};
 use crate::layout::{Layout, Node};
-use crate::{Disk, Goal, Scope};
+use crate::{COPIES_PER_GAIN_MAX, Disk, Goal, Scope};
 
 /// The kinds of exchange, from the fewest bytes copied per byte gained to the most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,18 +148,21 @@ impl Pair {
             |layout: &Layout<'_>| layout.nodes[from].unevenness(0) + layout.nodes[to].unevenness(0);
         let (before, least_gain, improved) =
             (unevenness(layout), self.least_gain(layout), layout.improved);
+        let gap = layout.gap(from, to).abs();
         for (_, give, take) in leaps.into_iter().take(LEAPS_MAX) {
             let leap = Exchange { from, to, give, take };
             if !fits(layout, leap) || layout.cost(leap).is_none_or(|cost| cost.disks > 0) {
                 continue;
             }
-            leap.steps().for_each(|(part, from, to)| layout.shift(part, from, to));
+            layout.make(leap);
             let mut back = Self { from: to, to: from, leap: Some(leap), made: vec![leap], ..*self };
             for kind in [Kind::Single, Kind::Any] {
                 back.kind = kind;
                 back.run(layout);
             }
-            if before - unevenness(layout) >= least_gain {
+            let copied = back.made.iter().map(|made| layout.gross_bytes(*made)).sum();
+            let gained = (gap - layout.gap(from, to).abs()) / 2;
+            if before - unevenness(layout) >= least_gain && is_worth(copied, gained) {
                 layout.improved = layout.improved.into_iter().chain([Goal::Bytes]).min();
                 self.made = back.made;
                 return;
@@ -204,6 +208,9 @@ impl Pair {
             return false;
         }
         let (taken, take) = (take.map_or(0, |(bytes, _)| bytes), take.map(|(_, part)| part));
+        // A swap for a smaller difference would not be worth its two copies.
+        let least = if self.kind == Kind::Free { 0 } else { 2 * taken };
+        let wanted = wanted.max(least / i128::from(COPIES_PER_GAIN_MAX - 1));
         let above = gives.partition_point(|(bytes, _)| *bytes < taken + wanted);
         let priced = (above.saturating_sub(1)..(above + 1).min(gives.len())).filter_map(|at| {
             let (bytes, give) = gives[at];
@@ -212,7 +219,10 @@ impl Pair {
                 && (self.kind != Kind::Cheap || bytes >= 2 * taken)
                 && (self.leap.is_none() || fits(layout, exchange));
             let cost = suits.then(|| layout.cost(exchange))??;
-            let pays = cost.improves()? < Goal::Bytes || -cost.bytes >= self.least_gain(layout);
+            let copied =
+                if self.leap.is_some() { layout.gross_bytes(exchange) } else { cost.copied.0 };
+            let pays = layout.pays(exchange, &cost, copied)? < Goal::Bytes
+                || -cost.bytes >= self.least_gain(layout);
             pays.then_some((cost.bytes, at, exchange))
         });
         let Some((_, at, exchange)) = priced.min_by_key(|(bytes, at, _)| (*bytes, *at)) else {

@@ -112,8 +112,9 @@ impl Level<'_> {
         wanted: u64,
     ) -> usize {
         let goal = if self.topic.is_some() { Goal::Topics } else { Goal::Replicas };
-        let serves =
-            |layout: &Layout<'_>, part| layout.serves(Exchange::single(part, from, to), goal);
+        let serves = |layout: &Layout<'_>, part| {
+            layout.serving(Exchange::single(part, from, to), goal).is_some()
+        };
         let held = layout.nodes[from].parts.range(layout.parts_of(self.topic)).copied();
         let sized = |part: usize| (i128::from(layout.parts[part].size.bytes), part);
         let mut all: Vec<_> = held.filter(|part| serves(layout, *part)).map(sized).collect();

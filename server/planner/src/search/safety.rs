@@ -58,7 +58,6 @@ fn best(
     exchanges: impl Iterator<Item = Exchange>,
     goal: Goal,
 ) -> Option<(Cost, Exchange)> {
-    let priced = exchanges.filter_map(|exchange| Some((layout.cost(exchange)?, exchange)));
-    let useful = priced.filter(|(cost, _)| cost.improves().is_some_and(|found| found <= goal));
+    let useful = exchanges.filter_map(|exchange| Some((layout.serving(exchange, goal)?, exchange)));
     useful.min_by_key(|(cost, exchange)| (*cost, layout.nodes[exchange.to].surplus()))
 }

@@ -1,6 +1,8 @@
-//! Takes back the copies that no goal needs any more, because later exchanges have served it.
+//! Takes back the copies that no goal needs any more, because later exchanges have served it, and those that gain too little.
 
+use super::worth::is_worth;
 use super::{Cost, Exchange};
+use crate::Goal;
 use crate::layout::Layout;
 
 /// Returns the number of copies that were saved.
@@ -36,6 +38,28 @@ fn take_back(layout: &mut Layout<'_>, give: usize, copies: &[Vec<usize>]) -> boo
         let takes: Vec<_> = [None].into_iter().chain(held.map(Some)).collect();
         takes.into_iter().map(move |take| Exchange { from, to, give, take })
     });
-    let found = exchanges.find(|it| layout.cost(*it).is_some_and(|cost| cost < Cost::default()));
-    found.inspect(|exchange| layout.apply(*exchange)).is_some()
+    let found = exchanges.find_map(|exchange| {
+        let cost = layout.cost(exchange)?;
+        let is_better = cost < Cost::default();
+        (is_better || is_shortcut(layout, exchange, &cost)).then_some((exchange, is_better))
+    });
+    match found {
+        Some((exchange, true)) => layout.apply(exchange),
+        Some((exchange, false)) => {
+            layout.parts[give].is_cut_short = true;
+            layout.make(exchange);
+        }
+        None => return false,
+    }
+    true
+}
+
+/// Whether a copy can go straight to the broker that a similar replica was to leave for, at a loss of evenness that is not worth
+/// the second copy. The plan must improve a higher goal, so that it remains an improvement.
+fn is_shortcut(layout: &Layout<'_>, exchange: Exchange, cost: &Cost) -> bool {
+    exchange.take.is_some()
+        && !layout.parts[exchange.give].is_cut_short
+        && layout.improved.is_some_and(|goal| goal < Goal::Bytes)
+        && (cost.racks, cost.disks, cost.topics) == (0, 0, 0)
+        && !is_worth(-cost.copied.0, layout.net_bytes(exchange).abs())
 }

@@ -4,10 +4,6 @@ use jangbu_planner::{Disk, Goal, State};
 
 use super::*;
 
-fn on(count: usize) -> Cluster {
-    Cluster { brokers: brokers(&vec![""; count]), topics: Vec::new() }
-}
-
 fn worst_percent(plan: &Plan) -> i64 {
     plan.brokers
         .iter()
@@ -151,10 +147,10 @@ fn doubling_a_cluster_keeps_many_neighbours() {
 #[test]
 fn a_small_drift_is_not_significant_and_a_new_broker_is() {
     let mut cluster = on(2);
-    create(&mut cluster, 1, &[1300, 1000, 1300, 1000, 1300, 1000, 1300, 1000]);
+    create(&mut cluster, 1, &[1600, 1000, 1600, 1000, 1200, 1000, 1200, 1000]);
     let drifted = plan(&cluster, Scope::Everything);
     assert!(!drifted.moves.is_empty() && !drifted.is_significant());
-    cluster.topics[0].partitions[0].size = Size::plain(2500 * MIB);
+    cluster.topics[0].partitions[0].size = Size::plain(3000 * MIB);
     assert!(plan(&cluster, Scope::Everything).is_significant());
     let mut cluster = on(2);
     (0..4).for_each(|_| create(&mut cluster, 1, &[0]));

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use jangbu_planner::{Disk, State, tolerance_bytes};
 use proptest::collection::vec;
-use proptest::prelude::{Just, Strategy, prop_assert, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{
+    Just, Strategy, prop_assert, prop_assert_eq, prop_assume, prop_oneof, proptest,
+};
 
 use super::*;
 
 /// Racks of any size, disks of several sizes and fill, and topics of any size that crowd the first brokers.
-fn clusters() -> impl Strategy<Value = Cluster> {
+pub(super) fn clusters() -> impl Strategy<Value = Cluster> {
     let state = prop_oneof![8 => Just(State::Active), 1 => Just(State::Closed)];
     let broker = ("[abc]?", state, 1..4_u64, prop_oneof![3 => Just(400_000), 1 => 0..20_000_u64]);
     let partition = (vec(0..100_usize, 5), 0..4_u32, 1..100_u64, 1..4_u64, 0..20_u8);
@@ -116,6 +118,7 @@ proptest! {
     #[test]
     fn after_a_rebalance_no_single_move_improves_racks_disks_or_topics(mut cluster in clusters()) {
         let plan = run(&mut cluster, Scope::Everything);
+        prop_assume!(!plan.is_partial);
         let reached = distances(&cluster, &plan);
         let active = || plan.brokers.iter().filter(|it| it.share_bytes.is_some());
         for (topic, number) in (0..cluster.topics.len()).flat_map(|it| (0..3).map(move |at| (it, at))) {

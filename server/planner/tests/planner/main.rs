@@ -5,7 +5,10 @@
 mod balancing;
 mod creation;
 mod invariants;
+mod obstacles;
 mod required;
+mod schedule;
+mod worth;
 
 use jangbu_planner::{Broker, Cluster, Partition, Plan, Scope, Size, Topic, plan};
 
@@ -20,6 +23,19 @@ fn brokers(racks: &[&str]) -> Vec<Broker> {
 
 fn topic(partitions: Vec<Partition>) -> Topic {
     Topic { partitions, ..Topic::default() }
+}
+
+fn on(count: usize) -> Cluster {
+    Cluster { brokers: brokers(&vec![""; count]), topics: Vec::new() }
+}
+
+/// A topic whose partitions each have one replica: its broker, and its size in MiB.
+fn placed(partitions: &[(i32, u64)]) -> Topic {
+    let partition = |(id, size): &(i32, u64)| Partition {
+        size: Size::plain(size * MIB),
+        ..Partition::on(vec![*id])
+    };
+    topic(partitions.iter().map(partition).collect())
 }
 
 /// One topic on these replicas.
@@ -46,7 +62,9 @@ fn join(cluster: &mut Cluster, rack: &str) {
 fn run(cluster: &mut Cluster, scope: Scope<'_>) -> Plan {
     let first = plan(cluster, scope);
     cluster.apply(&first);
-    assert_eq!(plan(cluster, scope).moves, [], "a second plan is empty");
+    if !first.is_partial {
+        assert_eq!(plan(cluster, scope).moves, [], "a second plan is empty");
+    }
     first
 }
 

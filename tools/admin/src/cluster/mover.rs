@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - A move starts only if its partition is still as it was planned, and changes the replication factor only if that is its purpose.
-//! - A reassignment onto a broker that has begun to drain, stays dead, or whose disk has filled up, is cancelled. The others go on.
+//! - Moves start in the plan's order, and only onto disks that have room for them now.
+//! - A reassignment onto a broker that has begun to drain, is cordoned, stays dead, or whose disk has filled up, is cancelled. The others go on.
 //! - Afterwards a plan holds only the moves that the cluster shows as made.
 //!
 //! Not here: planning (`plan.rs`), what a command does about the moves that were not made (`moves.rs`).
@@ -14,11 +15,12 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use jangbu_cli::Brokers;
 use jangbu_client::{Broker, BrokerId, Client, Move, Moving};
-use jangbu_planner::Premise;
+use jangbu_planner::{Premise, Schedule};
 use jangbu_terminal::output;
 use jangbu_terminal::progress::{Progress, Unit};
 
 use super::plan::{Disks, Planned};
+use super::sizes::{cordoned, space, storage};
 use super::status::awaited;
 use super::view::{Placed, View};
 use super::{LOOK, METADATA_TIMEOUT};
@@ -27,6 +29,11 @@ use super::{LOOK, METADATA_TIMEOUT};
 pub(super) const MOVES_AT_A_TIME: usize = 50;
 /// The disks are checked whenever no move has ended for this long.
 const DISK_CHECK: Duration = Duration::from_secs(5);
+/// How often the disks are measured while a move waits for room, and otherwise.
+const MEASURE_SOON: Duration = Duration::from_secs(1);
+const MEASURE_LATER: Duration = Duration::from_secs(30);
+/// How long a broker may take to report its room.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a dead broker keeps its reassignments, so that a restart does not discard what it has copied.
 const DEAD_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -52,8 +59,12 @@ pub(super) struct Mover<'a> {
     added: &'a [i32],
     /// The partitions whose reassignment it follows without having started it.
     adopted: BTreeSet<(String, i32)>,
-    /// The brokers whose disk was full at some time. They get nothing for the rest of the command, so that it ends.
+    /// The brokers whose disk was full at some time, or never had the planned room. They get nothing for the rest of the command, so that it ends.
     pub(super) full: BTreeSet<i32>,
+    /// The brokers that were cordoned at the last measurement.
+    cordoned: BTreeSet<i32>,
+    /// The brokers whose disk space it has said that it waits for.
+    cramped: BTreeSet<i32>,
     /// Since when each receiver has been dead.
     dead: BTreeMap<i32, Instant>,
     /// Why moves were given up, by receiver.
@@ -93,6 +104,8 @@ impl<'a> Mover<'a> {
             added: &[],
             adopted,
             full,
+            cordoned: BTreeSet::new(),
+            cramped: BTreeSet::new(),
             dead,
             obstacles,
             given_up,
@@ -109,7 +122,7 @@ impl<'a> Mover<'a> {
     /// # Errors
     /// [`DrainCancelled`], and those of the client.
     pub(super) async fn carry_out(&mut self, planned: &mut Planned) -> anyhow::Result<Outcome> {
-        (self.obstacles, self.given_up, self.outdated) = Default::default();
+        (self.obstacles, self.given_up, self.outdated, self.cordoned) = Default::default();
         self.adopt().await?;
         planned.deferred = planned.deferred.saturating_sub(self.adopted.len());
         let total = planned.moves.len() + self.adopted.len();
@@ -188,7 +201,8 @@ impl<'a> Mover<'a> {
 
     /// Returns once none of the moves is in progress.
     async fn follow(&mut self, planned: &Planned, progress: &mut Progress) -> anyhow::Result<()> {
-        let mut waiting: Vec<_> = planned.moves.iter().zip(&planned.origins).collect();
+        let (mut waiting, mut measured) = (Schedule::new(&planned.plan), Instant::now());
+        waiting.measure(&planned.space, None);
         let (mut active, mut quiet_since) = (Vec::<&Move>::new(), Instant::now());
         loop {
             let brokers = self.client.describe_cluster_at_controller().await?.brokers;
@@ -200,20 +214,13 @@ impl<'a> Mover<'a> {
                 cancel(self.client, own.filter(|it| it.removing.iter().all(is_live))).await?;
                 return Err(cancelled);
             }
-            waiting.retain(|(planned, from)| {
-                let added = planned.to.iter().flatten().filter(|id| !from.replicas.contains(id));
-                !self.gives_up((&planned.topic, planned.partition), added, &brokers)
-            });
-            let (mut next, room) = (Vec::new(), MOVES_AT_A_TIME - active.len());
-            waiting.retain(|it| {
-                let starts = next.len() < room && !self.must_wait(it.0, &brokers);
-                next.extend(starts.then_some(*it));
-                !starts
-            });
-            match self.start(&mut next).await? {
-                true => active.extend(next.iter().map(|it| it.0)),
-                false => waiting.extend(next),
+            let pause = if waiting.awaited().is_some() { MEASURE_SOON } else { MEASURE_LATER };
+            if !waiting.is_empty() && measured.elapsed() >= pause {
+                let idle = active.is_empty().then(|| measured.elapsed());
+                self.measure(planned, &mut waiting, idle, &brokers).await?;
+                measured = Instant::now();
             }
+            self.start_due(planned, &mut waiting, &mut active, &brokers).await?;
             let moving = self.client.moving().await?;
             let is_own =
                 |it: &&Moving| self.follows(it) || active.iter().any(|own| is_same(own, it));
@@ -241,6 +248,53 @@ impl<'a> Mover<'a> {
         }
     }
 
+    /// Tells the schedule how much room the brokers have now. One that it has waited for in vain counts as full.
+    async fn measure(
+        &mut self,
+        planned: &Planned,
+        waiting: &mut Schedule,
+        idle: Option<Duration>,
+        brokers: &[Broker],
+    ) -> anyhow::Result<()> {
+        let moving = self.client.moving().await?;
+        let storage = storage(self.client, brokers, MEASURE_TIMEOUT, &[]).await;
+        let disks = planned.plan.brokers.iter().map(|it| (it.id, it.disk));
+        waiting.measure(&space(&storage, &moving, disks), idle);
+        self.cordoned = cordoned(&storage);
+        self.full.extend(waiting.blocker());
+        if let Some(id) = idle.and(waiting.awaited()).filter(|id| self.cramped.insert(*id)) {
+            output::note(&format!("waiting for free disk space on broker {id}"));
+        }
+        Ok(())
+    }
+
+    /// Gives up the waiting moves that a receiver no longer accepts, and starts those whose turn has come.
+    async fn start_due<'p>(
+        &mut self,
+        planned: &'p Planned,
+        waiting: &mut Schedule,
+        active: &mut Vec<&'p Move>,
+        brokers: &[Broker],
+    ) -> anyhow::Result<()> {
+        let step = |at: usize| (&planned.moves[at], &planned.origins[at]);
+        waiting.retain(|at| {
+            let (planned, from) = step(at);
+            !self.gives_up((&planned.topic, planned.partition), added(planned, from), brokers)
+        });
+        let mut slots = MOVES_AT_A_TIME - active.len();
+        let due = waiting.due(|at| {
+            let starts = slots > 0 && !self.must_wait(step(at).0, brokers);
+            slots -= usize::from(starts);
+            starts
+        });
+        let mut next: Vec<_> = due.iter().copied().map(step).collect();
+        if self.start(&mut next).await? {
+            waiting.start(&due);
+            active.extend(next.iter().map(|it| it.0));
+        }
+        Ok(())
+    }
+
     /// The controller refuses a target without a running majority, so a move waits for brokers that may be restarting.
     fn must_wait(&mut self, planned: &Move, brokers: &[Broker]) -> bool {
         let to = planned.to.as_deref().unwrap_or_default();
@@ -249,8 +303,8 @@ impl<'a> Mover<'a> {
         2 * awaited.count() >= to.len().max(1)
     }
 
-    /// Starts the moves whose premise holds, and removes the others from `steps`. False if a broker has just died, so that
-    /// the moves must be submitted again. Some may have started.
+    /// Starts the moves whose premise holds, and removes the others from `steps`. False if a broker has just died or been
+    /// closed to new replicas, so that the moves must be looked at again. Some may have started.
     async fn start(&mut self, steps: &mut Vec<(&Move, &Placed)>) -> anyhow::Result<bool> {
         self.drop_outdated(steps).await?;
         if steps.is_empty() {
@@ -271,7 +325,12 @@ impl<'a> Mover<'a> {
             Err(error) => error,
         };
         let brokers = self.client.describe_cluster_at_controller().await?.brokers;
-        if moves.iter().any(|it| self.must_wait(it, &brokers)) {
+        self.cordoned = cordoned(&storage(self.client, &brokers, MEASURE_SOON, &[]).await);
+        let is_closed =
+            |id: &BrokerId| self.cordoned.contains(&id.0) || is_draining(&brokers, id.0);
+        if steps.iter().any(|(planned, from)| added(planned, from).any(is_closed))
+            || moves.iter().any(|it| self.must_wait(it, &brokers))
+        {
             Ok(false)
         } else {
             Err(error.into())
@@ -330,6 +389,8 @@ impl<'a> Mover<'a> {
         let obstacle = added.find_map(|&BrokerId(id)| {
             if self.full.contains(&id) {
                 Some((id, format!("the disk of broker {id} has filled up")))
+            } else if self.cordoned.contains(&id) {
+                Some((id, format!("broker {id} is cordoned")))
             } else if self.stays_dead(id, brokers) {
                 Some((id, format!("broker {id} is dead")))
             } else {
@@ -396,6 +457,11 @@ impl<'a> Mover<'a> {
             tokio::time::sleep(LOOK).await;
         }
     }
+}
+
+/// The brokers that a move gives a replica.
+fn added<'a>(planned: &'a Move, from: &'a Placed) -> impl Iterator<Item = &'a BrokerId> {
+    planned.to.iter().flatten().filter(|id| !from.replicas.contains(id))
 }
 
 fn announce(count: usize) {

@@ -28,7 +28,7 @@ use super::view::{Placed, View, unknown_broker};
 const VOTES_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the controller may take to notice that a broker has stopped.
 const DETECTION: Duration = Duration::from_secs(5);
-/// Plans that `add` and `rebalance` make while others keep reassigning partitions.
+/// Plans that `add` and `rebalance` make while others keep reassigning partitions, or moves need the space of earlier ones.
 const PLANS_MAX: usize = 5;
 
 pub(super) async fn add(args: &AddArgs, json: bool) -> anyhow::Result<()> {
@@ -82,6 +82,11 @@ async fn plan_balance(
     if let Some(id) = added.iter().find(|id| model.full.contains(id)) {
         bail!("the disk of broker {id} is nearly full; free space on it first");
     }
+    if let Some(id) = added.iter().find(|id| model.cordoned.contains(id)) {
+        bail!(
+            "broker {id} is cordoned; run `jangbu config delete broker {id} cordoned.log.dirs` first"
+        );
+    }
     model.set_state(added, State::Active);
     model.plan(if added.is_empty() { Scope::Everything } else { Scope::Onto(added) })
 }
@@ -97,7 +102,7 @@ async fn balance(
     let mut mover = Mover::adding(client, flags, added);
     let mut outcome = mover.carry_out(planned).await?;
     for _ in 1..PLANS_MAX {
-        if outcome.shortfall.is_some() || outcome.unplanned == 0 {
+        if outcome.shortfall.is_some() || (outcome.unplanned == 0 && !planned.plan.is_partial) {
             break;
         }
         let view = mover.await_others().await?;
@@ -109,7 +114,10 @@ async fn balance(
     if let Some(failure) = outcome.failure() {
         bail!("{failure}; check `jangbu cluster status`, then run the command again");
     }
-    if let Some(omission) = planned.omission() {
+    let unfinished = "further replicas needed the freed disk space; run the command again";
+    if let Some(omission) =
+        planned.omission().or(planned.plan.is_partial.then(|| unfinished.into()))
+    {
         bail!("{}, but {omission}", report::summary(&planned.plan, "moved", "changed"));
     }
     Ok(outcome.view)
@@ -327,6 +335,8 @@ async fn move_off(
             planned.extend(rest);
         }
     }
+    // The brokers are empty, whatever the balancing beside that has left.
+    planned.plan.is_partial = false;
     ensure_none_hidden(client, flags, &view, ids).await
 }
 

@@ -6,18 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::bail;
-use futures_util::future::join_all;
+use jangbu_base::config::kafka::is_internal;
 use jangbu_cli::Brokers;
 use jangbu_client::{
-    BrokerDisk, BrokerId, BrokerStorage, Client, ClusterHealth, Error, ErrorCode, HealthStatus,
-    Move, TopicStorage,
+    BrokerDisk, BrokerId, BrokerStorage, Client, ClusterHealth, ErrorCode, HealthStatus, Move,
+    TopicStorage,
 };
 use jangbu_planner::{
-    Broker, Cluster, Disk, Load, Partition, Plan, Premise, Scope, Size, State, Topic, plan,
+    Broker, Cluster, Disk, Load, Outcome, Partition, Plan, Premise, Scope, Size, Space, State,
+    Topic, plan,
 };
 use jangbu_terminal::output;
 
-use super::LOOK;
+use super::sizes::{cordoned, space, storage};
 use super::view::{Placed, View};
 
 /// How long a broker may take to report its sizes, for a plan that is carried out.
@@ -32,6 +33,9 @@ pub(super) struct Model<'a> {
     placed: Vec<&'a [Placed]>,
     /// The brokers that reject writes.
     pub(super) full: BTreeSet<i32>,
+    /// The brokers whose `cordoned.log.dirs` covers all their directories.
+    pub(super) cordoned: BTreeSet<i32>,
+    space: Space,
     /// As in [`Disks`].
     pub(super) outages: Vec<String>,
     /// The live brokers that have not reported their sizes.
@@ -52,6 +56,8 @@ pub(super) struct Planned {
     pub(super) moves: Vec<Move>,
     /// The partition of each move, as it was when the plan was made.
     pub(super) origins: Vec<Placed>,
+    /// The disks when the plan was made.
+    pub(super) space: Space,
     /// The partitions that balancing leaves for a later plan, because they are being reassigned.
     pub(super) deferred: usize,
     /// The partitions that balancing leaves out, because they have a replica on a dead broker.
@@ -63,8 +69,9 @@ impl Planned {
     pub(super) fn extend(&mut self, later: Self) {
         for broker in &mut self.plan.brokers {
             let then = later.plan.brokers.iter().find(|it| it.id == broker.id);
-            broker.after = then.map_or(broker.after, |it| it.after);
+            *broker = then.map_or(*broker, |then| Outcome { before: broker.before, ..*then });
         }
+        self.plan.is_partial = later.plan.is_partial;
         self.plan.moves.extend(later.plan.moves);
         self.moves.extend(later.moves);
         self.origins.extend(later.origins);
@@ -182,12 +189,17 @@ impl Disks {
 impl<'a> Model<'a> {
     /// For a plan that is to be carried out. Says which brokers get no replicas.
     pub(super) async fn for_moves(client: &Client, flags: &Brokers, view: &'a View) -> Self {
-        let (storage, disks) =
-            tokio::join!(storage(client, view, SIZES_TIMEOUT, &[]), Disks::fetch(flags));
+        let (storage, disks) = tokio::join!(
+            storage(client, &view.cluster.brokers, SIZES_TIMEOUT, &[]),
+            Disks::fetch(flags)
+        );
         let hidden = hidden(client, view, &storage, &disks).await;
         let mut model = Self::new(view, &storage, disks, hidden);
         for id in &model.full {
             output::note(&format!("broker {id} gets no new replicas: its disk is nearly full"));
+        }
+        for id in &model.cordoned {
+            output::note(&format!("broker {id} gets no new replicas: it is cordoned"));
         }
         if storage.is_empty() {
             output::note("no broker has reported its sizes, so this goes by counts alone");
@@ -210,7 +222,8 @@ impl<'a> Model<'a> {
         timeout: Duration,
     ) -> Self {
         let disks = tokio::time::timeout(timeout, Disks::fetch(flags));
-        let (storage, disks) = tokio::join!(storage(client, view, timeout, &[]), disks);
+        let (storage, disks) =
+            tokio::join!(storage(client, &view.cluster.brokers, timeout, &[]), disks);
         let disks = disks.unwrap_or_default();
         let hidden = hidden(client, view, &storage, &disks).await;
         Self::new(view, &storage, disks, hidden)
@@ -222,10 +235,14 @@ impl<'a> Model<'a> {
         disks: Disks,
         hidden: BTreeMap<i32, Load>,
     ) -> Self {
+        let cordoned = cordoned(storage);
         let broker = |broker: &jangbu_client::Broker| Broker {
             id: broker.id.0,
             rack: broker.rack.clone().unwrap_or_default(),
-            state: if broker.alive && !broker.draining { State::Active } else { State::Closed },
+            state: match broker.alive && !broker.draining && !cordoned.contains(&broker.id.0) {
+                true => State::Active,
+                false => State::Closed,
+            },
             disk: storage.get(&broker.id).and_then(|storage| disks.describe(broker.id, storage)),
             unlisted: hidden.get(&broker.id.0).copied().unwrap_or_default(),
             ..Broker::default()
@@ -250,17 +267,21 @@ impl<'a> Model<'a> {
         let topic = |placed: &&[Placed]| Topic {
             partitions: placed.iter().map(partition).collect(),
             unlisted: Vec::new(),
+            is_internal: is_internal(&placed[0].topic),
         };
         let brokers = &view.cluster.brokers;
         let silent = brokers.iter().filter(|it| it.alive && !storage.contains_key(&it.id));
         let bytes = |of: &BrokerStorage| {
             of.partitions.values().map(|it| it.logical.live_bytes).fold(0, u64::saturating_add)
         };
+        let cluster = Cluster {
+            brokers: brokers.iter().map(broker).collect(),
+            topics: placed.iter().map(topic).collect(),
+        };
         Self {
-            cluster: Cluster {
-                brokers: brokers.iter().map(broker).collect(),
-                topics: placed.iter().map(topic).collect(),
-            },
+            space: space(storage, &view.moving, cluster.brokers.iter().map(|it| (it.id, it.disk))),
+            cluster,
+            cordoned,
             silent: silent.map(|broker| broker.id.0).collect(),
             bytes: storage.iter().map(|(id, of)| (id.0, bytes(of))).collect(),
             has_health: disks.health.is_some(),
@@ -345,14 +366,14 @@ impl<'a> Model<'a> {
             let available = self.cluster.brokers.iter().filter(is_available).count();
             bail!(
                 "replication factor {factor} needs {factor} brokers, but only {available} are available for \
-                 {name}-{partition}; new replicas need live brokers that are neither draining nor full, so start or add a broker first"
+                 {name}-{partition}; new replicas need live brokers that are not draining, cordoned or full, so start or add a broker first"
             );
         }
         if let Some(broker) = plan.brokers.iter().find(|broker| broker.overflows()) {
             bail!(
                 "the replicas do not fit: broker {} would store {}, but its disk has room for {}; free disk space or add a broker first",
                 broker.id,
-                output::human_bytes(broker.after.size.stored_bytes),
+                output::human_bytes(broker.peak_stored_bytes),
                 output::human_bytes(broker.disk.map_or(0, |disk| disk.usable_bytes))
             );
         }
@@ -369,7 +390,7 @@ impl<'a> Model<'a> {
             stranded += usize::from(has_dead);
             deferred += usize::from(placed.moving && !has_dead);
         }
-        Ok(Planned { plan, moves, origins, deferred, stranded })
+        Ok(Planned { plan, moves, origins, space: self.space.clone(), deferred, stranded })
     }
 }
 
@@ -380,8 +401,10 @@ pub(super) async fn ensure_none_hidden(
     view: &View,
     ids: &[i32],
 ) -> anyhow::Result<()> {
-    let (storage, disks) =
-        tokio::join!(storage(client, view, SIZES_TIMEOUT, ids), Disks::fetch(flags));
+    let (storage, disks) = tokio::join!(
+        storage(client, &view.cluster.brokers, SIZES_TIMEOUT, ids),
+        Disks::fetch(flags)
+    );
     ensure_visible(&hidden(client, view, &storage, &disks).await, ids)
 }
 
@@ -428,36 +451,6 @@ async fn hidden(
         }
     }
     BTreeMap::new()
-}
-
-/// What the live brokers report in time: those in `only`, or all if it is empty.
-async fn storage(
-    client: &Client,
-    view: &View,
-    timeout: Duration,
-    only: &[i32],
-) -> BTreeMap<BrokerId, BrokerStorage> {
-    let is_asked = |id: BrokerId| only.is_empty() || only.contains(&id.0);
-    let live = view.cluster.brokers.iter().filter(|broker| broker.alive && is_asked(broker.id));
-    let reports = live.map(async |broker| {
-        let report = tokio::time::timeout(timeout, storage_of(client, broker.id)).await;
-        Some((broker.id, report.ok()??))
-    });
-    join_all(reports).await.into_iter().flatten().collect()
-}
-
-/// Asks until the broker reports, or never will. One that has just started can fail at first.
-async fn storage_of(client: &Client, id: BrokerId) -> Option<BrokerStorage> {
-    loop {
-        match client.storage_of_broker(id).await {
-            Ok(storage) => return Some(storage),
-            Err(Error::Unsupported { .. }) => return None,
-            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                return None;
-            }
-            Err(_) => tokio::time::sleep(LOOK).await,
-        }
-    }
 }
 
 #[cfg(test)]

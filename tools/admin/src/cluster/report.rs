@@ -25,8 +25,11 @@ pub(super) fn dry_run(planned: &Planned, as_json: bool) -> anyhow::Result<()> {
     }
     let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let row = all().map(|((named, from), moved)| {
-        let copies =
-            if moved.copies == 0 { "-".to_owned() } else { output::human_bytes(moved.bytes) };
+        let copies = if moved.receivers.is_empty() {
+            "-".to_owned()
+        } else {
+            output::human_bytes(moved.bytes)
+        };
         vec![
             format!("{}-{}", named.topic, named.partition),
             list(&ids(&from.replicas)),
@@ -81,12 +84,6 @@ pub(super) fn imbalance(broker: &Outcome, load: &Load) -> String {
     broker.imbalance_percent(load).map_or("-".to_owned(), |percent| format!("{percent:+}%"))
 }
 
-/// Whether an active broker with `load` gets nothing more from balancing, because of its disk.
-pub(super) fn lacks_room(broker: &Outcome, load: &Load) -> bool {
-    let disk = broker.disk.filter(|_| broker.share_bytes.is_some());
-    disk.is_some_and(|disk| load.size.stored_bytes >= disk.fill_bytes())
-}
-
 /// Says what the plan does not reach.
 fn caveats(planned: &Planned) {
     if planned.deferred > 0 {
@@ -95,18 +92,10 @@ fn caveats(planned: &Planned) {
             output::counted(planned.deferred, "reassignment")
         ));
     }
-    for broker in planned.plan.brokers.iter().filter(|broker| broker.share_bytes.is_some()) {
-        let (id, after) = (broker.id, &broker.after);
-        if broker.is_over_limit(after) {
-            output::note(&format!("the disk of broker {id} stays over its limit"));
-        } else if lacks_room(broker, after) {
-            output::note(&format!("the disk of broker {id} has no room for more replicas"));
-        } else if broker.is_uneven(after, 1) {
-            let imbalance = imbalance(broker, after);
-            output::note(&format!(
-                "broker {id} stays at {imbalance} of an even share of the bytes"
-            ));
-        }
+    if planned.plan.is_partial {
+        output::note("would then plan again, for the replicas that need the freed disk space");
+    } else {
+        planned.plan.brokers.iter().filter_map(Outcome::shortfall).for_each(|it| output::note(&it));
     }
 }
 
@@ -124,7 +113,7 @@ fn to_json(plan: &Plan, dry_run: bool) -> Value {
         };
         json!({
             "id": broker.id, "before": load(&broker.before), "after": load(&broker.after),
-            "share_bytes": broker.share_bytes,
+            "share_bytes": broker.share_bytes, "shortfall": broker.shortfall(),
         })
     };
     json!({

@@ -28,6 +28,7 @@ struct Balance {
     is_complete: bool,
     /// The brokers that reject writes.
     full: BTreeSet<i32>,
+    cordoned: BTreeSet<i32>,
     /// The unavailable partitions, described.
     outages: Vec<String>,
     /// What each broker stores now. The plan counts reassignments as complete.
@@ -58,6 +59,7 @@ impl Balance {
             silent: model.silent,
             is_complete,
             full: model.full,
+            cordoned: model.cordoned,
             outages: model.outages,
             bytes: model.bytes,
             hidden: model.hidden,
@@ -82,42 +84,30 @@ impl Balance {
                 "the drain of broker {id} is unfinished; `jangbu cluster drain {id}` completes it"
             ));
         }
-        let brokers = &self.plan.brokers;
-        let over =
-            brokers.iter().find(|it| it.share_bytes.is_some() && it.is_over_limit(&it.before));
-        let cramped: Vec<_> =
-            brokers.iter().filter(|it| report::lacks_room(it, &it.before)).collect();
-        Some(match (self.plan.goal, self.silent.first(), over) {
+        let plan = &self.plan;
+        Some(match (plan.goal, self.silent.first(), plan.shortfall()) {
             (_, Some(id), _) => {
                 format!("the balance is unknown: broker {id} has not reported its sizes")
             }
             (Some(goal), ..) => format!(
                 "unbalanced: {}; `jangbu cluster rebalance` would {}",
                 goal.violation(),
-                report::summary(&self.plan, "move", "change")
+                report::summary(plan, "move", "change")
             ),
-            _ if !self.is_complete || brokers.len() < 2 => return None,
-            (.., Some(over)) => {
-                format!("the disk of broker {} is over its limit, and no other has room", over.id)
-            }
-            _ if !cramped.is_empty() => format!(
-                "balanced as far as the disks allow: broker {} has no room for more replicas",
-                cramped[0].id
-            ),
-            _ if brokers.iter().any(|it| it.is_uneven(&it.before, 1)) => {
-                "bytes are uneven, but no move improves that; add partitions to the largest topics"
-                    .to_owned()
-            }
-            _ => "balanced".to_owned(),
+            _ if !self.is_complete || plan.brokers.len() < 2 => return None,
+            (.., Some(why)) if plan.is_balanced() => format!("balanced, but {why}"),
+            (.., Some(why)) => format!("unbalanced, but no move helps: {why}"),
+            _ => "balanced: each broker is within 10% or 64 MiB of its share".to_owned(),
         })
     }
 
     fn to_json(&self) -> Value {
         let plan = &self.plan;
-        let is_balanced = plan.goal.is_none() && self.undrained.is_none();
+        let is_balanced = plan.is_balanced() && self.undrained.is_none();
         json!({
             "balanced": (self.is_complete || !is_balanced).then_some(is_balanced),
             "goal": plan.goal.map(|goal| goal.name()),
+            "shortfall": plan.shortfall(),
             "partitions_to_move": plan.relocations(),
             "bytes_to_move": plan.bytes(),
             "leaders_to_change": plan.moves.len() - plan.relocations(),
@@ -267,8 +257,9 @@ pub(super) fn awaited(
     receiver.or(down.first().copied().filter(|_| is_offline)).copied()
 }
 
-fn state(broker: &Broker) -> &'static str {
+fn state(broker: &Broker, balance: &Balance) -> &'static str {
     match (broker.alive, broker.draining) {
+        (true, false) if balance.cordoned.contains(&broker.id.0) => "cordoned",
         (true, false) => "alive",
         (true, true) => "draining",
         (false, false) => "dead",
@@ -282,6 +273,7 @@ fn print_json(view: &View, progress: &[Progress<'_>], balance: &Balance) -> anyh
         json!({
             "id": broker.id.0, "address": broker.address, "rack": broker.rack,
             "alive": broker.alive, "draining": broker.draining,
+            "cordoned": balance.cordoned.contains(&broker.id.0),
             "replicas": balance.replicas_on(view, broker.id),
             "leads": view.led_by(broker.id),
             "preferred_leaders": load.map(|it| it.before.leaders),
@@ -312,7 +304,7 @@ fn print(view: &View, progress: &[Progress<'_>], balance: &Balance) -> anyhow::R
             broker.id.0.to_string(),
             broker.address.clone(),
             broker.rack.clone().unwrap_or_else(|| "-".into()),
-            state(broker).to_owned(),
+            state(broker, balance).to_owned(),
             balance.replicas_on(view, broker.id).to_string(),
             view.led_by(broker.id).to_string(),
             // The size of a dead broker's sole replicas is unknown.

@@ -13,7 +13,7 @@ use jangbu_base::config::Config;
 use jangbu_base::config::kafka::fate::{self, Fate};
 use jangbu_base::config::kafka::is_throttle;
 use jangbu_base::config::kafka::{
-    Change, LEADER_RATE, Scope, broker_config, is_dynamic, topic_config,
+    CORDONED, Change, LEADER_RATE, Scope, broker_config, is_dynamic, topic_config,
 };
 use jangbu_cli::apply::{ExportArgs, Kind, Syntax};
 use jangbu_client::schema::Registry;
@@ -354,7 +354,8 @@ fn is_tuned(entry: &ConfigEntry) -> bool {
 
 /// Whether a static config follows from the number and size of the source's machines.
 fn is_sizing(name: &str) -> bool {
-    is_throttle(name)
+    name == CORDONED
+        || is_throttle(name)
         || name == "max.connections"
         || name.ends_with(".replication.factor")
         || name.ends_with(".num.partitions")

@@ -26,7 +26,7 @@ use anyhow::{anyhow, bail, ensure};
 use jangbu_server::Config;
 use jangbu_server::config::kafka::fate::{self, Fate};
 use jangbu_server::config::kafka::{
-    AUTO_BALANCE, BrokerConfigs, Change, DRAINING, Scope, group_contradictions,
+    AUTO_BALANCE, BrokerConfigs, CORDONED, Change, DRAINING, Scope, group_contradictions,
     validate_broker_config,
 };
 use toml::Table;
@@ -287,7 +287,7 @@ impl Translator<'_> {
             Some(fate @ Fate::Setting(key)) => {
                 self.note(given, format!("{fate} ({})", keys::variable(key)));
             }
-            Some(Fate::Honoured) if [AUTO_BALANCE, DRAINING].contains(&name) => {
+            Some(Fate::Honoured) if [AUTO_BALANCE, CORDONED, DRAINING].contains(&name) => {
                 self.note(given, "can be set only with `jangbu config set`");
             }
             Some(Fate::Honoured) => {

@@ -17,9 +17,10 @@ use std::sync::LazyLock;
 
 use super::describe::Source;
 use super::topic::topic_configs;
-use super::value::{ConfigDef, Invalid, boolean};
+use super::value::{ConfigDef, Invalid, boolean, elements};
 pub use cluster::{
-    AUTO_BALANCE, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL, SCRUB_RATE,
+    AUTO_BALANCE, CORDONED, DRAINING, FOLLOWER_RATE, LEADER_RATE, PAYLOAD_FILES, SCRUB_INTERVAL,
+    SCRUB_RATE,
 };
 pub(super) use coordination::DYNAMIC as GROUP_DYNAMIC;
 use coordination::PRODUCER_EXPIRATION;
@@ -27,10 +28,11 @@ use node::SERIES_MAX;
 use storage::{CLEANER_BACKOFF, CLEANER_RATE};
 
 /// Broker configs that a running node takes, beside the defaults of topics.
-const DYNAMIC: [&str; 11] = [
+const DYNAMIC: [&str; 12] = [
     AUTO_BALANCE,
     CLEANER_BACKOFF,
     CLEANER_RATE,
+    CORDONED,
     FOLLOWER_RATE,
     DRAINING,
     LEADER_RATE,
@@ -110,6 +112,11 @@ pub struct BrokerConfigs {
 /// Whether what is set on a broker says that it is being emptied.
 pub fn says_draining(set: &BTreeMap<String, String>) -> bool {
     set.get(DRAINING).and_then(|value| boolean(value.trim())).unwrap_or(false)
+}
+
+/// The entries of [`CORDONED`] in what is set on a broker. It has one directory, so any entry cordons it.
+pub fn cordoned_dirs(set: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    set.get(CORDONED).into_iter().flat_map(|value| elements(value.trim()))
 }
 
 impl BrokerConfigs {

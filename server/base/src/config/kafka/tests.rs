@@ -335,7 +335,7 @@ fn a_broker_reports_what_it_was_started_with_and_hides_secrets() {
         )
     }));
     taken.extend(["log.cleaner.backoff.ms", "log.cleaner.io.max.bytes.per.second"]);
-    taken.insert("producer.id.expiration.ms");
+    taken.extend(["cordoned.log.dirs", "producer.id.expiration.ms"]);
     taken.extend(DYNAMIC);
     taken.extend(super::connections::DYNAMIC);
     assert_eq!(changeable.collect::<BTreeSet<_>>(), taken);

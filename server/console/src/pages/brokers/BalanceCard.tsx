@@ -4,8 +4,15 @@ import type { Balance, BrokerBalance } from '../../api/types';
 import { Badge, Card, Table, type Column } from '../../components';
 import { formatBytes, formatNumber, NONE } from '../../lib/format';
 
-function Imbalance({ imbalance_percent: percent, ...broker }: BrokerBalance) {
-  const text = percent === null ? NONE : `${percent > 0 ? '+' : ''}${formatNumber(percent)}%`;
+function Imbalance({ imbalance_percent: percent, share_bytes: share, ...broker }: BrokerBalance) {
+  let text = NONE;
+  if (share !== null && percent !== null) {
+    const sign = ['-', '', '+'][Math.sign(broker.bytes - share) + 1] ?? '';
+    // In a small cluster, a difference that does not matter can be a large percentage.
+    text = broker.is_uneven
+      ? `${sign}${formatNumber(Math.abs(percent))}%`
+      : `${sign}${formatBytes(Math.abs(broker.bytes - share))}`;
+  }
   if (broker.is_over_disk_limit) return <Badge tone="danger">{text}, disk over its limit</Badge>;
   return broker.is_uneven ? <Badge tone="warning">{text}</Badge> : text;
 }
@@ -28,10 +35,10 @@ const COLUMNS: Column<BrokerBalance>[] = [
   { header: 'Imbalance', numeric: true, cell: (row) => <Imbalance {...row} /> },
 ];
 
-function Verdict({ problem, silent_brokers: silent }: Balance) {
+function Verdict({ is_balanced: isBalanced, silent_brokers: silent }: Balance) {
   if (silent.length > 0)
     return <Badge tone="warning">No sizes from broker {silent.join(', ')}</Badge>;
-  return problem ? <Badge tone="warning">Unbalanced</Badge> : <Badge tone="ok">Balanced</Badge>;
+  return isBalanced ? <Badge tone="ok">Balanced</Badge> : <Badge tone="warning">Unbalanced</Badge>;
 }
 
 export function BalanceCard() {
@@ -44,11 +51,14 @@ export function BalanceCard() {
         {balance.problem && (
           <>
             Because {balance.problem}, <code>jangbu cluster rebalance</code> would move{' '}
-            {formatNumber(balance.partitions_to_move)} partitions (
+            {formatNumber(balance.partitions_to_move)}{' '}
+            {balance.partitions_to_move === 1 ? 'partition' : 'partitions'} (
             {formatBytes(balance.bytes_to_move)}) and change the preferred leader of{' '}
-            {formatNumber(balance.leaders_to_change)} others.
+            {formatNumber(balance.leaders_to_change)} more.{' '}
           </>
         )}
+        {balance.shortfall &&
+          `${balance.problem ? 'Even then,' : 'No move helps:'} ${balance.shortfall}.`}
       </p>
       <Table label="Balance" columns={COLUMNS} rows={balance.brokers} rowKey={({ id }) => id} />
     </Card>

@@ -15,6 +15,11 @@ use jangbu_base::security::acl::Resource;
 pub(super) struct Balance {
     /// Whether `jangbu.auto.balance.enable` is set.
     is_automatic: bool,
+    /// Whether no move would improve the cluster, and no broker is over its disk's limit or far from its share.
+    is_balanced: bool,
+    /// What a rebalance would not reach, and why. Null if there is nothing.
+    #[schema(required)]
+    shortfall: Option<String>,
     /// The highest goal that a rebalance would improve: racks, disks, topics, bytes, replicas or leaders. Null if there is none.
     #[schema(required)]
     goal: Option<String>,
@@ -39,7 +44,7 @@ struct BrokerBalance {
     preferred_leaders: usize,
     /// The size of its replicas before compression at rest.
     bytes: u64,
-    /// Its bytes in a perfectly even cluster. Null if it is down or draining.
+    /// Its bytes in a perfectly even cluster. Null if it is down, draining or cordoned.
     #[schema(required)]
     share_bytes: Option<u64>,
     /// How far its bytes are above its share; negative below it.
@@ -72,6 +77,8 @@ pub(super) async fn get_balance(context: Context) -> Result<Json<Balance>, ApiEr
     };
     Ok(Json(Balance {
         is_automatic: context.broker.balances_itself(),
+        is_balanced: plan.is_balanced(),
+        shortfall: plan.shortfall(),
         goal: plan.goal.map(|goal| goal.name().to_owned()),
         problem: plan.goal.map(|goal| goal.violation().to_owned()),
         partitions_to_move: plan.relocations(),

@@ -17,7 +17,7 @@ pub(super) static ROWS: &[ConfigDef] = rows! {
     "compression.lz4.level" Int "9" (1, 17) rw "Compression level used when the broker compresses with lz4.";
     "compression.type" String "producer" (one "uncompressed" "zstd" "lz4" "snappy" "gzip" "producer") rw "Compression codec of stored batches; producer retains the codec set by the producer.";
     "compression.zstd.level" Int "3" (-131072, 22) rw "Compression level used when the broker compresses with zstd.";
-    "cordoned.log.dirs" List "" () rw "Data directories that receive no new partitions.";
+    "cordoned.log.dirs" List "" () rw "Set to * or to the data directory of one broker, so that it receives no new replicas.";
     "log.cleaner.backoff.ms" Long "15000" (min 0) rw "Time a log cleaner thread sleeps when there is nothing to compact, in ms.";
     "log.cleaner.dedupe.buffer.size" Long "134217728" () rw "Total deduplication memory of all log cleaner threads, in bytes.";
     "log.cleaner.delete.retention.ms" Long "86400000" (min 0) rw "Retention time for tombstones in compacted topics, in ms.";
