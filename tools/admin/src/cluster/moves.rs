@@ -14,7 +14,7 @@ use anyhow::{Context, bail};
 use jangbu_cli::{AddArgs, BrokerArgs, Brokers, DrainArgs, MoveArgs};
 use jangbu_client::{BrokerId, Client, ClusterHealth, Error, ErrorCode, Moving};
 use jangbu_connection::connect;
-use jangbu_planner::{Scope, State};
+use jangbu_planner::{Plan, Scope, State};
 use jangbu_terminal::output;
 use serde_json::json;
 
@@ -39,7 +39,7 @@ pub(super) async fn add(args: &AddArgs, json: bool) -> anyhow::Result<()> {
             bail!("broker {id} is dead; start it first");
         }
     }
-    let mut planned = plan_balance(&client, &args.moves.brokers, &view, &args.ids).await?;
+    let mut planned = plan_balance(&client, &args.moves.brokers, &view, &args.ids, None).await?;
     if args.moves.dry_run {
         return report::dry_run(&planned, json);
     }
@@ -62,7 +62,7 @@ pub(super) async fn rebalance(args: &MoveArgs, json: bool) -> anyhow::Result<()>
     let client = connect(&args.brokers).await?;
     cancel_blocked(&client, args).await?;
     let view = View::of(&client).await?;
-    let mut planned = plan_balance(&client, &args.brokers, &view, &[]).await?;
+    let mut planned = plan_balance(&client, &args.brokers, &view, &[], None).await?;
     if args.dry_run {
         return report::dry_run(&planned, json);
     }
@@ -76,9 +76,13 @@ async fn plan_balance(
     flags: &Brokers,
     view: &View,
     added: &[i32],
+    earlier: Option<&Plan>,
 ) -> anyhow::Result<Planned> {
     let mut model = Model::for_moves(client, flags, view).await;
     model.ensure_complete()?;
+    if let Some(earlier) = earlier {
+        model.expect_space(earlier);
+    }
     if let Some(id) = added.iter().find(|id| model.full.contains(id)) {
         bail!("the disk of broker {id} is nearly full; free space on it first");
     }
@@ -106,7 +110,7 @@ async fn balance(
             break;
         }
         let view = mover.await_others().await?;
-        let mut rest = plan_balance(client, flags, &view, added).await?;
+        let mut rest = plan_balance(client, flags, &view, added, Some(&planned.plan)).await?;
         outcome = mover.carry_out(&mut rest).await?;
         planned.extend(rest);
     }

@@ -320,6 +320,16 @@ impl<'a> Model<'a> {
         }
     }
 
+    /// Counts the space of the replicas that an `earlier` plan has moved away. For a while, it is neither listed nor free.
+    pub(super) fn expect_space(&mut self, earlier: &Plan) {
+        for broker in self.cluster.brokers.iter_mut().filter(|it| !self.full.contains(&it.id)) {
+            let then = earlier.brokers.iter().find(|it| it.id == broker.id).and_then(|it| it.disk);
+            if let Some((disk, then)) = broker.disk.as_mut().zip(then) {
+                disk.usable_bytes = disk.usable_bytes.max(then.usable_bytes);
+            }
+        }
+    }
+
     pub(super) fn set_factor(&mut self, topic: &str, factor: usize) {
         let mut topics = self.placed.iter().zip(&mut self.cluster.topics);
         if let Some((_, topic)) = topics.find(|(placed, _)| placed[0].topic == topic) {

@@ -13,7 +13,8 @@ async fn a_rebalance_empties_a_disk_before_it_sends_a_replica_there() {
     let client = site.client().await;
     let is_complete = async || site.cluster.run(&["cluster", "add", "1,2,3"]).status.success();
     until("all brokers are up", is_complete).await;
-    // Broker 1 is over its limit. Its replica can go only to broker 2, where it does not fit yet.
+    // Broker 1 is over its limit. Its replica can go only to broker 2, where it does not fit yet,
+    // and one of that broker's belongs on broker 1. So the first plan is partial.
     for (topic, partitions, brokers, records) in [("a", 1, &[3, 1][..], 880), ("b", 3, &[2], 420)] {
         let count = format!("--partitions={partitions}");
         site.cluster.ok(&["topic", "create", topic, &count, "--replication-factor=1"]);
