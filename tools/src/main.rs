@@ -64,6 +64,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Serve(args) if args.check => serve::check(args, cli.json),
         Command::Serve(args) => serve::run(args, cli.json).await,
         Command::Run(args) => std::process::exit(jangbu_run::run(args, cli.json).await.into()),
+        Command::TestBroker(args) => jangbu_run::test_broker(args, cli.json),
         Command::Probe(args) => jangbu_deploy::probe::run(args, cli.json).await,
         Command::Kubernetes(command) => jangbu_deploy::kubernetes::run(command, cli.json).await,
         Command::Init(args) => init::run(args, cli.json),

@@ -9,6 +9,7 @@
 //! # }
 //! ```
 
+mod addresses;
 mod binary;
 mod broker;
 mod builder;
@@ -19,6 +20,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+pub use self::addresses::TestListener;
 use self::broker::Broker;
 pub use self::builder::TestClusterBuilder;
 use self::sandbox::Sandbox;
@@ -66,6 +68,11 @@ impl TestCluster {
         self.brokers.iter().map(Broker::address).collect::<Vec<_>>().join(",")
     }
 
+    /// Like [`TestCluster::bootstrap_servers`], but clients stay on these addresses even if `--advertise` names a proxy.
+    pub fn direct_servers(&self) -> String {
+        self.brokers.iter().map(|it| &*it.addresses.direct).collect::<Vec<_>>().join(",")
+    }
+
     /// The comma-separated URLs of the schema registry, for `RegistryConfig::for_urls` and `schema.registry.url`. Every
     /// broker serves it at `/registry` of its [HTTP address](Self::http_address).
     pub fn schema_registry_url(&self) -> String {
@@ -73,13 +80,31 @@ impl TestCluster {
         self.brokers.iter().map(url).collect::<Vec<_>>().join(",")
     }
 
-    /// The `host:port` of a broker's Kafka listener.
+    /// The `host:port` of a broker's `PLAINTEXT` listener.
     ///
     /// # Panics
     /// If the cluster has no such broker.
     #[track_caller]
     pub fn address(&self, broker: BrokerId) -> &str {
         self.expect_broker(broker).address()
+    }
+
+    /// A broker's Kafka listeners: `PLAINTEXT`, and then those of `--listen`. Every broker has the same names.
+    ///
+    /// # Panics
+    /// If the cluster has no such broker.
+    #[track_caller]
+    pub fn listeners(&self, broker: BrokerId) -> &[TestListener] {
+        &self.expect_broker(broker).addresses.listeners
+    }
+
+    /// The `host:port` of a broker's `--registry-listen`, if that was given.
+    ///
+    /// # Panics
+    /// If the cluster has no such broker.
+    #[track_caller]
+    pub fn registry_address(&self, broker: BrokerId) -> Option<&str> {
+        self.expect_broker(broker).addresses.registry.as_deref()
     }
 
     /// The `host:port` of a broker's console, HTTP API and metrics.
@@ -123,7 +148,7 @@ impl TestCluster {
         self.expect_broker(broker).log()
     }
 
-    /// Connects a new client with default settings.
+    /// Connects a new client with default settings to the [direct addresses](Self::direct_servers).
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -131,7 +156,8 @@ impl TestCluster {
         // A frozen broker at the front of the list would delay the connection.
         let (active, inactive): (Vec<_>, Vec<_>) =
             self.brokers.iter().partition(|broker| broker.is_active());
-        let bootstrap = active.iter().chain(&inactive).map(|it| it.address().to_owned()).collect();
+        let bootstrap =
+            active.iter().chain(&inactive).map(|it| it.addresses.direct.clone()).collect();
         Client::connect(Config { bootstrap, ..Config::default() }).await
     }
 

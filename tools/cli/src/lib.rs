@@ -117,6 +117,8 @@ pub enum Command {
     Serve(Box<ServeArgs>),
     /// Run a command, such as a test suite, against a throwaway broker.
     Run(run::RunArgs),
+    /// Stop, kill, restart or freeze a broker of `jangbu run`, from within its command.
+    TestBroker(run::TestBrokerArgs),
     /// Check the node on this machine, for the health check of a container.
     Probe(probe::ProbeArgs),
     /// Roll out, scale and restore the brokers of the Helm chart; runs inside Kubernetes.
@@ -126,7 +128,7 @@ pub enum Command {
     Init(InitArgs),
     /// Make topics, configs, ACLs, quotas, users and schemas match a TOML or YAML file.
     Apply(apply::ApplyArgs),
-    /// Renew and add node certificates with the CA of `init`.
+    /// Renew node certificates, and add nodes, with the CA of `init`.
     #[command(subcommand)]
     Cert(cert::CertCommand),
     /// Create, list, describe, alter, grow, trim, delete and restore topics.
@@ -212,6 +214,7 @@ impl Command {
             self,
             Self::Completions { .. }
                 | Self::Run(_)
+                | Self::TestBroker(_)
                 | Self::Probe(_)
                 | Self::Kubernetes(_)
                 | Self::Init(_)

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{anyhow, bail};
 use jangbu_cli::run::RunArgs;
-use jangbu_client::Error;
 use jangbu_client::testing::TestCluster;
+use jangbu_client::{BrokerId, Error};
 use jangbu_terminal::output;
 use serde_json::Value;
 
@@ -27,6 +27,11 @@ pub(crate) async fn start(args: &RunArgs, binary: &Path) -> anyhow::Result<TestC
         builder = builder
             .with_env("JANGBU_AUTHORIZE", "true")
             .with_env("JANGBU_SUPER_USERS", "User:ANONYMOUS");
+    }
+    let addresses =
+        [("listen", &args.listen), ("advertise", &args.advertise), ("http", &args.http)];
+    for (flag, lists) in addresses {
+        builder = builder.with_args(lists.iter().map(|list| format!("--{flag}={list}")));
     }
     let cluster = builder.with_args(&args.serve_arg).start().await.map_err(failure)?;
     // The command's producers would retry for minutes.
@@ -71,11 +76,19 @@ pub(crate) fn ensure_alive(cluster: &TestCluster) -> anyhow::Result<()> {
 /// Shuts the brokers down. Fails if one exits with an error or has panicked, which a client's retry would hide.
 pub(crate) async fn shut_down(cluster: &TestCluster) -> anyhow::Result<()> {
     for broker in cluster.brokers() {
-        cluster.stop(broker).await.map_err(failure)?;
+        stop(cluster, broker).await.map_err(failure)?;
     }
     match find_in_logs(cluster, " panicked at ") {
         Some(line) => bail!("a broker panicked:\n{line}"),
         None => Ok(()),
+    }
+}
+
+/// Shuts a broker down, unless it is down already.
+pub(crate) async fn stop(cluster: &TestCluster, broker: BrokerId) -> Result<(), Error> {
+    match cluster.process_id(broker) {
+        Some(_) => cluster.stop(broker).await,
+        None => cluster.check(),
     }
 }
 

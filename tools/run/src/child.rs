@@ -68,7 +68,7 @@ pub(crate) async fn supervise(
     cluster: &TestCluster,
     signals: &mut Signals,
 ) -> anyhow::Result<Outcome> {
-    let mut orphans = Orphans::adopt();
+    let mut orphans = Orphans::adopt(cluster);
     let mut running = Running::start(command)?;
     orphans.exclude([&running.command.0, running.watchdog.shell()]);
     let outcome = tokio::select! {
@@ -101,7 +101,7 @@ impl Running {
         Ok(Self { watchdog, command })
     }
 
-    async fn wait(&mut self, signals: &mut Signals, orphans: &Orphans) -> io::Result<Outcome> {
+    async fn wait(&mut self, signals: &mut Signals, orphans: &Orphans<'_>) -> io::Result<Outcome> {
         let mut request = None;
         loop {
             if let Some(status) = self.command.0.try_wait()? {

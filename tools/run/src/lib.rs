@@ -3,15 +3,17 @@
 //! Invariants:
 //! - Standard output belongs to the command.
 //! - Neither the brokers nor the command get an address or a login of another cluster from the environment.
-//! - The run succeeds only if every broker outlived the command.
+//! - The run succeeds only if every broker outlived the command, or was ended at its request.
 //!
 //! Not here: starting the brokers, and removing them even after a SIGKILL (`jangbu_client::testing`).
 
 mod brokers;
 mod child;
+mod control;
 mod environment;
 mod orphans;
 mod signals;
+mod steps;
 mod watchdog;
 
 use std::fs::File;
@@ -26,6 +28,8 @@ use jangbu_client::testing::TestCluster;
 use jangbu_terminal::output;
 
 use self::child::{CannotRun, Outcome};
+use self::control::Control;
+pub use self::control::test_broker;
 use self::environment::Environment;
 use self::signals::Signals;
 
@@ -72,10 +76,12 @@ async fn use_cluster(
     signals: &mut Signals,
     json: bool,
 ) -> anyhow::Result<u8> {
-    let environment = Environment::of(cluster)?;
+    let control = Control::listen(cluster)?;
+    let environment = Environment::of(cluster, binary, control.path())?;
     if let Some(file) = &args.apply {
         let mut apply = apply_command(args, binary, file, json);
-        environment.set_for_apply(&mut apply);
+        // The passwords of the users to create, under the names that `jangbu cluster export` gives them.
+        environment.set(&mut apply, &["JANGBU_USER_"]);
         match child::supervise(&mut apply, cluster, signals).await? {
             Outcome { request: Some(signal), .. } => {
                 return Ok(signals::exit_code(signal.as_raw()));
@@ -96,9 +102,12 @@ async fn use_cluster(
     }
     let (program, arguments) = args.command.split_first().context("no command is given")?;
     let mut command = Command::new(program);
-    environment.set(command.args(arguments));
+    environment.set(command.args(arguments), &[]);
     let log_lengths = brokers::log_lengths(cluster);
-    let Outcome { code, request } = child::supervise(&mut command, cluster, signals).await?;
+    let Outcome { code, request } = tokio::select! {
+        outcome = child::supervise(&mut command, cluster, signals) => outcome?,
+        never = control.serve() => match never {},
+    };
     brokers::ensure_alive(cluster)?;
     if code != 0 && request.is_none() {
         brokers::show_warnings(cluster, &log_lengths);

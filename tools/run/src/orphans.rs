@@ -10,6 +10,7 @@ use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+use jangbu_client::testing::TestCluster;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 
 /// Orphans may finish by themselves for this long, as a `tee` does at the end of its input.
@@ -19,18 +20,22 @@ const KILL_AFTER: Duration = Duration::from_secs(3);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-pub(crate) struct Orphans {
-    /// The children that are no orphans, and that others wait for.
+pub(crate) struct Orphans<'a> {
+    /// Its brokers are children too, and a restart changes their process ids.
+    cluster: &'a TestCluster,
+    /// The other children that are no orphans, and that others wait for.
     excluded: Vec<Pid>,
 }
 
-impl Orphans {
+impl<'a> Orphans<'a> {
     /// Makes this process the parent of the orphans among its descendants.
-    pub(crate) fn adopt() -> Self {
+    pub(crate) fn adopt(cluster: &'a TestCluster) -> Self {
         // If this fails they go to init, as on other systems.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(getpid()));
-        Self { excluded: children().map(|child| child.id).collect() }
+        let mut orphans = Self { cluster, excluded: Vec::new() };
+        orphans.excluded = orphans.list().map(|child| child.id).collect();
+        orphans
     }
 
     pub(crate) fn exclude(&mut self, children: [&Child; 2]) {
@@ -62,7 +67,7 @@ impl Orphans {
     fn poll(&self) -> Option<Vec<Pid>> {
         let session = Process::read(Path::new("/proc/self"))?.session;
         let (mut running, mut has_reaped) = (Vec::new(), false);
-        for child in children().filter(|child| !self.excluded.contains(&child.id)) {
+        for child in self.list() {
             match waitpid(Some(child.id), WaitOptions::NOHANG) {
                 Ok(Some(_)) => has_reaped = true,
                 Ok(None) if child.session == session => running.push(child.id),
@@ -70,6 +75,12 @@ impl Orphans {
             }
         }
         (has_reaped || !running.is_empty()).then_some(running)
+    }
+
+    fn list(&self) -> impl Iterator<Item = Process> {
+        let pid = |broker| Pid::from_raw(self.cluster.process_id(broker)?.try_into().ok()?);
+        let brokers: Vec<_> = self.cluster.brokers().into_iter().filter_map(pid).collect();
+        children().filter(move |it| !self.excluded.contains(&it.id) && !brokers.contains(&it.id))
     }
 }
 

@@ -109,7 +109,7 @@ fn nothing_in_the_environment_or_the_file_leads_to_a_real_cluster() {
     );
     fs::write(work.join("cluster.toml"), file).unwrap();
     let script = r#"
-        env | grep -o '^JANGBU_[A-Z_]*' | sort
+        env | grep -o '^JANGBU_[A-Z_]*' | grep -v ^JANGBU_RUN_ | sort
         if "$J" topic list --cluster prod; then exit 1; fi
         env -u JANGBU_BROKERS "$J" topic describe orders --json >orders.json
         "$J" schema list >/dev/null"#;
@@ -124,7 +124,7 @@ fn nothing_in_the_environment_or_the_file_leads_to_a_real_cluster() {
     );
     let output = run.env("JANGBU_REGISTRY", format!("http://{address}")).output().unwrap();
     assert!(failure(&output, 0).contains("links are skipped"));
-    assert_eq!(stdout(output), "JANGBU_BROKERS\nJANGBU_CLUSTERS\n");
+    assert_eq!(stdout(output), "JANGBU_BINARY\nJANGBU_BROKERS\nJANGBU_CLUSTERS\n");
     let orders: serde_json::Value =
         serde_json::from_slice(&fs::read(work.join("orders.json")).unwrap()).unwrap();
     assert_eq!(orders["partitions"][1]["replicas"].as_array().unwrap().len(), 3, "{orders}");

@@ -14,6 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
+use super::addresses::Addresses;
 use super::port::Port;
 use super::sandbox::Sandbox;
 use super::{binary, os_error};
@@ -23,23 +24,9 @@ use crate::{BrokerId, Error, Result};
 const LOG_TAIL_LINES: usize = 20;
 
 #[derive(Debug)]
-pub(super) struct Ports {
-    kafka: Port,
-    http: Port,
-    pub(super) peer: Port,
-}
-
-impl Ports {
-    pub(super) fn reserve() -> Result<Self> {
-        let reserve = || Port::reserve().map_err(|error| os_error("bind a loopback port", error));
-        Ok(Self { kafka: reserve()?, http: reserve()?, peer: reserve()? })
-    }
-}
-
-#[derive(Debug)]
 pub(super) struct Broker {
     pub(super) id: BrokerId,
-    ports: Ports,
+    pub(super) addresses: Addresses,
     data_dir: PathBuf,
     /// Standard output of the latest process.
     output_file: PathBuf,
@@ -56,11 +43,12 @@ struct Process {
 
 #[derive(Debug)]
 enum State {
-    /// Not started yet, or killed on request.
+    /// Not started yet, or ended on request.
     Down,
     Running {
         child: Child,
         is_frozen: bool,
+        is_stopping: bool,
     },
     /// Exited without a request.
     Exited(ExitStatus),
@@ -70,21 +58,18 @@ impl Broker {
     /// Completes a `jangbu serve` command with this broker's flags, followed by `args`.
     pub(super) fn new(
         id: BrokerId,
-        mut ports: Ports,
+        mut addresses: Addresses,
         dir: &Path,
         mut command: Command,
         args: &[OsString],
     ) -> Self {
-        for port in [&mut ports.kafka, &mut ports.http, &mut ports.peer] {
-            port.make_bindable();
-        }
+        addresses.ports.iter_mut().for_each(Port::make_bindable);
         let data_dir = dir.join(format!("broker-{}", id.0));
-        command.args(["--json", "--node", &id.0.to_string()]);
-        command.args(["--listen", ports.kafka.address(), "--http", ports.http.address()]);
+        command.args(["--json", "--node", &id.0.to_string()]).args(&addresses.flags);
         command.arg("--data").arg(&data_dir).args(args);
         Self {
             id,
-            ports,
+            addresses,
             output_file: data_dir.with_extension("out"),
             log_file: data_dir.with_extension("log"),
             data_dir,
@@ -93,11 +78,11 @@ impl Broker {
     }
 
     pub(super) fn address(&self) -> &str {
-        self.ports.kafka.address()
+        &self.addresses.listeners[0].address
     }
 
     pub(super) fn http_address(&self) -> &str {
-        self.ports.http.address()
+        &self.addresses.http
     }
 
     pub(super) fn data_dir(&self) -> &Path {
@@ -126,7 +111,7 @@ impl Broker {
     }
 
     pub(super) fn is_listening(&self) -> bool {
-        TcpStream::connect(self.address()).is_ok()
+        TcpStream::connect(&self.addresses.direct).is_ok()
     }
 
     /// Starts a process, after killing the previous one.
@@ -141,7 +126,7 @@ impl Broker {
             let program = command.get_program().display();
             Error::Invalid(format!("cannot run {program}: {error}; {}", binary::ADVICE))
         })?;
-        process.state = State::Running { child, is_frozen: false };
+        process.state = State::Running { child, is_frozen: false, is_stopping: false };
         Ok(())
     }
 
@@ -152,22 +137,18 @@ impl Broker {
     /// Asks the process to shut down.
     pub(super) fn terminate(&self) -> Result<()> {
         self.thaw()?;
-        let State::Running { child, .. } = &self.process().state else { return Ok(()) };
+        let State::Running { child, is_stopping, .. } = &mut self.process().state else {
+            return Ok(());
+        };
+        *is_stopping = true;
         kill_process(Pid::from_child(child), Signal::TERM)
             .map_err(|error| os_error("signal a broker", error))
     }
 
     /// After [`Broker::terminate`]: whether the process has exited with code 0. Any other exit is an error.
     pub(super) fn has_shut_down(&self) -> Result<bool> {
-        let mut process = self.process();
-        if matches!(process.state, State::Exited(status) if status.success()) {
-            process.state = State::Down;
-        }
-        match process.state {
-            State::Down => Ok(true),
-            State::Running { .. } => Ok(false),
-            State::Exited(status) => Err(self.failure(&format!("exited ({status})"))),
-        }
+        let has_exited = self.process_id().is_none();
+        self.check().map(|()| has_exited)
     }
 
     pub(super) fn freeze(&self) -> Result<()> {
@@ -179,7 +160,7 @@ impl Broker {
     }
 
     fn set_frozen(&self, frozen: bool) -> Result<()> {
-        let State::Running { child, is_frozen } = &mut self.process().state else {
+        let State::Running { child, is_frozen, .. } = &mut self.process().state else {
             return Err(Error::Invalid(format!("broker {} is not running", self.id.0)));
         };
         let pid = Pid::from_child(child);
@@ -216,10 +197,11 @@ impl Broker {
     /// Locks the process, and reaps it if it has exited.
     fn process(&self) -> MutexGuard<'_, Process> {
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
-        if let State::Running { child, .. } = &mut process.state
+        if let State::Running { child, is_stopping, .. } = &mut process.state
             && let Ok(Some(status)) = child.try_wait()
         {
-            process.state = State::Exited(status);
+            let is_requested = *is_stopping && status.success();
+            process.state = if is_requested { State::Down } else { State::Exited(status) };
         }
         process
     }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, sleep_until};
 
-use super::broker::{Broker, Ports};
+use super::addresses::Requested;
+use super::broker::Broker;
 use super::sandbox::Sandbox;
 use super::{POLL_INTERVAL, TestCluster, binary, port};
 use crate::config::LONGEST;
@@ -78,8 +79,10 @@ impl TestClusterBuilder {
         self
     }
 
-    /// Adds arguments to every broker's `jangbu serve`. The cluster itself sets `--data`, `--http`, `--node`, `--cluster`,
-    /// `--json` and a plaintext `--listen`.
+    /// Adds arguments to every broker's `jangbu serve`. The cluster itself sets `--data`, `--node`, `--cluster` and `--json`.
+    ///
+    /// `--listen`, `--advertise`, `--http` and `--registry-listen` take up to one address per broker and listener, in the order
+    /// of the brokers. Further brokers get a free port. There is always a listener named `PLAINTEXT`.
     pub fn with_args(mut self, args: impl IntoIterator<Item = impl Into<OsString>>) -> Self {
         self.args.extend(args.into_iter().map(Into::into));
         self
@@ -106,8 +109,8 @@ impl TestClusterBuilder {
     /// Starts the brokers and waits until all of them serve clients. An error or cancellation leaves nothing behind.
     ///
     /// # Errors
-    /// - [`Error::Invalid`] if the number of brokers is out of range, the binary cannot be found or run, or a temporary file
-    ///   cannot be created.
+    /// - [`Error::Invalid`] if the number of brokers is out of range, an address is invalid or in use, the binary cannot be
+    ///   found or run, or a temporary file cannot be created.
     /// - [`Error::Unreachable`] with the end of a broker's log if it exits or is not ready in time.
     pub async fn start(self) -> Result<TestCluster> {
         if !(1..=BROKERS_MAX).contains(&self.brokers) {
@@ -150,16 +153,16 @@ impl TestClusterBuilder {
 
     /// Allocates the ports and directories, but starts no broker.
     fn prepare(&self, binary: &Path) -> Result<TestCluster> {
+        let (requested, args) = Requested::parse(&self.args, self.brokers)?;
         let sandbox = Sandbox::create()?;
-        let ports = (0..self.brokers).map(|_| Ports::reserve()).collect::<Result<Vec<_>>>()?;
-        let peers: Vec<_> =
-            (1..).zip(&ports).map(|(id, it)| format!("{id}@{}", it.peer.address())).collect();
-        let brokers = (1..).zip(ports).map(|(id, ports)| {
+        let all = (0..self.brokers).map(|at| requested.reserve(at)).collect::<Result<Vec<_>>>()?;
+        let peers: Vec<_> = (1..).zip(&all).map(|(id, it)| format!("{id}@{}", it.peer)).collect();
+        let brokers = (1..).zip(all).map(|(id, addresses)| {
             let mut command = self.command(binary);
             if self.brokers > 1 {
                 command.arg("--cluster").arg(peers.join(","));
             }
-            Broker::new(BrokerId(id), ports, sandbox.path(), command, &self.args)
+            Broker::new(BrokerId(id), addresses, sandbox.path(), command, &args)
         });
         Ok(TestCluster { brokers: brokers.collect(), sandbox, start_timeout: self.start_timeout })
     }

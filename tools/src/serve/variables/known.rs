@@ -22,7 +22,7 @@ const WITHOUT_FLAG: &str = "JANGBU_BINARY JANGBU_BOOTSTRAP_USER JANGBU_BROKERS J
 /// Patterns that are never suggested: the passwords of an exported cluster file, and the variables of the image, the build and the tests.
 const OTHERS: &str = "JANGBU_USER_*_PASSWORD JANGBU_AGEING_DAYS JANGBU_BENCH_* JANGBU_CLIENTS_DIR \
     JANGBU_IMAGE JANGBU_IMAGE_HTTP JANGBU_IMAGE_LISTEN JANGBU_NEXTEST JANGBU_RELEASED JANGBU_ROCKSDB \
-    JANGBU_*SEED JANGBU_*SEEDS \
+    JANGBU_RUN_* JANGBU_*SEED JANGBU_*SEEDS \
     JANGBU_SIM_FROM JANGBU_TEST_* JANGBU_TIER_SPENT_SECONDS JANGBU_URL JANGBU_WRITE_OPENAPI";
 
 /// Whether Kubernetes has set this variable for a Service, or Docker for a linked container.
