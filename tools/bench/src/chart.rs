@@ -8,14 +8,25 @@ use super::summary::{median, spread};
 
 /// Width and height, in pixels; a page may scale them.
 const SIZE: (u32, u32) = (900, 340);
+/// The sides that a chart can tell apart.
+pub(crate) const SIDES_MAX: usize = 8;
 /// One colour a side.
-const COLOURS: [RGBColor; 2] = [RGBColor(0x0b, 0x6e, 0x99), RGBColor(0xd9, 0x73, 0x0d)];
+const COLOURS: [RGBColor; SIDES_MAX] = [
+    RGBColor(0x0b, 0x6e, 0x99),
+    RGBColor(0xd9, 0x73, 0x0d),
+    RGBColor(0x00, 0x9e, 0x73),
+    RGBColor(0xcc, 0x79, 0xa7),
+    RGBColor(0x56, 0xb4, 0xe9),
+    RGBColor(0x69, 0x40, 0xa5),
+    RGBColor(0xb5, 0xa6, 0x00),
+    RGBColor(0x55, 0x55, 0x55),
+];
 
 /// Of what stands at the axes.
 const FONT: (&str, i32) = ("sans-serif", 17);
 
 /// Where bars begin, behind their names, and how long the longest is.
-const BARS: (f64, f64) = (240.0, 480.0);
+const BARS: (f64, f64) = (260.0, 480.0);
 /// From one bar to the next.
 const BAR_STEP: usize = 30;
 

@@ -10,58 +10,46 @@ use super::summary::Summary;
 
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:960px;margin:2em auto;padding:0 1em;color:#222}\
 table{border-collapse:collapse;margin:1em 0}td,th{border-bottom:1px solid #ddd;padding:.3em .8em;text-align:right}\
-td:first-child,th:first-child{text-align:left}svg{max-width:100%;height:auto;break-inside:avoid}h2,h2+p{break-after:avoid}\
+h1{overflow-wrap:anywhere}td:first-child,th:first-child{text-align:left}svg{max-width:100%;height:auto;break-inside:avoid}h2,h2+p{break-after:avoid}\
 @media print{body{margin:0}}";
-
-/// What a page shows.
-pub(crate) struct Page<'a> {
-    /// What was measured, of whom.
-    pub title: String,
-    /// The table's columns.
-    pub header: Vec<String>,
-    /// The table.
-    pub rows: Vec<Vec<String>>,
-    /// How the table and the charts are to be read.
-    pub how: &'a str,
-    /// Charts, each with its heading.
-    pub charts: Vec<(&'a str, String)>,
-    /// The load, an object.
-    pub load: &'a Value,
-}
 
 /// The page of a load on brokers.
 pub(crate) fn page(summary: &Summary, runs: &[Vec<Run>]) -> String {
     let what = summary.load["what"].as_str().unwrap_or("");
-    write(&Page {
-        title: format!("jangbu bench {what}: {}", summary.sides.join(" and ")),
-        header: summary.header(),
-        rows: summary.rows(),
-        how: "Values are medians over all runs, with the minimum and maximum in parentheses. Ratios compare consecutive \
+    let mut body = table(&summary.header(), &summary.rows());
+    body += &paragraph(
+        "Values are medians over all runs, with the minimum and maximum in parentheses. Ratios compare consecutive \
          runs. Latency is measured from each record's scheduled send time. Line charts show one line per run.",
-        charts: charts(summary, runs),
-        load: &summary.load,
-    })
+    );
+    body.extend(charts(summary, runs).into_iter().map(|(name, chart)| heading(name) + &chart));
+    body += &settings(&summary.load);
+    write(&format!("jangbu bench {what}: {}", summary.sides.join(" and ")), &body)
 }
 
-/// The page as HTML.
-pub(crate) fn write(told: &Page<'_>) -> String {
-    let title = text(&told.title);
-    let mut page = format!(
+/// A whole page around `body`, which is HTML.
+pub(crate) fn write(title: &str, body: &str) -> String {
+    let title = text(title);
+    format!(
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
-         <title>{title}</title><style>{STYLE}</style>\n<h1>{title}</h1>\n<p>{}</p>\n",
+         <title>{title}</title><style>{STYLE}</style>\n<h1>{title}</h1>\n<p>{}</p>\n{body}</html>\n",
         origin()
-    );
-    page += &table(&told.header, &told.rows);
-    page += &format!("<p>{}</p>\n", told.how);
-    for (heading, chart) in &told.charts {
-        page += &format!("<h2>{heading}</h2>\n{chart}\n");
-    }
-    page += "<h2>Workload</h2>\n";
-    let load = told.load.as_object().into_iter().flatten();
-    let rows = load.map(|(key, value)| vec![label(key), setting(value)]);
+    )
+}
+
+pub(crate) fn heading(given: &str) -> String {
+    format!("\n<h2>{}</h2>\n", text(given))
+}
+
+pub(crate) fn paragraph(given: &str) -> String {
+    format!("<p>{}</p>\n", text(given))
+}
+
+/// The section that lists a load, which is an object.
+pub(crate) fn settings(load: &Value) -> String {
+    let rows =
+        load.as_object().into_iter().flatten().map(|(key, it)| vec![label(key), setting(it)]);
     let rows: Vec<Vec<String>> = rows.filter(|row| !row[1].is_empty()).collect();
-    page += &table(&["setting".into(), "value".into()], &rows);
-    page + "</html>\n"
+    heading("Workload") + &table(&["setting".into(), "value".into()], &rows)
 }
 
 /// What a printed page would not tell otherwise: when it was measured, and on what.
@@ -140,7 +128,7 @@ fn percentile(nines: &f64) -> String {
     short(&(100.0 - 10_f64.powf(2.0 - nines)))
 }
 
-fn table(header: &[String], rows: &[Vec<String>]) -> String {
+pub(crate) fn table(header: &[String], rows: &[Vec<String>]) -> String {
     let row = |cells: &[String], tag: &str| {
         let cells = cells.iter().map(|cell| format!("<{tag}>{}</{tag}>", text(cell)));
         format!("<tr>{}</tr>\n", cells.collect::<String>())
@@ -150,7 +138,7 @@ fn table(header: &[String], rows: &[Vec<String>]) -> String {
 }
 
 /// What a user gave, as text of a page.
-fn text(given: &str) -> String {
+pub(crate) fn text(given: &str) -> String {
     given.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 

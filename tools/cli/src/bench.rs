@@ -72,12 +72,13 @@ Examples:
     /// Benchmark the storage engine and its disk in-process, without network or replication.
     #[command(after_help = "\
 Each run first measures the disk itself, and reports the engine as a share of that. Without --workload, it appends
-batches as a broker does and scans them three times.
+batches as a broker does and scans them three times. Several directories take turns, and the run says which disk is better.
 
 Examples:
   jangbu bench engine
   jangbu bench engine /mnt/disk --partitions 1000 --batch 64KiB --bytes 10GiB --rounds 5 --report engine.html
   jangbu bench engine /mnt/disk --workload append --batch 1KiB --rate 20000 --seconds 30
+  jangbu bench engine /mnt/a /mnt/b --workload append,replay --report disks.html
   jangbu bench engine --workload replay --json > before.json
   jangbu bench engine --workload replay --compare before.json")]
     Engine(EngineArgs),
@@ -248,12 +249,19 @@ pub enum EnginePayload {
 /// A load on the engine.
 #[derive(Debug, Args)]
 pub struct EngineArgs {
-    /// Directory on the disk to measure; a temporary subdirectory is created in it and deleted afterwards
+    /// Directories on the disks to measure and compare, at most 8; a temporary subdirectory is created in each and deleted
+    /// afterwards
     #[arg(default_value = ".", value_name = "DIR")]
-    pub dir: PathBuf,
-    /// What to measure
-    #[arg(long, value_enum, conflicts_with = "relaxed")]
-    pub workload: Option<Workload>,
+    pub dirs: Vec<PathBuf>,
+    /// What to measure; repeatable
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        value_name = "WORKLOAD,...",
+        conflicts_with = "relaxed"
+    )]
+    pub workload: Vec<Workload>,
     /// Number of partitions; batches are appended round-robin [default: 1000, or fewer to suit the workload]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub partitions: Option<u32>,

@@ -9,12 +9,10 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use jangbu_engine::platform::{self, DIRECT};
 use memmap2::MmapMut;
 use serde_json::{Value, json};
 
-use super::plan::Plan;
 use crate::latency::Latencies;
 use crate::summary::number;
 use crate::to_f64;
@@ -40,13 +38,17 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    pub(super) fn measure(dir: &Path, plan: &Plan<'_>) -> anyhow::Result<Self> {
+    /// `run_bytes` is what a round appends.
+    pub(super) fn measure(dir: &Path, run_bytes: u64) -> io::Result<Self> {
         let (path, volume) = (dir.join("baseline"), jangbu_engine::disk::volume(dir)?);
         let room = if volume.is_limited() { volume.free / 2 } else { u64::MAX };
-        let bytes = plan.nominal_bytes().clamp(FILE_BYTES.0, FILE_BYTES.1).min(room);
-        let measured =
-            measure(&path, bytes).and_then(|found| fs::remove_file(&path).map(|()| found));
-        measured.with_context(|| format!("cannot measure the disk of {}", plan.args.dir.display()))
+        let bytes = run_bytes.clamp(FILE_BYTES.0, FILE_BYTES.1).min(room);
+        measure(&path, bytes).and_then(|found| fs::remove_file(&path).map(|()| found))
+    }
+
+    /// The values of `Figure::OF_DISK`.
+    pub(super) fn figures(self) -> [f64; 4] {
+        [self.write_mb_per_s, self.read_mb_per_s, self.sync_p50_ms, self.sync_p99_ms]
     }
 
     pub(super) fn to_json(self) -> Value {
@@ -62,9 +64,7 @@ impl Baseline {
 
 impl fmt::Display for Baseline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [write, read, p50, p99] =
-            [self.write_mb_per_s, self.read_mb_per_s, self.sync_p50_ms, self.sync_p99_ms]
-                .map(number);
+        let [write, read, p50, p99] = self.figures().map(number);
         write!(
             f,
             "the disk writes {write} MB/s and reads {read} MB/s; a 4 KiB sync takes {p50} ms (p99 {p99} ms)"

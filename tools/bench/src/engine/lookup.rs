@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use jangbu_engine::embedded::{Append, LogOptions, NewRecord};
 
-use super::meter::{Meter, Pass};
+use super::meter::{Bound, Meter, Pass};
 use super::plan::{Limit, Plan};
 use super::store::{Bench, beside};
 use crate::values::next;
@@ -76,6 +76,6 @@ impl Table<'_> {
                 "a lookup has returned a stale record"
             );
         }
-        Ok(meter.operations(what))
+        Ok(meter.operations(what, Bound::Other))
     }
 }

@@ -21,7 +21,9 @@ const WINDOW: Duration = Duration::from_secs(1 << 30);
 pub(super) enum Bound {
     Writes,
     Reads,
-    /// None: it is served from memory, or by seeks.
+    /// None: it is served from memory, and says nothing about the disk.
+    Memory,
+    /// None: it seeks, or looks up keys.
     Other,
 }
 
@@ -176,9 +178,9 @@ impl Meter {
     }
 
     /// Ends a pass that is measured in operations.
-    pub(super) fn operations(self, what: &'static str) -> Pass {
+    pub(super) fn operations(self, what: &'static str, bound: Bound) -> Pass {
         let course = self.course(|interval| to_f64(interval.operations));
-        Pass { what, bound: Bound::Other, figures: self.latencies(), course }
+        Pass { what, bound, figures: self.latencies(), course }
     }
 
     fn course(&self, amount: fn(&Interval) -> f64) -> Course {

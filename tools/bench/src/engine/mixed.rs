@@ -70,7 +70,7 @@ fn follow(
         let record = reader.next().context("a synced record cannot be read")??;
         meter.done(due, bench.verify(log, offset, &record)?);
     }
-    meter.throughput("read at the tail", Bound::Other, false)
+    meter.throughput("read at the tail", Bound::Memory, false)
 }
 
 /// Reads the first `count` appends from the disk, again and again.

@@ -142,7 +142,7 @@ fn scan(
     ensure!(found == count, "appended {count} batches, but read {found}");
     let pass = meter.throughput(
         what,
-        if what == SCAN_WARM { Bound::Other } else { Bound::Reads },
+        if what == SCAN_WARM { Bound::Memory } else { Bound::Reads },
         true,
     )?;
     engine.close()?;

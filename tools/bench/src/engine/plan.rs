@@ -31,6 +31,7 @@ const KEYED_VALUE_BYTES: usize = 128;
 
 pub(super) struct Plan<'a> {
     pub args: &'a EngineArgs,
+    pub workload: Option<Workload>,
     pub limit: Limit,
     pub logs: u64,
     pub concurrency: usize,
@@ -71,21 +72,43 @@ fn name(value: &impl ValueEnum) -> Option<String> {
 }
 
 impl<'a> Plan<'a> {
-    pub(super) fn of(args: &'a EngineArgs, stopped: Arc<AtomicBool>) -> anyhow::Result<Self> {
-        let (value_bytes, records) = match args.workload {
+    /// One for each workload, or one without a workload.
+    pub(super) fn all(
+        args: &'a EngineArgs,
+        stopped: &Arc<AtomicBool>,
+    ) -> anyhow::Result<Vec<Self>> {
+        let (named, mut plans) = (args.workload.iter().copied().map(Some), Vec::<Self>::new());
+        for workload in named.chain(args.workload.is_empty().then_some(None)) {
+            if plans.iter().all(|plan| plan.workload != workload) {
+                plans.push(Self::of(args, workload, &plans, Arc::clone(stopped))?);
+            }
+        }
+        Ok(plans)
+    }
+
+    /// Shares its values, which can take 256 MiB, with one of the `others`.
+    fn of(
+        args: &'a EngineArgs,
+        workload: Option<Workload>,
+        others: &[Self],
+        stopped: Arc<AtomicBool>,
+    ) -> anyhow::Result<Self> {
+        let (value_bytes, records) = match workload {
             None => (args.batch - HEADER_BYTES, 1),
             Some(Workload::Lookup) => (KEYED_VALUE_BYTES, args.batch / KEYED_VALUE_BYTES),
             Some(_) => (args.batch, 1),
         };
-        let values = match (&args.input, args.payload) {
-            (Some(file), _) => Values::from_file(file, value_bytes)?,
-            (None, EnginePayload::Random) => Values::new(PayloadKind::Random, value_bytes),
-            (None, EnginePayload::Json) => Values::new(PayloadKind::Json, value_bytes),
+        let shared = others.iter().find(|other| other.values.size() == value_bytes);
+        let values = match (shared, &args.input, args.payload) {
+            (Some(other), ..) => other.values.clone(),
+            (None, Some(file), _) => Values::from_file(file, value_bytes)?,
+            (None, None, EnginePayload::Random) => Values::new(PayloadKind::Random, value_bytes),
+            (None, None, EnginePayload::Json) => Values::new(PayloadKind::Json, value_bytes),
         };
         let bytes =
             args.bytes.map(|bytes| bytes as u64).or(args.seconds.is_none().then_some(BYTES));
         let appends = bytes.map(|bytes| (bytes / args.batch as u64).max(1));
-        let logs = match (args.partitions, args.workload) {
+        let logs = match (args.partitions, workload) {
             (Some(given), _) => given.into(),
             (None, None) => PARTITIONS.into(),
             (None, Some(Workload::Lookup)) => 1,
@@ -104,7 +127,16 @@ impl<'a> Plan<'a> {
             "--concurrency times --batch exceeds 1 GiB of memory; lower one of them"
         );
         let limit = Limit { appends, time: args.seconds.map(Duration::from_secs) };
-        Ok(Self { args, limit, logs, concurrency, values, records: records as u64, stopped })
+        Ok(Self {
+            args,
+            workload,
+            limit,
+            logs,
+            concurrency,
+            values,
+            records: records as u64,
+            stopped,
+        })
     }
 
     /// Ends the round, and with it the directory, when the process was asked to stop.
@@ -127,13 +159,13 @@ impl<'a> Plan<'a> {
         let by_time = self.limit.time.map(|time| (rate.unwrap_or(0.0) * time.as_secs_f64()) as u64);
         let by_bytes = self.limit.appends.map(|_| self.nominal_bytes());
         let mut stored = by_time.into_iter().chain(by_bytes).min().unwrap_or(0);
-        if self.args.workload == Some(Workload::Retention) {
+        if self.workload == Some(Workload::Retention) {
             stored = stored.min(self.nominal_bytes());
         }
         let sizing = Sizing { engine: Options::default(), reserve: Some(0) };
         let buffers = sizing.options(volume.total).memtables_bytes_max as u64;
         // The journal; and for the embedded store also its ballast and its reserve.
-        let overhead = match self.args.workload {
+        let overhead = match self.workload {
             None => stored.min(buffers),
             Some(_) => 2 * stored.min(buffers) + sizing.reserve_bytes(volume.total),
         };
@@ -142,7 +174,7 @@ impl<'a> Plan<'a> {
             !volume.is_limited() || needed <= volume.free,
             "this run could fill the disk: it needs about {}, and {} has {} free; lower --bytes or --seconds",
             human_bytes(needed),
-            self.args.dir.display(),
+            dir.display(),
             human_bytes(volume.free)
         );
         Ok(())
@@ -151,12 +183,12 @@ impl<'a> Plan<'a> {
     pub(super) fn to_json(&self) -> Value {
         let args = self.args;
         json!({
-            "workload": args.workload.as_ref().and_then(name),
+            "workload": self.workload.as_ref().and_then(name),
             "partitions": self.logs,
             "batch_bytes": args.batch,
             "bytes": args.bytes.map(|bytes| bytes as u64).or(self.limit.appends.map(|_| BYTES)),
             "seconds": args.seconds,
-            "concurrency": args.workload.map(|_| self.concurrency),
+            "concurrency": self.workload.map(|_| self.concurrency),
             "rate": args.rate,
             "payload": args.input.as_ref().map(|file| file.display().to_string()).or(name(&args.payload)),
             "relaxed": args.relaxed,

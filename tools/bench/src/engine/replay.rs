@@ -30,15 +30,15 @@ pub(super) fn run(plan: &Plan<'_>, dir: &Path) -> anyhow::Result<Vec<Pass>> {
     passes.push(scan(&bench, count, "scan, cold", Bound::Reads)?);
     for (what, by) in [("seek by offset, cold", By::Offset), ("seek by time, cold", By::Time)] {
         bench = bench.cold(dir)?;
-        passes.push(seek(&bench, count, what, by)?);
+        passes.push(seek(&bench, count, what, by, Bound::Other)?);
     }
     bench.store.close()?;
     // Direct reads would bypass the page cache.
     bench = Bench::open_with(plan, dir, LogOptions::new(), false)?;
-    scan(&bench, count, "warming up", Bound::Other)?;
-    passes.push(scan(&bench, count, "scan, warm", Bound::Other)?);
-    passes.push(seek(&bench, count, "seek by offset, warm", By::Offset)?);
-    passes.push(seek(&bench, count, "seek by time, warm", By::Time)?);
+    scan(&bench, count, "warming up", Bound::Memory)?;
+    passes.push(scan(&bench, count, "scan, warm", Bound::Memory)?);
+    passes.push(seek(&bench, count, "seek by offset, warm", By::Offset, Bound::Memory)?);
+    passes.push(seek(&bench, count, "seek by time, warm", By::Time, Bound::Memory)?);
     bench.store.close()?;
     Ok(passes)
 }
@@ -53,7 +53,13 @@ fn scan(bench: &Bench<'_>, count: u64, what: &'static str, bound: Bound) -> anyh
 }
 
 /// Finds and reads single records at random places.
-fn seek(bench: &Bench<'_>, count: u64, what: &'static str, by: By) -> anyhow::Result<Pass> {
+fn seek(
+    bench: &Bench<'_>,
+    count: u64,
+    what: &'static str,
+    by: By,
+    bound: Bound,
+) -> anyhow::Result<Pass> {
     let (mut meter, mut state) = (Meter::start()?, 1);
     for _ in 0..(count / RECORDS_PER_SEEK).clamp(1, SEEKS_MAX) {
         bench.plan.go_on()?;
@@ -66,5 +72,5 @@ fn seek(bench: &Bench<'_>, count: u64, what: &'static str, by: By) -> anyhow::Re
         let record = bench.logs[log].read(from).next().context("a seek has found no record")??;
         meter.done(due, bench.verify(log, offset, &record)?);
     }
-    Ok(meter.operations(what))
+    Ok(meter.operations(what, bound))
 }

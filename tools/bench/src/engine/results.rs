@@ -1,11 +1,10 @@
-//! The figures of all rounds, as a table and as JSON.
+//! The figures of all rounds of one workload on one disk.
 
 use serde_json::{Map, Value};
 
 use super::baseline::Baseline;
 use super::meter::{Bound, Course, Pass};
-use super::passes::label;
-use crate::summary::{number, spread, spread_of};
+use crate::summary::number;
 
 /// Something that a pass measures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl Figure {
     pub(super) const LOST: Self = Self::count("lost", "records lost");
 
     /// Those of the baseline.
-    const OF_DISK: [Self; 4] = [
+    pub(super) const OF_DISK: [Self; 4] = [
         Self::new("write_mb_per_s", "writes, MB/s"),
         Self::new("read_mb_per_s", "reads, MB/s"),
         Self::new("sync_p50_ms", "sync p50 ms"),
@@ -54,6 +53,11 @@ impl Figure {
         Self { key, label, is_count: true }
     }
 
+    /// Whether it is a duration, so that less is better.
+    pub(super) fn is_time(self) -> bool {
+        self.key.ends_with("_ms")
+    }
+
     pub(super) fn format(self, value: f64) -> String {
         if self.is_count { format!("{value:.0}") } else { number(value) }
     }
@@ -62,6 +66,7 @@ impl Figure {
 /// The same pass of all rounds.
 pub(super) struct Passes {
     pub what: &'static str,
+    bound: Bound,
     figures: Vec<(Figure, Vec<f64>)>,
     pub courses: Vec<Course>,
 }
@@ -70,10 +75,29 @@ impl Passes {
     pub(super) fn values(&self, figure: Figure) -> &[f64] {
         self.figures.iter().find(|(known, _)| *known == figure).map_or(&[], |(_, values)| values)
     }
+
+    pub(super) fn has(&self, figure: Figure) -> bool {
+        !self.values(figure).is_empty()
+    }
+
+    pub(super) fn figures(&self) -> impl Iterator<Item = Figure> {
+        self.figures.iter().map(|(figure, _)| *figure)
+    }
+
+    /// The figure by which disks are compared. If appends are paced, every disk that keeps up has the same rate.
+    pub(super) fn deciding(&self, is_paced: bool) -> Option<Figure> {
+        match self.bound {
+            Bound::Memory => None,
+            Bound::Writes if is_paced => Some(Figure::P50_MS),
+            _ => [Figure::START_MS, Figure::MB_PER_S, Figure::OPS_PER_S]
+                .into_iter()
+                .find(|figure| self.has(*figure)),
+        }
+    }
 }
 
 pub(super) struct Results {
-    pub baseline: Baseline,
+    baseline: Baseline,
     pub all: Vec<Passes>,
 }
 
@@ -84,8 +108,12 @@ impl Results {
 
     pub(super) fn add(&mut self, mut pass: Pass) {
         let Baseline { write_mb_per_s, read_mb_per_s, sync_p50_ms, .. } = self.baseline;
-        let disk = if pass.bound == Bound::Writes { write_mb_per_s } else { read_mb_per_s };
-        if let Some(rate) = pass.get(Figure::MB_PER_S).filter(|_| pass.bound != Bound::Other) {
+        let disk = match pass.bound {
+            Bound::Writes => Some(write_mb_per_s),
+            Bound::Reads => Some(read_mb_per_s),
+            Bound::Memory | Bound::Other => None,
+        };
+        if let Some((rate, disk)) = pass.get(Figure::MB_PER_S).zip(disk) {
             pass.figures.insert(1, (Figure::PERCENT_OF_DISK, 100.0 * rate / disk));
         }
         if let Some(p50) =
@@ -94,7 +122,8 @@ impl Results {
             pass = pass.with(Figure::P50_IN_SYNCS, p50 / sync_p50_ms);
         }
         let at = self.all.iter().position(|known| known.what == pass.what).unwrap_or_else(|| {
-            self.all.push(Passes { what: pass.what, figures: Vec::new(), courses: Vec::new() });
+            let Pass { what, bound, .. } = pass;
+            self.all.push(Passes { what, bound, figures: Vec::new(), courses: Vec::new() });
             self.all.len() - 1
         });
         let passes = &mut self.all[at];
@@ -107,10 +136,13 @@ impl Results {
         }
     }
 
+    pub(super) fn pass(&self, what: &str) -> Option<&Passes> {
+        self.all.iter().find(|passes| passes.what == what)
+    }
+
     /// The figure of this run that has this JSON field.
     pub(super) fn figure(&self, key: &str) -> Option<Figure> {
-        let measured =
-            self.all.iter().flat_map(|passes| &passes.figures).map(|(figure, _)| *figure);
+        let measured = self.all.iter().flat_map(Passes::figures);
         measured.chain(Figure::OF_DISK).find(|figure| figure.key == key)
     }
 
@@ -118,7 +150,7 @@ impl Results {
     pub(super) fn to_json(&self) -> Value {
         let object = |passes: &Passes| {
             let mut fields = Map::from_iter([("what".to_owned(), passes.what.into())]);
-            if !passes.values(Figure::CPU_S_PER_GB).is_empty() {
+            if passes.has(Figure::CPU_S_PER_GB) {
                 // It stays empty if the kernel does not count writes.
                 fields.insert(Figure::WRITTEN_PER_BYTE.key.to_owned(), Value::Array(Vec::new()));
             }
@@ -131,35 +163,5 @@ impl Results {
             Value::Object(fields)
         };
         self.all.iter().map(object).collect()
-    }
-
-    /// The header and the rows: one for each pass, or one for each figure if the passes are a workload's.
-    pub(super) fn table(&self, is_workload: bool) -> (Vec<&'static str>, Vec<Vec<String>>) {
-        if is_workload {
-            let rows = self.all.iter().flat_map(|passes| {
-                let names = std::iter::once(passes.what).chain(std::iter::repeat(""));
-                let figures = names.zip(&passes.figures);
-                figures.map(|(name, (figure, values))| {
-                    vec![
-                        name.to_owned(),
-                        figure.label.to_owned(),
-                        spread_of(values, |value| figure.format(value)),
-                    ]
-                })
-            });
-            return (vec!["pass", "figure", "median (range)"], rows.collect());
-        }
-        let columns = [
-            Figure::MB_PER_S,
-            Figure::CPU_S_PER_GB,
-            Figure::WRITTEN_PER_BYTE,
-            Figure::PERCENT_OF_DISK,
-        ];
-        let row = |passes: &Passes| {
-            let cells = columns.map(|figure| spread(passes.values(figure)));
-            std::iter::once(label(passes.what).to_owned()).chain(cells).collect()
-        };
-        let header = std::iter::once("median (range)").chain(columns.map(|figure| figure.label));
-        (header.collect(), self.all.iter().map(row).collect())
     }
 }
