@@ -8,6 +8,7 @@ pub mod cert;
 mod certificates;
 mod files;
 pub mod issue;
+mod newcomer;
 mod nodes;
 
 use std::borrow::Cow;
@@ -89,7 +90,7 @@ fn write(dir: &Path, file: &File) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The commands that start a node.
+/// The commands that start a node whose files were written to `dir`.
 fn start_steps(dir: &Path, node: &Node) -> String {
     let (written, name, host) = (dir.join(node.name()), node.name(), &node.host);
     let (from, to) = (quoted(&written), quoted(&node.dir));

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
 
+use crate::init::absolute;
+
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -27,21 +29,45 @@ Examples:
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
         host: Vec<String>,
     },
-    /// Write the key, certificate and peer secret of a new node.
+    /// Write the config, key, certificate and peer secret of a new node.
     #[command(after_help = "\
+The config has the settings of the node with the lowest id in DIR, and joins its cluster.
+
 Examples:
   jangbu cert add prod --host d.example
-  jangbu cert add prod --node 7 --host g.example,192.0.2.7")]
-    Add {
-        #[command(flatten)]
-        issue: IssueArgs,
-        /// Id of the node [default: one more than the highest in DIR]
-        #[arg(long, value_name = "ID")]
-        node: Option<u32>,
-        /// Host names or IP addresses at which clients reach it
-        #[arg(long, value_name = "HOST,...", value_delimiter = ',', required = true)]
-        host: Vec<String>,
-    },
+  jangbu cert add demo --host localhost
+  jangbu cert add prod --node 7 --host g.example,192.0.2.7 --data /mnt/disk/jangbu")]
+    Add(AddArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct AddArgs {
+    #[command(flatten)]
+    pub issue: IssueArgs,
+    /// Id of the node [default: one more than the highest in DIR]
+    #[arg(long, value_name = "ID", value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
+    pub node: Option<u32>,
+    /// Host names or IP addresses at which clients reach it; it advertises the first
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', required = true)]
+    pub host: Vec<String>,
+    /// Kafka port [default: that of the other nodes, raised in steps of 10 past those on the same host]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
+    pub port: Option<u16>,
+    /// HTTP port, like --port
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
+    pub http_port: Option<u16>,
+    /// Port for other nodes, like --port
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
+    pub peer_port: Option<u16>,
+    /// Absolute path to which you will copy the node's directory on its host [default: as for the other nodes]
+    #[arg(long, value_name = "PATH", value_parser = absolute)]
+    pub node_dir: Option<PathBuf>,
+    /// Absolute path of its data directory [default: as for the other nodes]
+    #[arg(long, value_name = "PATH", value_parser = absolute)]
+    pub data: Option<PathBuf>,
+    /// Its rack or zone; required if the other nodes have one
+    #[arg(long, value_name = "NAME")]
+    pub rack: Option<String>,
 }
 
 #[derive(Debug, Args)]

@@ -29,8 +29,8 @@ pub struct InitArgs {
     /// HTTP port, like --port
     #[arg(long, value_name = "PORT,...", value_delimiter = ',', default_value = "9600", value_parser = value_parser!(u16).range(1..))]
     pub http_port: Vec<u16>,
-    /// Port for other nodes, like --port
-    #[arg(long, value_name = "PORT,...", value_delimiter = ',', default_value = "9093", value_parser = value_parser!(u16).range(1..))]
+    /// Port for other nodes, like --port [default: 9093; none for a single node, until `jangbu cert add`]
+    #[arg(long, value_name = "PORT,...", value_delimiter = ',', value_parser = value_parser!(u16).range(1..))]
     pub peer_port: Vec<u16>,
     /// Absolute path to which you will copy each node's directory on its host [default: DIR/node-ID]
     #[arg(long, value_name = "PATH", value_parser = absolute)]
@@ -46,7 +46,7 @@ pub struct InitArgs {
     pub days: u16,
 }
 
-fn absolute(text: &str) -> Result<PathBuf, &'static str> {
+pub(crate) fn absolute(text: &str) -> Result<PathBuf, &'static str> {
     Some(PathBuf::from(text)).filter(|path| path.is_absolute()).ok_or("must be an absolute path")
 }
 

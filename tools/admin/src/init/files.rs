@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow};
 use jangbu_cli::InitArgs;
 
 use super::certificates::Authority;
-use super::nodes::Node;
+use super::nodes::{Node, has_peer_port};
 
 pub(super) const CA: &str = "ca.pem";
 pub(super) const CA_KEY: &str = "ca.key";
@@ -83,14 +83,21 @@ fn brokers(nodes: &[Node]) -> String {
     list(nodes, |node| node.address(node.kafka_port))
 }
 
-fn utf8(path: &Path) -> anyhow::Result<&str> {
+pub(super) fn utf8(path: &Path) -> anyhow::Result<&str> {
     path.to_str().with_context(|| format!("{} is not valid UTF-8", path.display()))
+}
+
+/// The settings with which a single node accepts others.
+pub(super) fn peer_lines(node: &Node) -> String {
+    let (bound, address) = (node.bound(node.peer_port), node.address(node.peer_port));
+    format!("peer_listen = \"{bound}\"\npeer_advertise = \"{address}\"\n")
 }
 
 fn node_config(args: &InitArgs, node: &Node, nodes: &[Node]) -> anyhow::Result<String> {
     let value = |path: &Path| utf8(path).map(toml::Value::from);
     let file = |name: &str| value(&node.dir.join(name));
     let cluster = match nodes {
+        [_] if has_peer_port(args) => peer_lines(node),
         [_] => String::new(),
         _ => format!(
             "cluster = \"{}\"\npeer_listen = \"{}\"\n",

@@ -9,8 +9,9 @@ use jangbu_cli::InitArgs;
 use jangbu_terminal::explain::BadUsage;
 
 const NODES_MAX: usize = 100;
+const PEER_PORT: u16 = 9093;
 /// The distance between the ports of nodes that share a host.
-const PORT_STEP: usize = 10;
+pub(super) const PORT_STEP: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct Node {
@@ -63,11 +64,16 @@ impl Node {
     }
 }
 
-fn loopback(host: &str) -> Option<IpAddr> {
+pub(super) fn loopback(host: &str) -> Option<IpAddr> {
     match host {
         "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
         _ => host.parse().ok().filter(IpAddr::is_loopback),
     }
+}
+
+/// A single node opens that port only on request.
+pub(super) fn has_peer_port(args: &InitArgs) -> bool {
+    args.nodes.len() > 1 || !args.peer_port.is_empty()
 }
 
 /// The nodes that `args` describe, with ids from 1.
@@ -97,11 +103,15 @@ pub(super) fn plan(args: &InitArgs, dir: &Path) -> anyhow::Result<Vec<Node>> {
             host,
             kafka_port: pick(&args.port)?,
             http_port: pick(&args.http_port)?,
-            peer_port: pick(&args.peer_port)?,
+            peer_port: pick(if args.peer_port.is_empty() {
+                &[PEER_PORT]
+            } else {
+                &args.peer_port
+            })?,
             dir: PathBuf::new(),
         };
         node.dir = args.node_dir.clone().unwrap_or_else(|| dir.join(node.name()));
-        let peer_port = (count > 1).then_some(node.peer_port);
+        let peer_port = has_peer_port(args).then_some(node.peer_port);
         for port in [node.kafka_port, node.http_port].into_iter().chain(peer_port) {
             if !taken.insert((node.bound(port), (!is_local).then(|| node.host.clone()))) {
                 return Err(BadUsage(
