@@ -30,10 +30,11 @@ does not match stops the command with exit code 4, after all earlier rows are wr
 
 Rows that have `value` and `headers`, and otherwise only fields that `jangbu consume` exports (topic, partition, offset,
 timestamp, key), are imported as the original records, like the output of `kcat -J`.
-With --key they are treated as ordinary rows.
+So is the JSON that Redpanda Console, AKHQ, Kafka UI, Kafdrop and sink connectors save. Other rows that have a partition and
+an offset beside a key and a value are refused until --rows says what they are. With --key, all rows are values.
 
 A directory or zip archive is read recursively in name order (part-9 before part-10), and each file's extension selects its
-format. Subdirectories named like year=2026 add a column to their rows.
+format. Subdirectories named like year=2026 add a column to their rows, except in a sink connector's files.
 
 --keep-partitions creates a missing topic with the partitions of the export, and checks that an existing one has enough.
 
@@ -69,6 +70,7 @@ Examples:
   jangbu consume flights --from-beginning --to flights.jsonl; jangbu produce copy flights.jsonl --keep-partitions
   echo '{\"key\":\"ada\",\"value\":\"hi\",\"headers\":{\"trace\":\"7\"}}' | jangbu produce greetings --format json
   kcat -C -b old:9092 -t flights -J -e | jangbu produce flights --format json --keep-partitions
+  jangbu produce orders saved-messages.csv --rows records
   echo hello | jangbu produce greetings -H trace=7 -H lang=en
   printf 'en:hello\\nde:hallo\\n' | jangbu produce greetings -K : -p 0
   printf 'de:\\n' | jangbu produce greetings - --key-separator : --tombstones";
@@ -89,6 +91,9 @@ pub struct ProduceArgs {
     /// --schema), otherwise lines]
     #[arg(long, value_enum)]
     pub format: Option<InputFormat>,
+    /// What each row is (csv, workbook, json and parquet) [default: by its fields]
+    #[arg(long, value_enum, conflicts_with_all = ["key", "key_separator", "key_delimiter"])]
+    pub rows: Option<Rows>,
     /// Column to use as the record key (csv, workbook, json and parquet)
     #[arg(long, value_name = "COLUMN", conflicts_with = "key_separator")]
     pub key: Option<String>,
@@ -171,6 +176,7 @@ impl ProduceArgs {
     pub fn reader_flags(&self) -> Flags {
         Flags {
             format: self.format.map(Into::into),
+            rows: self.rows.map(Into::into),
             key: self.key.clone(),
             key_separator: self.key_separator.clone().or_else(|| self.key_delimiter.clone()),
             tombstones: self.tombstones,
@@ -246,6 +252,24 @@ impl From<InputFormat> for read::InputFormat {
             InputFormat::Parquet => Self::Parquet,
             InputFormat::Workbook => Self::Workbook,
             InputFormat::Xml => Self::Xml,
+        }
+    }
+}
+
+/// What the rows of the input are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Rows {
+    /// Each describes a record: its key, value, headers, timestamp and partition are loaded, and other fields ignored.
+    Records,
+    /// Each is sent whole, as the value of a record.
+    Values,
+}
+
+impl From<Rows> for read::Rows {
+    fn from(rows: Rows) -> Self {
+        match rows {
+            Rows::Records => Self::Records,
+            Rows::Values => Self::Values,
         }
     }
 }

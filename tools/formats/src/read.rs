@@ -10,6 +10,7 @@ mod command;
 mod csv_rows;
 mod decode;
 mod detect;
+mod dumps;
 pub mod encode;
 pub mod files;
 mod flags;
@@ -21,11 +22,12 @@ pub mod open;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod records;
+mod sink;
 mod source;
 #[cfg(feature = "spreadsheets")]
 mod workbook;
 
 pub use command::Command;
-pub use flags::{Flags, InputEncoding, InputFormat};
+pub use flags::{Flags, InputEncoding, InputFormat, Rows};
 pub use json::compact_json;
 pub(crate) use records::from_base64;

@@ -108,9 +108,8 @@ fn fill(
             row.record.value = None;
         }
         row.record.headers.extend_from_slice(&args.headers);
-        if !args.keep_partitions {
-            row.partition = args.partition;
-        }
+        row.partition =
+            if args.keep_partitions { row.partition.or(options.partition) } else { args.partition };
         rows.push(row);
         if rows.len() >= at_once || bytes >= BYTES || !reader.is_at_hand() {
             return Ok(true);

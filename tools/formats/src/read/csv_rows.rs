@@ -23,6 +23,7 @@ use bytes::Bytes;
 use jangbu_client::Record;
 use jangbu_terminal::explain::BadUsage;
 
+use super::dumps::{self, Layout};
 use super::encode::{Encoder, Step, Unencoded, encoded};
 use super::input::{Bad, Options, Reader, Row, Text, encoding_hint, looks_binary};
 use super::records;
@@ -87,8 +88,8 @@ struct CsvRows<R> {
     /// Scratch space for the object, so that each value is allocated once, at its size.
     object: Vec<u8>,
     key: Key,
-    /// Whether the rows are exported records.
-    are_records: bool,
+    /// Set if the rows are exported records.
+    records: Option<Layout>,
     /// The line of the latest row, if that row looks like a sum.
     total_line: Option<u64>,
     options: Options,
@@ -110,9 +111,7 @@ impl<R: BufRead> CsvRows<R> {
         }
         let frame = Frame::new(&mut columns, &cells, start.index, start.dialect, options);
         let key = find_key(&columns, options)?;
-        let are_records = options.key().is_none()
-            && records::are_in(&columns)
-            && options.encoder.as_deref().is_none_or(Encoder::takes_exports);
+        let records = dumps::table(&columns, options)?;
         Ok(Self {
             from,
             source,
@@ -123,7 +122,7 @@ impl<R: BufRead> CsvRows<R> {
             frame,
             object: Vec::new(),
             key,
-            are_records,
+            records,
             total_line: None,
             options: options.clone(),
         })
@@ -142,7 +141,7 @@ impl<R: BufRead> CsvRows<R> {
         self.object.clear();
         for (index, cell) in text.iter().enumerate() {
             match self.prefixes.get(index).filter(|prefix| !prefix.is_empty()) {
-                Some(_) if self.are_records => {}
+                Some(_) if self.records.is_some() => {}
                 Some(prefix) => {
                     self.object.extend_from_slice(prefix);
                     push_json(&mut self.object, value(index).as_deref());
@@ -152,10 +151,9 @@ impl<R: BufRead> CsvRows<R> {
                 None => return Err(nameless(index)),
             }
         }
-        if self.are_records {
+        if let Some(layout) = &self.records {
             return records::row(line, |name| {
-                let index = self.columns.iter().position(|column| column == name);
-                index.map_or(Ok(None), |index| bytes(text.get(index)))
+                layout.place(name).map_or(Ok(None), |index| bytes(text.get(index)))
             });
         }
         self.object.extend_from_slice(&self.suffix);
@@ -175,7 +173,7 @@ impl<R: BufRead> CsvRows<R> {
 
 impl<R: BufRead> Unencoded for CsvRows<R> {
     fn step(&self) -> Step {
-        if self.are_records { Encoder::exported } else { Encoder::csv }
+        if self.records.is_some() { Encoder::exported } else { Encoder::csv }
     }
 }
 
@@ -201,7 +199,7 @@ impl<R: BufRead> Reader for CsvRows<R> {
     }
 
     fn has_records(&self) -> bool {
-        self.are_records
+        self.records.is_some()
     }
 }
 

@@ -6,9 +6,10 @@ use anyhow::bail;
 use jangbu_terminal::explain::BadUsage;
 use jangbu_wire::text::UTF_8;
 
+use super::dumps::Intent;
 use super::input::Options;
 use super::json;
-use crate::read::{Flags, InputEncoding, InputFormat};
+use crate::read::{Flags, InputEncoding, InputFormat, Rows};
 
 /// What the first bytes of an input show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +91,7 @@ fn plain_format(options: &Options) -> InputFormat {
         InputFormat::Lines
     } else if args.delimiter.is_some() || !args.columns.is_empty() || args.has_header {
         InputFormat::Csv
-    } else if options.has_value_schema() && !is_xml && !args.tombstones {
+    } else if args.rows.is_some() || options.has_value_schema() && !is_xml && !args.tombstones {
         InputFormat::Json
     } else {
         InputFormat::Lines
@@ -130,7 +131,7 @@ pub(super) fn of_lines(head: &[u8], options: &Options) -> InputFormat {
     if args.keep_partitions && may_begin_export(line.trim_ascii_end()) {
         return InputFormat::Json;
     }
-    if options.encoder.is_none() && json::is_exported(&line) {
+    if options.encoder.is_none() && json::is_exported(&line, Intent::default()) {
         options.warn(
             "its lines look like exported records, and are sent as text; add --format json to load the \
              records, or --format lines to keep the text",
@@ -171,6 +172,9 @@ pub(super) fn check_flags(format: InputFormat, args: &Flags) -> anyhow::Result<(
         bail!(BadUsage(
             "--key applies only to csv, workbook, json and parquet; for lines use --key-separator, or add --format"
         ));
+    }
+    if args.rows == Some(Rows::Records) && matches!(format, InputFormat::Lines | InputFormat::Xml) {
+        bail!(BadUsage("--rows records applies only to csv, workbook, json and parquet"));
     }
     if args.key_separator.as_deref() == Some("") {
         bail!(BadUsage("--key-separator must not be empty"));

@@ -14,6 +14,7 @@ use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
 use jangbu_terminal::explain::BadUsage;
 use serde_json::{Map, Value};
 
+use super::dumps::Intent;
 use super::input::Row;
 use super::{json, records};
 use crate::read::Flags;
@@ -143,15 +144,21 @@ impl Encoder {
     }
 
     /// Refuses a line of the JSON format that is not one JSON value. Returns its row, and how that is encoded.
-    pub(super) fn json_line(&self, text: Vec<u8>, line: u64) -> Result<(Row, Step), String> {
+    pub(super) fn json_line(
+        &self,
+        text: Vec<u8>,
+        line: u64,
+        intent: Intent,
+    ) -> Result<(Row, Step), String> {
         let key = self.key_column.as_deref();
         let is_object = text.trim_ascii_start().starts_with(b"{");
-        if key.is_none() && self.value.is_some() && !(is_object && self.takes_exports()) {
+        let may_be_export = is_object && (self.takes_exports() || intent.rows.is_some());
+        if key.is_none() && self.value.is_some() && !may_be_export {
             // Only encoding it checks its syntax.
             let record = jangbu_client::Record::new(None::<Bytes>, text);
             return Ok((self.document(Row { record, partition: None, line })?, Self::FINISHED));
         }
-        let (row, is_export) = json::parsed(text, key, line)?;
+        let (row, is_export) = json::parsed(text, key, line, intent)?;
         let step: Step = if is_export { Self::exported } else { Self::document };
         Ok((row, step))
     }

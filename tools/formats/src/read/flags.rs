@@ -10,6 +10,8 @@ use jangbu_wire::text::Encoding;
 pub struct Flags {
     /// The format; `None` to detect it.
     pub format: Option<InputFormat>,
+    /// What the rows are; `None` to tell from their fields.
+    pub rows: Option<Rows>,
     /// The column that is the key.
     pub key: Option<String>,
     /// What separates key and value in a line.
@@ -59,6 +61,15 @@ pub enum InputFormat {
     Workbook,
     /// One XML document.
     Xml,
+}
+
+/// What the rows of a structured input are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rows {
+    /// Each describes a record, with its key, value and headers.
+    Records,
+    /// Each is the value of a record.
+    Values,
 }
 
 /// The character encoding of the input of `produce`.
@@ -116,6 +127,8 @@ impl Flags {
                         other => panic!("tests do not know the format {other}"),
                     });
                 }
+                "--rows" if value() == "records" => flags.rows = Some(Rows::Records),
+                "--rows" => flags.rows = Some(Rows::Values),
                 "--key" => flags.key = Some(value()),
                 "--key-separator" => flags.key_separator = Some(value()),
                 "--delimiter" => flags.delimiter = Some(value().parse().unwrap()),

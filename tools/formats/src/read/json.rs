@@ -4,6 +4,7 @@
 
 mod binary;
 mod documents;
+mod dump;
 mod envelope;
 mod scan;
 
@@ -17,9 +18,10 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use self::documents::{Documents, Rules};
+use super::dumps::Intent;
 use super::encode::{Encoder, Step, Unencoded, encoded};
 use super::input::{Bad, Options, Reader, Row, Text, encoding_hint, looks_binary};
-use super::{InputEncoding, records};
+use super::{InputEncoding, Rows, records};
 
 struct JsonRows {
     documents: Documents<Text>,
@@ -60,7 +62,8 @@ impl Reader for JsonRows {
     fn next(&mut self) -> Result<Option<Row>, Bad> {
         let next = self.documents.next(|text, line| {
             self.has_records.get_or_init(|| {
-                self.options.key().is_none() && is_exported(text.trim_ascii_start())
+                self.options.key().is_none()
+                    && is_exported(text.trim_ascii_start(), Intent::of(&self.options))
             });
             row(text, line, &self.options)
         })?;
@@ -79,7 +82,7 @@ impl Reader for JsonRows {
 }
 
 fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<(Row, Step), String> {
-    let encoder = options.encoder.as_deref();
+    let (encoder, intent) = (options.encoder.as_deref(), Intent::of(options));
     if let Some(InputEncoding::Named(encoding)) = options.args.encoding
         && encoding != jangbu_wire::text::UTF_8
         && !text.is_ascii()
@@ -89,24 +92,29 @@ fn row(mut text: Vec<u8>, line: u64, options: &Options) -> Result<(Row, Step), S
     }
     if !options.columns.is_empty() && text.trim_ascii_start().starts_with(b"{") {
         let may_be_export = options.key().is_none() && encoder.is_none_or(Encoder::takes_exports);
-        if !(may_be_export && exported(&text, line)?.is_some()) {
+        if !(may_be_export && exported(&text, line, intent)?.is_some()) {
             options.columns.append_to(&mut text)?;
         }
     }
     match encoder {
-        Some(encoder) => encoder.json_line(text, line),
-        None => parsed(text, options.key(), line).map(|(row, _)| (row, Encoder::FINISHED)),
+        Some(encoder) => encoder.json_line(text, line, intent),
+        None => parsed(text, options.key(), line, intent).map(|(row, _)| (row, Encoder::FINISHED)),
     }
 }
 
 /// The row of an object, and whether it is an exported record.
-pub(super) fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<(Row, bool), String> {
+pub(super) fn parsed(
+    text: Vec<u8>,
+    key: Option<&str>,
+    line: u64,
+    intent: Intent,
+) -> Result<(Row, bool), String> {
     let key = match key {
         Some(name) => match fields(utf8(&text)?, &[name], true)? {
             Some([Some(value)]) => bytes(value)?,
             _ => return Err(format!("missing field {name:?}")),
         },
-        None => match exported(&text, line)? {
+        None => match exported(&text, line, intent)? {
             Some(record) => return Ok((record, true)),
             None => None,
         },
@@ -116,17 +124,21 @@ pub(super) fn parsed(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<(Row
 }
 
 /// Validates an object, and returns the record that it describes, if any. Only kcat's need not be UTF-8.
-fn exported(text: &[u8], line: u64) -> Result<Option<Row>, String> {
+fn exported(text: &[u8], line: u64, intent: Intent) -> Result<Option<Row>, String> {
+    if intent.rows == Some(Rows::Values) {
+        return fields(utf8(text)?, &[], false).map(|_| None);
+    }
     if let Ok(object) = std::str::from_utf8(text) {
-        return envelope::record(object, line);
+        let own = envelope::record(object, line)?;
+        return if own.is_some() { Ok(own) } else { dump::record(object, line, intent) };
     }
     let record = binary::as_base64(text).map(|object| envelope::kcat_record(&object, line));
     record.flatten().ok_or_else(|| not_utf8(text))?.map(Some)
 }
 
 /// Whether a line describes a whole record.
-pub(super) fn is_exported(line: &[u8]) -> bool {
-    line.starts_with(b"{") && matches!(exported(line, 1), Ok(Some(_)))
+pub(super) fn is_exported(line: &[u8], intent: Intent) -> bool {
+    line.starts_with(b"{") && matches!(exported(line, 1, intent), Ok(Some(_)))
 }
 
 fn utf8(text: &[u8]) -> Result<&str, String> {
@@ -244,11 +256,13 @@ impl<const N: usize> Visitor<'_> for PlaceIn<'_, N> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bad, Options, Record, Row, Text, compact_json, open, parsed};
+    use super::{Bad, Intent, Options, Record, Row, Text, compact_json, open, parsed};
     use crate::read::input::Columns;
 
     fn row(text: Vec<u8>, key: Option<&str>, line: u64) -> Result<Row, Bad> {
-        parsed(text, key, line).map(|(row, _)| row).map_err(|reason| (line, reason))
+        parsed(text, key, line, Intent::default())
+            .map(|(row, _)| row)
+            .map_err(|reason| (line, reason))
     }
 
     #[test]
@@ -304,10 +318,7 @@ mod tests {
         let key = Some(vec![0xff].into());
         let record = Record { key, timestamp_ms: Some(5), ..Record::default() };
         assert_eq!(read, Row { record, partition: Some(3), line: 1 });
-        let others = [line.replace("offset", "n"), line.replace("headers", "h")];
-        for other in others {
-            assert_eq!(key_of(&other, None), Ok(None));
-        }
+        assert_eq!(key_of(&line.replace("offset", "n"), None), Ok(None));
         assert_eq!(
             key_of(line, Some("offset")),
             Ok(Some("9".to_owned())),

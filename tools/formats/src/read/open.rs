@@ -19,7 +19,7 @@ use super::detect::{self, Content};
 use super::files::{self, Input};
 use super::input::{Counter, Options, PANICKED, Reader, Text};
 use super::source::{Counted, Source};
-use super::{csv_rows, decode, json, lines};
+use super::{csv_rows, decode, json, lines, sink};
 use crate::read::{InputEncoding, InputFormat};
 
 /// Layers of compression and archives around a file.
@@ -184,6 +184,15 @@ impl Layer {
     }
 
     fn read(self, format: InputFormat, source: Source, each: &mut Visit<'_>) -> anyhow::Result<()> {
+        if !self.is_alone
+            && self.options.partition.is_some()
+            && sink::is_companion(&self.options.name)
+        {
+            return Err(self.bad(
+                "it holds the keys or headers of a sink's records, which cannot be joined with their values; move \
+                 such files away to load only the values",
+            ));
+        }
         let mut options = self.options;
         detect::check_flags(format, &options.args)?;
         detect::check_unused(format, &options)?;

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use jangbu_client::Record;
 use serde_json::{Map, Value};
 
+use super::dumps::{self, Layout};
 use super::encode::{Encoder, Fields};
 use super::input::{Bad, Options, Reader, Row, catching, held_bytes};
 use super::records;
@@ -76,7 +77,8 @@ struct Converter {
     members: Vec<Member>,
     /// The Hive partition columns that the file does not have itself.
     constants: Vec<(String, Value)>,
-    are_records: bool,
+    /// Set if the rows are exported records.
+    records: Option<Layout>,
 }
 
 /// Reads the footer and checks that the key column exists.
@@ -87,9 +89,7 @@ pub(super) fn open(file: File, options: &Options) -> anyhow::Result<Box<dyn Read
         return Err(options.bad(0, format!("two columns are named {name:?}; rename one of them")));
     }
     let mut names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-    let are_records = options.key().is_none()
-        && records::are_in(&names)
-        && options.encoder.as_deref().is_none_or(Encoder::takes_exports);
+    let records = dumps::table(&names, options)?;
     let constants = options.columns.iter().filter(|(name, _)| !names.contains(name));
     let constants: Vec<(String, Value)> =
         constants.map(|(name, text)| (name.to_owned(), text.into())).collect();
@@ -97,7 +97,7 @@ pub(super) fn open(file: File, options: &Options) -> anyhow::Result<Box<dyn Read
     if let Some(key) = options.key().filter(|key| !names.contains(key)) {
         bail!("column {key:?} not found; available columns: {}", names.join(", "));
     }
-    let converter = Converter { options: options.clone(), members, constants, are_records };
+    let converter = Converter { options: options.clone(), members, constants, records };
     let rows = Ahead::default();
     Ok(Box::new(ParquetRows { batches, converter, batch: None, rows, rows_before: 0 }))
 }
@@ -112,7 +112,7 @@ impl Reader for ParquetRows {
     }
 
     fn has_records(&self) -> bool {
-        self.converter.are_records
+        self.converter.records.is_some()
     }
 }
 
@@ -138,7 +138,7 @@ impl Converter {
         let group = Group { members: &self.members, arrays: batch.columns(), index };
         let line = rows_before + index as u64 + 1;
         let convert = || match self.options.encoder.as_deref() {
-            _ if self.are_records => self.exported(group, line),
+            _ if let Some(layout) = &self.records => self.exported(group, layout, line),
             Some(encoder) => self.encoded(group, line, encoder),
             None => self.plain(group, line),
         };
@@ -194,7 +194,7 @@ impl Converter {
     }
 
     /// A record as `jangbu consume` exports it, also after another tool has saved the file again.
-    fn exported(&self, group: Group<'_>, line: u64) -> Result<Row, Fault> {
+    fn exported(&self, group: Group<'_>, layout: &Layout, line: u64) -> Result<Row, Fault> {
         let bytes_max = self.options.row_bytes_max;
         let field = |name: &str, cell: Cell<'_>| -> Result<Option<Bytes>, Fault> {
             match (name, cell.node()?) {
@@ -207,7 +207,8 @@ impl Converter {
                 _ => plain::bytes(cell, bytes_max),
             }
         };
-        let row = records::row(line, |name| match group.get(name) {
+        let cell = |name: &str| group.get(&self.members[layout.place(name)?].name);
+        let row = records::row(line, |name| match cell(name) {
             Some(cell) => field(name, cell).map_err(|fault| self.reason(fault.in_column(name))),
             None => Ok(None),
         })?;

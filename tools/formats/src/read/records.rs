@@ -37,18 +37,39 @@ pub(super) fn are_in<S: AsRef<str>>(columns: &[S]) -> bool {
     has("value") && has("headers") && are_known
 }
 
+/// Where the envelope of a sink connector says that its record was.
+#[derive(Deserialize)]
+pub(super) struct Metadata {
+    partition: i32,
+    #[serde(rename = "offset")]
+    _offset: i64,
+    timestamp: Option<i64>,
+}
+
+impl Metadata {
+    pub(super) fn of(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json).ok().filter(|_| json.starts_with(b"{"))
+    }
+}
+
 /// The record of a row, whose fields `field` finds by their names.
 pub(super) fn row(
     line: u64,
     field: impl Fn(&str) -> Result<Option<Bytes>, String>,
 ) -> Result<Row, String> {
+    let metadata = field("metadata")?.and_then(|text| Metadata::of(&text));
+    let (partition, timestamp) =
+        metadata.map_or((None, None), |it| (Some(it.partition), it.timestamp));
     let record = Record {
         key: field("key")?,
         value: field("value")?,
-        headers: field("headers")?.map_or(Ok(Vec::new()), |text| headers(&text))?,
-        timestamp_ms: field("timestamp")?.map(|text| timestamp_ms(&text)).transpose()?,
+        headers: field("headers")?.map_or(Ok(Vec::new()), |text| headers(&text, json::bytes))?,
+        timestamp_ms: field("timestamp")?
+            .map(|text| timestamp_ms(&text))
+            .transpose()?
+            .or(timestamp),
     };
-    Ok(Row { record, partition: number("partition", field("partition")?)?, line })
+    Ok(Row { record, partition: number("partition", field("partition")?)?.or(partition), line })
 }
 
 /// Removes every header of that name.
@@ -68,17 +89,21 @@ fn timestamp_ms(text: &[u8]) -> Result<i64, String> {
     parsed.ok_or_else(|| format!("timestamp {text:?} is not a number or an RFC 3339 time"))
 }
 
-/// A header as rpk writes it. The derived parser also takes `[name, value]`.
+/// A header as rpk and most consoles write it. The derived parser also takes `[name, value]`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Pair<'a> {
+    #[serde(alias = "name")]
     key: String,
-    #[serde(borrow)]
+    #[serde(borrow, alias = "stringValue")]
     value: Option<&'a RawValue>,
 }
 
-/// Headers are a list of pairs, or an object where no name occurs twice.
-fn headers(text: &[u8]) -> Result<Vec<Header>, String> {
+/// Headers are a list of pairs, or an object where no name occurs twice. `value` gives the bytes of each.
+pub(super) fn headers(
+    text: &[u8],
+    value: impl Fn(&RawValue) -> Result<Option<Bytes>, String>,
+) -> Result<Vec<Header>, String> {
     let pairs: serde_json::Result<Vec<Pair<'_>>> = match text.first() {
         Some(b'{') => serde_json::from_slice(text).map(|object: BTreeMap<_, _>| {
             object.into_iter().map(|(key, value)| Pair { key, value }).collect()
@@ -88,9 +113,8 @@ fn headers(text: &[u8]) -> Result<Vec<Header>, String> {
     let pairs = pairs.map_err(|error| {
         format!("headers must be {{\"name\": \"value\"}} or [[\"name\", \"value\"]]: {error}")
     })?;
-    let header = |pair: Pair<'_>| {
-        Ok(Header { name: pair.key, value: pair.value.map_or(Ok(None), json::bytes)? })
-    };
+    let header =
+        |pair: Pair<'_>| Ok(Header { name: pair.key, value: pair.value.map_or(Ok(None), &value)? });
     pairs.into_iter().map(header).collect()
 }
 

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use jangbu_terminal::output;
 
 use super::{BadRow, Columns, Counter};
-use crate::read::Flags;
 use crate::read::encode::Encoder;
 use crate::read::limits::SizeLimit;
+use crate::read::{Flags, sink};
 
 /// Distinct warnings that one run prints.
 const WARNINGS_MAX: usize = 20;
@@ -38,6 +38,8 @@ pub struct Options {
     /// The delimiter that the file's extension implies.
     pub(in crate::read) delimiter_hint: Option<u8>,
     pub(in crate::read) columns: Columns,
+    /// The partition that a sink connector has put into the file's name.
+    pub(in crate::read) partition: Option<i32>,
     /// The bytes of input that have been read.
     pub counter: Counter,
     pub(in crate::read) first_header: Arc<OnceLock<FirstHeader>>,
@@ -56,6 +58,7 @@ impl Options {
             limit,
             delimiter_hint: None,
             columns: Columns::default(),
+            partition: None,
             counter: Counter::default(),
             first_header: Arc::default(),
             warned: Arc::default(),
@@ -75,7 +78,9 @@ impl Options {
 
     /// The options for one file of this directory or archive.
     pub(in crate::read) fn for_file(&self, name: String, columns: Columns) -> Self {
-        Self { name, columns, ..self.clone() }
+        let partition = sink::partition(&name, &columns);
+        let columns = if partition.is_some() { Columns::default() } else { columns };
+        Self { name, columns, partition, ..self.clone() }
     }
 
     pub(in crate::read) fn key(&self) -> Option<&str> {

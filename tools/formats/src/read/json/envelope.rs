@@ -1,12 +1,12 @@
 //! JSON objects that describe a whole record: the output of `jangbu consume`, `rpk topic consume` and `kcat -J`.
 //!
-//! An object with any field that its tool does not write is ordinary data.
+//! Not here: an object with any field that these tools do not write (`dump.rs`).
 
 use bytes::Bytes;
 use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
 use serde_json::value::RawValue;
 
-use super::{bytes, fields};
+use super::{bytes, dump, fields};
 use crate::read::input::Row;
 use crate::read::records;
 
@@ -55,6 +55,13 @@ impl<'a> Envelope<'a> {
             && self.has_any(&["key", "value", "headers"]);
         (is_from_rpk || self.has_all(&["value", "headers"]))
             && !self.has_any(&["payload", "ts", "tstype", "broker"])
+            && !self.is_from_http_api()
+    }
+
+    fn is_from_http_api(&self) -> bool {
+        self.get("topic").is_none()
+            && self.has_all(&["partition", "offset"])
+            && ["key", "value"].iter().filter_map(|name| self.get(name)).any(dump::is_api_payload)
     }
 
     /// A decoded key or value is JSON, even if it is a string or null.
@@ -165,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn similar_objects_are_ordinary_data() {
+    fn similar_objects_are_of_none_of_them() {
         for fields in [
             r#""timestamp":5"#,
             r#""key":"k","value":"v""#,
