@@ -5,6 +5,7 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "internal to the workspace")]
 
+pub mod positions;
 pub mod properties;
 pub mod queues;
 pub mod registry;
@@ -12,3 +13,4 @@ pub mod schemas;
 pub mod secret;
 pub mod separate;
 pub mod settings;
+pub mod topic_status;

@@ -6,6 +6,7 @@ mod aim;
 mod delay;
 mod describe;
 mod list;
+mod file;
 mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +33,7 @@ async fn execute(command: &GroupCommand, json: bool) -> anyhow::Result<()> {
     match command {
         GroupCommand::List(brokers) => list::run(brokers, json).await,
         GroupCommand::Describe(args) => describe::run(args, json).await,
+        GroupCommand::Export(args) => file::export(args, json).await,
         GroupCommand::Reset(args) => reset::run(args, json).await,
         GroupCommand::Redrive(_) => unreachable!("the binary runs it with `jangbu-records`"),
         GroupCommand::Delete(args) => delete(args, json).await,

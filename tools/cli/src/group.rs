@@ -1,5 +1,6 @@
 //! The arguments of `jangbu group`.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -32,6 +33,9 @@ Examples:
   jangbu group describe billing --watch=10 --json
   jangbu group describe                        (all groups)")]
     Describe(DescribeArgs),
+    /// Print committed offsets as the CSV of `kafka-consumer-groups`, which `group reset --from-file` loads.
+    #[command(after_help = EXPORT_HELP)]
+    Export(ExportArgs),
     /// Reset a group's committed offsets. The group must have no active members.
     #[command(after_help = RESET_HELP)]
     Reset(ResetArgs),
@@ -46,6 +50,15 @@ Examples:
     Redrive(super::redrive::RedriveArgs),
 }
 
+const EXPORT_HELP: &str = "\
+One group gives lines of TOPIC,PARTITION,OFFSET, and several or all give GROUP,TOPIC,PARTITION,OFFSET. A group may have
+members meanwhile. For a share group, these are its start offsets.
+
+Examples:
+  jangbu group export billing > billing.csv
+  jangbu group reset billing --from-file billing.csv
+  jangbu group export > all-groups.csv";
+
 const RESET_HELP: &str = "\
 The group must be empty: stop its members first. A group that does not exist is created. Offsets outside a partition's
 range are clamped to its earliest or end offset. --dry-run shows the changes without applying them.
@@ -58,6 +71,9 @@ Examples:
   jangbu group reset billing --topic flights --topic delays --shift-by -100
   jangbu group reset billing --all-topics --to-datetime 2026-01-31T12:00:00Z
   jangbu group reset billing --all-topics --by-duration 2h
+  jangbu group reset billing --all-topics --to-datetime 2026-01-31 --export > plan.csv
+  jangbu group reset billing --from-file plan.csv --dry-run
+  jangbu group reset --from-file all-groups.csv
   jangbu group reset workers --share --topic jobs --to-earliest";
 
 /// Which groups to show.
@@ -74,19 +90,29 @@ pub struct DescribeArgs {
     pub brokers: Brokers,
 }
 
+/// Whose offsets to print.
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// Group names [default: all groups]
+    #[arg(value_name = "GROUP")]
+    pub groups: Vec<String>,
+    #[command(flatten)]
+    pub brokers: Brokers,
+}
+
 /// Which offsets to set, and where to.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("what").required(true).args(["topics", "all_topics"])))]
+#[command(group(ArgGroup::new("what").required(true).multiple(true).args(["topics", "all_topics", "from_file"])))]
 #[command(group(ArgGroup::new("to").required(true)))]
 pub struct ResetArgs {
-    /// Group name
-    #[arg(value_name = "GROUP")]
-    pub group: String,
+    /// Group name [default with --from-file: every group in the file]
+    #[arg(value_name = "GROUP", required_unless_present = "from_file")]
+    pub group: Option<String>,
     /// Topic, optionally with a list of partitions; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:P,P...]")]
     pub topics: Vec<Partitions>,
     /// All topics for which the group has committed offsets
-    #[arg(long)]
+    #[arg(long, conflicts_with = "topics")]
     pub all_topics: bool,
     /// Reset to the earliest offset
     #[arg(long, group = "to")]
@@ -111,6 +137,13 @@ pub struct ResetArgs {
     /// Shift the committed offset by this many records; negative values move it back
     #[arg(long, group = "to", value_name = "RECORDS", allow_negative_numbers = true)]
     pub shift_by: Option<i64>,
+    /// Reset to the offsets in this CSV file of `group export` or `kafka-consumer-groups --export`, or `-` for standard
+    /// input. --topic selects some of its lines
+    #[arg(long, group = "to", value_name = "FILE")]
+    pub from_file: Option<PathBuf>,
+    /// Print the new offsets as such a file, without applying them
+    #[arg(long, conflicts_with = "from_file")]
+    pub export: bool,
     /// Create the group as a share group if it does not exist
     #[arg(long)]
     pub share: bool,

@@ -4,6 +4,7 @@
 
 pub(crate) mod dead_letters;
 pub(crate) mod detail;
+mod file;
 pub mod list;
 pub mod redrive;
 pub(crate) mod reset;
@@ -36,6 +37,8 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(list::list_groups))
         .routes(routes!(detail::describe_group, delete_group))
         .routes(routes!(dead_letters::describe_dead_letters))
+        .routes(routes!(file::export_offsets))
+        .routes(routes!(file::import_offsets))
         .routes(routes!(redrive::redrive))
         .routes(routes!(reset::preview_offsets))
         .routes(routes!(reset::reset_offsets))

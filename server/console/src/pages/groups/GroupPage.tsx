@@ -26,6 +26,7 @@ import { DeadLettersCard } from './DeadLettersCard';
 import { Findings, formatSeconds } from './Findings';
 import { GroupState } from './GroupTable';
 import { MembersCard } from './MembersCard';
+import { OffsetFile } from './OffsetFile';
 import { OffsetsCard } from './OffsetsCard';
 import { ResetDialog } from './ResetDialog';
 import { describeTrend } from './trend';
@@ -163,6 +164,7 @@ export function GroupPage() {
                 Configs
               </Link>
             </Permitted>
+            {group && <OffsetFile group={group} />}
             {actions}
           </>
         }
