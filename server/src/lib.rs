@@ -21,6 +21,6 @@ pub use node::{scale, simulation};
 #[doc(hidden)]
 pub use jangbu_http::registry_checks;
 #[doc(hidden)]
-pub use jangbu_http::v1::groups::redrive;
+pub use jangbu_http::v1::{erasure, groups::redrive};
 #[cfg(feature = "simulation")]
 pub use jangbu_links::source as link_source;

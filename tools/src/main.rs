@@ -7,12 +7,12 @@ mod apply;
 mod backup;
 #[cfg(all(target_arch = "x86_64", target_os = "linux"))]
 mod cpu;
+mod hosted;
 mod inspect;
 mod log_filter;
 mod log_lines;
 mod ownership;
 mod recover;
-mod redriver;
 mod restore;
 mod serve;
 

@@ -43,7 +43,7 @@ pub(crate) async fn run(args: &ServeArgs, json: bool) -> anyhow::Result<()> {
     // Only a build with test hooks has fail points. `FAILPOINTS` in the environment configures them.
     let _fail_points = fail::has_failpoints().then(fail::FailScenario::setup);
     let config = configure(args)?;
-    crate::redriver::install();
+    crate::hosted::install();
     let startup = args.apply.as_deref().map(Startup::read).transpose()?;
     // In a data directory of another owner, only the modes of the files keep other accounts out.
     umask(umask(Mode::RWXO) | Mode::RWXO);

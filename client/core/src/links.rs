@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use jangbu_wire::protobuf::{self, links};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{
-    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
-    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    DescribeConfigsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
+    MetadataResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
+use kafka_protocol::protocol::StrBytes;
 use prost::Message;
 
 use crate::cluster::Scope;
@@ -101,6 +103,36 @@ pub fn metadata<'a>(
     topic: Option<&'a str>,
 ) -> BoxFuture<'a, Result<MetadataResponse>> {
     Box::pin(client.cluster().raw_metadata(broker, topic.map_or(Scope::All, Scope::Existing)))
+}
+
+/// The entries of a topic that `broker` describes only if they are asked for by name. It leaves out those that it does not know.
+///
+/// # Errors
+/// The broker's reason if it refuses, and those of the connection.
+pub fn topic_status<'a>(
+    client: &'a Client,
+    broker: BrokerId,
+    topic: &'a str,
+    names: &'static [&'static str],
+) -> BoxFuture<'a, Result<BTreeMap<String, String>>> {
+    const TOPIC: i8 = 2;
+    let names = names.iter().copied().map(StrBytes::from_static_str).collect();
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(StrBytes::from_string(topic.to_owned()))
+        .with_configuration_keys(Some(names));
+    Box::pin(async move {
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let response = client.cluster().connection(broker).await?.call(&request).await?;
+        let mut entries = BTreeMap::new();
+        for result in response.results {
+            let about = || format!("configs of topic {topic}");
+            Error::check(result.error_code, result.error_message.as_deref(), about)?;
+            let known = result.configs.into_iter().filter_map(|it| Some((it.name, it.value?)));
+            entries.extend(known.map(|(name, value)| (name.to_string(), value.to_string())));
+        }
+        Ok(entries)
+    })
 }
 
 /// Sends ListOffsets once.

@@ -29,6 +29,7 @@ use tokio_util::task::TaskTracker;
 use utoipa_axum::router::OpenApiRouter;
 
 use self::context::{Context, Services};
+pub use self::records::erasure;
 use super::Shared;
 use jangbu_base::platform;
 use jangbu_broker::Broker;

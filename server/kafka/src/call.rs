@@ -14,6 +14,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::origin::Origin;
 use super::share_sessions::ShareSessions;
+use super::topic_status::LinkedHosts;
 use jangbu_backup::Backups;
 use jangbu_base::protocol::codes::ErrorCodes;
 use jangbu_base::protocol::{Key, layouts};
@@ -57,11 +58,18 @@ pub struct Services {
     pub backups: Arc<Backups>,
     pub links: Arc<Links>,
     share_sessions: ShareSessions,
+    linked_hosts: LinkedHosts,
 }
 
 impl Services {
     pub fn new(coordinators: Arc<Coordinators>, backups: Arc<Backups>, links: Arc<Links>) -> Self {
-        Self { coordinators, backups, links, share_sessions: ShareSessions::default() }
+        Self {
+            coordinators,
+            backups,
+            links,
+            share_sessions: ShareSessions::default(),
+            linked_hosts: LinkedHosts::default(),
+        }
     }
 }
 
@@ -214,6 +222,10 @@ pub(super) fn take_header(frame: &mut Bytes, version: i16) -> Result<RequestHead
 }
 
 impl Call {
+    pub(crate) fn linked_hosts(&self) -> &LinkedHosts {
+        &self.services.linked_hosts
+    }
+
     /// Decodes the header of a request frame.
     ///
     /// # Errors

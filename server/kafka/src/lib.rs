@@ -16,6 +16,7 @@ pub mod listener;
 mod origin;
 mod share_sessions;
 pub mod starting;
+mod topic_status;
 
 pub use call::Services;
 pub use connection::local::connect_locally;

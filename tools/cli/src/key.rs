@@ -21,8 +21,11 @@ const DELETE_HELP: &str = "\
 All partitions are searched, so neither the producer's partitioner nor partitions that were added matter. A topic without a
 key index, or on another broker, is read from its beginning. Nothing is written unless every partition could be searched.
 
-Compaction then removes the key's values; a topic that is not compacted keeps them until they expire.
-The exit code is 5 if no partition has a value of the key.
+The command says by when the values are gone from the log, the disks and the backups, or why there is no such time. It
+lists the dead-letter topics and mirrors that have copies, and what it could not check.
+
+The exit code is 5 if no partition has a value of the key. Earlier values and copies may remain, so that report is then
+printed on standard error.
 
 Examples:
   jangbu key delete customers N14228
@@ -36,7 +39,7 @@ pub struct DeleteArgs {
     pub topic: String,
     /// Key to delete
     pub key: OsString,
-    /// Show the partitions that have the key, without writing anything
+    /// Show the partitions that have the key, the deadlines and the copies, without writing anything
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]

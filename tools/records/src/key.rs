@@ -1,55 +1,116 @@
-//! `jangbu key delete`: writes a tombstone to every partition that has a value of a key.
+//! `jangbu key delete`: writes a tombstone to every partition that has a value of a key, and says what remains for how long.
 //!
-//! Invariant: nothing is written unless every partition was searched.
+//! Invariants:
+//! - Nothing is written unless every partition was searched.
+//! - A fact that cannot be read makes the verdict say so, and never fails the deletion.
 
+mod facts;
 pub(crate) mod holders;
+mod letters;
+mod verdict;
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::key::{DeleteArgs, KeyCommand};
-use jangbu_client::{Client, ConfigResource, ProducerConfig, Record};
-use jangbu_connection::connect;
+use jangbu_client::{Client, ClusterHealth, ConfigResource, ProducerConfig, Record};
+use jangbu_connection::{connect, health};
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::output;
+use serde::Serialize;
 use serde_json::json;
 
 use holders::{Holders, listed};
+use verdict::Verdict;
+
+/// A key to delete.
+#[derive(Debug)]
+pub struct Request {
+    /// The topic's name.
+    pub topic: String,
+    /// If it is set, nothing is written to a topic with another id.
+    pub topic_id: Option<String>,
+    /// The stored bytes of the key.
+    pub key: Bytes,
+    /// Whether nothing is written.
+    pub dry_run: bool,
+    /// Bounds the search of the topic, and that of its dead letters. Without it they show their progress.
+    pub search_time: Option<Duration>,
+}
+
+/// What a deletion did, or would do.
+#[derive(Debug, Serialize)]
+pub struct Outcome {
+    /// Empty if the key has no value.
+    partitions: BTreeSet<i32>,
+    erasure: Verdict,
+}
 
 /// Runs a subcommand of `jangbu key`.
 pub fn run(command: &KeyCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
     let KeyCommand::Delete(args) = command;
-    Box::pin(delete(args, json))
+    Box::pin(execute(args, json))
 }
 
-async fn delete(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {
-    let (topic, key) = (&args.topic, Bytes::copy_from_slice(args.key.as_bytes()));
-    let name = args.key.to_string_lossy();
-    let shown = output::visible(&name);
+async fn execute(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {
+    let (topic, dry_run, name) = (&args.topic, args.dry_run, args.key.to_string_lossy());
+    let key = Bytes::copy_from_slice(args.key.as_bytes());
+    let request = Request { topic: topic.clone(), topic_id: None, key, dry_run, search_time: None };
     let client = connect(&args.brokers).await?;
-    let count = client.topic(topic).await?.partitions.len();
-    let holders = Holders::open(&client, topic, count, &|other, _| other == &key[..]).await?;
-    let partitions = holders.of(&key).await?;
+    let Outcome { partitions, erasure } = delete(&client, &request, health(&args.brokers)).await?;
+    let shown = output::visible(&name);
     if partitions.is_empty() {
+        // Earlier values and copies may remain.
+        output::note(&if json {
+            json!({ "erasure": erasure }).to_string()
+        } else {
+            erasure.to_string()
+        });
         bail!(NotFound(format!("key {shown} has no value in any partition of {topic}")));
     }
-    if !args.dry_run {
-        write_tombstones(&client, topic, &key, &partitions).await?;
-    }
-    if is_uncompacted(&client, topic).await {
-        let text =
-            format!("{topic} is not compacted, so it keeps the key's values until they expire");
-        output::labelled("note", &text, json);
-    }
-    let verb = if args.dry_run { "would delete" } else { "deleted" };
+    let verb = if dry_run { "would delete" } else { "deleted" };
     output::say(
         json,
-        &format!("{verb} key {shown} from {} of {topic}", listed(&partitions)),
-        json!({ "topic": topic, "key": name, "partitions": partitions, "dry_run": args.dry_run }),
+        &format!("{verb} key {shown} from {} of {topic}\n{erasure}", listed(&partitions)),
+        json!({ "topic": topic, "key": name, "partitions": partitions, "dry_run": dry_run, "erasure": erasure }),
     )
+}
+
+/// Deletes a key, for the command and for the HTTP API. `health` is awaited afterwards.
+pub fn delete<'a>(
+    client: &'a Client,
+    request: &'a Request,
+    health: BoxFuture<'a, Option<ClusterHealth>>,
+) -> BoxFuture<'a, anyhow::Result<Outcome>> {
+    Box::pin(async move {
+        let Request { topic: name, key, .. } = request;
+        let topic = client.topic(name).await?;
+        let search = async {
+            let (count, is_shown) = (topic.partitions.len(), request.search_time.is_none());
+            let is_key = |other: &[u8], _: i32| other == &key[..];
+            Holders::open(client, name, count, &is_key, is_shown).await?.of(key).await
+        };
+        let partitions =
+            tokio::time::timeout(request.search_time.unwrap_or(Duration::MAX), search).await;
+        let partitions = partitions.map_err(|_| {
+            anyhow!("{name} was not searched in time, so nothing was written; run `jangbu key delete`, which has no time limit")
+        })??;
+        if !request.dry_run {
+            let (id, now) =
+                (request.topic_id.clone().or(topic.id()), client.topic(name).await?.id());
+            ensure!(
+                id == now,
+                "topic {name} was deleted and created again, so nothing was written"
+            );
+            write_tombstones(client, name, key, &partitions).await?;
+        }
+        let facts = facts::gather(client, request, &topic, &partitions, health.await).await;
+        Ok(Outcome { partitions, erasure: verdict::verdict(&facts) })
+    })
 }
 
 async fn write_tombstones(
@@ -68,11 +129,8 @@ async fn write_tombstones(
     Ok(())
 }
 
-/// False if ACLs hide the config.
-async fn is_uncompacted(client: &Client, topic: &str) -> bool {
+/// Also true if ACLs hide the config.
+pub(crate) async fn is_compacted(client: &Client, topic: &str) -> bool {
     let configs = client.configs(&ConfigResource::Topic(topic.to_owned())).await;
-    configs.unwrap_or_default().iter().any(|config| {
-        config.name == "cleanup.policy"
-            && config.value.as_deref().is_some_and(|policy| !policy.contains("compact"))
-    })
+    configs.map_or(true, |configs| facts::Configs(&configs).has_policy("compact"))
 }

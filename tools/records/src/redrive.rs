@@ -9,7 +9,7 @@
 //! - It stops at the end offsets of its start, so a record that fails again is not sent twice by one run.
 
 mod letter;
-mod reader;
+pub(crate) mod reader;
 mod sources;
 mod summary;
 mod writer;
@@ -37,7 +37,7 @@ use self::sources::{Original, Sources};
 use self::summary::Summary;
 use self::writer::Writer;
 
-const TARGET_CONFIG: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const TARGET_CONFIG: &str = "errors.deadletterqueue.topic.name";
 
 /// Runs `jangbu group redrive`.
 pub fn run(args: &RedriveArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {

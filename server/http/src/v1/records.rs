@@ -7,6 +7,7 @@
 
 mod chunk;
 mod cursor;
+pub mod erasure;
 mod events;
 mod filter;
 mod history;
@@ -41,4 +42,6 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(tail::tail))
         .routes(routes!(search::search))
         .routes(routes!(history::history))
+        .routes(routes!(erasure::preview_key_deletion))
+        .routes(routes!(erasure::delete_key))
 }

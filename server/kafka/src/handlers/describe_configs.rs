@@ -1,6 +1,8 @@
 //! DescribeConfigs (32), versions 1 to 4: every config a topic, a broker, a group or a client metrics subscription has, with its
 //! default and where its value comes from.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -19,6 +21,7 @@ use jangbu_broker::configs::{
 };
 use jangbu_broker::topics::Refusal;
 use jangbu_coordinator::configs::{existing_topic, named_broker, named_group, no_configs};
+use jangbu_external::topic_status::LINK_CLIENT_ID;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -44,7 +47,7 @@ pub(crate) async fn handle(
         };
         let (kind, name) = (resource.resource_type, resource.resource_name.as_str());
         let allowed = authorize(call.access(), Operation::DescribeConfigs, kind, name);
-        let rows = allowed.and_then(|()| describe(broker, &resource, &ask));
+        let rows = allowed.and_then(|()| describe(broker, call, &resource, &ask));
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
@@ -60,6 +63,7 @@ pub(crate) async fn handle(
 
 fn describe(
     broker: &Broker,
+    call: &Call,
     resource: &DescribeConfigsResource,
     ask: &Ask<'_>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
@@ -67,8 +71,18 @@ fn describe(
     let rows = match resource.resource_type {
         RESOURCE_TOPIC => {
             let topic = existing_topic(broker, name)?;
-            let image = broker.controller.image();
-            configs::describe_topic(&topic.configs, image.own_configs(), ask)
+            let hosts = call.linked_hosts();
+            if call.client_id.as_deref() == Some(LINK_CLIENT_ID) {
+                hosts.see(broker, topic.id, call.client_host.trim_start_matches('/'));
+            }
+            let names: BTreeSet<_> = ask.keys.into_iter().flatten().collect();
+            let status = names.into_iter().filter_map(|name| hosts.status(&topic, name));
+            let rows = configs::describe_topic(
+                &topic.configs,
+                broker.controller.image().own_configs(),
+                ask,
+            );
+            return Ok(rows.into_iter().map(Into::into).chain(status).collect());
         }
         RESOURCE_BROKER => {
             let every = named_broker(broker, name)?.is_none();

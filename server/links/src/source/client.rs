@@ -71,7 +71,7 @@ impl Cluster {
         let read = spawn_blocking(move || access(&source, &registry, credentials.as_deref()));
         let access = read.await.map_err(|error| error.to_string())?.map_err(chain)?;
         let config = ClientConfig::for_brokers(learned.as_ref().unwrap_or(&spec.source))
-            .with_client_id("jangbu-link");
+            .with_client_id(jangbu_external::topic_status::LINK_CLIENT_ID);
         let client = links::client(config, access.security.clone());
         Ok(Self { client, access, registry: Mutex::default() })
     }

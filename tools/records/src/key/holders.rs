@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(200);
 const IDLE_POLLS_MAX: u32 = 150;
 
 /// Whether the caller may ask about this key in this partition.
-type Filter<'a> = dyn Fn(&[u8], i32) -> bool + 'a;
+type Filter<'a> = dyn Fn(&[u8], i32) -> bool + Sync + 'a;
 
 pub(crate) struct Holders<'a> {
     client: &'a Client,
@@ -39,11 +39,13 @@ pub(crate) struct Holders<'a> {
 
 impl<'a> Holders<'a> {
     /// Reads what no index covers of a topic with so many partitions, and remembers the keys that are `wanted`.
+    /// With `is_shown`, it shows its progress.
     pub(crate) async fn open(
         client: &'a Client,
         topic: &'a str,
         partitions: usize,
         wanted: &Filter<'_>,
+        is_shown: bool,
     ) -> anyhow::Result<Self> {
         let is_indexed = match client.look_up(topic, &KeyQuery::key("any").partition(0)).await {
             Ok(_) => true,
@@ -53,13 +55,13 @@ impl<'a> Holders<'a> {
         };
         let (hasher, values) = (RandomState::new(), BTreeSet::new());
         let mut this = Self { client, topic, is_indexed, hasher, values, count: 0 };
-        let mut progress = Progress::new(0, Unit::Records);
+        let mut progress = is_shown.then(|| Progress::new(0, Unit::Records));
         for partition in (0..).take(partitions) {
             let read = this.read_partition(partition, wanted, &mut progress).await;
-            read.inspect_err(|_| progress.finish())
+            read.inspect_err(|_| progress.iter().for_each(Progress::finish))
                 .with_context(|| format!("cannot search {topic}-{partition}"))?;
         }
-        progress.finish();
+        progress.inspect(Progress::finish);
         Ok(this)
     }
 
@@ -89,7 +91,7 @@ impl<'a> Holders<'a> {
         &mut self,
         partition: i32,
         wanted: &Filter<'_>,
-        progress: &mut Progress,
+        progress: &mut Option<Progress>,
     ) -> anyhow::Result<()> {
         let (client, topic) = (self.client, self.topic);
         // In this order, only a transaction leaves the stable offset below the end.
@@ -108,7 +110,7 @@ impl<'a> Holders<'a> {
         offsets: Range<i64>,
         isolation: Isolation,
         wanted: &Filter<'_>,
-        progress: &mut Progress,
+        progress: &mut Option<Progress>,
     ) -> anyhow::Result<()> {
         if offsets.is_empty() {
             return Ok(());
@@ -134,7 +136,7 @@ impl<'a> Holders<'a> {
             idle_polls = if reached > position { 0 } else { idle_polls + 1 };
             ensure!(idle_polls < IDLE_POLLS_MAX, "timed out reading offset {position}");
             position = reached;
-            if progress.is_due() {
+            if let Some(progress) = progress.as_mut().filter(|progress| progress.is_due()) {
                 progress.show(self.count, self.count);
             }
         }

@@ -84,7 +84,7 @@ impl<'a> Placement<'a> {
             Some(holders) => holders,
             None => {
                 let is_elsewhere = |key: &[u8], partition: i32| partition != target(key);
-                Holders::open(client, topic, count, &is_elsewhere).await.context(unchecked)?
+                Holders::open(client, topic, count, &is_elsewhere, true).await.context(unchecked)?
             }
         };
         let holders = &*self.holders.insert(holders);

@@ -14,10 +14,10 @@ const POLL: Duration = Duration::from_millis(50);
 /// Less than the transaction timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct Reader(Consumer);
+pub(crate) struct Reader(Consumer);
 
 impl Reader {
-    pub(super) fn new(client: &Client, isolation: Isolation) -> Self {
+    pub(crate) fn new(client: &Client, isolation: Isolation) -> Self {
         Self(client.consumer(ConsumerConfig {
             // Callers cache what one poll returns.
             max_poll_records: usize::MAX,
@@ -30,7 +30,7 @@ impl Reader {
     }
 
     /// The first records of `span`, which ends within the log, and the offset up to which there are no others.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &mut self,
         TopicPartition { topic, partition }: &TopicPartition,
         span: Range<i64>,

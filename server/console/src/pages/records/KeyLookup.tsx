@@ -10,6 +10,7 @@ import { encodeInteger, readNumbers } from '../../lib/syntax/number';
 import { useUrlParams } from '../../lib/url';
 import { useRegistry } from '../schemas/api';
 import { PREVIEW_BYTES, useRecords, type Scope } from './api';
+import { DeleteKey } from './DeleteKey';
 import { RecordTable } from './RecordTable';
 import { SearchResults, searchUrl } from './Search';
 
@@ -168,6 +169,7 @@ export function KeyLookup({ scope, hasIndex }: { scope: Scope; hasIndex: boolean
         integerType={params.get('key_type')}
         onSubmit={submit}
       />
+      <DeleteKey scope={scope} lookup={applied} />
       {!hasIndex && (
         <Alert>
           This topic has no key index, so a lookup scans it, oldest first. Compacted topics have

@@ -91,12 +91,16 @@ impl Walk {
             configs("share.delivery.count.limit", "3"),
         );
         self.change("redrive", "POST /groups/{group=g}/redrive", json!({ "from": "t" }));
+        self.site.node.ok_with(&["produce", "u", "-K:"], "k:v\n");
+        self.change("delete_key", "DELETE /topics/{topic=u}/key?key=k", Value::Null);
         self.change("delete_topic", "DELETE /topics/{topic=u}", Value::Null);
         self.change(
             "reset_offsets",
             "POST /groups/{group=g}/offsets/reset",
             json!({ "to": "earliest" }),
         );
+        let file = json!({ "csv": "t,0,0" });
+        self.change("reset_offsets", "POST /groups/{group=g}/offsets/import", file);
         self.change("delete_group", "DELETE /groups/{group=g}", Value::Null);
         let mut producer = self.site.node.spawn(&[
             "produce",

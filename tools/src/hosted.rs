@@ -1,4 +1,4 @@
-//! Lets the HTTP API run `jangbu group redrive`, with a client that acts as the API's caller.
+//! Lets the HTTP API run `jangbu group redrive` and `jangbu key delete`, with a client that acts as the API's caller.
 
 use std::io;
 use std::sync::Arc;
@@ -8,27 +8,57 @@ use bytes::Bytes;
 use jangbu_cli::Brokers;
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::in_process::{self, Halves, InProcess, Reply};
-use jangbu_client::{Client, Config};
+use jangbu_client::{Client, ClusterHealth, Config, Security};
+use jangbu_records::key;
+use jangbu_server::erasure::{self, Job};
 use jangbu_server::redrive::{self, Redrive, Running, Tunnel};
 use jangbu_terminal::explain::client_error;
+use serde_json::Value;
 
 /// No broker advertises it, so it leads to this node.
 const BOOTSTRAP: &str = "bootstrap.invalid:1";
 
 pub(crate) fn install() {
-    redrive::install(run);
+    redrive::install(run_redrive);
+    erasure::install(delete_key);
 }
 
-fn run(tunnel: Tunnel, group: String, options: Redrive, stopped: Arc<AtomicBool>) -> Running {
+fn run_redrive(
+    tunnel: Tunnel,
+    group: String,
+    options: Redrive,
+    stopped: Arc<AtomicBool>,
+) -> Running {
     let Redrive { from, limit, only_group, dry_run } = options;
     let (trust_letters, brokers) = (false, Brokers::default());
     let args = RedriveArgs { group, from, limit, only_group, trust_letters, dry_run, brokers };
-    let running = async move {
-        let config = Config::for_brokers(BOOTSTRAP).with_client_id("jangbu-http");
-        let client =
-            Client::connect_with(config, in_process::security(Arc::new(Via(tunnel)))).await?;
+    let (config, security) = settings(tunnel);
+    with_error_code(async move {
+        let client = Client::connect_with(config, security).await?;
         jangbu_records::redrive::run_quietly(&client, &args, stopped).await
-    };
+    })
+}
+
+fn delete_key(tunnel: Tunnel, job: Job) -> Running {
+    let Job { topic, topic_id, key, dry_run, search_time } = job;
+    let (topic_id, search_time) = (Some(topic_id), Some(search_time));
+    let request = key::Request { topic, topic_id, key: key.into(), dry_run, search_time };
+    let (config, security) = settings(tunnel);
+    with_error_code(async move {
+        let client = Client::connect_with(config.clone(), security.clone()).await?;
+        let health = Box::pin(async { ClusterHealth::fetch_with(&config, &security).await.ok() });
+        Ok(serde_json::to_value(key::delete(&client, &request, health).await?)?)
+    })
+}
+
+fn settings(tunnel: Tunnel) -> (Config, Security) {
+    let config = Config::for_brokers(BOOTSTRAP).with_client_id("jangbu-http");
+    (config, in_process::security(Arc::new(Via(tunnel))))
+}
+
+fn with_error_code(
+    running: impl Future<Output = anyhow::Result<Value>> + Send + 'static,
+) -> Running {
     Box::pin(async move {
         running.await.map_err(|error| {
             let code = client_error(&error).and_then(jangbu_client::Error::code);
